@@ -15,12 +15,12 @@ ADDRESS ?= https://github.com/$(REPOSITORY)
 IMAGE ?= ghcr.io/$(shell echo $(REPOSITORY) | tr A-Z a-z)
 PLATFORMS ?= amd64 arm64
 VERSION ?= $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
-LAB_HOSTS = $(or $(if $(filter namespaces,$(HOSTS)),$(PY) -m lab),$(if $(filter containers,$(HOSTS)),bash lab/compose.sh),\
+LAB_HOSTS = $(or $(if $(filter namespaces,$(HOSTS)),$(PY) -m tools.lab),$(if $(filter containers,$(HOSTS)),bash tools/lab/compose.sh),\
 	$(error HOSTS=$(HOSTS): say containers or namespaces))
 export WORKERS LAB_NET
 
 PACKAGES := component_base apimachinery kinds kubeclient serving etcd_raft apiserver scheduler controller_manager kubelet cri_shim \
-	kube_proxy cluster_dns solo skiff
+	kube_proxy cluster_dns simcluster skiff
 
 .PHONY: help setup up down test check test-unit test-integration test-browser test-kubectls test-e2e test-fresh fuzz hostile odd sim sim-long chaos chaos-node chaos-lab bench-controllers bench-cores bench-creates bench-idle bench-large bench-pods bench-proxy bench-sched bench-store compare lab-up lab-stop lab-shell lab-down test-lab test-autoscaling test-boot gateway-conformance test-csi test-dashboard test-docker test-upgrade test-container tutorial release release-packages release-images release-papers publish-image next check-workflows compatibility compiled critest kubernetes proto dashboard-libraries dev test-lessons test-first-pod test-envtest test-wheel test-wheel-cluster docs clean
 
@@ -75,7 +75,7 @@ test: setup           ## the whole default suite
 check: .venv/.ready   ## format, lint, types, import contracts, sizes
 	.venv/bin/ruff format --check .
 	.venv/bin/ruff check .
-	.venv/bin/mypy $(PACKAGES) api_data tests bench compare deploy/setup/compile_modules.py
+	.venv/bin/mypy $(PACKAGES) tests tools deploy/setup/compile_modules.py
 	.venv/bin/lint-imports
 	$(PY) -m pip check
 	$(PYTEST) -q tests/tidy
@@ -150,34 +150,34 @@ chaos-lab: .venv/.ready          ## breaks the lab LAB (stacked, full, masters, 
 	$(PY) -m tests.chaos $(LAB) $(ONLY)
 
 bench-controllers: .venv/.ready   ## a Deployment of CONTROLLED pods (1000) created, rolled over, deleted, or SERVICES Deployments with a Service each; compared with upstream's (UPSTREAM=directory of its binaries)
-	$(PY) -m bench controllers --pods $(or $(CONTROLLED),1000) --services $(or $(SERVICES),0) $(if $(UPSTREAM),--upstream $(UPSTREAM))
+	$(PY) -m tools.bench controllers --pods $(or $(CONTROLLED),1000) --services $(or $(SERVICES),0) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-cores: .venv/.ready         ## creates and gets in a second with 1 and 8 cores, of which two real ones are enough (as root), compared with upstream's (UPSTREAM=directory)
-	$(PY) -m bench cores $(if $(UPSTREAM),--upstream $(UPSTREAM))
+	$(PY) -m tools.bench cores $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-creates: compiled           ## ConfigMaps, pods and Secrets created through a running control plane, compared with upstream's (UPSTREAM=directory; 4 minutes), or WORKERS=2 beside one, and beside two planes
-	$(PY) -m bench creates $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(if $(WORKERS),--workers $(WORKERS))
+	$(PY) -m tools.bench creates $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(if $(WORKERS),--workers $(WORKERS))
 
 bench-pods: compiled              ## 15,000 pods: their creation, memory, lists, a restart of the apiserver, compared with upstream's (UPSTREAM=directory; 2 minutes)
-	$(PY) -m bench pods $(if $(UPSTREAM),--upstream $(UPSTREAM))
+	$(PY) -m tools.bench pods $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-proxy: .venv/.ready         ## what a change costs a node with up to 10,000 Services, 3000 NetworkPolicies and 1000 Ingresses, and its requests beside nginx (as root)
-	$(PY) -m bench proxy
+	$(PY) -m tools.bench proxy
 
 bench-sched: .venv/.ready         ## pods bound in a second on NODES nodes (1000) compared with upstream's scheduler (UPSTREAM=directory of its binaries)
-	$(PY) -m bench sched --nodes $(or $(NODES),1000) --pods $(or $(SCHED_PODS),3000) $(if $(UPSTREAM),--upstream $(UPSTREAM))
+	$(PY) -m tools.bench sched --nodes $(or $(NODES),1000) --pods $(or $(SCHED_PODS),3000) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-idle: .venv/.ready          ## CPU, memory and disk (as root) of a control plane without work, fresh and after use, compared with upstream's (UPSTREAM=directory; 10 minutes)
-	$(PY) -m bench idle $(if $(UPSTREAM),--upstream $(UPSTREAM))
+	$(PY) -m tools.bench idle $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-store: compiled            ## our datastore compared with etcd (Debian's, or in the directory UPSTREAM), 1 and 3 members, ratios and budgets (5 minutes)
-	$(PY) -m bench store $(if $(UPSTREAM),--beside $(UPSTREAM))
+	$(PY) -m tools.bench store $(if $(UPSTREAM),--beside $(UPSTREAM))
 
 bench-large: .venv/.ready         ## requests, pods and components with NODES (500 1000 2000) simulated nodes, each with its Lease, its watch, and PODS lasting pods; PROXIES=1: and a watch of endpoints; QUIET=1: only Leases change; FOR=900: seconds, to meet snapshots and compactions; beside UPSTREAM; SLOWER=4: on two cores without the load (root)
-	$(PY) -m bench large --nodes $(or $(NODES),500 1000 2000) $(if $(PODS),--pods-per-node $(PODS)) $(if $(SLOWER),--slower $(SLOWER)) $(if $(PROXIES),--proxies) $(if $(QUIET),--quiet) $(if $(FOR),--seconds $(FOR)) $(if $(UPSTREAM),--upstream $(UPSTREAM))
+	$(PY) -m tools.bench large --nodes $(or $(NODES),500 1000 2000) $(if $(PODS),--pods-per-node $(PODS)) $(if $(SLOWER),--slower $(SLOWER)) $(if $(PROXIES),--proxies) $(if $(QUIET),--quiet) $(if $(FOR),--seconds $(FOR)) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 test-envtest: .venv/.ready       ## Go projects' tests in the directory SOURCES on the programs of `skiff envtest`, and on upstream's in UPSTREAM; ONLY=pattern, TURNS=n (needs Go)
-	$(PY) -m tests.integration.solo.go_suites $(SOURCES) $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(if $(ONLY),--only '$(ONLY)') $(if $(TURNS),--turns $(TURNS))
+	$(PY) -m tests.integration.simcluster.go_suites $(SOURCES) $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(if $(ONLY),--only '$(ONLY)') $(if $(TURNS),--turns $(TURNS))
 
 test-wheel: .venv/.ready         ## an operator's test in a new environment with nothing but the wheel, as an ordinary user (a minute)
 	@bash deploy/setup/test-wheel.sh
@@ -192,16 +192,16 @@ test-wheel-cluster: .venv/.ready  ## `skiff up` in a new environment with nothin
 	@bash deploy/setup/test-wheel.sh cluster
 
 compare: .venv/.ready            ## N requests (10000) to our apiserver and to upstream's in the directory UPSTREAM; prints what differs
-	$(PY) -m compare $(UPSTREAM) $(if $(SEED),--seed $(SEED)) $(if $(N),--n $(N)) $(if $(ONLY),--only $(ONLY))
+	$(PY) -m tools.compare $(UPSTREAM) $(if $(SEED),--seed $(SEED)) $(if $(N),--n $(N)) $(if $(ONLY),--only $(ONLY))
 
 lab-up: setup         ## a cluster of several hosts: LAB=single, workers, stacked, masters, full or etcd; WORKERS=n; HOSTS=containers or namespaces
 	@$(LAB_HOSTS) up $(LAB)
 
 lab-stop:             ## stop a lab of HOSTS=namespaces, which keeps its data; prints how to start it again
-	@$(PY) -m lab stop
+	@$(PY) -m tools.lab stop
 
 lab-shell:            ## a shell on HOST of a lab of HOSTS=namespaces
-	@$(PY) -m lab shell $(HOST)
+	@$(PY) -m tools.lab shell $(HOST)
 
 lab-down:             ## remove the lab with its data
 	@$(LAB_HOSTS) down $(LAB)
@@ -261,8 +261,8 @@ test-container: .venv/.ready      ## the node image IMAGE as one container: kube
 
 # What it takes from the end-to-end suite, beside all of test_vm.py.
 CASES ?= test_healing.py::test_a_killed_container_is_started_again_in_its_pod \
-	test_workloads.py::test_jobs_complete_fail_and_are_made_by_a_cron_job test_pods.py::test_a_pod_that_uses_most_of_what_there_is \
-	test_pods.py::test_pods_with_users_of_their_own
+	test_workloads.py::test_jobs_complete_fail_and_are_created_by_cron_job test_pods.py::test_pod_with_most_features \
+	test_pods.py::test_pods_with_user_namespaces
 .PHONY: test-vm
 test-vm: .venv/.ready             ## a cluster on a whole Debian with systemd, AppArmor and cgroups of version 2, in a virtual machine; ARCH=arm64, KERNEL=arm64-16k (pages of 16 KB), ACCEL=kvm, CASES=tests of tests/e2e (root, debootstrap, qemu; an hour when emulated)
 	@bash tests/vm/disk.sh $(RELEASE) $(ARCH) $(KERNEL)
@@ -338,8 +338,8 @@ compiled: .venv/.ready           ## the datastore's hot modules as machine code:
 	@bash deploy/setup/system-packages.sh compiler
 	@$(PY) -P deploy/setup/compile_modules.py
 
-kubernetes: .venv/.ready  ## data about the API of VERSION (1.37) from SOURCES, a copy of k8s.io/api: api_data/__init__.py; prints what is new
-	$(PY) -m api_data $(VERSION) $(SOURCES) $(GATES)
+kubernetes: .venv/.ready  ## data about the API of VERSION (1.37) from SOURCES, a copy of k8s.io/api: tools/api_data/__init__.py; prints what is new
+	$(PY) -m tools.api_data $(VERSION) $(SOURCES) $(GATES)
 
 proto: .venv/.ready   ## regenerate skiff_pb from proto/
 	$(PY) proto/generate.py

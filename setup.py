@@ -16,7 +16,7 @@ from pathlib import Path
 from setuptools import find_packages, setup
 
 PRIVATE = "skiff._packages"
-OUTSIDE = ("api_data", "tests", "bench", "compare", "lab", "deploy", "docs", "proto", "build", "dist")
+OUTSIDE = ("tests", "tools", "deploy", "docs", "proto", "build", "dist")
 SCHEMAS = Path("apimachinery/schema")
 
 

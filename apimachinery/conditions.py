@@ -3,11 +3,11 @@
 from apimachinery import Obj
 
 
-def condition(obj: Obj, kind: str) -> Obj:
+def find_condition(obj: Obj, condition_type: str) -> Obj:
     """The first condition of this type; empty if there is none."""
-    listed = (obj.get("status") or {}).get("conditions") or ()
-    return next((one for one in listed if one.get("type") == kind), {})
+    conditions = (obj.get("status") or {}).get("conditions") or ()
+    return next((entry for entry in conditions if entry.get("type") == condition_type), {})
 
 
-def is_true(obj: Obj, kind: str) -> bool:
-    return condition(obj, kind).get("status") == "True"
+def is_condition_true(obj: Obj, condition_type: str) -> bool:
+    return find_condition(obj, condition_type).get("status") == "True"

@@ -9,10 +9,10 @@ from typing import Any, Generic, TypeVar
 
 import orjson
 
-from component_base.free_memory import empty_at_rest
+from component_base.free_memory import clear_when_idle
 
 T = TypeVar("T")
-SHORT = 1024
+MAX_UNHASHED_BYTES = 1024
 SORTED = orjson.OPT_SORT_KEYS
 
 
@@ -21,28 +21,28 @@ class ContentCache(Generic[T]):
 
     def __init__(self, size: int = 512) -> None:
         self._size = size
-        self._known: dict[bytes, T] = {}
-        empty_at_rest(self.forget)
+        self._entries: dict[bytes, T] = {}
+        clear_when_idle(self.clear)
 
     def get(self, content: bytes) -> T | None:
         """Returns the cached result, or None. It is shared by all callers: do not mutate it."""
-        return self._known.get(_digest(content))
+        return self._entries.get(_digest(content))
 
-    def keep(self, content: bytes, answer: T) -> None:
-        if len(self._known) >= self._size:
-            for old in list(self._known)[: self._size // 2]:
-                self._known.pop(old, None)  # another thread may have removed it
-        self._known[trimmed(_digest(content))] = answer
+    def put(self, content: bytes, result: T) -> None:
+        if len(self._entries) >= self._size:
+            for old in list(self._entries)[: self._size // 2]:
+                self._entries.pop(old, None)  # another thread may have removed it
+        self._entries[compact_bytes(_digest(content))] = result
 
-    def forget(self) -> None:
-        self._known.clear()
+    def clear(self) -> None:
+        self._entries.clear()
 
 
-def same(a: Any, b: Any) -> bool:
+def json_equal(a: Any, b: Any) -> bool:
     """Compares JSON values: true does not equal 1, as it does in Python."""
     if a is b or a != b:
         return a is b
-    return type(a) is str or b"" != content(a, SORTED) == content(b, SORTED) or _same_booleans(a, b)
+    return type(a) is str or b"" != content_key(a, SORTED) == content_key(b, SORTED) or _same_booleans(a, b)
 
 
 def _same_booleans(a: Any, b: Any) -> bool:
@@ -53,15 +53,15 @@ def _same_booleans(a: Any, b: Any) -> bool:
 
 def _digest(content: bytes) -> bytes:
     """Short contents are used directly as the key. Most processors have instructions for SHA-256."""
-    return content if len(content) <= SHORT else sha256(content).digest()
+    return content if len(content) <= MAX_UNHASHED_BYTES else sha256(content).digest()
 
 
-def trimmed(data: bytes) -> bytes:
+def compact_bytes(data: bytes) -> bytes:
     """Returns a compact copy of orjson's output for caching: the original occupies up to 13 times its length."""
     return bytes(memoryview(data))
 
 
-def content(value: Any, option: int | None = None) -> bytes:
+def content_key(value: Any, option: int | None = None) -> bytes:
     """Serializes a value to JSON for use as a cache key.
 
     Equal bytes mean equal values in the same key order. Returns b"" if encoding fails (numbers out of range).

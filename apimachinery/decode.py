@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from apimachinery.errors import StatusError, bad_request, invalid
 from apimachinery.fields import Path, quote
-from apimachinery.fields import invalid as wrong
+from apimachinery.fields import invalid as invalid_field
 from apimachinery.gvk import GroupVersionKind, join_api_version, split_api_version
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema import json_body
@@ -49,7 +49,7 @@ class Decoded(Struct):
     emptied: Sequence[tuple[LinkedPath, Any]] = ()
 
     @property
-    def findings(self) -> list[str]:
+    def strict_errors(self) -> list[str]:
         """Returns the messages about unknown and duplicate fields."""
         return [*self.unknown, *self.duplicates]
 
@@ -64,7 +64,7 @@ def parse(data: bytes, content_type: str) -> tuple[Any, list[str]]:
 
         return yaml_body.parse(data)
     value = json_body.parse(data)
-    return value, json_body.duplicates(data, value)
+    return value, json_body.find_duplicate_fields(data, value)
 
 
 def decode(info: HasGroupVersionKind, data: bytes, content_type: str = JSON) -> Decoded:
@@ -84,18 +84,21 @@ def decode_value(info: HasGroupVersionKind, value: Any, duplicates: list[str] | 
     expected = join_api_version(info.group, info.version)
     kind = info.kind if node is not None else ""  # only objects of built-in kinds may leave it out
     if type(value) is dict and value.get("kind", kind) == info.kind and value.get("apiVersion", expected) == expected:
-        api_version, kind = expected, info.kind
+        api_version = expected
+        kind = info.kind
     else:
-        api_version, kind = _declared(info, value, required=node is None)
+        api_version, kind = _declared_type(info, value, required=node is None)
         _check_kind(info, api_version, kind)
-    findings = DecodeReport()
-    obj = _typed(info, node, value, api_version, kind, findings)
+    report = DecodeReport()
+    obj = _decode_or_bad_request(info, node, value, api_version, kind, report)
     obj["apiVersion"] = expected
     obj["kind"] = info.kind
-    return Decoded(obj, findings.unknown, duplicates or [], emptied=findings.emptied)
+    return Decoded(obj, report.unknown, duplicates or [], emptied=report.emptied)
 
 
-def typed(info: HasGroupVersionKind, value: Any, *, partial: bool = False, known: Mapping[str, Any] = {}) -> Decoded:
+def decode_typed(
+    info: HasGroupVersionKind, value: Any, *, partial: bool = False, known: Mapping[str, Any] = {}
+) -> Decoded:
     """Decodes the result of a patch against the kind's schema.
 
     Raises DecodeError, since the caller builds the response. With `partial`, the value has only some fields of an
@@ -103,20 +106,20 @@ def typed(info: HasGroupVersionKind, value: Any, *, partial: bool = False, known
     """
     if not isinstance(value, dict):
         raise DecodeError(f"json: cannot unmarshal {json_type_name(value)} into Go value of type v1.{info.kind}")
-    findings = DecodeReport(partial=partial)
+    report = DecodeReport(partial=partial)
     node = type_of(info.group, info.version, info.kind)
     try:
         if node is None:
-            return Decoded(_custom(info, value, findings), findings.unknown)
+            return Decoded(_decode_custom_resource(info, value, report), report.unknown)
         new = {name: item for name, item in value.items() if item is None or item is not known.get(name)}
-        obj = node.decode(new, None, findings)
+        obj = node.decode(new, None, report)
     except RecursionError:
         raise DecodeError("exceeded max depth") from None
     if len(new) < len(value):  # restores the order of the whole object
-        kept = {name: obj.get(name) if name in new else item for name, item in value.items()}
-        kept = {name: item for name, item in kept.items() if item is not None}
-        obj = kept | {name: item for name, item in obj.items() if name not in kept}
-    return Decoded(obj, findings.unknown, emptied=findings.emptied)
+        ordered = {name: obj.get(name) if name in new else item for name, item in value.items()}
+        ordered = {name: item for name, item in ordered.items() if item is not None}
+        obj = ordered | {name: item for name, item in obj.items() if name not in ordered}
+    return Decoded(obj, report.unknown, emptied=report.emptied)
 
 
 def decode_options(kind: str, data: bytes, content_type: str = JSON) -> Decoded:
@@ -128,14 +131,14 @@ def decode_options(kind: str, data: bytes, content_type: str = JSON) -> Decoded:
         value, duplicates = parse(data, content_type)
     except BodySyntaxError as error:
         raise _unrecognized(info, f"couldn't get version/kind; json parse error: {error}") from None
-    api_version, declared = _declared(info, value, required=False)
+    api_version, declared = _declared_type(info, value, required=False)
     if declared != kind:
         if declared.endswith("Options"):
             raise bad_request(f"decoded object cannot be converted to {kind}")
         raise bad_request(f"no kind {quote(declared)} is registered for version {quote(api_version)}")
-    findings = DecodeReport()
-    obj = _typed(info, type_of("", "v1", kind), value, "v1", kind, findings)
-    return Decoded(obj | {"apiVersion": "v1", "kind": kind}, findings.unknown, duplicates)
+    report = DecodeReport()
+    obj = _decode_or_bad_request(info, type_of("", "v1", kind), value, "v1", kind, report)
+    return Decoded(obj | {"apiVersion": "v1", "kind": kind}, report.unknown, duplicates)
 
 
 def _decode_protobuf(info: HasGroupVersionKind, data: bytes, any_version: bool = False) -> Decoded:
@@ -160,7 +163,7 @@ class _MetaKind(GroupVersionKind):
     """An options kind such as DeleteOptions; error messages do not name it."""
 
 
-def _declared(info: HasGroupVersionKind, value: Any, required: bool) -> tuple[str, str]:
+def _declared_type(info: HasGroupVersionKind, value: Any, required: bool) -> tuple[str, str]:
     """The body's apiVersion and kind; missing ones are taken from the request, except for custom resources."""
     if value is None:
         value = {}
@@ -168,11 +171,12 @@ def _declared(info: HasGroupVersionKind, value: Any, required: bool) -> tuple[st
         shape = (
             'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; Kind string "json:\\"kind,omitempty\\"" }'
         )
-        complaint = f"json: cannot unmarshal {json_type_name(value)} into Go value of type {shape}"
-        raise _unrecognized(info, f"couldn't get version/kind; json parse error: {complaint}")
+        message = f"json: cannot unmarshal {json_type_name(value)} into Go value of type {shape}"
+        raise _unrecognized(info, f"couldn't get version/kind; json parse error: {message}")
     if problem := type_meta_error(value):
         raise _unrecognized(info, problem)
-    kind, api_version = value.get("kind") or "", value.get("apiVersion") or ""
+    kind = value.get("kind") or ""
+    api_version = value.get("apiVersion") or ""
     if required and not kind:
         raise _unrecognized(info, "Object 'Kind' is missing")
     try:
@@ -185,10 +189,12 @@ def _declared(info: HasGroupVersionKind, value: Any, required: bool) -> tuple[st
 def type_meta_error(value: dict[str, Any]) -> str:
     """Returns the error message if `apiVersion` or `kind` is not a string, otherwise ""."""
     for name in ("apiVersion", "kind"):
-        given = value.get(name)
-        if given is not None and not isinstance(given, str):
-            complaint = f"json: cannot unmarshal {json_type_name(given)} into Go struct field .{name} of type string"
-            return f"couldn't get version/kind; json parse error: {complaint}"
+        field_value = value.get(name)
+        if field_value is not None and not isinstance(field_value, str):
+            message = (
+                f"json: cannot unmarshal {json_type_name(field_value)} into Go struct field .{name} of type string"
+            )
+            return f"couldn't get version/kind; json parse error: {message}"
     return ""
 
 
@@ -203,41 +209,41 @@ def _check_kind(info: HasGroupVersionKind, api_version: str, kind: str) -> None:
             f"the API version in the data ({api_version}) does not match the expected API version ({expected})"
         )
     if is_custom:
-        raise invalid(info.group, kind, "", [wrong(Path("kind"), kind, f"must be {info.kind}")])
+        raise invalid(info.group, kind, "", [invalid_field(Path("kind"), kind, f"must be {info.kind}")])
     cause = "unknown conversion"
     if type_of(group, version, kind) is None:
         cause = f"no kind {quote(kind)} is registered for version {quote(api_version)}"
     raise _cannot_be_handled(info, kind, version, cause)
 
 
-def _typed(
-    info: HasGroupVersionKind, node: SchemaNode | None, value: Any, api_version: str, kind: str, findings: DecodeReport
+def _decode_or_bad_request(
+    info: HasGroupVersionKind, node: SchemaNode | None, value: Any, api_version: str, kind: str, report: DecodeReport
 ) -> dict[str, Any]:
     try:
-        return _custom(info, value, findings) if node is None else node.decode(value or {}, None, findings)
+        return _decode_custom_resource(info, value, report) if node is None else node.decode(value or {}, None, report)
     except DecodeError as error:
         raise _cannot_be_handled(info, kind, split_api_version(api_version)[1], str(error)) from None
     except RecursionError:
         raise _cannot_be_handled(info, kind, split_api_version(api_version)[1], "exceeded max depth") from None
 
 
-def _custom(info: HasGroupVersionKind, value: dict[str, Any], findings: DecodeReport) -> dict[str, Any]:
+def _decode_custom_resource(info: HasGroupVersionKind, value: dict[str, Any], report: DecodeReport) -> dict[str, Any]:
     """Decodes an object without a built-in schema: its metadata is typed, and its CRD handles the rest."""
     obj = dict(value)
     metadata = obj.get("metadata")
     if metadata is not None:
-        obj["metadata"] = decode_metadata(metadata, (None, "metadata"), findings)
+        obj["metadata"] = decode_metadata(metadata, (None, "metadata"), report)
     if isinstance(info, ResourceInfo) and info.custom is not None:
-        return info.custom.prune(obj, findings)
+        return info.custom.prune(obj, report)
     return obj
 
 
-def decode_metadata(metadata: Any, place: LinkedPath, findings: DecodeReport) -> dict[str, Any]:
+def decode_metadata(metadata: Any, path: LinkedPath, report: DecodeReport) -> dict[str, Any]:
     """Decodes the ObjectMeta of a custom resource or of a resource embedded in it. Raises DecodeError."""
     try:
-        return object_meta().decode(metadata, place, findings)
-    except TypeMismatchError as wrong:
-        message = f"json: cannot unmarshal {json_type_name(wrong.value)} into Go value of type {wrong.go_type}"
+        return object_meta().decode(metadata, path, report)
+    except TypeMismatchError as error:
+        message = f"json: cannot unmarshal {json_type_name(error.value)} into Go value of type {error.go_type}"
         raise DecodeError(message) from None
 
 

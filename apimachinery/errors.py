@@ -65,22 +65,22 @@ class StatusError(Exception):
 class tolerate:
     """A context manager that suppresses StatusErrors with the given codes or reasons: `with tolerate(404):`."""
 
-    def __init__(self, *answers: int | str) -> None:
-        self._answers = answers
+    def __init__(self, *codes: int | str) -> None:
+        self._codes = codes
 
     def __enter__(self) -> None: ...
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> bool:
-        return isinstance(error, StatusError) and (error.code in self._answers or error.reason in self._answers)
+        return isinstance(error, StatusError) and (error.code in self._codes or error.reason in self._codes)
 
 
-def qualified(name: str, group: str) -> str:
+def qualify_with_group(name: str, group: str) -> str:
     """Qualifies a resource or kind with its group: `deployments.apps`, or `pods` in the core group."""
     return f"{name}.{group}" if group else name
 
 
-def _details(group: str, kind: str, name: str, **more: Any) -> dict[str, Any]:
-    details = {"name": name, "group": group, "kind": kind, **more}
+def _details(group: str, kind: str, name: str, **extra: Any) -> dict[str, Any]:
+    details = {"name": name, "group": group, "kind": kind, **extra}
     return {key: value for key, value in details.items() if value}
 
 
@@ -93,7 +93,7 @@ def bad_request(message: str) -> StatusError:
 
 
 def not_found(plural: str, group: str, name: str) -> StatusError:
-    message = f"{qualified(plural, group)} {quote(name)} not found"
+    message = f"{qualify_with_group(plural, group)} {quote(name)} not found"
     return StatusError(404, "NotFound", message, _details(group, plural, name))
 
 
@@ -108,13 +108,15 @@ def already_exists(plural: str, group: str, name: str, deleting: bool = False, g
     `deleting`: the existing object is being deleted, so the client can retry later. `generated`: the new object has a
     generateName.
     """
-    message = "object is being deleted: " * deleting + f"{qualified(plural, group)} {quote(name)} already exists"
+    message = (
+        "object is being deleted: " * deleting + f"{qualify_with_group(plural, group)} {quote(name)} already exists"
+    )
     message += ", the server was not able to generate a unique name for the object" * generated
     return StatusError(409, "AlreadyExists", message, _details(group, plural, name, retryAfterSeconds=int(generated)))
 
 
 def conflict(plural: str, group: str, name: str, cause: object) -> StatusError:
-    message = f"Operation cannot be fulfilled on {qualified(plural, group)} {quote(name)}: {cause}"
+    message = f"Operation cannot be fulfilled on {qualify_with_group(plural, group)} {quote(name)}: {cause}"
     return StatusError(409, "Conflict", message, _details(group, plural, name))
 
 
@@ -131,11 +133,11 @@ def apply_conflict(causes: Sequence[dict[str, str]], message: str) -> StatusErro
 
 
 def invalid(group: str, kind: str, name: str, errors: Iterable[FieldError]) -> StatusError:
-    found = list(errors)
-    message = f"{qualified(kind, group)} {quote(name)} is invalid"
-    if found:
-        message += f": {aggregate(found)}"
-    details = _details(group, kind, name, causes=[error.cause() for error in found])
+    field_errors = list(errors)
+    message = f"{qualify_with_group(kind, group)} {quote(name)} is invalid"
+    if field_errors:
+        message += f": {aggregate(field_errors)}"
+    details = _details(group, kind, name, causes=[error.cause() for error in field_errors])
     return StatusError(422, "Invalid", message, details)
 
 
@@ -143,9 +145,9 @@ def forbidden(plural: str, group: str, name: str, cause: object) -> StatusError:
     if not plural and not group:
         message = f"forbidden: {cause}"
     elif not name:
-        message = f"{qualified(plural, group)} is forbidden: {cause}"
+        message = f"{qualify_with_group(plural, group)} is forbidden: {cause}"
     else:
-        message = f"{qualified(plural, group)} {quote(name)} is forbidden: {cause}"
+        message = f"{qualify_with_group(plural, group)} {quote(name)} is forbidden: {cause}"
     return StatusError(403, "Forbidden", message, _details(group, plural, name))
 
 
@@ -157,7 +159,7 @@ def method_not_allowed(plural: str = "", group: str = "", action: str = "") -> S
     """Returns a 405 error; the message names the action and resource if `plural` is given."""
     if not plural:
         return StatusError(405, "MethodNotAllowed", _REASON_BY_CODE[405][1], {})
-    message = f"{action} is not supported on resources of kind {quote(qualified(plural, group))}"
+    message = f"{action} is not supported on resources of kind {quote(qualify_with_group(plural, group))}"
     return StatusError(405, "MethodNotAllowed", message, _details(group, plural, ""))
 
 
@@ -175,7 +177,7 @@ def not_acceptable(supported: Sequence[str] = ()) -> StatusError:
     return StatusError(406, "NotAcceptable", message)
 
 
-def nothing_acceptable(supported: Sequence[str]) -> StatusError:
+def no_acceptable_route(supported: Sequence[str]) -> StatusError:
     """Returns the 406 error of upstream's router: no route serves any type in the Accept header.
 
     This is checked before the rest of the request.
@@ -189,7 +191,7 @@ def unsupported_media_type(supported: Sequence[str] = ()) -> StatusError:
     return StatusError(415, "UnsupportedMediaType", message)
 
 
-def no_such_patch() -> StatusError:
+def unsupported_patch_type() -> StatusError:
     """Returns the 415 error of upstream's router for an unknown patch type.
 
     This is checked before the rest of the request.
@@ -222,12 +224,14 @@ def from_body(code: int, body: object) -> StatusError:
     body_text = body if isinstance(body, str) else ""
     reason, message = _REASON_BY_CODE.get(code, ("", ""))
     if code == 403:
-        reason, message = "Forbidden", body_text
+        reason = "Forbidden"
+        message = body_text
     elif code == 406:
         reason = "NotAcceptable"
         message = body_text or "the server was unable to respond with a content type that the client supports"
     elif code == 415:
-        reason, message = "UnsupportedMediaType", body_text
+        reason = "UnsupportedMediaType"
+        message = body_text
     elif not reason and code >= 500:
         reason = "InternalError"
         message = f"an error on the server ({quote(body_text)}) has prevented the request from succeeding"

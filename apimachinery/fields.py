@@ -81,9 +81,9 @@ def quote(text: str) -> str:
     return f'"{"".join(out)}"'
 
 
-def to_json(value: Any, in_order: bool = False) -> str:
+def to_json(value: Any, sort_keys: bool = False) -> str:
     """Compact JSON as Go writes it, with `<`, `>` and `&` escaped; `sort_keys` sorts maps by their keys."""
-    text = json.dumps(value, ensure_ascii=False, separators=(",", ":"), default=str, sort_keys=in_order)
+    text = json.dumps(value, ensure_ascii=False, separators=(",", ":"), default=str, sort_keys=sort_keys)
     return text.replace("<", "\\u003c").replace(">", "\\u003e").replace("&", "\\u0026")
 
 
@@ -111,15 +111,15 @@ class Path:
     def key(self, key: str) -> Path:
         return Path._of(f"{self._text}[{key}]")
 
-    def items(self, listed: Any) -> Iterator[tuple[Path, Any]]:
+    def items(self, values: Any) -> Iterator[tuple[Path, Any]]:
         """Yields (path, item) for each item of the list or map at this path; nothing for None."""
-        if isinstance(listed, dict):
-            return ((self.key(key), one) for key, one in listed.items())
-        return ((self.index(index), one) for index, one in enumerate(listed or ()))
+        if isinstance(values, dict):
+            return ((self.key(key), item) for key, item in values.items())
+        return ((self.index(index), item) for index, item in enumerate(values or ()))
 
-    def each(self, holder: Mapping[str, Any], field: str) -> Iterator[tuple[Path, Any]]:
+    def each(self, obj: Mapping[str, Any], field: str) -> Iterator[tuple[Path, Any]]:
         """Yields (path, item) for each item of the list or map `obj[field]`, where `obj` is at this path."""
-        return self.child(field).items(listed) if (listed := holder.get(field)) else iter(())
+        return self.child(field).items(values) if (values := obj.get(field)) else iter(())
 
     def __str__(self) -> str:
         return self._text or "<nil>"
@@ -192,11 +192,11 @@ def type_invalid(path: Path, value: Any, detail: str = "") -> FieldError:
 
 def not_supported(path: Path, value: Any, supported: Sequence[str] = ()) -> FieldError:
     """Returns an "Unsupported value" error that lists `supported` in the given order."""
-    detail = f"supported values: {', '.join(quote(str(one)) for one in supported)}" if supported else ""
+    detail = f"supported values: {', '.join(quote(str(item)) for item in supported)}" if supported else ""
     return FieldError(ErrorKind.NOT_SUPPORTED, str(path), value, detail)
 
 
-def one_of(path: Path, value: Any, supported: Sequence[str]) -> Errors:
+def validate_one_of(path: Path, value: Any, supported: Sequence[str]) -> Errors:
     return [] if value in supported else [not_supported(path, value, supported)]
 
 
@@ -204,7 +204,7 @@ def duplicate(path: Path, value: Any, detail: str = "") -> FieldError:
     return FieldError(ErrorKind.DUPLICATE, str(path), value, detail)
 
 
-def once(path: Path, value: Any, seen: set[Any]) -> Errors:
+def validate_unique(path: Path, value: Any, seen: set[Any]) -> Errors:
     """Yields a "Duplicate value" error if the value is in `seen`, then adds it to `seen`."""
     if value in seen:
         yield duplicate(path, value)

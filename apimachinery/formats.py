@@ -14,8 +14,10 @@ from component_base import durations
 
 _UUID = "[0-9a-f]{8}-?[0-9a-f]{4}-?%s[0-9a-f]{3}-?%s[0-9a-f]{3}-?[0-9a-f]{12}"
 #: A letter or digit of any language.
-_SIGN = r"[^\W_]"
-_HOSTNAME = re.compile(rf"{_SIGN}-?{_SIGN}{{0,62}}|(?:{_SIGN}(?:(?:{_SIGN}|-){{0,61}}{_SIGN})?\.)+[^\W\d_]{{2,63}}")
+_ALNUM = r"[^\W_]"
+_HOSTNAME = re.compile(
+    rf"{_ALNUM}-?{_ALNUM}{{0,62}}|(?:{_ALNUM}(?:(?:{_ALNUM}|-){{0,61}}{_ALNUM})?\.)+[^\W\d_]{{2,63}}"
+)
 _AMOUNT = re.compile(r"([0-9]+)[ \t\n\f\r]*([A-Za-zµ]+)")
 #: Spellings of units, and their nanoseconds. A word may continue after the last spelling: "seconds".
 _UNITS = {
@@ -52,45 +54,45 @@ def _parses(parse: Callable[[str], object]) -> Callable[[str], bool]:
     return check
 
 
-def _byte(text: str) -> bool:
+def _is_base64(text: str) -> bool:
     return bool(text) and len(text) % 4 == 0 and re.fullmatch(r"[A-Za-z0-9+/]*={0,2}", text) is not None
 
 
-def _date(text: str) -> bool:
+def _is_date(text: str) -> bool:
     return _DAY.fullmatch(text) is not None and _parses(date.fromisoformat)(text)
 
 
-def _date_time(text: str) -> bool:
+def _is_date_time(text: str) -> bool:
     day, _, clock = text.replace("t", "T").partition("T")
-    return _date(day) and _CLOCK.fullmatch(clock) is not None
+    return _is_date(day) and _CLOCK.fullmatch(clock) is not None
 
 
-def nanoseconds(text: str) -> int:
+def duration_nanoseconds(text: str) -> int:
     """The nanoseconds of a `duration`: in Go's notation, or the sum of all amounts with units as words.
 
     Raises ValueError.
     """
     try:
-        return durations.nanoseconds(text)
+        return durations.parse_nanoseconds(text)
     except ValueError:
-        found = []
+        terms = []
         for amount, unit in _AMOUNT.findall(text):
             if len(amount.lstrip("0")) > 19 or int(amount) >= 1 << 63:
                 raise
-            if size := _unit(unit.lower()):
-                found.append(int(amount) * size)
-        if not found:
+            if size := _unit_nanoseconds(unit.lower()):
+                terms.append(int(amount) * size)
+        if not terms:
             raise
-        return sum(found)
+        return sum(terms)
 
 
-def _unit(text: str) -> int:
+def _unit_nanoseconds(text: str) -> int:
     """Returns the length of a unit, or 0 if it is unknown."""
-    return next((size for spelled, size in _UNITS.items() if text in spelled or text.startswith(spelled[-1])), 0)
+    return next((size for spellings, size in _UNITS.items() if text in spellings or text.startswith(spellings[-1])), 0)
 
 
 _FORMATS: dict[str, Callable[[str], bool]] = {
-    "uri": _parses(urls.parts),
+    "uri": _parses(urls.split_url),
     "email": _matches(r"(?:[^<>]*<)?[^@\s<>]+@[^@\s<>]+>?"),
     "hostname": lambda text: len(text) <= 255 and _HOSTNAME.fullmatch(text) is not None,
     "ipv4": _parses(IPv4Address),
@@ -101,10 +103,10 @@ _FORMATS: dict[str, Callable[[str], bool]] = {
     "uuid3": _matches(_UUID % ("3", "[0-9a-f]"), re.IGNORECASE),
     "uuid4": _matches(_UUID % ("4", "[89ab]"), re.IGNORECASE),
     "uuid5": _matches(_UUID % ("5", "[89ab]"), re.IGNORECASE),
-    "byte": _byte,
-    "date": _date,
-    "duration": _parses(nanoseconds),
-    "datetime": _date_time,
+    "byte": _is_base64,
+    "date": _is_date,
+    "duration": _parses(duration_nanoseconds),
+    "datetime": _is_date_time,
     "k8sshortname": lambda text: not names.dns1123_label(text),
     "k8slongname": lambda text: not names.dns1123_subdomain(text),
     **dict.fromkeys(_UNCHECKED, lambda text: True),
@@ -123,7 +125,7 @@ def known_format(name: str, types: tuple[str, ...]) -> str:
     return ""
 
 
-def fits(name: str, text: str) -> bool:
+def matches_format(name: str, text: str) -> bool:
     """Whether a string has the format; `name` must come from `known_format`."""
     check = _FORMATS.get(name.replace("-", ""))
     return check is None or check(text)

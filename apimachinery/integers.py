@@ -18,7 +18,7 @@ def fits_int64(value: int) -> bool:
     return -(1 << 63) <= value < 1 << 63
 
 
-def int64(text: str) -> int | None:
+def parse_int64(text: str) -> int | None:
     """Parses a decimal int64; returns None for invalid syntax or overflow."""
     if len(text) > _MAX_LENGTH or not _DIGITS.fullmatch(text):
         return None

@@ -23,44 +23,44 @@ _OPERATOR = re.compile("|".join(_COMPARISONS))
 
 
 @cached_if_short(1024)
-def compiled(path: str) -> tuple[Step, ...]:
+def compile_path(path: str) -> tuple[Step, ...]:
     """Compiles a JSONPath into evaluation steps. Raises ValueError for an invalid path."""
     steps: list[Step] = []
-    place = 1 if path.startswith(("$", "@")) else 0
-    while place < len(path):
-        step, place = _step(path, place)
+    offset = 1 if path.startswith(("$", "@")) else 0
+    while offset < len(path):
+        step, offset = _parse_step(path, offset)
         if step is not None:
             steps.append(step)
     return tuple(steps)
 
 
-def _step(path: str, place: int) -> tuple[Step | None, int]:
-    begin = path[place : place + 3]
+def _parse_step(path: str, offset: int) -> tuple[Step | None, int]:
+    begin = path[offset : offset + 3]
     if begin == ".":
         return None, len(path)
     if begin.startswith(".["):
-        return None, place + 1
-    if begin.startswith("..") and path[place + 2 : place + 4] != "..":  # repeated descents multiply the matches
-        return _deep, place + (2 if begin in ("..[", "...") else 1)
+        return None, offset + 1
+    if begin.startswith("..") and path[offset + 2 : offset + 4] != "..":  # repeated descents multiply the matches
+        return _recursive_descent, offset + (2 if begin in ("..[", "...") else 1)
     if begin.startswith((".*", "[*]")):
-        return _wildcard, place + (2 if begin[0] == "." else 3)
-    if match := _FIELD.match(path, place):
+        return _wildcard, offset + (2 if begin[0] == "." else 3)
+    if match := _FIELD.match(path, offset):
         return _field(re.sub(r"\\(.)", r"\1", match[1])), match.end()
-    if match := _QUOTED.match(path, place):
+    if match := _QUOTED.match(path, offset):
         return _quoted(match[1] if match[1] is not None else match[2]), match.end()
-    if match := _FILTER.match(path, place):
+    if match := _FILTER.match(path, offset):
         return _filter(match[1]), match.end()
-    if (match := _UNION.match(path, place)) and "," in match[1]:
-        parts = [compiled(f"[{one.strip()}]") for one in match[1].split(",")]
-        return lambda values: [one for steps in parts for one in _run(steps, _once(values))], match.end()
-    if (match := _SUBSCRIPT.match(path, place)) and begin != "[]":
+    if (match := _UNION.match(path, offset)) and "," in match[1]:
+        parts = [compile_path(f"[{item.strip()}]") for item in match[1].split(",")]
+        return lambda values: [item for steps in parts for item in _run(steps, _unique_containers(values))], match.end()
+    if (match := _SUBSCRIPT.match(path, offset)) and begin != "[]":
         start, colon, stop, _, stride = match.groups()
         if colon is None and start is not None:
             return _index(int(start)), match.end()
-        bounds = [None if one is None else int(one) for one in (start, stop, stride)]
+        bounds = [None if item is None else int(item) for item in (start, stop, stride)]
         part = slice(*bounds)
-        return lambda values: [one for value in values if isinstance(value, list) for one in value[part]], match.end()
-    raise ValueError(f"invalid JSONPath {path!r} at {path[place:]!r}: write fields as .name or ['name']")
+        return lambda values: [item for value in values if isinstance(value, list) for item in value[part]], match.end()
+    raise ValueError(f"invalid JSONPath {path!r} at {path[offset:]!r}: write fields as .name or ['name']")
 
 
 def _field(name: str) -> Step:
@@ -69,12 +69,13 @@ def _field(name: str) -> Step:
 
 def _quoted(text: str) -> Step:
     """A key, or a path: kubectl reads `['metadata.name']` as `.metadata.name`."""
-    key, path = _field(re.sub(r"\\(.)", r"\1", text)), compiled(f".{text}")
-    return lambda values: [one for value in values for one in key([value]) or _run(path, [value])]
+    key = _field(re.sub(r"\\(.)", r"\1", text))
+    path = compile_path(f".{text}")
+    return lambda values: [item for value in values for item in key([value]) or _run(path, [value])]
 
 
 def _index(index: int) -> Step:
-    return lambda values: [one[index] for one in values if isinstance(one, list) and -len(one) <= index < len(one)]
+    return lambda values: [item[index] for item in values if isinstance(item, list) and -len(item) <= index < len(item)]
 
 
 def _members(value: Any) -> list[Any]:
@@ -84,46 +85,48 @@ def _members(value: Any) -> list[Any]:
 
 
 def _wildcard(values: list[Any]) -> list[Any]:
-    return [one for value in values for one in _members(value)]
+    return [item for value in values for item in _members(value)]
 
 
-def _once(values: list[Any]) -> list[Any]:
+def _unique_containers(values: list[Any]) -> list[Any]:
     """Deduplicates objects and lists by identity; otherwise a short path could exhaust the server's memory."""
-    return list({id(one): one for one in values if _members(one)}.values())
+    return list({id(item): item for item in values if _members(item)}.values())
 
 
-def _deep(values: list[Any]) -> list[Any]:
-    def below(value: Any) -> Iterator[Any]:
+def _recursive_descent(values: list[Any]) -> list[Any]:
+    def descendants(value: Any) -> Iterator[Any]:
         yield value
-        for one in _members(value):
-            yield from below(one)
+        for item in _members(value):
+            yield from descendants(item)
 
-    return [one for value in _once(values) for one in below(value)]
+    return [item for value in _unique_containers(values) for item in descendants(value)]
 
 
 def _filter(condition: str) -> Step:
     condition = condition.strip()
     match = _OPERATOR.search(condition, 1)
     if match is None or match.end() == len(condition):
-        wanted = _operand(condition)
-        return lambda values: [one for one in _wildcard(values) if wanted(one)]
+        operand = _operand(condition)
+        return lambda values: [item for item in _wildcard(values) if operand(item)]
     compare = _COMPARISONS[match[0]]
-    left, right = _operand(condition[: match.start()].rstrip()), _operand(condition[match.end() :].lstrip())
+    left = _operand(condition[: match.start()].rstrip())
+    right = _operand(condition[match.end() :].lstrip())
 
-    def keeps(one: Any) -> bool:
-        a, b = left(one), right(one)
+    def matches(item: Any) -> bool:
+        a = left(item)
+        b = right(item)
         try:
             return bool(a and b and compare(a[0], b[0]))
         except TypeError:  # these two have no order
             return False
 
-    return lambda values: [one for one in _wildcard(values) if keeps(one)]
+    return lambda values: [item for item in _wildcard(values) if matches(item)]
 
 
 def _operand(text: str) -> Callable[[Any], list[Any]]:
     if text.startswith(("@", "$", ".")):
-        path = compiled(text)
-        return lambda one: _run(path, [one])
+        path = compile_path(text)
+        return lambda item: _run(path, [item])
     if len(text) > 1 and text[0] == text[-1] and text[0] in "'\"":
         constant: Any = text[1:-1]
     else:
@@ -131,7 +134,7 @@ def _operand(text: str) -> Callable[[Any], list[Any]]:
             constant = json.loads(text)
         except ValueError:
             constant = text
-    return lambda one: [constant]
+    return lambda item: [constant]
 
 
 def _run(steps: tuple[Step, ...], values: list[Any]) -> list[Any]:
@@ -142,4 +145,4 @@ def _run(steps: tuple[Step, ...], values: list[Any]) -> list[Any]:
 
 def find(path: str, document: Any) -> list[Any]:
     """All values in the document that match the path; missing fields match nothing."""
-    return _run(compiled(path), [document])
+    return _run(compile_path(path), [document])

@@ -11,7 +11,7 @@ from apimachinery.selectable import Selectable
 CreateRule = Callable[[Obj], Errors]
 UpdateRule = Callable[[Obj, Obj], Errors]
 #: (new object, stored object, now): changes the new one in place.
-Change = Callable[[Obj, Obj, str], None]
+UpdateHook = Callable[[Obj, Obj, str], None]
 
 #: Metadata that clients set.
 USER_METADATA_FIELDS = ("labels", "annotations", "finalizers", "ownerReferences")
@@ -22,12 +22,12 @@ ALL_METADATA = (
     *RESET_BY_STATUS,
     *("name", "generateName", "namespace", "uid", "resourceVersion", "creationTimestamp", "deletionGracePeriodSeconds"),
 )
-BY_NAME = Selectable()
+DEFAULT_SELECTABLE = Selectable()
 #: For `Kind.generation_fields`: every field counts, even an empty one.
 EVERY_FIELD = ("*",)
 
 
-def nothing(obj: Obj) -> Errors:
+def no_errors(obj: Obj) -> Errors:
     return []
 
 
@@ -40,7 +40,7 @@ class Rules:
     """
 
     name: Callable[[str], list[str]] = names.dns1123_subdomain
-    create: CreateRule = nothing
+    create: CreateRule = no_errors
     update: UpdateRule | None = None
     #: Short type name -> handwritten validator, for what the declarative rules of `kinds/parts/field_rules.py` cannot
     #: express.
@@ -48,7 +48,7 @@ class Rules:
     create_on_update: bool = True
     meta_on_update: bool = False
     #: whether a new object's generateName is checked besides the name that was generated from it
-    prefix: bool = True
+    validate_generate_name: bool = True
     core_finalizers: bool = True
     #: the same as `core_finalizers`, for writes to the status
     core_finalizers_in_status: bool = True
@@ -71,76 +71,76 @@ class Kind:
     #: Sets defaults.
     defaults: Callable[[Obj], None] | None = None
     #: version -> its defaults, where they differ.
-    older_defaults: Mapping[str, Callable[[Obj], None]] = field(default_factory=dict)
+    defaults_by_version: Mapping[str, Callable[[Obj], None]] = field(default_factory=dict)
 
     # -- What the server sets or resets, after admission and before validation
 
     #: The status that a new object starts with, written as upstream's encoder writes zero values; by version if a
     #: version has another one.
-    first_status: Obj | None = None
-    older_first_status: Mapping[str, Obj] = field(default_factory=dict)
+    initial_status: Obj | None = None
+    initial_status_by_version: Mapping[str, Obj] = field(default_factory=dict)
     #: The top-level fields whose change increments metadata.generation.
-    generation: tuple[str, ...] | None = None
+    generation_fields: tuple[str, ...] | None = None
     #: The generation of new objects; 0: none.
-    first_generation: int = 1
+    initial_generation: int = 1
     #: Returns an additional value whose change increments the generation.
-    also_counts: Callable[[Obj], Any] | None = None
+    generation_extra: Callable[[Obj], Any] | None = None
     #: Changing a feature-gated field (see `dropped.json`) increments the generation, although it is not stored.
-    counts_disabled: bool = False
+    disabled_fields_bump_generation: bool = False
     #: (object, now) -> warnings; its metadata.uid is set already.
     prepare_for_create: Callable[[Obj, str], list[str] | None] | None = None
-    prepare_for_update: Change | None = None
+    prepare_for_update: UpdateHook | None = None
     #: (object, stored object, None for a new one): removes fields whose change still makes a new generation.
-    trim: Callable[[Obj, Obj | None], None] | None = None
-    status_update: Change | None = None
+    drop_fields: Callable[[Obj, Obj | None], None] | None = None
+    prepare_for_status_update: UpdateHook | None = None
     #: Subresource other than status -> the hook that prepares a write to it.
-    through: Mapping[str, Change] = field(default_factory=dict)
+    prepare_for_subresource: Mapping[str, UpdateHook] = field(default_factory=dict)
     #: Metadata that a write of the status does not change.
-    kept_by_status: tuple[str, ...] = ()
+    preserved_on_status_update: tuple[str, ...] = ()
     #: subresource, "" for the object -> the fields that its writers do not own, if these are not the usual ones.
-    unowned: Mapping[str, Obj] = field(default_factory=dict)
+    reset_fields: Mapping[str, Obj] = field(default_factory=dict)
 
     # -- Validation, and what follows it
 
     rules: Rules = field(default_factory=Rules)
     #: (object, stored object or None) -> warnings for the client whose object is accepted.
-    advice: Callable[[Obj, Obj | None], Warnings] | None = None
+    warnings: Callable[[Obj, Obj | None], Warnings] | None = None
     #: (object, whether it is new): changes that are applied after validation.
-    finish: Callable[[Obj, bool], None] | None = None
+    canonicalize: Callable[[Obj, bool], None] | None = None
     #: The object as it is stored, without what was only kept for admission and validation; shares its metadata.
-    stored: Callable[[Obj], Obj] | None = None
+    to_stored: Callable[[Obj], Obj] | None = None
     #: apiVersion -> the same object in that version, as a new one without `apiVersion`.
     conversions: Mapping[str, Callable[[Obj], Obj]] = field(default_factory=dict)
 
     # -- Exceptions from how objects are written and deleted
 
     #: A PUT creates an absent object.
-    created_by_put: bool = False
+    allow_create_on_update: bool = False
     #: A PUT must give the resourceVersion that it replaces.
-    needs_version: bool = False
+    requires_resource_version: bool = False
     #: DELETE returns the deleted object instead of a Status.
-    returned_when_deleted: bool = False
+    return_deleted_object: bool = False
     #: Dependents are orphaned if the client names no policy: old clients rely on it.
     orphans_by_default: bool = False
 
     #: Objects expire after the apiserver's `--event-ttl`.
     expires: bool = False
     #: Without a name, generateName is used as the name.
-    named_by_prefix: bool = False
+    generate_name_is_name: bool = False
     #: The server records the requesting user in the spec of a new object, since others rely on it.
-    names_requester: bool = False
+    records_requester: bool = False
     #: Has CEL device selectors, which are slow to validate.
-    is_slow_to_judge: bool = False
+    is_slow_to_validate: bool = False
     #: The group that errors name, if it is another one than the object's.
     group_in_errors: str | None = None
 
     # -- What clients read
 
-    selectable: Selectable = BY_NAME
+    selectable: Selectable = DEFAULT_SELECTABLE
     #: The part of an object that readers with `NO_HEARTBEATS` get, without its resourceVersion; None: all of it.
     without_heartbeats: Callable[[Obj], Obj] | None = None
     #: (text, change): an object whose JSON contains the text is read as `change` returns it.
-    shown: tuple[bytes, Callable[[Obj], Obj]] | None = None
+    read_decorator: tuple[bytes, Callable[[Obj], Obj]] | None = None
     #: The metadata for PartialObjectMetadata responses.
     partial_metadata: Callable[[Obj], Obj] | None = None
 
@@ -151,6 +151,6 @@ class Kind:
     #: The conditions of a row.
     row_conditions: Callable[[Obj], list[Obj] | None] | None = None
     #: Changes the cells of a list's rows where they depend on other objects of the list.
-    settle_rows: Callable[[Sequence[tuple[Obj, list[Any]]]], None] | None = None
+    adjust_rows: Callable[[Sequence[tuple[Obj, list[Any]]]], None] | None = None
     #: The sort key of rows; None keeps the list's order.
     row_order: Callable[[Obj], Any] | None = None

@@ -32,62 +32,63 @@ EMPTY = "must be non-empty"
 INVALID_IP_MESSAGE = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
 
 
-def regex_error(sentence: str, pattern: str, *examples: str) -> str:
+def regex_error(message: str, pattern: str, *examples: str) -> str:
     """Formats a validation message with examples and the regex, exactly like upstream (double space included)."""
     if not examples:
-        return f"{sentence} (regex used for validation is '{pattern}')"
-    shown = " or ".join(f"'{example}', " for example in examples)
-    return f"{sentence} (e.g. {shown}regex used for validation is '{pattern}')"
+        return f"{message} (regex used for validation is '{pattern}')"
+    examples_text = " or ".join(f"'{example}', " for example in examples)
+    return f"{message} (e.g. {examples_text}regex used for validation is '{pattern}')"
 
 
-def _length(value: str) -> int:
+def _byte_length(value: str) -> int:
     return len(value) if value.isascii() else len(value.encode("utf-8", "surrogatepass"))
 
 
-def _rule(pattern: str, sentence: str, *examples: str, limit: int = 0, unit: str = "characters") -> Check:
+def _regex_check(pattern: str, message: str, *examples: str, limit: int = 0, unit: str = "characters") -> Check:
     """A check by a regular expression, and if `limit` is not 0 by length, which upstream counts in bytes."""
-    matches, complaint = re.compile(pattern, re.ASCII).fullmatch, regex_error(sentence, pattern, *examples)
+    matches = re.compile(pattern, re.ASCII).fullmatch
+    error = regex_error(message, pattern, *examples)
     too_long = f"must be no more than {limit} {unit}"
 
     def check(value: str) -> list[str]:
-        found = [too_long] if limit and _length(value) > limit else []
-        return found if matches(value) else [*found, complaint]
+        errors = [too_long] if limit and _byte_length(value) > limit else []
+        return errors if matches(value) else [*errors, error]
 
     return check
 
 
-_label = _rule(
+_label = _regex_check(
     LABEL,
     "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', "
     "and must start and end with an alphanumeric character",
     *("my-name", "123-abc"),
     limit=63,
 )
-dns1123_subdomain = _rule(SUBDOMAIN, _SUBDOMAIN_MESSAGE, "example.com", limit=253)
-_key_prefix = _rule(SUBDOMAIN, _SUBDOMAIN_MESSAGE, "example.com", limit=253, unit="bytes")
-_key_name = _rule(_KEY, _KEY_MESSAGE, "MyName", "my.name", "123-abc", limit=63, unit="bytes")
-dns1123_subdomain_with_underscore = _rule(
+dns1123_subdomain = _regex_check(SUBDOMAIN, _SUBDOMAIN_MESSAGE, "example.com", limit=253)
+_key_prefix = _regex_check(SUBDOMAIN, _SUBDOMAIN_MESSAGE, "example.com", limit=253, unit="bytes")
+_key_name = _regex_check(_KEY, _KEY_MESSAGE, "MyName", "my.name", "123-abc", limit=63, unit="bytes")
+dns1123_subdomain_with_underscore = _regex_check(
     _LABEL_UNDERSCORE + r"(\." + _LABEL_UNDERSCORE + ")*",
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', "
     "and must start and end with an alphanumeric character",
     "example.com",
     limit=253,
 )
-dns1035_label = _rule(
+dns1035_label = _regex_check(
     "[a-z]([-a-z0-9]*[a-z0-9])?",
     "a DNS-1035 label must consist of lower case alphanumeric characters or '-', "
     "start with an alphabetic character, and end with an alphanumeric character",
     *("my-name", "abc-123"),
     limit=63,
 )
-wildcard_dns1123_subdomain = _rule(
+wildcard_dns1123_subdomain = _regex_check(
     r"\*\." + SUBDOMAIN,
     "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist "
     "of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character",
     "*.example.com",
     limit=253,
 )
-label_value = _rule(
+label_value = _regex_check(
     f"({_KEY})?",
     "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', "
     "and must start and end with an alphanumeric character",
@@ -96,37 +97,39 @@ label_value = _rule(
     unit="bytes",
 )
 _HEADER = "a valid HTTP header must consist of alphanumeric characters or '-'"
-http_header_name = _rule("[-A-Za-z0-9]+", _HEADER, "X-Header-Name")
-percent = _rule("[0-9]+%", "a valid percent string must be a numeric string followed by an ending '%'", "1%", "93%")
-http_path = _rule(r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+", "Invalid path")
+http_header_name = _regex_check("[-A-Za-z0-9]+", _HEADER, "X-Header-Name")
+percent = _regex_check(
+    "[0-9]+%", "a valid percent string must be a numeric string followed by an ending '%'", "1%", "93%"
+)
+http_path = _regex_check(r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+", "Invalid path")
 _CONFIG_KEY = "a valid config key must consist of alphanumeric characters, '-', '_' or '.'"
-_config_map_key = _rule("[-._a-zA-Z0-9]+", _CONFIG_KEY, "key.name", "KEY_NAME", "key-name", limit=253)
+_config_map_key = _regex_check("[-._a-zA-Z0-9]+", _CONFIG_KEY, "key.name", "KEY_NAME", "key-name", limit=253)
 
 
 def dns1123_label(value: str) -> list[str]:
-    found = _label(value)
-    return [*found[:-1], "must not contain dots"] if "." in value and _subdomain_re.fullmatch(value) else found
+    errors = _label(value)
+    return [*errors[:-1], "must not contain dots"] if "." in value and _subdomain_re.fullmatch(value) else errors
 
 
 def kind(value: str) -> list[str]:
-    wrong = dns1035_label(value.lower())
-    return [f"may have mixed case, but should otherwise match: {','.join(wrong)}"] if wrong else []
+    errors = dns1035_label(value.lower())
+    return [f"may have mixed case, but should otherwise match: {','.join(errors)}"] if errors else []
 
 
 def qualified_name(value: str) -> list[str]:
     """Validates a qualified name (label or annotation key, finalizer, resource name): `[DNS prefix/]name`."""
     prefix, slash, name = value.rpartition("/")
-    found: list[str] = []
+    errors: list[str] = []
     if "/" in prefix:
-        complaint = regex_error(_KEY_MESSAGE, _KEY, "MyName", "my.name", "123-abc")
+        error = regex_error(_KEY_MESSAGE, _KEY, "MyName", "my.name", "123-abc")
         optional = " with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
-        return [f"a valid label key {complaint}{optional}"]
+        return [f"a valid label key {error}{optional}"]
     if slash:
-        found += [f"prefix part {complaint}" for complaint in (_key_prefix(prefix) if prefix else [EMPTY])]
+        errors += [f"prefix part {error}" for error in (_key_prefix(prefix) if prefix else [EMPTY])]
     if not name:
-        found.append(f"name part {EMPTY}")
-    found += [f"name part {complaint}" for complaint in _key_name(name)]
-    return found
+        errors.append(f"name part {EMPTY}")
+    errors += [f"name part {error}" for error in _key_name(name)]
+    return errors
 
 
 def path_segment(value: str) -> list[str]:
@@ -137,33 +140,35 @@ def path_segment(value: str) -> list[str]:
 
 
 def config_map_key(value: str) -> list[str]:
-    found = _config_map_key(value)
+    errors = _config_map_key(value)
     if value in {".", ".."}:
-        found.append(f"must not be '{value}'")
+        errors.append(f"must not be '{value}'")
     elif value.startswith(".."):
-        found.append("must not start with '..'")
-    return found
+        errors.append("must not start with '..'")
+    return errors
 
 
 def environment_name(value: str) -> list[str]:
     """Validates an environment variable name; since 1.34 any printable ASCII except `=` is allowed."""
-    found = [] if value else [f"environment variable name {EMPTY}"]
+    errors = [] if value else [f"environment variable name {EMPTY}"]
     if not (value.isascii() and value.isprintable()) or "=" in value:
-        found.append("a valid environment variable name must consist only of printable ASCII characters other than '='")
-    return found
+        errors.append(
+            "a valid environment variable name must consist only of printable ASCII characters other than '='"
+        )
+    return errors
 
 
 def port_name(value: str) -> list[str]:
-    found = [] if _length(value) <= 15 else ["must be no more than 15 characters"]
+    errors = [] if _byte_length(value) <= 15 else ["must be no more than 15 characters"]
     if not _port_characters_re.fullmatch(value):
-        found.append("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)")
+        errors.append("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)")
     if not any("a" <= character <= "z" for character in value):
-        found.append("must contain at least one letter (a-z)")
+        errors.append("must contain at least one letter (a-z)")
     if "--" in value:
-        found.append("must not contain consecutive hyphens")
+        errors.append("must not contain consecutive hyphens")
     if value.startswith("-") or value.endswith("-"):
-        found.append("must not begin or end with a hyphen")
-    return found
+        errors.append("must not begin or end with a hyphen")
+    return errors
 
 
 def in_range(value: int, low: int, high: int) -> list[str]:
@@ -215,26 +220,26 @@ def _ip_address(value: str) -> tuple[str, ...]:
 
 def canonical_ip_address(value: str) -> list[str]:
     """Validates an IP address in a newer field, which must be in canonical form."""
-    found = ip_address(value)
-    if not found and str(ipaddress.ip_address(value)) != value:
-        found = [f'must be in canonical form ("{ipaddress.ip_address(value)}")']
-    return found
+    errors = ip_address(value)
+    if not errors and str(ipaddress.ip_address(value)) != value:
+        errors = [f'must be in canonical form ("{ipaddress.ip_address(value)}")']
+    return errors
 
 
 def cidr(value: str) -> list[str]:
     """Validates a CIDR in a legacy field, which need not be in canonical form."""
-    sentence = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
+    message = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
     address, _, length = value.partition("/")
-    complaints = ip_address(address)
+    errors = ip_address(address)
     if (
         (bits := parse_unsigned(length)) is None
         or bits > (128 if ":" in address else 32)
-        or complaints == [INVALID_IP_MESSAGE]
+        or errors == [INVALID_IP_MESSAGE]
     ):
-        return [sentence]
-    if complaints == ["must not have leading 0s"] or (len(length) > 1 and length.startswith("0")):
+        return [message]
+    if errors == ["must not have leading 0s"] or (len(length) > 1 and length.startswith("0")):
         return ["must not have leading 0s in IP or prefix length"]
-    if complaints:
+    if errors:
         return ["must not have an IPv4-mapped IPv6 address"]
     network = ipaddress.ip_interface(value).network
     if network.network_address != ipaddress.ip_interface(value).ip:
@@ -245,9 +250,9 @@ def cidr(value: str) -> list[str]:
 def interface_address(value: str) -> list[str]:
     """Validates an IP address with a prefix length, such as 10.9.8.7/24, in canonical form."""
     try:
-        given = ipaddress.ip_interface(value) if "/" in value else None
+        interface = ipaddress.ip_interface(value) if "/" in value else None
     except ValueError:
-        given = None
-    if given is None:
+        interface = None
+    if interface is None:
         return ["must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)"]
-    return [] if str(given) == value else [f'must be in canonical form ("{given}")']
+    return [] if str(interface) == value else [f'must be in canonical form ("{interface}")']

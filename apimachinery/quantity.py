@@ -9,10 +9,10 @@ import math
 import re
 from functools import lru_cache, total_ordering
 
-from component_base.free_memory import empty_at_rest
+from component_base.free_memory import clear_when_idle
 
 _NANO = 10**9
-_SHAPE = re.compile(r"([+-]?)([0-9]*)(?:\.([0-9]*))?([eEinumkKMGTP]*[-+]?[0-9]*)", re.ASCII)
+_PATTERN = re.compile(r"([+-]?)([0-9]*)(?:\.([0-9]*))?([eEinumkKMGTP]*[-+]?[0-9]*)", re.ASCII)
 _BINARY = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
 _DECIMAL = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
 _BINARY_SUFFIX = {exponent: suffix for suffix, exponent in _BINARY.items()} | {0: ""}
@@ -51,14 +51,14 @@ class Quantity:
 
     def value(self) -> int:
         """Returns the value in whole units, rounded away from zero."""
-        return _divided(self._nano, _NANO)
+        return _divide_round_up(self._nano, _NANO)
 
     def milli_value(self) -> int:
         """Returns the value in milli-units, rounded away from zero."""
-        return _divided(self._nano, 10**6)
+        return _divide_round_up(self._nano, 10**6)
 
     @property
-    def looks_whole(self) -> bool:
+    def is_integral(self) -> bool:
         """Whether the amount is an integer after it was rounded up to thousandths."""
         return self.milli_value() % 1000 == 0
 
@@ -66,7 +66,7 @@ class Quantity:
         """Rounds up to whole thousandths; keeps the notation."""
         if self._nano % 10**6 == 0:
             return self
-        return Quantity(_divided(self._nano, 10**6) * 10**6, self.format)
+        return Quantity(_divide_round_up(self._nano, 10**6) * 10**6, self.format)
 
     def nano_value(self) -> int:
         return self._nano
@@ -115,14 +115,18 @@ class Quantity:
         if self._nano == 0:
             return "0"
         if self.format == BINARY_SI and abs(self._nano) >= 1024 * _NANO and self._nano % _NANO == 0:
-            value, exponent = self._nano // _NANO, 0
+            value = self._nano // _NANO
+            exponent = 0
             while value % 1024 == 0 and exponent < 60:
-                value, exponent = value // 1024, exponent + 10
+                value = value // 1024
+                exponent = exponent + 10
             return f"{value}{_BINARY_SUFFIX[exponent]}"
-        value, exponent = self._nano, -9
+        value = self._nano
+        exponent = -9
         top = _MAX_EXPONENT if self.format == DECIMAL_EXPONENT else 18
         while value % 1000 == 0 and exponent < top:
-            value, exponent = value // 1000, exponent + 3
+            value = value // 1000
+            exponent = exponent + 3
         if self.format == DECIMAL_EXPONENT:
             return f"{value}e{exponent}" if exponent else str(value)
         return f"{value}{_DECIMAL_SUFFIX[exponent]}"
@@ -131,12 +135,12 @@ class Quantity:
 ZERO = Quantity(0)
 
 
-def _divided(value: int, by: int) -> int:
+def _divide_round_up(value: int, divisor: int) -> int:
     """Integer division rounded away from zero."""
-    return -(-value // by) if value >= 0 else value // by
+    return -(-value // divisor) if value >= 0 else value // divisor
 
 
-def _suffix(suffix: str) -> tuple[int, int, str]:
+def _parse_suffix(suffix: str) -> tuple[int, int, str]:
     """Base, exponent and notation of a suffix."""
     if suffix in _BINARY:
         return 2, _BINARY[suffix], BINARY_SI
@@ -156,7 +160,7 @@ def _suffix(suffix: str) -> tuple[int, int, str]:
 def scale_of(text: str) -> float:
     """Returns the decimal scale of upstream's int64 representation of a quantity; -inf if it has none."""
     _, whole, fraction, suffix = _split(text)
-    base, exponent, _ = _suffix(suffix)
+    base, exponent, _ = _parse_suffix(suffix)
     if base == 2:
         return 0 if not fraction and len(whole) + exponent * 3 // 10 <= 14 else -math.inf
     scale = exponent - len(fraction)
@@ -165,7 +169,7 @@ def scale_of(text: str) -> float:
 
 def _split(text: str) -> tuple[str, str, str, str]:
     """Sign, digits before and after the point, and suffix."""
-    match = _SHAPE.fullmatch(text) if 0 < len(text) <= _MAX_LENGTH else None
+    match = _PATTERN.fullmatch(text) if 0 < len(text) <= _MAX_LENGTH else None
     if match is None:
         raise ValueError(_WRONG_FORMAT)
     sign, whole, fraction, suffix = match.groups()
@@ -175,26 +179,28 @@ def _split(text: str) -> tuple[str, str, str, str]:
 @lru_cache(maxsize=8192)
 def _parse(text: str) -> Quantity:
     sign, whole, fraction, suffix = _split(text)
-    base, exponent, notation = _suffix(suffix)
+    base, exponent, notation = _parse_suffix(suffix)
     digits = int(whole + fraction)
     if digits == 0:
         return Quantity(0, notation)
     if base == 2:
-        numerator, denominator = digits * _NANO << exponent, 10 ** len(fraction)
+        numerator = digits * _NANO << exponent
+        denominator = 10 ** len(fraction)
     else:
         power = exponent - len(fraction) + 9
-        numerator, denominator = digits * 10 ** max(power, 0), 10 ** max(-power, 0)
+        numerator = digits * 10 ** max(power, 0)
+        denominator = 10 ** max(-power, 0)
     nano = -(-numerator // denominator)
     if notation == BINARY_SI:
         nano = min(nano, _MAX_BINARY)
         if nano < _NANO:
             notation = DECIMAL_SI
     is_short = digits & 7 != 0 if base == 2 else whole != "0" and digits % 1000 != 0
-    kept = text if is_short and scale_of(text) % 3 == 0 else ""  # others are stored in canonical form
-    return Quantity(-nano if sign == "-" else nano, notation, kept)
+    original_text = text if is_short and scale_of(text) % 3 == 0 else ""  # others are stored in canonical form
+    return Quantity(-nano if sign == "-" else nano, notation, original_text)
 
 
-empty_at_rest(_parse.cache_clear)
+clear_when_idle(_parse.cache_clear)
 
 
 def canonical(text: str | int | float) -> str:

@@ -31,7 +31,7 @@ VERB_SETS = {
     "none": (),
 }
 STORAGE_ROOT = "/registry"
-PLAIN = Kind()
+DEFAULT_STRATEGY = Kind()
 Convert = Callable[[Sequence[Obj]], Coroutine[Any, Any, list[Obj]]]
 
 
@@ -71,7 +71,7 @@ class ResourceInfo:
     etcd_prefix: str = ""
     #: The CRD version of a custom resource; None for built-in ones.
     custom: CustomKind | None = None
-    strategy: Kind = PLAIN
+    strategy: Kind = DEFAULT_STRATEGY
     #: For an alpha or beta version of a stable kind: the version used for admission and validation.
     stable: ResourceInfo | None = None
     api_version: str = field(init=False)
@@ -93,7 +93,7 @@ class ResourceInfo:
             "group_resource": f"{self.plural}.{self.group}" if self.group else self.plural,
             "is_stored": "watch" in self.verbs,
             "gvk": GroupVersionKind(self.group, self.version, self.kind),
-            "_subresources": {one.name: one for one in self.subresources},
+            "_subresources": {subresource.name: subresource for subresource in self.subresources},
         }
         for name, value in derived.items():
             object.__setattr__(self, name, value)
@@ -164,7 +164,7 @@ class CustomKind(Protocol):
     def convert(self) -> Convert | None: ...
     def raw_schema(self) -> Obj | None: ...
     @property
-    def typed(self) -> Field: ...
+    def apply_type(self) -> Field: ...
     def prune(self, obj: Obj, findings: DecodeReport | None = None) -> Obj: ...
     def read(self, stored: Obj) -> Obj: ...
-    def renamed(self, obj: Obj) -> Obj: ...
+    def convert_without_webhook(self, obj: Obj) -> Obj: ...

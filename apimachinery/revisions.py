@@ -8,5 +8,5 @@ def parse(text: str) -> int:
     """Parses a resourceVersion. Raises ValueError with upstream's message."""
     if (number := parse_unsigned(text)) is not None and number < UINT64_LIMIT:
         return number
-    wrong = "invalid syntax" if number is None else "value out of range"
-    raise ValueError(f"strconv.ParseUint: parsing {quote(text)}: {wrong}")
+    reason = "invalid syntax" if number is None else "value out of range"
+    raise ValueError(f"strconv.ParseUint: parsing {quote(text)}: {reason}")

@@ -23,27 +23,27 @@ class ScalePaths:
 
     def replicas(self, obj: Obj) -> int | None:
         """Returns the value at specReplicasPath, or None if absent. Raises `WrongTypeError`."""
-        return at(obj, self.spec, int)
+        return nested_value(obj, self.spec, int)
 
     def status_replicas(self, obj: Obj) -> int:
-        return at(obj, self.status, int) or 0
+        return nested_value(obj, self.status, int) or 0
 
     def selector_text(self, obj: Obj) -> str:
-        return (at(obj, self.selector, str) or "") if self.selector else ""
+        return (nested_value(obj, self.selector, str) or "") if self.selector else ""
 
     def set_replicas(self, obj: Obj, count: int) -> None:
-        *way, last = _names(self.spec)
-        for name in way:
+        *parents, last = _names(self.spec)
+        for name in parents:
             inner = obj.get(name)
             inner = obj[name] = dict(inner) if isinstance(inner, dict) else {}
             obj = inner
         obj[last] = count
 
     def check_spec(self, obj: Obj) -> Errors:
-        return _count(obj, self.spec)
+        return _validate_replicas(obj, self.spec)
 
     def check_status(self, obj: Obj) -> Errors:
-        yield from _count(obj, self.status)
+        yield from _validate_replicas(obj, self.status)
         try:
             self.selector_text(obj)
         except WrongTypeError as error:
@@ -54,34 +54,35 @@ def _names(path: str) -> list[str]:
     return path.removeprefix(".").split(".")
 
 
-def at(obj: Obj, path: str, kind: type) -> Any:
+def nested_value(obj: Obj, path: str, expected_type: type) -> Any:
     """The value at a path of names, None if absent or below a null. Raises WrongTypeError."""
     value: Any = obj
-    way = ""
+    prefix = ""
     for name in _names(path):
         if value is not None and not isinstance(value, dict):
-            raise _wrong(way, value, "map[string]interface{}")
+            raise _type_error(prefix, value, "map[string]interface{}")
         if value is None or name not in value:
             return None
-        way, value = f"{way}.{name}", value[name]
-    if type(value) is not kind:
-        raise _wrong(way, value, _GO_TYPES[kind])
+        prefix = f"{prefix}.{name}"
+        value = value[name]
+    if type(value) is not expected_type:
+        raise _type_error(prefix, value, _GO_TYPES[expected_type])
     return value
 
 
-def _wrong(way: str, value: Any, expected: str) -> WrongTypeError:
+def _type_error(prefix: str, value: Any, expected: str) -> WrongTypeError:
     actual = "<nil>" if value is None else _GO_TYPES.get(type(value), "[]interface {}")
-    return WrongTypeError(f"{way} accessor error: {value} is of the type {actual}, expected {expected}")
+    return WrongTypeError(f"{prefix} accessor error: {value} is of the type {actual}, expected {expected}")
 
 
-def _count(obj: Obj, path: str) -> Errors:
-    place = Path(path)
+def _validate_replicas(obj: Obj, path: str) -> Errors:
+    field_path = Path(path)
     try:
-        count = at(obj, path, int) or 0
+        count = nested_value(obj, path, int) or 0
     except WrongTypeError as error:
-        return [invalid(place, 0, str(error))]
+        return [invalid(field_path, 0, str(error))]
     if count < 0:
-        return [invalid(place, count, "should be a non-negative integer")]
+        return [invalid(field_path, count, "should be a non-negative integer")]
     if count > _MAX_REPLICAS:
-        return [invalid(place, count, f"should be less than or equal to {_MAX_REPLICAS}")]
+        return [invalid(field_path, count, f"should be less than or equal to {_MAX_REPLICAS}")]
     return []

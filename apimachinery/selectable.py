@@ -53,15 +53,15 @@ class Selectable:
     #: The version has field names of its own: only aliases are accepted.
     only_aliases: bool = False
     #: False for cluster-scoped kinds that reject `metadata.namespace`; others accept it, and it matches nothing.
-    knows_namespace: bool = True
+    supports_namespace: bool = True
     #: Extract the fields per request instead of caching them: a busy hour brings thousands of Events, hardly any is
     #: ever selected, and the fields took as much memory as the objects.
-    is_read_when_asked: bool = False
+    is_lazy: bool = False
     #: The error for an unknown name.
-    complaint: str = "field label not supported: {name}"
+    unsupported_message: str = "field label not supported: {name}"
 
 
-def text(value: Any) -> str:
+def field_value_text(value: Any) -> str:
     if value is None:
         return ""
     if isinstance(value, bool):
@@ -69,19 +69,19 @@ def text(value: Any) -> str:
     return str(value)
 
 
-def in_spec(**fields: Any) -> Selectable:
+def selectable_spec_fields(**fields: Any) -> Selectable:
     """Declares fields of `spec` as selectable; each keyword gives a field's name and its value if absent."""
 
     def read(view: SpecView) -> dict[str, str]:
         spec = view.spec or {}
-        return {f"spec.{name}": text(spec.get(name, default)) for name, default in fields.items()}
+        return {f"spec.{name}": field_value_text(spec.get(name, default)) for name, default in fields.items()}
 
     return Selectable(SpecView, read)
 
 
-def in_status(**fields: Any) -> Selectable:
+def selectable_status_fields(**fields: Any) -> Selectable:
     def read(view: StatusView) -> dict[str, str]:
         status = view.status or {}
-        return {f"status.{name}": text(status.get(name, default)) for name, default in fields.items()}
+        return {f"status.{name}": field_value_text(status.get(name, default)) for name, default in fields.items()}
 
     return Selectable(StatusView, read)

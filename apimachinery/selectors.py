@@ -11,15 +11,15 @@ from msgspec import Struct
 
 from apimachinery import names
 from apimachinery.fields import FieldError, Path, aggregate, invalid, not_supported, quote
-from apimachinery.integers import int64
+from apimachinery.integers import parse_int64
 
 _TOKEN = re.compile(r"[ \t\r\n]*(!=|==|=|!|\(|\)|,|<|>|[^=!(),<> \t\r\n]+|$)")
 _SPECIAL = frozenset(("!=", "==", "=", "!", "(", ")", ",", "<", ">", ""))
 _OPERATORS = {"in": "in", "notin": "notin", "=": "=", "==": "==", "!=": "!=", ">": "gt", "<": "lt"}
 _BINARY_OPERATORS = "in, notin, =, ==, !=, gt, lt"
 _ALL_OPERATORS = ("=", "!=", "in", "notin", "==", "exists", "!", "gt", "lt")
-_SHOWN = {"in": " in ", "notin": " notin ", "=": "=", "==": "==", "!=": "!=", "gt": ">", "lt": "<"}
-EXPRESSIONS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!"}
+_OPERATOR_TEXT = {"in": " in ", "notin": " notin ", "=": "=", "==": "==", "!=": "!=", "gt": ">", "lt": "<"}
+EXPRESSION_OPERATORS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!"}
 
 
 class Requirement(Struct, frozen=True):
@@ -43,7 +43,8 @@ class Requirement(Struct, frozen=True):
         return value is not None and self._compares(value)
 
     def _compares(self, value: str) -> bool:
-        number, bound = int64(value), int64(self.values[0])
+        number = parse_int64(value)
+        bound = parse_int64(self.values[0])
         if number is None or bound is None:
             return False
         return number > bound if self.operator == "gt" else number < bound
@@ -56,7 +57,7 @@ class Requirement(Struct, frozen=True):
         values = ",".join(sorted(self.values))
         if self.operator in ("in", "notin"):
             values = f"({values})"
-        return f"{self.key}{_SHOWN[self.operator]}{values}"
+        return f"{self.key}{_OPERATOR_TEXT[self.operator]}{values}"
 
 
 class Selector(Struct, frozen=True):
@@ -69,53 +70,54 @@ class Selector(Struct, frozen=True):
         if self.nothing:
             return False
         labels = labels or {}
-        return all(one.matches(labels) for one in self.requirements)
+        return all(term.matches(labels) for term in self.requirements)
 
     @property
     def is_everything(self) -> bool:
         return not self.requirements and not self.nothing
 
     def __str__(self) -> str:
-        return ",".join(str(one) for one in self.requirements)
+        return ",".join(str(term) for term in self.requirements)
 
 
 EVERYTHING = Selector()
 NOTHING = Selector(nothing=True)
 
 
-def _complaint(path: Path, value: str, found: list[str]) -> list[FieldError]:
-    return [invalid(path, value, "; ".join(found))] if found else []
+def _as_errors(path: Path, value: str, messages: list[str]) -> list[FieldError]:
+    return [invalid(path, value, "; ".join(messages))] if messages else []
 
 
 def _value_errors(operator: str, values: tuple[str, ...]) -> list[FieldError]:
-    path, shown = Path("values"), list(values)
+    path = Path("values")
+    bad_value = list(values)
     match operator:
         case "in" | "notin" if not values:
-            return [invalid(path, shown, "for 'in', 'notin' operators, values set can't be empty")]
+            return [invalid(path, bad_value, "for 'in', 'notin' operators, values set can't be empty")]
         case "=" | "==" | "!=" if len(values) != 1:
-            return [invalid(path, shown, "exact-match compatibility requires one single value")]
+            return [invalid(path, bad_value, "exact-match compatibility requires one single value")]
         case "exists" | "!" if values:
-            return [invalid(path, shown, "values set must be empty for exists and does not exist")]
+            return [invalid(path, bad_value, "values set must be empty for exists and does not exist")]
         case "gt" | "lt" if len(values) != 1:
-            return [invalid(path, shown, "for 'Gt', 'Lt' operators, exactly one value is required")]
-        case "gt" | "lt" if int64(values[0]) is None:
+            return [invalid(path, bad_value, "for 'Gt', 'Lt' operators, exactly one value is required")]
+        case "gt" | "lt" if parse_int64(values[0]) is None:
             return [invalid(path.index(0), values[0], "for 'Gt', 'Lt' operators, the value must be an integer")]
     return []
 
 
 def requirement(key: str, operator: str, values: Iterable[str] = ()) -> Requirement:
     """Returns a validated label selector requirement. Raises ValueError that lists all errors."""
-    held = tuple(values)
-    errors = _complaint(Path("key"), key, names.qualified_name(key))
+    value_tuple = tuple(values)
+    errors = _as_errors(Path("key"), key, names.qualified_name(key))
     if operator in _ALL_OPERATORS:
-        errors += _value_errors(operator, held)
+        errors += _value_errors(operator, value_tuple)
     else:
         errors.append(not_supported(Path("operator"), operator, _ALL_OPERATORS))
-    for index, value in enumerate(held):
-        errors += _complaint(Path("values").index(index).key(key), value, names.label_value(value))
+    for index, value in enumerate(value_tuple):
+        errors += _as_errors(Path("values").index(index).key(key), value, names.label_value(value))
     if errors:
         raise ValueError(aggregate(errors))
-    return Requirement(key, operator, held)
+    return Requirement(key, operator, value_tuple)
 
 
 class _Parser:
@@ -135,12 +137,12 @@ class _Parser:
         return token
 
     def parse(self) -> Selector:
-        found: list[Requirement] = []
+        terms: list[Requirement] = []
         while (token := self._peek()) != "":
             if token in _SPECIAL and token != "!":
                 raise ValueError(f"found '{token}', expected: !, identifier, or 'end of string'")
             try:
-                found.append(self._requirement())
+                terms.append(self._parse_requirement())
             except ValueError as error:
                 raise ValueError(f"unable to parse requirement: {error}") from None
             token = self._next()
@@ -151,17 +153,17 @@ class _Parser:
             following = self._peek()
             if following in _SPECIAL and following != "!":
                 raise ValueError(f"found '{following}', expected: identifier after ','")
-        return Selector(tuple(sorted(found, key=lambda one: one.key)))
+        return Selector(tuple(sorted(terms, key=lambda term: term.key)))
 
-    def _requirement(self) -> Requirement:
+    def _parse_requirement(self) -> Requirement:
         key = self._next()
         absent = key == "!"
         if absent:
             key = self._next()
         if key in _SPECIAL:
             raise ValueError(f"found '{key}', expected: identifier")
-        if wrong := names.qualified_name(key):
-            raise ValueError(f"<nil>: Invalid value: {quote(key)}: {'; '.join(wrong)}")
+        if messages := names.qualified_name(key):
+            raise ValueError(f"<nil>: Invalid value: {quote(key)}: {'; '.join(messages)}")
         if absent:
             return requirement(key, "!")
         if self._peek() in ("", ","):
@@ -170,10 +172,10 @@ class _Parser:
         operator = _OPERATORS.get(token)
         if operator is None:
             raise ValueError(f"found '{token}', expected: {_BINARY_OPERATORS}")
-        values = self._values() if operator in ("in", "notin") else {self._exact_value()}
+        values = self._parse_values() if operator in ("in", "notin") else {self._parse_exact_value()}
         return requirement(key, operator, sorted(values))
 
-    def _exact_value(self) -> str:
+    def _parse_exact_value(self) -> str:
         if self._peek() in ("", ","):
             return ""
         token = self._next()
@@ -181,18 +183,18 @@ class _Parser:
             raise ValueError(f"found '{token}', expected: identifier")
         return token
 
-    def _values(self) -> set[str]:
+    def _parse_values(self) -> set[str]:
         token = self._next()
         if token != "(":
             raise ValueError(f"found '{token}' expected: '('")
         if self._peek() in _SPECIAL and self._peek() not in (",", ")"):
             raise ValueError(f"found '{self._peek()}', expected: ',', ')' or identifier")
-        found: set[str] = set()
+        values: set[str] = set()
         while True:
-            found.add("" if self._peek() in (",", ")") else self._next())
+            values.add("" if self._peek() in (",", ")") else self._next())
             token = self._next()
             if token == ")":
-                return found
+                return values
             if token != ",":
                 raise ValueError(f"found '{token}', expected: ',' or ')'")
 
@@ -211,13 +213,13 @@ def from_label_selector(selector: Mapping[str, Any] | None) -> Selector:
     """A `metav1.LabelSelector`: absent matches nothing, empty matches everything. ValueError if it is malformed."""
     if selector is None:
         return NOTHING
-    found = [requirement(key, "=", [value]) for key, value in (selector.get("matchLabels") or {}).items()]
-    found.extend(_expression(expression) for expression in selector.get("matchExpressions") or ())
-    return Selector(tuple(sorted(found, key=lambda one: one.key)))
+    terms = [requirement(key, "=", [value]) for key, value in (selector.get("matchLabels") or {}).items()]
+    terms.extend(_from_expression(expression) for expression in selector.get("matchExpressions") or ())
+    return Selector(tuple(sorted(terms, key=lambda term: term.key)))
 
 
-def _expression(expression: Mapping[str, Any]) -> Requirement:
-    operator = EXPRESSIONS.get(expression.get("operator", ""))
+def _from_expression(expression: Mapping[str, Any]) -> Requirement:
+    operator = EXPRESSION_OPERATORS.get(expression.get("operator", ""))
     if operator is None:
         raise ValueError(f"{quote(expression.get('operator', ''))} is not a valid label selector operator")
     return requirement(expression.get("key", ""), operator, expression.get("values") or ())
@@ -238,15 +240,16 @@ class FieldSelector(Struct, frozen=True):
 
     def matches(self, fields: Mapping[str, str]) -> bool:
         """Returns whether the field values satisfy all requirements; missing fields count as empty."""
-        return all((fields.get(one.field, "") == one.value) == (one.operator == "=") for one in self.requirements)
+        return all((fields.get(term.field, "") == term.value) == (term.operator == "=") for term in self.requirements)
 
     def __str__(self) -> str:
         escaped = str.maketrans({sign: f"\\{sign}" for sign in "\\,="})
-        return ",".join(f"{one.field}{one.operator}{one.value.translate(escaped)}" for one in self.requirements)
+        return ",".join(f"{term.field}{term.operator}{term.value.translate(escaped)}" for term in self.requirements)
 
 
 def _unescaped(value: str) -> str:
-    out, characters = [], iter(value)
+    out = []
+    characters = iter(value)
     for char in characters:
         if char in ",=":
             raise ValueError(f"invalid field selector: unescaped character in value: {ord(char)}")
@@ -260,12 +263,12 @@ def _unescaped(value: str) -> str:
 
 def parse_fields(text: str) -> FieldSelector:
     """The selector of a `fieldSelector` query parameter; ValueError on bad syntax."""
-    found = []
+    terms = []
     for term in sorted(re.findall(r"(?:[^\\,]|\\.|\\$)+", text, re.DOTALL)):
         match = re.search(r"!=|==|=", term)
         if match is None:
             raise ValueError(f"invalid selector: '{text}'; can't understand '{term}'")
         operator = "!=" if match.group() == "!=" else "="
         value = _unescaped(term[match.end() :])
-        found.append(FieldRequirement(term[: match.start()], operator, value))
-    return FieldSelector(tuple(found))
+        terms.append(FieldRequirement(term[: match.start()], operator, value))
+    return FieldSelector(tuple(terms))

@@ -7,24 +7,24 @@ import re
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 
-from component_base.free_memory import empty_at_rest
+from component_base.free_memory import clear_when_idle
 
-_SHAPE = re.compile(
+_RFC3339 = re.compile(
     r"(\d{4})-(\d\d)-(\d\d)[Tt](\d\d):(\d\d):(\d\d)(?:[.,](\d+))?(?:[Zz]|([+-])(\d\d):(\d\d))", re.ASCII
 )
 _DAY = "(?:(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31)"
 #: The API's own format, except for leap days; needs no parsing.
-PLAIN = re.compile(rf"[1-9][0-9]{{3}}-{_DAY}T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9]Z")
-PLAIN_MICRO = re.compile(rf"{PLAIN.pattern[:-1]}\.[0-9]{{6}}Z")
+CANONICAL = re.compile(rf"[1-9][0-9]{{3}}-{_DAY}T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9]Z")
+CANONICAL_MICRO = re.compile(rf"{CANONICAL.pattern[:-1]}\.[0-9]{{6}}Z")
 _MICRO = re.compile(r"\.[0-9]{6}(?:[zZ]|[+-][0-9:]+)$")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 #: The seconds in which the years 1 and 9999 begin and end.
-_FIRST, _LAST = -62_135_596_800, 253_402_300_799
+_MIN_SECONDS, _MAX_SECONDS = -62_135_596_800, 253_402_300_799
 
 
 def format(now: float) -> str:
     """Formats Unix seconds as `2026-01-02T03:04:05Z`. Truncates fractions like metav1.Time; years are 1 to 9999."""
-    return _format(now // 1 if _FIRST < now < _LAST else min(max(now, _FIRST), _LAST))
+    return _format(now // 1 if _MIN_SECONDS < now < _MAX_SECONDS else min(max(now, _MIN_SECONDS), _MAX_SECONDS))
 
 
 @lru_cache(maxsize=64)
@@ -33,7 +33,7 @@ def _format(second: float) -> str:
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ") if moment.year >= 1000 else moment.isoformat()[:19] + "Z"
 
 
-empty_at_rest(_format.cache_clear)  # few strings, but each can pin a megabyte allocated under load
+clear_when_idle(_format.cache_clear)  # few strings, but each can pin a megabyte allocated under load
 
 
 def format_micro(now: float) -> str:
@@ -43,9 +43,9 @@ def format_micro(now: float) -> str:
     return f"{format(seconds)[:-1]}.{rest:06d}Z"
 
 
-def nanoseconds(text: str) -> int:
+def parse_nanoseconds(text: str) -> int:
     """Parses an RFC 3339 time in any zone to nanoseconds since the epoch. Raises ValueError."""
-    match = _SHAPE.fullmatch(text)
+    match = _RFC3339.fullmatch(text)
     if match is None or int(match[9] or 0) > 24 or int(match[10] or 0) > 60:
         raise ValueError(f"{text!r} is not a time of the form 2006-01-02T15:04:05Z")
     year, month, day, hour, minute, second = map(int, match.groups()[:6])
@@ -59,25 +59,25 @@ def canonical(text: str, micro: bool) -> str | None:
 
     Returns None for Go's zero time, which means unset. Raises ValueError.
     """
-    total = nanoseconds(text)
+    total = parse_nanoseconds(text)
     seconds, rest = divmod(total, 10**9)
-    if (micro and not _MICRO.search(text)) or not _FIRST <= seconds <= _LAST:
+    if (micro and not _MICRO.search(text)) or not _MIN_SECONDS <= seconds <= _MAX_SECONDS:
         raise ValueError(f"{text!r} is not a time of the form 2006-01-02T15:04:05{'.000000' * micro}Z")
-    if seconds == _FIRST and rest == 0:
+    if seconds == _MIN_SECONDS and rest == 0:
         return None
     return f"{format(seconds)[:-1]}.{rest // 1000:06d}Z" if micro else format(seconds)
 
 
 def parse(text: str) -> float:
     """Seconds since the epoch for an RFC 3339 time in any zone. Raises ValueError for other texts."""
-    return datetime.fromisoformat(text).timestamp() if PLAIN.fullmatch(text) else nanoseconds(text) / 10**9
+    return datetime.fromisoformat(text).timestamp() if CANONICAL.fullmatch(text) else parse_nanoseconds(text) / 10**9
 
 
-def parse_or(text: object, otherwise: float) -> float:
+def parse_or(text: object, default: float) -> float:
     """The time in a field, or `default` if the field is absent or unreadable."""
     if not isinstance(text, str) or not text:
-        return otherwise
+        return default
     try:
         return parse(text)
     except ValueError:
-        return otherwise
+        return default

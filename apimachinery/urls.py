@@ -4,17 +4,17 @@ import re
 from urllib.parse import SplitResult, urlsplit
 
 #: Python's parser drops some control characters, and does not look at escapes.
-_BROKEN = re.compile(r"[\x00-\x1f\x7f]|%(?![0-9a-fA-F]{2})")
+_INVALID_CHARACTERS = re.compile(r"[\x00-\x1f\x7f]|%(?![0-9a-fA-F]{2})")
 
 
-def parts(text: str, may_be_relative: bool = False) -> SplitResult:
+def split_url(text: str, may_be_relative: bool = False) -> SplitResult:
     """Parses and validates an absolute URL or path; with `may_be_relative`, also a relative URL. Raises ValueError."""
-    if _BROKEN.search(text.partition("?")[0]) or not text.isprintable():
+    if _INVALID_CHARACTERS.search(text.partition("?")[0]) or not text.isprintable():
         raise ValueError("invalid control character or percent escape in URL")
-    found = urlsplit(text)
-    _ = found.port  # raises ValueError unless it is a number
-    if " " in found.netloc:
+    url = urlsplit(text)
+    _ = url.port  # raises ValueError unless it is a number
+    if " " in url.netloc:
         raise ValueError("invalid space in host name")
-    if not (found.scheme or text.startswith("/") or may_be_relative):
+    if not (url.scheme or text.startswith("/") or may_be_relative):
         raise ValueError("must be an absolute URL or an absolute path")
-    return found
+    return url

@@ -13,11 +13,11 @@ class User(Struct, frozen=True):
     uid: str = ""
     extra: Mapping[str, tuple[str, ...]] = {}
 
-    def info(self) -> Obj:
+    def to_user_info(self) -> Obj:
         """A `UserInfo` of authentication.k8s.io, without empty fields."""
         extra = {key: list(values) for key, values in self.extra.items()}
-        found = {"username": self.name, "uid": self.uid, "groups": list(self.groups), "extra": extra}
-        return {name: value for name, value in found.items() if value}
+        fields = {"username": self.name, "uid": self.uid, "groups": list(self.groups), "extra": extra}
+        return {name: value for name, value in fields.items() if value}
 
 
 ANONYMOUS = User("system:anonymous", ("system:unauthenticated",))

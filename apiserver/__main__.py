@@ -21,11 +21,11 @@ from apiserver.assembly import ServerComponents
 from apiserver.authn.options import client_ca_files
 from apiserver.workers import Worker
 from component_base import event_loop_metrics, logs
+from component_base.busy_polling import BusyPoller, has_cpu_to_spare
 from component_base.clock import SystemClock
 from component_base.flags import fail
-from component_base.hosts import authority
-from component_base.linux import memory_file
-from component_base.polling import Polling, has_cpu_to_spare
+from component_base.hosts import join_host_port
+from component_base.linux import create_memfd
 from component_base.tasks import first_of, run_service, run_until, spawn
 from serving import component_flags
 from serving.http_server import HttpsServer
@@ -36,84 +36,88 @@ STOP_SECONDS = 2.0
 WORKER_DRAIN_SECONDS = 4 * 3600.0
 
 
-async def serve(chosen: options.Options, worker: Worker, most: int, stop: asyncio.Event) -> int:
+async def serve(server_options: options.Options, worker: Worker, max_workers: int, stop: asyncio.Event) -> int:
     """Runs one worker process until `stop` is set, and returns its exit code.
 
     `max_workers` is the maximum number of workers, including the first, which starts the others.
     """
     clock = SystemClock()
     try:
-        if chosen.values["check"]:
-            ServerComponents(chosen, clock)
+        if server_options.values["check"]:
+            ServerComponents(server_options, clock)
             return 0
-        assembly = ServerComponents(chosen, clock, worker)
+        components = ServerComponents(server_options, clock, worker)
     except (ValueError, OSError) as error:
         fail(options.PROGRAM, str(error))
-    values, address = chosen.values, chosen.values["bind-address"]
+    values, address = server_options.values, server_options.values["bind-address"]
     server = HttpsServer(
-        assembly.app,
+        components.app,
         address,
-        chosen.port,
+        server_options.port,
         Path(values["tls-cert-file"]),
         Path(values["tls-private-key-file"]),
         [Path(file) for file in client_ca_files(values)],
         clock=clock,
         any_certificate=True,
-        handshakes=component_flags.handshakes(values),
-        streams=component_flags.streams(values),
-        by_name=options.certificates_by_name(values["tls-sni-cert-key"]),
-        security="; ".join(values["strict-transport-security-directives"]),
-        polling=Polling(clock.monotonic) if has_cpu_to_spare() else None,
+        tls_options=component_flags.tls_options(values),
+        max_http2_streams=component_flags.max_http2_streams(values),
+        sni_certificates=options.certificates_by_name(values["tls-sni-cert-key"]),
+        hsts="; ".join(values["strict-transport-security-directives"]),
+        polling=BusyPoller(clock.monotonic) if has_cpu_to_spare() else None,
     )
-    server.state.leaving_chance = values["goaway-chance"]
-    background = [*assembly.start(), spawn(event_loop_metrics.watch_loop(clock), "watch the event loop")]
-    event_loop_metrics.watch_collector(clock)
-    keeping = spawn(stop.wait(), "wait for the end")
-    await run_until(stop, assembly.loaded())
+    server.state.goaway_chance = values["goaway-chance"]
+    background = [*components.start(), spawn(event_loop_metrics.monitor_loop_lag(clock), "watch the event loop")]
+    event_loop_metrics.monitor_gc(clock)
+    worker_pool_task = spawn(stop.wait(), "wait for the end")
+    await run_until(stop, components.wait_for_cache_sync())
     if not stop.is_set():
         try:
-            listener = listen(address, chosen.port) if worker.is_first else socket(fileno=worker.listener)
+            listener = listen(address, server_options.port) if worker.is_first else socket(fileno=worker.listener)
             await server.start(listener)
         except OSError as error:
             fail(options.PROGRAM, str(error))
-        answering = None if worker.is_alone else spawn(workers.serve_worker_metrics(worker), "metrics for workers")
-        spawn(assembly.bootstrap(server.port), "bootstrap")
-        await first_of(stop.wait(), assembly.ready.wait())
+        metrics_task = None if worker.is_alone else spawn(workers.serve_worker_metrics(worker), "metrics for workers")
+        spawn(components.bootstrap(server.port), "bootstrap")
+        await first_of(stop.wait(), components.ready.wait())
         if not stop.is_set():
             gc.freeze()
-            which = "" if worker.is_alone else f" (worker {worker.index})"
-            sys.stdout.write(f"apiserver: serving https://{authority(chosen.address, server.port)}{which}\n")
+            worker_suffix = "" if worker.is_alone else f" (worker {worker.index})"
+            sys.stdout.write(
+                f"apiserver: serving https://{join_host_port(server_options.address, server.port)}{worker_suffix}\n"
+            )
             sys.stdout.flush()
             if not worker.is_alone:
                 background.append(spawn(run_until(stop, workers.balance(worker, server.state)), "balance workers"))
             if worker.is_first and not worker.is_alone:
-                others = workers.WorkerPool(replace(worker, listener=listener.fileno()), most, clock)
-                background.append(keeping := spawn(run_until(stop, others.keep()), "keep workers"))
+                pool = workers.WorkerPool(replace(worker, listener=listener.fileno()), max_workers, clock)
+                background.append(worker_pool_task := spawn(run_until(stop, pool.run()), "keep workers"))
         await stop.wait()
-        if answering is not None:  # a new worker may reuse this index before this one has drained
-            answering.cancel()
-        await assembly.stopping()
+        if metrics_task is not None:  # a new worker may reuse this index before this one has drained
+            metrics_task.cancel()
+        await components.begin_shutdown()
         await clock.sleep(values["shutdown-delay-duration"])
-        assembly.end_watches()
-        leaves = not worker.is_first and os.getppid() == worker.parent
-        await server.stop(WORKER_DRAIN_SECONDS if leaves else STOP_SECONDS)
-        await asyncio.wait([keeping], timeout=STOP_SECONDS)
+        components.end_watches()
+        is_scaling_down = not worker.is_first and os.getppid() == worker.parent
+        await server.stop(WORKER_DRAIN_SECONDS if is_scaling_down else STOP_SECONDS)
+        await asyncio.wait([worker_pool_task], timeout=STOP_SECONDS)
     for task in background:
         task.cancel()
     await asyncio.wait(background)
-    await assembly.close()
+    await components.close()
     return 0
 
 
 def main() -> int:
-    chosen = options.parse()
-    if not chosen.values["check"]:
-        logs.setup("apiserver", chosen.values["v"], chosen.values["logging-format"])
-    most = max(chosen.values["workers"], chosen.values["most-workers"] or len(os.sched_getaffinity(0)))
-    if (worker := workers.worker_from_environment()) is not None or most == 1:
-        return run_service(lambda stop: serve(chosen, worker or Worker(), most, stop))
-    first = Worker(0, chosen.values["workers"], workers.open_mailboxes(most), memory_file())
-    return run_service(lambda stop: serve(chosen, first, most, stop))
+    server_options = options.parse()
+    if not server_options.values["check"]:
+        logs.setup("apiserver", server_options.values["v"], server_options.values["logging-format"])
+    max_workers = max(
+        server_options.values["workers"], server_options.values["most-workers"] or len(os.sched_getaffinity(0))
+    )
+    if (worker := workers.worker_from_environment()) is not None or max_workers == 1:
+        return run_service(lambda stop: serve(server_options, worker or Worker(), max_workers, stop))
+    first = Worker(0, server_options.values["workers"], workers.open_mailboxes(max_workers), create_memfd())
+    return run_service(lambda stop: serve(server_options, first, max_workers, stop))
 
 
 if __name__ == "__main__":

@@ -31,7 +31,7 @@ from apiserver.extensions.crd_controller import CRDController
 from apiserver.extensions.crd_registry import CRDRegistry
 from apiserver.flowcontrol import debug_endpoints
 from apiserver.flowcontrol.wiring import FlowControl
-from apiserver.health import ApiserverHealth, Check, PostStartHooks, logs_are_written, ping
+from apiserver.health import ApiserverHealth, Check, PostStartHooks, check_log, ping
 from apiserver.identity_lease import IdentityLeaseController
 from apiserver.interfaces import Authorizer
 from apiserver.kubernetes_service import KubernetesService
@@ -62,8 +62,8 @@ from apiserver.webhooks.service_resolver import ServiceResolver
 from apiserver.workers import Worker
 from component_base.clock import Clock
 from component_base.flags import Values
-from component_base.hosts import authority
-from component_base.metrics_text import publish
+from component_base.hosts import join_host_port
+from component_base.metrics_text import register_collector
 from component_base.rng import Rng, system_rng
 from component_base.rpc import RpcError
 from component_base.tasks import spawn
@@ -76,7 +76,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 #: /readyz reports etcd as down if it does not respond within this time.
-PROBE_SECONDS = 2.0
+ETCD_PROBE_TIMEOUT_SECONDS = 2.0
 BOOTSTRAP_RETRY_SECONDS = 1.0
 #: Ports of the other control plane services on this host; only ComponentStatus connects to them.
 CONTROLLER_MANAGER_PORT, SCHEDULER_PORT = 10257, 10259
@@ -85,13 +85,13 @@ CONTROLLER_MANAGER_PORT, SCHEDULER_PORT = 10257, 10259
 class ServerComponents:
     """All components of one apiserver. `app` is the ASGI app; `__main__.py` calls the methods in definition order."""
 
-    def __init__(self, chosen: Options, clock: Clock, worker: Worker | None = None) -> None:
+    def __init__(self, server_options: Options, clock: Clock, worker: Worker | None = None) -> None:
         """Creates the parts in order, from etcd outwards; each gets the ones before it.
 
         Raises ValueError or OSError with one clear sentence for unusable flags and files.
         """
-        values, rng = chosen.values, system_rng()
-        self._chosen = chosen
+        values, rng = server_options.values, system_rng()
+        self._options = server_options
         self._clock = clock
         self._worker = worker or Worker()
         self.ready = asyncio.Event()
@@ -99,92 +99,109 @@ class ServerComponents:
 
         # Objects
         self._encryption = EncryptionManager(values, clock)
-        self._etcd = EncryptedStore(values["etcd-servers"], chosen.etcd_tls, clock, self._encryption)
-        self._registry = Registry(self._etcd, chosen, clock, rng)
-        catalog, feed, objects = self._registry.catalog, self._registry.feed, self._registry.objects
-        self._kubernetes = KubernetesService(objects, self._etcd, chosen, clock)
-        self._upkeep = RepairController(objects, self._registry.services, clock, socket.gethostname())
+        self._etcd = EncryptedStore(values["etcd-servers"], server_options.etcd_tls, clock, self._encryption)
+        self._registry = Registry(self._etcd, server_options, clock, rng)
+        catalog, reflector, objects = self._registry.catalog, self._registry.reflector, self._registry.objects
+        self._kubernetes_service = KubernetesService(objects, self._etcd, server_options, clock)
+        self._repair = RepairController(objects, self._registry.services, clock, socket.gethostname())
 
         # Authentication and authorisation
-        self._issuers = authn.issuers(values, clock)
-        authenticator = authn.build(values, objects, clock, self._issuers)
+        self._oidc = authn.build_oidc(values, clock)
+        authenticator = authn.build(values, objects, clock, self._oidc)
         authorizer = self._authorizer = modes.build(values, objects, clock)
-        revocations = self._follow_revocations(authenticator)
+        revocations = self._watch_revocations(authenticator)
 
         # Admission. The writer gets it last, since admission reads objects through the registry.
         services = ServiceResolver(objects, rng)
         self._webhooks = WebhookClient(services)
-        parts = PluginDependencies(values, objects, authorizer, clock, rng, catalog, self._webhooks)
-        admitting = admission.build(parts, authorizer.rbac)
-        self._registry.writer.admission = self._admitting = admitting
+        dependencies = PluginDependencies(values, objects, authorizer, clock, rng, catalog, self._webhooks)
+        admission_chain = admission.build(dependencies, authorizer.rbac)
+        self._registry.writer.admission = self._admission = admission_chain
 
         # Verbs for resources
-        external = authority(values["external-hostname"] or chosen.address, chosen.port)
-        signed = tokens.build(values, objects, authenticator, authorizer, clock, external, rng, admitting)
-        kinds = CRDRegistry(feed, catalog, Converter(self._webhooks))
-        self._keeper = CRDController(feed, objects, self._registry.writer, kinds, clock)
+        external_address = join_host_port(values["external-hostname"] or server_options.address, server_options.port)
+        token_endpoints = tokens.build(
+            values, objects, authenticator, authorizer, clock, external_address, rng, admission_chain
+        )
+        crd_registry = CRDRegistry(reflector, catalog, Converter(self._webhooks))
+        self._crd_controller = CRDController(reflector, objects, self._registry.writer, crd_registry, clock)
         self._proxies = proxy.build(values, objects, rng)
-        self._health = self._checks()
-        core = self._core(signed, authorizer, rng)
+        self._health = self._build_health_checks()
+        context = self._build_handler_context(token_endpoints, authorizer, rng)
 
         # Other API servers, and all paths that are not resources
         self._aggregation = Aggregation(values, objects, catalog, services, clock)
-        discovery = Discovery(catalog, external, self._aggregation.discovery)
+        discovery = Discovery(catalog, external_address, self._aggregation.discovery)
         openapi = OpenApi(catalog, VERSION["gitVersion"], self._aggregation.openapi)
         self._post_start = PostStartHooks(self._aggregation.registered, openapi.check)
-        live = {traffic.PATH: core.traffic.answer, compactor.PATH: self._revisions, **zpages.pages(values, clock)}
+        debug_handlers = {
+            traffic.PATH: context.traffic.serve,
+            compactor.PATH: self._serve_revision_timeline,
+            **zpages.handlers(values, clock),
+        }
         directory = Path(values["log-dir"])
-        shell = NonResourceHandler(discovery, openapi, self._health, signed.documents, directory, self._worker, live)
+        non_resource = NonResourceHandler(
+            discovery, openapi, self._health, token_endpoints.documents, directory, self._worker, debug_handlers
+        )
 
         # The server, which limits and checks every request first
-        reads, writes = self._part("max-requests-inflight"), self._part("max-mutating-requests-inflight")
+        reads, writes = (
+            self._worker_share("max-requests-inflight"),
+            self._worker_share("max-mutating-requests-inflight"),
+        )
         limits = RequestLimits(reads, writes, values["request-timeout"])
-        self._flows = FlowControl(values, reads + writes, objects, feed, catalog, clock)
+        self._flow_control = FlowControl(values, reads + writes, objects, reflector, catalog, clock)
         self._auditing: Auditing | None = None
-        server = self._audited(values)
-        proxied = authn.header_names(values)
-        names = (*proxied.username, *proxied.uid, *proxied.group)
-        remembered = CachingAuthenticator(authenticator, clock, names, proxied.extra_prefix)
-        elsewhere, gate = self._aggregation.elsewhere, self._flows.gate
-        live |= debug_endpoints.pages(gate) if gate else {}
-        api = server(core, remembered, authorizer, shell, limits, elsewhere, gate, revocations)
-        publish(partial(api.in_flight.families, clock.monotonic))
+        server_factory = self._server_factory(values)
+        header_config = authn.request_header_config(values)
+        names = (*header_config.username, *header_config.uid, *header_config.group)
+        caching_authenticator = CachingAuthenticator(authenticator, clock, names, header_config.extra_prefix)
+        proxy_handler, gate = self._aggregation.proxy_handler, self._flow_control.limiter
+        debug_handlers |= debug_endpoints.handlers(gate) if gate else {}
+        api = server_factory(
+            context, caching_authenticator, authorizer, non_resource, limits, proxy_handler, gate, revocations
+        )
+        register_collector(partial(api.in_flight.families, clock.monotonic))
         self.app = dashboard.DashboardMiddleware(api)
 
-    def _follow_revocations(self, authenticator: RequestAuthenticator) -> Revocations:
+    def _watch_revocations(self, authenticator: RequestAuthenticator) -> Revocations:
         revocations = Revocations()
-        self._registry.feed.cache(require("v1", "configmaps")).listen(revocations.on_config_map)
+        self._registry.reflector.cache(require("v1", "configmaps")).listen(revocations.on_config_map)
         authenticator.tokens = UnrevokedTokens(authenticator.tokens, revocations)
         guard = CredentialGuard(revocations, self._registry.objects)
-        self._registry.feed.cache(require("v1", "nodes")).listen(guard.on_node)
+        self._registry.reflector.cache(require("v1", "nodes")).listen(guard.on_node)
         self._authorizer.guard = guard.denial
         return revocations
 
-    def _core(self, signed: TokenEndpoints, authorizer: Authorizer, rng: Rng) -> HandlerContext:
-        registry, connectors, key = self._registry, self._proxies.connectors, ("services", "proxy")
+    def _build_handler_context(
+        self, token_endpoints: TokenEndpoints, authorizer: Authorizer, rng: Rng
+    ) -> HandlerContext:
+        registry = self._registry
+        connectors = self._proxies.connectors
+        key = ("services", "proxy")
         return HandlerContext(
             registry.catalog,
-            registry.feed,
-            Lister(self._etcd, registry.feed),
+            registry.reflector,
+            Lister(self._etcd, registry.reflector),
             registry.writer,
             authorizer,
             self._clock,
             rng,
-            traffic.TrafficRecorder(self._clock, registry.feed.times),
-            answerers=dict(signed.answerers),
-            connectors=connectors | {key: dashboard.at_service(connectors[key], registry.objects)},
+            traffic.TrafficRecorder(self._clock, registry.reflector.metrics),
+            virtual_handlers=dict(token_endpoints.handlers),
+            connectors=connectors | {key: dashboard.wrap_service_proxy(connectors[key], registry.objects)},
             components={
                 "controller-manager": https_probe(CONTROLLER_MANAGER_PORT),
                 "scheduler": https_probe(SCHEDULER_PORT),
                 "etcd-0": self._health.checks["etcd"],
             },
-            min_request_timeout=self._chosen.values["min-request-timeout"],
+            min_request_timeout=self._options.values["min-request-timeout"],
         )
 
-    async def _revisions(self, exchange: HttpExchange) -> None:
-        await exchange.answer_object(200, {"marks": await compactor.revision_timeline(self._etcd, self._clock.now())})
+    async def _serve_revision_timeline(self, exchange: HttpExchange) -> None:
+        await exchange.respond_object(200, {"marks": await compactor.revision_timeline(self._etcd, self._clock.now())})
 
-    def _audited(self, values: Values) -> Callable[..., ApiServer]:
+    def _server_factory(self, values: Values) -> Callable[..., ApiServer]:
         """The server class; with an audit log if there is a policy for one."""
         if not values["audit-policy-file"]:
             return ApiServer
@@ -194,84 +211,89 @@ class ServerComponents:
         self._auditing = options.build(values, self._clock)
         return ApiServer if self._auditing is None else partial(audited_server.AuditedServer, self._auditing)
 
-    def _part(self, flag: str) -> int:
+    def _worker_share(self, flag: str) -> int:
         """This worker's share of a limit for the whole server; 0 means no limit."""
-        number: int = self._chosen.values[flag]
-        return math.ceil(number / self._worker.count)
+        limit: int = self._options.values[flag]
+        return math.ceil(limit / self._worker.count)
 
-    def _checks(self) -> ApiserverHealth:
-        async def store() -> str:
+    def _build_health_checks(self) -> ApiserverHealth:
+        async def check_etcd() -> str:
             try:
-                async with asyncio.timeout(PROBE_SECONDS):
+                async with asyncio.timeout(ETCD_PROBE_TIMEOUT_SECONDS):
                     await self._etcd.range(b"/registry/health", count_only=True)
             except (RpcError, TimeoutError) as error:
                 return f"etcd is not responding: {str(error) or 'timed out'}"
             return ""
 
-        async def informed() -> str:
-            feed = self._registry.feed
-            return feed.unreadable if feed.ready.is_set() else health.UNFINISHED
+        async def check_informer_sync() -> str:
+            reflector = self._registry.reflector
+            return reflector.unreadable if reflector.ready.is_set() else health.UNFINISHED
 
-        async def staying() -> str:
+        async def check_shutdown() -> str:
             return "process is shutting down" if self._stopping else ""
 
-        checks: dict[str, Check] = {"ping": ping, "log": logs_are_written, "etcd": store}
-        if self._encryption.is_checked:
-            checks[encryption.CHECK] = self._encryption.check
-        checks |= {"informer-sync": informed, "shutdown": staying}
-        return ApiserverHealth(checks, {"informer-sync", "shutdown"}, {encryption.CHECK})
+        checks: dict[str, Check] = {"ping": ping, "log": check_log, "etcd": check_etcd}
+        if self._encryption.has_health_check:
+            checks[encryption.HEALTH_CHECK_NAME] = self._encryption.check
+        checks |= {"informer-sync": check_informer_sync, "shutdown": check_shutdown}
+        return ApiserverHealth(checks, {"informer-sync", "shutdown"}, {encryption.HEALTH_CHECK_NAME})
 
     def start(self) -> list[asyncio.Task[None]]:
         """Starts the background tasks."""
         registry = self._registry
-        publish(registry.feed.times.told(registry.catalog.stored))
-        publish(metrics.told(asyncio.get_running_loop(), self._etcd, registry.feed, registry.services))
-        self._encryption.on_keys = registry.feed.read_again
-        running = [spawn(self._follow(), "watch etcd"), spawn(registry.feed.tidy(), "drop old changes")]
-        running.append(spawn(self._encryption.run(), "reload the encryption config"))
-        running += [spawn(work(), "reload admission manifests") for work in self._admitting.background]
-        if self._issuers is not None:
-            running.append(spawn(self._issuers.run(), "reload the authentication config"))
-        if self._authorizer.configured is not None:
-            running.append(spawn(self._authorizer.configured.run(), "reload the authorization config"))
-        running.append(spawn(ClusterRoleAggregationController(registry.objects, self._clock).run(), "aggregate roles"))
-        running += self._aggregation.start(self._worker.is_first)
-        running += self._flows.start(self.ready, self._worker.is_first)
-        running.append(spawn(self._keeper.run(), "reconcile CRDs"))
-        if self._worker.is_first and (interval := self._chosen.values["etcd-compaction-interval"]):
-            running.append(spawn(run_compactor(self._etcd, self._clock, interval), "compact etcd"))
+        register_collector(registry.reflector.metrics.collector(registry.catalog.stored))
+        register_collector(
+            metrics.storage_collector(asyncio.get_running_loop(), self._etcd, registry.reflector, registry.services)
+        )
+        self._encryption.on_keys_changed = registry.reflector.relist_undecryptable
+        tasks = [
+            spawn(self._run_reflector(), "watch etcd"),
+            spawn(registry.reflector.run_cleanup(), "drop old changes"),
+        ]
+        tasks.append(spawn(self._encryption.run(), "reload the encryption config"))
+        tasks += [spawn(reload(), "reload admission manifests") for reload in self._admission.background]
+        if self._oidc is not None:
+            tasks.append(spawn(self._oidc.run(), "reload the authentication config"))
+        if self._authorizer.config_reloader is not None:
+            tasks.append(spawn(self._authorizer.config_reloader.run(), "reload the authorization config"))
+        tasks.append(spawn(ClusterRoleAggregationController(registry.objects, self._clock).run(), "aggregate roles"))
+        tasks += self._aggregation.start(self._worker.is_first)
+        tasks += self._flow_control.start(self.ready, self._worker.is_first)
+        tasks.append(spawn(self._crd_controller.run(), "reconcile CRDs"))
+        if self._worker.is_first and (interval := self._options.values["etcd-compaction-interval"]):
+            tasks.append(spawn(run_compactor(self._etcd, self._clock, interval), "compact etcd"))
         if self._worker.is_first:
-            keeping = bootstrap.resync_forever(self._chosen.values, registry.objects, self._clock)
-            running.append(spawn(keeping, "resync bootstrap objects"))
-            presence = IdentityLeaseController(registry.objects, self._clock, socket.gethostname())
-            running.append(spawn(_after(self.ready, presence.keep()), "renew the identity Lease"))
+            resync = bootstrap.resync_forever(self._options.values, registry.objects, self._clock)
+            tasks.append(spawn(resync, "resync bootstrap objects"))
+            identity_lease = IdentityLeaseController(registry.objects, self._clock, socket.gethostname())
+            tasks.append(spawn(_run_after(self.ready, identity_lease.run()), "renew the identity Lease"))
             # The repair may free the `kubernetes` Service's cluster IP, which startup waits for.
-            checked = self._post_start.steps[health.ADDRESSES]
-            running.append(spawn(_after(checked, self._upkeep.run()), "repair Service allocations"))
+            ports_repaired = self._post_start.steps[health.ADDRESSES]
+            tasks.append(spawn(_run_after(ports_repaired, self._repair.run()), "repair Service allocations"))
         checks = self._health.checks
-        checks |= self._post_start.checks(running, self._worker.is_first)
+        checks |= self._post_start.checks(tasks, self._worker.is_first)
         checks["shutdown"] = checks.pop("shutdown")  # upstream lists it last
-        return running
+        return tasks
 
-    async def _follow(self) -> None:
+    async def _run_reflector(self) -> None:
         await self._encryption.prepare()
-        await self._registry.feed.run()
+        await self._registry.reflector.run()
 
-    async def loaded(self) -> None:
-        await self._registry.feed.ready.wait()
+    async def wait_for_cache_sync(self) -> None:
+        await self._registry.reflector.ready.wait()
 
-    async def bootstrap(self, port: int, are_there: bool = False) -> None:
+    async def bootstrap(self, port: int, already_exist: bool = False) -> None:
         """Creates the bootstrap objects, retrying until it succeeds. `already_exist` means that etcd has them."""
         done = self._post_start.steps
         while True:
             try:
-                await bootstrap.run(self._chosen.values, self._registry.objects, are_there)
+                await bootstrap.run(self._options.values, self._registry.objects, already_exist)
                 done[health.OBJECTS].set()
                 if self._worker.is_first:
-                    await self._upkeep.repair_ports()
+                    await self._repair.repair_ports()
                 done[health.ADDRESSES].set()
                 if self._worker.is_first:
-                    await self._kubernetes.publish(port)
+                    await self._kubernetes_service.publish(port)
                     done[health.SERVICE].set()
                     await done[health.REGISTERED].wait()
                 break
@@ -280,15 +302,15 @@ class ServerComponents:
             await self._clock.sleep(BOOTSTRAP_RETRY_SECONDS)
         self.ready.set()
         if self._worker.is_first:
-            await self._kubernetes.keep(port)
+            await self._kubernetes_service.run(port)
 
-    async def stopping(self) -> None:
+    async def begin_shutdown(self) -> None:
         """Fails readiness and leaves the `kubernetes` Service's endpoints, while still serving requests."""
         self._stopping = True
-        await self._kubernetes.withdraw()
+        await self._kubernetes_service.withdraw()
 
     def end_watches(self) -> None:
-        self._registry.feed.end_watches()
+        self._registry.reflector.end_watches()
 
     async def close(self) -> None:
         await self._proxies.transport.close()
@@ -296,14 +318,14 @@ class ServerComponents:
         await self._aggregation.close()
         if self._auditing is not None:
             await self._auditing.close()
-        if self._issuers is not None:
-            await self._issuers.close()
+        if self._oidc is not None:
+            await self._oidc.close()
         await self._encryption.close()
         await self._etcd.close()
 
 
-async def _after(step: asyncio.Event, work: Awaitable[None]) -> None:
-    await step.wait()
+async def _run_after(event: asyncio.Event, work: Awaitable[None]) -> None:
+    await event.wait()
     await work
 
 
@@ -313,18 +335,22 @@ class Registry:
     The writer admits everything until it is given the admission chain, which itself depends on `objects`.
     """
 
-    def __init__(self, etcd: EncryptedStore, chosen: Options, clock: Clock, rng: Rng) -> None:
-        write_strategy.switched_on.update(name for name, is_on in chosen.values["feature-gates"].items() if is_on)
-        self.catalog = Catalog(chosen.resources)
-        self.feed = Reflector(etcd, clock)
-        for info in (*RESOURCES, *chosen.resources):  # some are needed internally even if they are not served
+    def __init__(self, etcd: EncryptedStore, server_options: Options, clock: Clock, rng: Rng) -> None:
+        write_strategy.enabled_features.update(
+            name for name, enabled in server_options.values["feature-gates"].items() if enabled
+        )
+        self.catalog = Catalog(server_options.resources)
+        self.reflector = Reflector(etcd, clock)
+        for info in (*RESOURCES, *server_options.resources):  # some are needed internally even if they are not served
             if info.is_stored:
-                self.feed.cache(info)
-        publish(partial(metrics.families, self.catalog, self.feed))
-        store = ObjectStore(etcd, clock, self.feed.times)
-        self.writer = Writer(self.feed, store, clock, rng, int(chosen.values["event-ttl"]))
-        self.objects = StoredObjects(self.feed, self.writer, clock)
-        self.services = ServiceAllocators(self.objects, store, chosen.service_ranges, chosen.node_ports, rng)
-        self.writer.sides["services"] = self.services
+                self.reflector.cache(info)
+        register_collector(partial(metrics.families, self.catalog, self.reflector))
+        store = ObjectStore(etcd, clock, self.reflector.metrics)
+        self.writer = Writer(self.reflector, store, clock, rng, int(server_options.values["event-ttl"]))
+        self.objects = StoredObjects(self.reflector, self.writer, clock)
+        self.services = ServiceAllocators(
+            self.objects, store, server_options.service_cidrs, server_options.node_ports, rng
+        )
+        self.writer.hooks["services"] = self.services
         for plural in ("resourceclaims", "resourceclaimtemplates"):
-            self.writer.sides[f"{plural}.resource.k8s.io"] = AdminAccess(self.objects, plural)
+            self.writer.hooks[f"{plural}.resource.k8s.io"] = AdminAccess(self.objects, plural)

@@ -13,12 +13,12 @@ from apimachinery.errors import StatusError
 from apiserver.audit import backends
 from apiserver.audit.options import Auditing
 from apiserver.audit.policy import COMPLETE, LEVEL_NAMES, PANIC, RECEIVED, STARTED, Level
-from apiserver.audit.record import NO_STATUS, AuditRecord, head_of
+from apiserver.audit.record import NO_STATUS, AuditRecord, base_event_fields
 from apiserver.interfaces import ANONYMOUS, AccessDecision, Receive, Scope, Send, User
 from apiserver.request.exchange import Header, HttpExchange
 from apiserver.request.request_info import JSON, PROTOBUF, uri_of
 from apiserver.server import ApiServer
-from apiserver.verbs.handler_context import attributes_of
+from apiserver.verbs.handler_context import authorization_attributes
 from component_base.rng import uuid4
 from component_base.rpc import RpcError
 
@@ -37,26 +37,26 @@ class AuditedExchange(HttpExchange):
         self.record: AuditRecord | None = None
         self.sink = None  # makes every response go through `send`, which sees its status
 
-        async def sending(message: MutableMapping[str, Any]) -> None:
+        async def send_and_record(message: MutableMapping[str, Any]) -> None:
             if message["type"] == "http.response.start":
-                self.note_code(message["status"])
+                self.record_status_code(message["status"])
             await send(message)
 
-        self.send = sending
+        self.send = send_and_record
         extensions = scope.get("extensions") or {}
         if "skiff.upgrade" in extensions:
             upgrade = _Upgrade(extensions["skiff.upgrade"], self)
             self.scope = {**scope, "extensions": {**extensions, "skiff.upgrade": upgrade}}
 
-    def note_code(self, code: int) -> None:
+    def record_status_code(self, code: int) -> None:
         record = self.record
-        if record is None or record.is_answered:
+        if record is None or record.response_started:
             return
-        record.is_answered = True
+        record.response_started = True
         if record.status is None:
             record.status = {"metadata": {}}
         record.status["code"] = code
-        if self.target.is_long or record.user is None:
+        if self.target.is_long_running or record.user is None:
             record.write(STARTED)
 
     # -- Called by the base class during a request
@@ -65,32 +65,34 @@ class AuditedExchange(HttpExchange):
     def annotations(self) -> dict[str, str]:
         return {} if self.record is None else self.record.annotations
 
-    def note_object(self, obj: Obj) -> None:
+    def audit_object(self, obj: Obj) -> None:
         if self.record is not None:
             self.record.record_request_object(obj)
 
-    def note_patch(self, body: bytes) -> None:
+    def audit_patch(self, body: bytes) -> None:
         if self.record is not None:
             self.record.record_request_patch(body)
 
-    async def answer_object(self, status: int, obj: Any, extra: Iterable[Header] = ()) -> None:
+    async def respond_object(self, status: int, obj: Any, extra: Iterable[Header] = ()) -> None:
         if self.record is not None and obj.get("kind") == "Status" and obj.get("apiVersion") == "v1":
-            kept = {name: obj[name] for name in ("status", "message", "reason", "details", "code") if obj.get(name)}
-            self.record.status = {"metadata": {}, **kept}
-        await super().answer_object(status, obj, extra)
+            status_fields = {
+                name: obj[name] for name in ("status", "message", "reason", "details", "code") if obj.get(name)
+            }
+            self.record.status = {"metadata": {}, **status_fields}
+        await super().respond_object(status, obj, extra)
 
-    async def answer_json(self, status: int, data: bytes, extra: Iterable[Header] = ()) -> None:
+    async def respond_json(self, status: int, data: bytes, extra: Iterable[Header] = ()) -> None:
         if self.record is not None:
             self.record.record_response_object(data)
-        await super().answer_json(status, data, extra)
+        await super().respond_json(status, data, extra)
 
-    async def answer_parts(self, status: int, pieces: Iterator[bytes], size: int | None = None) -> None:
+    async def respond_chunks(self, status: int, pieces: Iterator[bytes], size: int | None = None) -> None:
         if self.record is not None and self.record.needs_response_body:
-            await self.answer_json(status, b"".join(pieces))
+            await self.respond_json(status, b"".join(pieces))
         else:
-            await super().answer_parts(status, pieces, size)
+            await super().respond_chunks(status, pieces, size)
 
-    async def answer(
+    async def respond(
         self, status: int, body: bytes, content_type: str = JSON, extra: Iterable[Header] = (), compress: bool = True
     ) -> None:
         record = self.record
@@ -98,7 +100,7 @@ class AuditedExchange(HttpExchange):
             record is not None and content_type == PROTOBUF and record.needs_response_body
         ):  # lists are never made from JSON
             record.record_response_object(orjson.dumps(protobuf.decode(body)))
-        await super().answer(status, body, content_type, extra, compress)
+        await super().respond(status, body, content_type, extra, compress)
 
 
 class _Upgrade:
@@ -110,7 +112,7 @@ class _Upgrade:
         self.protocol = upgrade.protocol
 
     async def hijack(self) -> Any:
-        self._exchange.note_code(101)
+        self._exchange.record_status_code(101)
         return await self._upgrade.hijack()
 
 
@@ -123,25 +125,25 @@ class AuditedServer(ApiServer):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         exchange = AuditedExchange(scope, receive, send)
         try:
-            await self.answer(exchange)
+            await self.serve(exchange)
         finally:
-            _finish(exchange)
+            _finish_record(exchange)
 
-    async def _proven(self, exchange: HttpExchange) -> User:
+    async def _authenticate(self, exchange: HttpExchange) -> User:
         assert isinstance(exchange, AuditedExchange)
         try:
-            user = await super()._proven(exchange)
+            user = await super()._authenticate(exchange)
         except StatusError:
-            self._begin(exchange, None)
+            self._start_record(exchange, None)
             raise
-        self._begin(exchange, user)
+        self._start_record(exchange, user)
         if exchange.record is not None and not exchange.record.write(RECEIVED):
             backends.REJECTED.add()
             raise errors.internal(_NOT_STORED)
         return user
 
-    def _begin(self, exchange: AuditedExchange, user: User | None) -> None:
-        attributes = attributes_of(user or ANONYMOUS, exchange)
+    def _start_record(self, exchange: AuditedExchange, user: User | None) -> None:
+        attributes = authorization_attributes(user or ANONYMOUS, exchange)
         decision = self._auditing.policy.decide(user, attributes)
         backends.LEVELS.add(LEVEL_NAMES[decision.level])
         if decision.level is Level.NONE:
@@ -149,27 +151,30 @@ class AuditedServer(ApiServer):
         exchange.audit_id = exchange.audit_id or exchange.headers.get("audit-id", "") or uuid4()
         client = exchange.scope.get("client")
         peer = str(client[0]) if client else None
-        known = head_of(exchange.audit_id, uri_of(exchange.scope), attributes.verb, exchange.headers, peer)
-        exchange.record = AuditRecord(decision, user, known, attributes, self.core.clock.now, self._take)
+        base_fields = base_event_fields(
+            exchange.audit_id, uri_of(exchange.scope), attributes.verb, exchange.headers, peer
+        )
+        exchange.record = AuditRecord(decision, user, base_fields, attributes, self.context.clock.now, self._emit)
 
-    def _take(self, event: Obj) -> bool:
+    def _emit(self, event: Obj) -> bool:
         backends.EVENTS.add()
-        kept = [backend.take(event) for backend in self._auditing.backends]
-        return all(kept)
+        results = [backend.process_event(event) for backend in self._auditing.backends]
+        return all(results)
 
-    async def _who(self, exchange: HttpExchange) -> User:
+    async def _effective_user(self, exchange: HttpExchange) -> User:
         assert isinstance(exchange, AuditedExchange)
-        user = await super()._who(exchange)
+        user = await super()._effective_user(exchange)
         if (record := exchange.record) is not None and user is not record.user:
-            record.impersonated, record.constraint = user, exchange.constraint
+            record.impersonated = user
+            record.constraint = exchange.impersonation_constraint
         return user
 
-    async def _verdict(self, user: User, exchange: HttpExchange) -> tuple[AccessDecision, str]:
+    async def _authorization_decision(self, user: User, exchange: HttpExchange) -> tuple[AccessDecision, str]:
         annotations = exchange.annotations
         annotations[REASON] = "internal error"
-        verdict, annotations[REASON] = await super()._verdict(user, exchange)
-        annotations[DECISION] = "allow" if verdict is AccessDecision.ALLOW else "forbid"
-        return verdict, annotations[REASON]
+        decision, annotations[REASON] = await super()._authorization_decision(user, exchange)
+        annotations[DECISION] = "allow" if decision is AccessDecision.ALLOW else "forbid"
+        return decision, annotations[REASON]
 
     async def _fail(self, exchange: HttpExchange, error: Exception) -> None:
         await super()._fail(exchange, error)
@@ -180,12 +185,12 @@ class AuditedServer(ApiServer):
             exchange.record = None
 
 
-def _finish(exchange: AuditedExchange) -> None:
+def _finish_record(exchange: AuditedExchange) -> None:
     record = exchange.record
     if record is None or record.user is None:  # an unknown user's request gets one Event, with the response
         return
     if record.status is None:
         record.status = dict(NO_STATUS)
-        if exchange.target.is_long:
+        if exchange.target.is_long_running:
             record.write(STARTED)
     record.write(COMPLETE)

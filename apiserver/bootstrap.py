@@ -15,13 +15,13 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from apiserver.authz.rbac import rbac_resource
 from apiserver.authz.roles.cluster import CLUSTER_ROLES
-from apiserver.flowcontrol.configuration import info as flow_control
+from apiserver.flowcontrol.configuration import flowcontrol_resource as flow_control
 from apiserver.flowcontrol.controller import bootstrap_objects
 from apiserver.interfaces import Objects
 from component_base.clock import Clock
 from component_base.flags import Values
 from component_base.tasks import all_of, for_each
-from kinds.rbac.reconciliation import binds_another_role, merged
+from kinds.rbac.reconciliation import binds_another_role, compute_reconciled
 from kinds.resources import require
 
 log = logging.getLogger(__name__)
@@ -43,37 +43,38 @@ RESYNC_SECONDS = 20.0
 CONCURRENCY = 32  # roles in flight: enough to share fdatasyncs, few enough to leave room for early clients
 
 
-async def run(values: Values, objects: Objects, are_there: bool = False) -> None:
+async def run(values: Values, objects: Objects, already_exist: bool = False) -> None:
     """Creates the system namespaces, RBAC policy, flow control objects, PriorityClasses and authentication ConfigMap.
 
     `values` holds the authentication flags. May be called before the caches are filled. With `already_exist`, etcd was
     preloaded with all objects that do not depend on flags.
     """
     for plural in ("roles", "clusterroles", "rolebindings", "clusterrolebindings"):
-        await objects.synced(rbac_resource(plural))
-    if not are_there:
+        await objects.wait_for_sync(rbac_resource(plural))
+    if not already_exist:
         await asyncio.gather(*(objects.ensure(require("v1", "namespaces"), namespace(name)) for name in NAMESPACES))
         await all_of(
-            for_each(_roles(), partial(reconcile, objects), CONCURRENCY),
+            for_each(_rbac_objects(), partial(reconcile, objects), CONCURRENCY),
             *(objects.ensure(flow_control(plural), obj) for plural, obj in bootstrap_objects()),
             *(ensure_priority_class(objects, *entry) for entry in PRIORITY_CLASSES),
         )
-    await _publish_trust(values, objects)
+    await _publish_authentication_info(values, objects)
 
 
-async def _publish_trust(values: Values, objects: Objects) -> None:
+async def _publish_authentication_info(values: Values, objects: Objects) -> None:
     """Publishes the trusted client CAs and front-proxy settings in a ConfigMap for extension API servers."""
-    trust = await asyncio.to_thread(trust_data, values)
+    trust = await asyncio.to_thread(authentication_info, values)
     if not trust:
         return
-    info, (kube_system, name) = require("v1", "configmaps"), AUTHENTICATION_CONFIG_MAP
+    info = require("v1", "configmaps")
+    (kube_system, name) = AUTHENTICATION_CONFIG_MAP
     obj: Obj = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": kube_system}}
     await objects.ensure(info, {**obj, "data": trust})
-    if _with_trust(objects.get(info, kube_system, name) or {}, trust) is not None:
-        await objects.update(info, kube_system, name, lambda current: _with_trust(current, trust))
+    if _merge_authentication_info(objects.get(info, kube_system, name) or {}, trust) is not None:
+        await objects.update(info, kube_system, name, lambda current: _merge_authentication_info(current, trust))
 
 
-def _roles() -> list[Obj]:
+def _rbac_objects() -> list[Obj]:
     """All roles and bindings."""
     from apiserver.authz.roles import namespaces
 
@@ -88,7 +89,7 @@ async def resync_forever(values: Values, objects: Objects, clock: Clock) -> None
         try:
             for name in NAMESPACES:
                 await objects.ensure(require("v1", "namespaces"), namespace(name))
-            await _publish_trust(values, objects)
+            await _publish_authentication_info(values, objects)
         except (StatusError, OSError) as error:
             log.warning("failed to sync system namespaces and client CAs: %s; retrying", error)
 
@@ -96,16 +97,16 @@ async def resync_forever(values: Values, objects: Objects, clock: Clock) -> None
 async def ensure_priority_class(objects: Objects, name: str, value: int, description: str) -> None:
     """Creates a system PriorityClass, or replaces it if its value, which is fixed, differs."""
     info = require("scheduling.k8s.io/v1", "priorityclasses")
-    wanted = {"metadata": {"name": name}, "value": value, "description": description}
-    present = objects.get(info, "", name)
-    if present is not None and present["value"] != value:
+    desired = {"metadata": {"name": name}, "value": value, "description": description}
+    existing = objects.get(info, "", name)
+    if existing is not None and existing["value"] != value:
         await objects.delete(info, "", name)
-        await objects.create(info, wanted)
+        await objects.create(info, desired)
         return
-    await objects.ensure(info, wanted)
+    await objects.ensure(info, desired)
 
 
-def _with_trust(current: Obj, data: dict[str, str]) -> Obj | None:
+def _merge_authentication_info(current: Obj, data: dict[str, str]) -> Obj | None:
     """Merges this server's CAs and allowed names into the ConfigMap; other apiservers may use different ones."""
     before = current.get("data") or {}
     after = {**before, **data}
@@ -114,12 +115,12 @@ def _with_trust(current: Obj, data: dict[str, str]) -> Obj | None:
             after[key] = before[key] if data[key].strip() in before[key] else before[key].rstrip() + "\n" + data[key]
         else:
             with suppress(ValueError, TypeError):  # a malformed value is overwritten
-                named = dict.fromkeys([*json.loads(before[key]), *json.loads(data[key])])
-                after[key] = json.dumps(list(named), separators=(",", ":"))
+                merged_names = dict.fromkeys([*json.loads(before[key]), *json.loads(data[key])])
+                after[key] = json.dumps(list(merged_names), separators=(",", ":"))
     return None if after == before else {**current, "data": after}
 
 
-def trust_data(values: Values) -> dict[str, str]:
+def authentication_info(values: Values) -> dict[str, str]:
     data = {}
     if values["client-ca-file"]:
         data["client-ca-file"] = Path(values["client-ca-file"]).read_text()
@@ -135,21 +136,22 @@ def namespace(name: str) -> Obj:
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
 
 
-async def reconcile(objects: Objects, wanted: Obj) -> None:
+async def reconcile(objects: Objects, desired: Obj) -> None:
     """Creates a bootstrap role or binding, or merges what is missing into the stored object."""
-    info = rbac_resource(f"{wanted['kind'].lower()}s")
-    metadata = wanted["metadata"]
-    namespace, name = metadata.get("namespace", ""), metadata["name"]
-    present = objects.get(info, namespace, name)
-    if present is None:
+    info = rbac_resource(f"{desired['kind'].lower()}s")
+    metadata = desired["metadata"]
+    namespace = metadata.get("namespace", "")
+    name = metadata["name"]
+    existing = objects.get(info, namespace, name)
+    if existing is None:
         with tolerate("AlreadyExists"):
-            await objects.create(info, copy.deepcopy(wanted))
+            await objects.create(info, copy.deepcopy(desired))
             return
-    elif binds_another_role(present, wanted):
+    elif binds_another_role(existing, desired):
         # The role of an existing binding cannot be changed.
         await objects.delete(info, namespace, name)
-        await objects.create(info, copy.deepcopy(wanted))
+        await objects.create(info, copy.deepcopy(desired))
         return
-    elif merged(present, wanted) is None:
+    elif compute_reconciled(existing, desired) is None:
         return
-    await objects.update(info, namespace, name, lambda current: merged(current, wanted))
+    await objects.update(info, namespace, name, lambda current: compute_reconciled(current, desired))

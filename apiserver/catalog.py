@@ -22,7 +22,7 @@ POD_ADDRESSES = ResourceInfo(
     etcd_prefix=require("v1", "pods").etcd_prefix,
     strategy=Kind(conversions={pod_address.API_VERSION: pod_address.from_pod}),
 )
-_HIDDEN = (POD_ADDRESSES.group, POD_ADDRESSES.version, POD_ADDRESSES.plural)
+_POD_ADDRESSES_GVR = (POD_ADDRESSES.group, POD_ADDRESSES.version, POD_ADDRESSES.plural)
 
 
 class Catalog:
@@ -40,11 +40,11 @@ class Catalog:
         for info in resources:
             self._insert(info)
         self._builtin = frozenset(self._by_version)
-        self.own_groups = frozenset(group for group, _ in self._builtin)
+        self.builtin_groups = frozenset(group for group, _ in self._builtin)
 
     def find(self, group: str, version: str, plural: str) -> ResourceInfo | None:
         found = self._by_plural.get((group, version, plural))
-        if found is None and (group, version, plural) == _HIDDEN:
+        if found is None and (group, version, plural) == _POD_ADDRESSES_GVR:
             return POD_ADDRESSES
         return found
 
@@ -62,53 +62,53 @@ class Catalog:
 
     def groups(self) -> list[tuple[str, list[str]]]:
         """(group, versions with the preferred one first) in discovery's order; the core group is ""."""
-        found: dict[str, list[str]] = {}
-        for one in GROUP_VERSIONS:
-            if (one.group, one.version) in self._by_version:
-                found.setdefault(one.group, []).append(one.version)
-        for group, version in sorted(self._by_version, key=lambda one: (one[0], version_rank(one[1]))):
-            if version not in found.setdefault(group, []):
-                found[group].append(version)
-        return list(found.items())
+        versions_by_group: dict[str, list[str]] = {}
+        for entry in GROUP_VERSIONS:
+            if (entry.group, entry.version) in self._by_version:
+                versions_by_group.setdefault(entry.group, []).append(entry.version)
+        for group, version in sorted(self._by_version, key=lambda entry: (entry[0], version_rank(entry[1]))):
+            if version not in versions_by_group.setdefault(group, []):
+                versions_by_group[group].append(version)
+        return list(versions_by_group.items())
 
     def has_group_version(self, group: str, version: str) -> bool:
         return (group, version) in self._by_version
 
-    def of(self, group: str, version: str) -> list[ResourceInfo]:
+    def resources_in(self, group: str, version: str) -> list[ResourceInfo]:
         return list(self._by_version.get((group, version), {}).values())
 
     # -- Changes
 
     def add(self, info: ResourceInfo) -> None:
         """Registers a resource, replacing any with the same group, version and plural."""
-        self._take_out(info)
+        self._unindex(info)
         self._insert(info)
-        self.changed()
+        self.notify_changed()
 
     def remove(self, info: ResourceInfo) -> None:
-        self._take_out(info)
-        self.changed()
+        self._unindex(info)
+        self.notify_changed()
 
     def _insert(self, info: ResourceInfo) -> None:
         self._by_plural[info.group, info.version, info.plural] = info
         self._by_kind.setdefault((info.group, info.version, info.kind), info)
         self._by_version.setdefault((info.group, info.version), {})[info.plural] = info
 
-    def _take_out(self, info: ResourceInfo) -> None:
+    def _unindex(self, info: ResourceInfo) -> None:
         old = self._by_plural.pop((info.group, info.version, info.plural), None)
         if old is None:
             return
         if self._by_kind.get((old.group, old.version, old.kind)) is old:
             del self._by_kind[old.group, old.version, old.kind]
-        left = self._by_version[old.group, old.version]
-        del left[old.plural]
-        if not left:
+        remaining = self._by_version[old.group, old.version]
+        del remaining[old.plural]
+        if not remaining:
             del self._by_version[old.group, old.version]
 
     def on_change(self, listener: Callable[[], None]) -> None:
         self._listeners.append(listener)
 
-    def changed(self) -> None:
+    def notify_changed(self) -> None:
         self.generation += 1
         for listener in self._listeners:
             listener()

@@ -14,7 +14,7 @@ import orjson
 
 from apiserver.identity_lease import lease_name
 from component_base.clock import Clock
-from component_base.linux import watched
+from component_base.linux import watch_directories
 from component_base.metric_types import Counter, Gauge
 from component_base.tasks import wait_at_most
 
@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 POLL_SECONDS, DEBOUNCE_SECONDS = 60.0, 1.0
-MANIFESTS = (".yaml", ".yml", ".json")
+MANIFEST_SUFFIXES = (".yaml", ".yml", ".json")
 
 
 class ReloadableFile:
@@ -36,66 +36,73 @@ class ReloadableFile:
 
         Raises OSError, or ValueError if the file is empty.
         """
-        self._flag, self._path, self._clock = flag, Path(path), clock
+        self._flag = flag
+        self._path = Path(path)
+        self._clock = clock
         self._metrics = _metrics(subject, tuple(labels))
         self._labels = (*labels.values(), _hash(lease_name(socket.gethostname()).encode()))
         self.content = self._read()
         if not self.content:
-            raise self.refusal("the file is empty")
-        self._note("success" if labels else "")
+            raise self.config_error("the file is empty")
+        self._record_metrics("success" if labels else "")
 
     def _read(self) -> bytes:
         if not self._path.is_dir():
             return self._path.read_bytes()
-        files = [one for one in sorted(self._path.iterdir()) if one.suffix.lower() in MANIFESTS and not one.is_dir()]
-        return orjson.dumps({one.name: text for one in files if (text := one.read_text(errors="replace"))})
+        files = [
+            file
+            for file in sorted(self._path.iterdir())
+            if file.suffix.lower() in MANIFEST_SUFFIXES and not file.is_dir()
+        ]
+        return orjson.dumps({file.name: text for file in files if (text := file.read_text(errors="replace"))})
 
-    def first(self, use: Callable[[bytes], T]) -> T:
+    def load_initial(self, apply: Callable[[bytes], T]) -> T:
         """Returns `apply(content)` for the initial load. Adds the flag and path to any ValueError."""
         try:
-            return use(self.content)
+            return apply(self.content)
         except ValueError as error:
-            raise self.refusal(error) from None
+            raise self.config_error(error) from None
 
-    def refusal(self, why: object) -> ValueError:
-        return ValueError(f"--{self._flag}: {self._path}: {why}")
+    def config_error(self, reason: object) -> ValueError:
+        return ValueError(f"--{self._flag}: {self._path}: {reason}")
 
-    async def run(self, use: Callable[[bytes], Awaitable[None]]) -> None:
+    async def run(self, apply: Callable[[bytes], Awaitable[None]]) -> None:
         """Calls `apply` with the new content on each change, forever. On ValueError the old content stays in effect."""
         changed = asyncio.Event()
         with contextlib.ExitStack() as stack:
             with contextlib.suppress(OSError):  # out of inotify watches: fall back to polling
                 directory = self._path if self._path.is_dir() else self._path.parent
-                stack.enter_context(watched(directory, changed.set))
+                stack.enter_context(watch_directories(directory, changed.set))
             while True:
                 await wait_at_most(POLL_SECONDS, changed, self._clock)
                 await self._clock.sleep(DEBOUNCE_SECONDS)  # a file may be deleted before it is replaced
                 changed.clear()
-                await self.look(use)
+                await self.reload_if_changed(apply)
 
-    async def look(self, use: Callable[[bytes], Awaitable[None]]) -> None:
+    async def reload_if_changed(self, apply: Callable[[bytes], Awaitable[None]]) -> None:
         """Reloads the file once, if it has changed, and records the result in the log and metrics."""
         try:
             content = self._read()
             if content == self.content:
                 return
-            await use(content)
+            await apply(content)
         except (OSError, ValueError) as error:
-            log.error("%s; keeping the previous configuration", self.refusal(error))
-            self._note("failure")
+            log.error("%s; keeping the previous configuration", self.config_error(error))
+            self._record_metrics("failure")
             return
         self.content = content
-        self._note("success")
+        self._record_metrics("success")
         log.info("--%s: reloaded %s", self._flag, self._path)
 
-    def _note(self, status: str = "") -> None:
-        (reloads, last, info), mine = self._metrics, self._labels
+    def _record_metrics(self, status: str = "") -> None:
+        (reloads, last, info) = self._metrics
+        own_labels = self._labels
         if status:
-            reloads.add(status, *mine)
-            last.set(self._clock.now(), status, *mine)
+            reloads.add(status, *own_labels)
+            last.set(self._clock.now(), status, *own_labels)
         if status != "failure":
-            others = {labels: value for labels, value in info.counts.items() if labels[:-1] != mine}
-            info.counts = others | {(*mine, _hash(self.content)): 1}
+            others = {labels: value for labels, value in info.counts.items() if labels[:-1] != own_labels}
+            info.counts = others | {(*own_labels, _hash(self.content)): 1}
 
 
 def _hash(data: bytes) -> str:
@@ -104,9 +111,10 @@ def _hash(data: bytes) -> str:
 
 @cache
 def _metrics(subject: str, labels: tuple[str, ...]) -> tuple[Counter, Gauge, Gauge]:
-    begin, labels = f"apiserver_{subject}_config_controller_", (*labels, "apiserver_id_hash")
+    prefix = f"apiserver_{subject}_config_controller_"
+    labels = (*labels, "apiserver_id_hash")
     return (
-        Counter(f"{begin}automatic_reloads_total", "Automatic configuration reloads by status", ("status", *labels)),
-        Gauge(f"{begin}automatic_reload_last_timestamp_seconds", "Time of the last reload", ("status", *labels)),
-        Gauge(f"{begin}last_config_info", "Hash of the active configuration", (*labels, "hash")),
+        Counter(f"{prefix}automatic_reloads_total", "Automatic configuration reloads by status", ("status", *labels)),
+        Gauge(f"{prefix}automatic_reload_last_timestamp_seconds", "Time of the last reload", ("status", *labels)),
+        Gauge(f"{prefix}last_config_info", "Hash of the active configuration", (*labels, "hash")),
     )

@@ -12,7 +12,7 @@ from component_base import sli_metrics
 
 log = logging.getLogger(__name__)
 
-KINDS = ("healthz", "livez", "readyz")
+HEALTH_ENDPOINTS = ("healthz", "livez", "readyz")
 #: Returns "" if healthy, otherwise an error message.
 Check = Callable[[], Awaitable[str]]
 #: A check's result during startup. It is not an error: clients poll it to learn when the server is ready.
@@ -31,74 +31,79 @@ class ApiserverHealth:
 
     async def __call__(self, exchange: HttpExchange) -> bool:
         """Serves `/readyz` and the like, whole or for one check by name; returns whether the path was one of these."""
-        kind, _, name = exchange.path.strip("/").partition("/")
-        if kind not in KINDS:
+        endpoint, _, name = exchange.path.strip("/").partition("/")
+        if endpoint not in HEALTH_ENDPOINTS:
             return False
         if not name:
-            well, text = await self.report(kind, {value for key, value in exchange.pairs if key == "exclude"})
-            shown = text if "verbose" in exchange.query or not well else "ok"
+            healthy, text = await self.report(
+                endpoint, {value for key, value in exchange.query_pairs if key == "exclude"}
+            )
+            body = text if "verbose" in exchange.query or not healthy else "ok"
         elif name in self.checks:
-            problem = await self._ask(kind, name)
-            well, shown = not problem, f"internal server error: {problem}\n" if problem else "ok"
+            failure = await self._run_check(endpoint, name)
+            healthy = not failure
+            body = f"internal server error: {failure}\n" if failure else "ok"
         else:
             await exchange.respond_not_found()
             return True
-        await exchange.answer(200 if well else 500, shown.encode(), TEXT, [(b"x-content-type-options", b"nosniff")])
+        await exchange.respond(200 if healthy else 500, body.encode(), TEXT, [(b"x-content-type-options", b"nosniff")])
         return True
 
-    async def _ask(self, kind: str, name: str) -> str:
-        problem = await self.checks[name]()
-        sli_metrics.note(kind, name, not problem)
-        return problem
+    async def _run_check(self, endpoint: str, name: str) -> str:
+        failure = await self.checks[name]()
+        sli_metrics.record_health_check(endpoint, name, not failure)
+        return failure
 
-    async def report(self, kind: str, excluded: set[str]) -> tuple[bool, str]:
+    async def report(self, endpoint: str, excluded: set[str]) -> tuple[bool, str]:
         """Runs an endpoint's checks and returns (healthy, verbose output). The output is public, so causes are only
         logged.
         """
-        lines, well, unknown = [], True, set(excluded)
+        lines = []
+        healthy = True
+        unknown = set(excluded)
         for name in self.checks:
-            if (kind != "readyz" and name in self.ready_only) or (kind == "livez" and name in self.not_live):
+            if (endpoint != "readyz" and name in self.ready_only) or (endpoint == "livez" and name in self.not_live):
                 continue
             if name in excluded:
                 lines.append(f"[+]{name} excluded: ok")
                 unknown.discard(name)
                 continue
-            problem = await self._ask(kind, name)
-            well = well and not problem
-            if problem:
-                level = logging.INFO if problem == UNFINISHED else logging.WARNING
-                log.log(level, "%s check %s failed: %s", kind, name, problem)
-            lines.append(f"[-]{name} failed: reason withheld" if problem else f"[+]{name} ok")
+            failure = await self._run_check(endpoint, name)
+            healthy = healthy and not failure
+            if failure:
+                level = logging.INFO if failure == UNFINISHED else logging.WARNING
+                log.log(level, "%s check %s failed: %s", endpoint, name, failure)
+            lines.append(f"[-]{name} failed: reason withheld" if failure else f"[+]{name} ok")
         if unknown:
             names = ", ".join(fields.quote(name) for name in sorted(unknown))
             lines.append(f"warn: some health checks cannot be excluded: no matches for {names}")
-        lines.append(f"{kind} check {'passed' if well else 'failed'}")
-        return well, "\n".join(lines) + "\n"
+        lines.append(f"{endpoint} check {'passed' if healthy else 'failed'}")
+        return healthy, "\n".join(lines) + "\n"
 
 
 async def ping() -> str:
     return ""
 
 
-_FOLLOWS = "watch etcd"
-_LEASE = "renew the identity Lease"
+_REFLECTOR_TASK = "watch etcd"
+_LEASE_TASK = "renew the identity Lease"
 #: Background tasks: name of the check -> name of the task.
 TASKS = {
-    "start-apiserver-admission-initializer": _FOLLOWS,
-    "generic-apiserver-start-informers": _FOLLOWS,
+    "start-apiserver-admission-initializer": _REFLECTOR_TASK,
+    "generic-apiserver-start-informers": _REFLECTOR_TASK,
     "priority-and-fairness-config-consumer": "lend seats",
-    "start-apiextensions-informers": _FOLLOWS,
+    "start-apiextensions-informers": _REFLECTOR_TASK,
     "start-apiextensions-controllers": "reconcile CRDs",
-    "crd-informer-synced": _FOLLOWS,
+    "crd-informer-synced": _REFLECTOR_TASK,
     "start-system-namespaces-controller": "resync bootstrap objects",
-    "start-kube-apiserver-identity-lease-controller": _LEASE,
-    "start-kube-apiserver-identity-lease-garbage-collector": _LEASE,
-    "start-legacy-token-tracking-controller": _LEASE,
-    "storage-readiness": _FOLLOWS,
-    "start-kube-aggregator-informers": _FOLLOWS,
+    "start-kube-apiserver-identity-lease-controller": _LEASE_TASK,
+    "start-kube-apiserver-identity-lease-garbage-collector": _LEASE_TASK,
+    "start-legacy-token-tracking-controller": _LEASE_TASK,
+    "storage-readiness": _REFLECTOR_TASK,
+    "start-kube-aggregator-informers": _REFLECTOR_TASK,
     "apiservice-status-local-available-controller": "check APIService availability",
     "apiservice-status-remote-available-controller": "check APIService availability",
-    "apiservice-registration-controller": _FOLLOWS,
+    "apiservice-registration-controller": _REFLECTOR_TASK,
     "apiservice-discovery-controller": "read the discovery of APIServices",
     "kube-apiserver-autoregistration": "register local APIServices",
 }
@@ -115,7 +120,7 @@ STEPS = {
     "autoregister-completion": REGISTERED,
 }
 #: With several workers, only the first one runs these; the others do not list them.
-FIRST_WORKERS = frozenset((SERVICE, REGISTERED))
+FIRST_WORKER_STEPS = frozenset((SERVICE, REGISTERED))
 
 
 class PostStartHooks:
@@ -129,26 +134,28 @@ class PostStartHooks:
 
     def checks(self, running: Iterable[asyncio.Task[None]], is_first: bool) -> dict[str, Check]:
         tasks = {task.get_name(): task for task in running}
-        found: dict[str, Check] = {
-            f"poststarthook/{hook}": partial(_alive, tasks[name]) for hook, name in TASKS.items() if name in tasks
+        checks: dict[str, Check] = {
+            f"poststarthook/{hook}": partial(_check_task_running, tasks[name])
+            for hook, name in TASKS.items()
+            if name in tasks
         }
         for hook, step in STEPS.items():
-            if is_first or step not in FIRST_WORKERS:
-                found[hook] = partial(_done, self.steps[step])
-        found["poststarthook/apiservice-openapi-controller"] = self._openapi
-        found["poststarthook/apiservice-openapiv3-controller"] = self._openapi
-        return found
+            if is_first or step not in FIRST_WORKER_STEPS:
+                checks[hook] = partial(_check_step_done, self.steps[step])
+        checks["poststarthook/apiservice-openapi-controller"] = self._openapi
+        checks["poststarthook/apiservice-openapiv3-controller"] = self._openapi
+        return checks
 
 
-async def _done(step: asyncio.Event) -> str:
+async def _check_step_done(step: asyncio.Event) -> str:
     return "" if step.is_set() else UNFINISHED
 
 
-async def _alive(task: asyncio.Task[None]) -> str:
+async def _check_task_running(task: asyncio.Task[None]) -> str:
     return f"the task to {task.get_name()} has ended" if task.done() else ""
 
 
-async def logs_are_written() -> str:
+async def check_log() -> str:
     for handler in logging.getLogger().handlers:
         try:
             handler.flush()

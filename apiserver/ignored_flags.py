@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from component_base.flags import FlagSet, Values
 from serving import component_flags
 
-_SWITCHES = """\
+_BOOLEAN_FLAGS = """\
 emulation-forward-compatible enable-aggregator-routing enable-garbage-collector
 enable-logs-handler runtime-config-emulation-forward-compatible send-retry-after-while-not-ready-once
 shutdown-send-retry-after watch-cache"""
-_TEXTS = """\
+_STRING_FLAGS = """\
 apiserver-count coordinated-leadership-lease-duration coordinated-leadership-renew-deadline
 coordinated-leadership-retry-period delete-collection-workers etcd-count-metric-poll-period
 etcd-db-metric-poll-interval etcd-healthcheck-timeout etcd-readycheck-timeout kubelet-timeout
@@ -20,7 +20,7 @@ kubernetes-service-node-port lease-reuse-duration-seconds livez-grace-period pee
 peer-ca-file shutdown-watch-termination-grace-period storage-backend storage-initialization-timeout
 storage-media-type watch-cache-sizes"""
 #: Flags of unsupported features, each with its alternative or consequence.
-_MISSED = {
+_UNSUPPORTED = {
     "admission-control": "use --enable-admission-plugins",
     "authorization-policy-file": "there is no ABAC; use RBAC",
     "cors-allowed-origins": "CORS is not supported",
@@ -34,14 +34,14 @@ _MISSED = {
 }
 
 
-def declare(flags: FlagSet) -> None:
-    component_flags.declare(flags, _SWITCHES, _TEXTS)
-    for name, instead in _MISSED.items():
-        flags.string(name, "", f"accepted, without effect: {instead}")
+def add_flags(flags: FlagSet) -> None:
+    component_flags.add_flags(flags, _BOOLEAN_FLAGS, _STRING_FLAGS)
+    for name, hint in _UNSUPPORTED.items():
+        flags.string(name, "", f"accepted, without effect: {hint}")
 
 
-def without_effect(values: Values) -> Iterator[str]:
+def unsupported_flag_warnings(values: Values) -> Iterator[str]:
     """Yields a warning for each flag that is set although its feature is unsupported."""
-    for name, instead in _MISSED.items():
+    for name, hint in _UNSUPPORTED.items():
         if values[name]:
-            yield f"--{name} has no effect: {instead}"
+            yield f"--{name} has no effect: {hint}"

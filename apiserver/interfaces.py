@@ -42,7 +42,7 @@ class Credentials:
     path: str = ""
     #: The user these credentials belong to, and until when; saves work when a client sends them again on its
     #: connection.
-    proven: tuple[User, float] | None = field(default=None, compare=False, repr=False)
+    cached_user: tuple[User, float] | None = field(default=None, compare=False, repr=False)
 
 
 class Authenticator(Protocol):
@@ -90,9 +90,9 @@ class AccessDecision(Enum):
 class AuthorizerError(StatusError):
     """An authorizer failed; `decision` is its fallback. The request gets 500 unless another one allows it."""
 
-    def __init__(self, why: str, verdict: AccessDecision = AccessDecision.NO_OPINION, reason: str = "") -> None:
-        super().__init__(500, "InternalError", why)
-        self.verdict = verdict
+    def __init__(self, message: str, decision: AccessDecision = AccessDecision.NO_OPINION, reason: str = "") -> None:
+        super().__init__(500, "InternalError", message)
+        self.decision = decision
         self.reason = reason
 
 
@@ -105,8 +105,8 @@ async def authorize_or_deny(authorizer: Authorizer, attributes: Attributes) -> t
     """Checks an additional permission that a request needs, treating an authorizer error as "not allowed"."""
     try:
         return await authorizer.authorize(attributes)
-    except AuthorizerError as failed:
-        return failed.verdict, failed.reason or failed.message
+    except AuthorizerError as error:
+        return error.decision, error.reason or error.message
 
 
 # -- Admission
@@ -144,15 +144,15 @@ class AdmissionRequest(Struct, eq=False):
     #: A webhook has changed `obj`, so the mutating plugins before it run once more.
     changed: bool = False
     #: The mutating plugins run for the second time.
-    again: bool = False
+    is_reinvocation: bool = False
     #: State that plugins carry over to their reinvocation, keyed by plugin name.
-    memory: dict[str, Any] = {}
+    plugin_state: dict[str, Any] = {}
     #: Annotations that plugins add to the request's audit Event.
     annotations: dict[str, str] = {}
     #: The verb that was authorised: `operation` does not tell `patch` from `update`.
     verb: str = ""
     #: Seconds that the client waits for the response: a webhook need not work longer.
-    patience: float = inf
+    timeout: float = inf
 
     @property
     def new(self) -> Obj:
@@ -183,16 +183,18 @@ class Objects(Protocol):
 
     def list(self, info: ResourceInfo, namespace: str = "") -> Sequence[Obj]: ...
 
-    def lazily(self, info: ResourceInfo, namespace: str) -> tuple[int, Iterator[Obj]]:
+    def list_lazily(self, info: ResourceInfo, namespace: str) -> tuple[int, Iterator[Obj]]:
         """Returns the number of objects in a namespace and an iterator that decodes them lazily, safe to use across
         awaits.
         """
-        return len(found := self.list(info, namespace)), iter(found)
+        return len(objects := self.list(info, namespace)), iter(objects)
 
-    def labelled(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
+    def list_by_label(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
         """The objects of a namespace whose label has this value; found by an index."""
 
-    def having(self, info: ResourceInfo, namespace: str, field: str, value: str, words: Sequence[str]) -> Iterator[Obj]:
+    def list_by_field(
+        self, info: ResourceInfo, namespace: str, field: str, value: str, substrings: Sequence[str]
+    ) -> Iterator[Obj]:
         """Yields objects whose selectable `field` equals `value`.
 
         Their JSON must also have one of `substrings` as a key or string. An empty namespace means all. Uses an index,
@@ -206,9 +208,9 @@ class Objects(Protocol):
         """Returns an object from the watch cache or, since that may lag, from etcd. None if it does not exist."""
         return self.get(info, namespace, name) or await self.get_latest(info, namespace, name)
 
-    async def needed(self, info: ResourceInfo, namespace: str, name: str, newest: bool = False) -> Obj:
+    async def get_or_raise(self, info: ResourceInfo, namespace: str, name: str, bypass_cache: bool = False) -> Obj:
         """Returns an object. Raises StatusError 404 if it does not exist."""
-        found = await (self.get_latest if newest else self.find)(info, namespace, name)
+        found = await (self.get_latest if bypass_cache else self.find)(info, namespace, name)
         if found is None:
             raise not_found(info.plural, info.group, name)
         return found
@@ -239,10 +241,10 @@ class Objects(Protocol):
         thread.
         """
 
-    async def synced(self, info: ResourceInfo) -> None:
+    async def wait_for_sync(self, info: ResourceInfo) -> None:
         """Returns when the cache of this built-in resource holds everything that was stored before the call."""
 
-    async def prepared(self, info: ResourceInfo) -> None:
+    async def wait_until_loaded(self, info: ResourceInfo) -> None:
         """Waits until the resource's watch cache is loaded. A custom resource's cache is empty on first use."""
 
 

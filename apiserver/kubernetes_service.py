@@ -13,11 +13,11 @@ from collections.abc import Sequence
 from functools import partial
 
 from apimachinery import Obj
-from apimachinery.conditions import condition
+from apimachinery.conditions import find_condition
 from apimachinery.errors import StatusError
 from apiserver.interfaces import Objects
 from apiserver.options import Options
-from apiserver.registry.cluster_ips import DEFAULT
+from apiserver.registry.cluster_ips import DEFAULT_SERVICE_CIDR
 from apiserver.registry.metadata import with_changed_condition
 from apiserver.registry.objects import StoredObjects
 from component_base.clock import Clock
@@ -36,39 +36,43 @@ WITHDRAW_SECONDS = 2.0
 
 
 class KubernetesService:
-    def __init__(self, objects: StoredObjects, etcd: EtcdClient, chosen: Options, clock: Clock) -> None:
+    def __init__(self, objects: StoredObjects, etcd: EtcdClient, options: Options, clock: Clock) -> None:
         self._objects = objects
         self._etcd = etcd
-        self._address = chosen.address
-        self._ranges = chosen.service_ranges
-        self._range = DefaultServiceCIDRController(objects, [str(one) for one in chosen.service_ranges], clock)
-        loopback = ipaddress.ip_address(chosen.address).is_loopback
+        self._address = options.address
+        self._service_cidrs = options.service_cidrs
+        self._cidr_controller = DefaultServiceCIDRController(
+            objects, [str(entry) for entry in options.service_cidrs], clock
+        )
+        loopback = ipaddress.ip_address(options.address).is_loopback
         #: Endpoints must not have loopback addresses, which would mean a different machine to every client.
-        self._keeps = chosen.values["endpoint-reconciler-type"] != "none" and not loopback
+        self._reconciles_endpoints = options.values["endpoint-reconciler-type"] != "none" and not loopback
         self._clock = clock
         self._lease = 0
-        self._follows_members = bool(chosen.values["etcd-follow-members"])
-        self._masters: list[str] = []
+        self._follows_members = bool(options.values["etcd-follow-members"])
+        self._apiserver_addresses: list[str] = []
 
     async def publish(self, port: int) -> None:
-        await self._range.ensure()
+        await self._cidr_controller.ensure()
         await self._ensure(port)
 
     async def _ensure(self, port: int) -> None:
-        if self._keeps:
+        if self._reconciles_endpoints:
             await self._renew()  # first, since another Service may have taken the address of this one
-        await self._objects.ensure(require("v1", "services"), service(str(self._ranges[0].network_address + 1), port))
-        if self._keeps:
+        await self._objects.ensure(
+            require("v1", "services"), service(str(self._service_cidrs[0].network_address + 1), port)
+        )
+        if self._reconciles_endpoints:
             await self._reconcile(port)
 
-    async def keep(self, port: int) -> None:
+    async def run(self, port: int) -> None:
         """Renews this apiserver's lease, and reconciles the Service, its endpoints and the default
         ServiceCIDR forever.
         """
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._range.keep())
-            if self._keeps:
-                group.create_task(self._follow(port))
+            group.create_task(self._cidr_controller.run())
+            if self._reconciles_endpoints:
+                group.create_task(self._watch_leases(port))
             while True:
                 await self._clock.sleep(RENEW_SECONDS)
                 try:
@@ -76,7 +80,7 @@ class KubernetesService:
                 except (RpcError, StatusError) as error:
                     log.warning("failed to reconcile the kubernetes Service and its endpoints: %s", error)
 
-    async def _follow(self, port: int) -> None:
+    async def _watch_leases(self, port: int) -> None:
         """Updates the objects as soon as another apiserver appears or disappears."""
         prefix = PREFIX.encode()
         while True:
@@ -90,7 +94,9 @@ class KubernetesService:
 
     async def withdraw(self) -> None:
         """Removes this apiserver's address. The last one leaves the endpoints, for clients that wait for its return."""
-        lease, self._lease, self._keeps = self._lease, 0, False
+        lease = self._lease
+        self._lease = 0
+        self._reconciles_endpoints = False
         if not lease:
             return
         try:
@@ -108,26 +114,26 @@ class KubernetesService:
 
     async def _reconcile(self, port: int) -> None:
         prefix = PREFIX.encode()
-        found = await self._etcd.range(prefix, prefix_end(prefix), keys_only=True)
-        addresses = sorted(kv.key.decode()[len(PREFIX) :] for kv in found.kvs)
+        result = await self._etcd.range(prefix, prefix_end(prefix), keys_only=True)
+        addresses = sorted(kv.key.decode()[len(PREFIX) :] for kv in result.kvs)
         if not addresses:
             return
-        if self._follows_members and addresses != self._masters:
-            await self._etcd.learn_members()  # each control-plane node also runs an etcd member
-            self._masters = addresses
-        await self._put("v1", "endpoints", endpoints(addresses, port))
-        await self._put("discovery.k8s.io/v1", "endpointslices", endpoint_slice(addresses, port))
+        if self._follows_members and addresses != self._apiserver_addresses:
+            await self._etcd.sync_endpoints()  # each control-plane node also runs an etcd member
+            self._apiserver_addresses = addresses
+        await self._create_or_update("v1", "endpoints", endpoints(addresses, port))
+        await self._create_or_update("discovery.k8s.io/v1", "endpointslices", endpoint_slice(addresses, port))
 
-    async def _put(self, api_version: str, plural: str, wanted: Obj) -> None:
+    async def _create_or_update(self, api_version: str, plural: str, desired: Obj) -> None:
         info = require(api_version, plural)
-        found = self._objects.get(info, NAMESPACE, NAME)
-        if found is not None and found.get("addressType") != wanted.get("addressType"):  # which cannot change
+        existing = self._objects.get(info, NAMESPACE, NAME)
+        if existing is not None and existing.get("addressType") != desired.get("addressType"):  # which cannot change
             await self._objects.delete(info, NAMESPACE, NAME)
-            await self._objects.create(info, wanted)
-        await self._objects.ensure(info, wanted)
-        parts = {name: value for name, value in wanted.items() if name != "metadata"}
+            await self._objects.create(info, desired)
+        await self._objects.ensure(info, desired)
+        fields = {name: value for name, value in desired.items() if name != "metadata"}
         await self._objects.update(
-            info, NAMESPACE, NAME, lambda current: None if current | parts == current else current | parts
+            info, NAMESPACE, NAME, lambda current: None if current | fields == current else current | fields
         )
 
 
@@ -153,83 +159,87 @@ def endpoints(addresses: list[str], port: int) -> Obj:
 
 def endpoint_slice(addresses: list[str], port: int) -> Obj:
     """Builds the `kubernetes` EndpointSlice from the IPv4 addresses, or the IPv6 addresses if there are none."""
-    listed = [one for one in addresses if ":" not in one] or addresses
+    selected = [entry for entry in addresses if ":" not in entry] or addresses
     return {
         "metadata": {"name": NAME, "namespace": NAMESPACE, "labels": {"kubernetes.io/service-name": NAME}},
-        "addressType": "IPv6" if ":" in listed[0] else "IPv4",
-        "endpoints": [{"addresses": [address], "conditions": {"ready": True}} for address in listed],
+        "addressType": "IPv6" if ":" in selected[0] else "IPv4",
+        "endpoints": [{"addresses": [address], "conditions": {"ready": True}} for address in selected],
         "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
     }
 
 
 RETRY_SECONDS = 5.0
-_RANGES = require("networking.k8s.io/v1", "servicecidrs")
+_SERVICE_CIDRS = require("networking.k8s.io/v1", "servicecidrs")
 
 
 class DefaultServiceCIDRController:
     """Maintains the default ServiceCIDR from `--service-cluster-ip-range`, which has at most one CIDR per IP family."""
 
-    def __init__(self, objects: Objects, wanted: Sequence[str], clock: Clock) -> None:
+    def __init__(self, objects: Objects, cidrs: Sequence[str], clock: Clock) -> None:
         self._objects = objects
-        self._wanted = list(wanted)
+        self._cidrs = list(cidrs)
         self._clock = clock
         #: Avoids logging the same warning repeatedly.
-        self._told = ""
+        self._last_warning = ""
 
     async def ensure(self) -> None:
         """Creates the default ServiceCIDR, or adds a secondary CIDR that the flag has gained, and marks it Ready."""
-        await self._objects.ensure(_RANGES, {"metadata": {"name": DEFAULT}, "spec": {"cidrs": self._wanted}})
-        await self._objects.update(_RANGES, "", DEFAULT, partial(with_secondary_cidr, wanted=self._wanted))
-        ready = partial(with_ready, wanted=self._wanted, now=self._clock.now())
-        found = await self._objects.update_raw(_RANGES, "", DEFAULT, ready)
-        problem = service_cidr_problem(found, self._wanted)
-        if problem and problem != self._told:
-            log.warning("the ServiceCIDR %s: %s", DEFAULT, problem)
-        self._told = problem
+        await self._objects.ensure(
+            _SERVICE_CIDRS, {"metadata": {"name": DEFAULT_SERVICE_CIDR}, "spec": {"cidrs": self._cidrs}}
+        )
+        await self._objects.update(
+            _SERVICE_CIDRS, "", DEFAULT_SERVICE_CIDR, partial(with_secondary_cidr, cidrs=self._cidrs)
+        )
+        ready = partial(with_ready, cidrs=self._cidrs, now=self._clock.now())
+        stored = await self._objects.update_raw(_SERVICE_CIDRS, "", DEFAULT_SERVICE_CIDR, ready)
+        problem = service_cidr_problem(stored, self._cidrs)
+        if problem and problem != self._last_warning:
+            log.warning("the ServiceCIDR %s: %s", DEFAULT_SERVICE_CIDR, problem)
+        self._last_warning = problem
 
-    async def keep(self) -> None:
+    async def run(self) -> None:
         """Reconciles the default ServiceCIDR whenever it changes or is deleted. Runs forever."""
         changed = asyncio.Event()
 
-        def hear(old: Obj | None, new: Obj | None) -> None:
-            if (new or old or {})["metadata"]["name"] == DEFAULT:
+        def on_change(old: Obj | None, new: Obj | None) -> None:
+            if (new or old or {})["metadata"]["name"] == DEFAULT_SERVICE_CIDR:
                 changed.set()
 
-        self._objects.on_change(_RANGES, hear)
+        self._objects.on_change(_SERVICE_CIDRS, on_change)
         while True:
             await changed.wait()
             changed.clear()
             try:
                 await self.ensure()
             except StatusError as error:
-                log.warning("the ServiceCIDR %s: %s; trying again", DEFAULT, error)
+                log.warning("the ServiceCIDR %s: %s; trying again", DEFAULT_SERVICE_CIDR, error)
                 changed.set()
                 await self._clock.sleep(RETRY_SECONDS)
 
 
-def service_cidr_problem(service_range: Obj, wanted: Sequence[str]) -> str:
+def service_cidr_problem(service_cidr: Obj, cidrs: Sequence[str]) -> str:
     """Returns a message if the ServiceCIDR differs from the flag or is not ready, otherwise ""."""
-    if service_range["metadata"].get("deletionTimestamp"):
+    if service_cidr["metadata"].get("deletionTimestamp"):
         return ""
-    held = service_range["spec"].get("cidrs") or []
-    if held != list(wanted):
-        return f"it has [{' '.join(held)}], but --service-cluster-ip-range is [{' '.join(wanted)}]"
-    conditions = (service_range.get("status") or {}).get("conditions") or ()
-    return next((one.get("message") or "not ready" for one in conditions if one.get("status") == "False"), "")
+    actual = service_cidr["spec"].get("cidrs") or []
+    if actual != list(cidrs):
+        return f"it has [{' '.join(actual)}], but --service-cluster-ip-range is [{' '.join(cidrs)}]"
+    conditions = (service_cidr.get("status") or {}).get("conditions") or ()
+    return next((entry.get("message") or "not ready" for entry in conditions if entry.get("status") == "False"), "")
 
 
-def with_secondary_cidr(service_range: Obj, wanted: list[str]) -> Obj | None:
+def with_secondary_cidr(service_cidr: Obj, cidrs: list[str]) -> Obj | None:
     """Returns the ServiceCIDR upgraded to dual-stack, or None unless the flag adds a second IP family."""
-    if len(wanted) != 2 or service_range["spec"]["cidrs"] != wanted[:1]:
+    if len(cidrs) != 2 or service_cidr["spec"]["cidrs"] != cidrs[:1]:
         return None
-    return {**service_range, "spec": {**service_range["spec"], "cidrs": wanted}}
+    return {**service_cidr, "spec": {**service_cidr["spec"], "cidrs": cidrs}}
 
 
-def with_ready(service_range: Obj, wanted: Sequence[str], now: float) -> Obj | None:
+def with_ready(service_cidr: Obj, cidrs: Sequence[str], now: float) -> Obj | None:
     """Adds the condition Ready; None if it is set already, or the object is being deleted or not that of the flag."""
-    if condition(service_range, "Ready") or service_range["metadata"].get("deletionTimestamp"):
+    if find_condition(service_cidr, "Ready") or service_cidr["metadata"].get("deletionTimestamp"):
         return None
-    if service_range["spec"]["cidrs"] != list(wanted):
+    if service_cidr["spec"]["cidrs"] != list(cidrs):
         return None
     ready = {"type": "Ready", "status": "True", "reason": "", "message": "Kubernetes default Service CIDR is ready"}
-    return with_changed_condition(service_range, ready, now)
+    return with_changed_condition(service_cidr, ready, now)

@@ -17,16 +17,16 @@ from apiserver.encryption import key_manager as encryption
 from apiserver.proxy import options as proxy
 from apiserver.tokens import options as tokens
 from component_base.flags import Flag, FlagSet, Values, fail
-from component_base.hosts import outward_address
+from component_base.hosts import default_route_ip
 from component_base.rpc import ClientTls
 from kinds import runtime_config
 
 PROGRAM = "apiserver"
 
 
-def declare() -> FlagSet:
+def build_flag_set() -> FlagSet:
     flags = FlagSet(PROGRAM, "serves the Kubernetes API from an etcd v3 datastore")
-    _serving(flags)
+    _add_serving_flags(flags)
     flags.strings("etcd-servers", (), "etcd endpoints, such as https://127.0.0.1:2379", required=True)
     flags.boolean("etcd-follow-members", False, "also use etcd members that join later; they must be reachable")
     flags.string("etcd-cafile", "", "CA bundle that verifies etcd's serving certificates")
@@ -35,13 +35,13 @@ def declare() -> FlagSet:
     flags.string("etcd-prefix", "/registry", "prefix of all keys; only /registry is supported")
     flags.duration("etcd-compaction-interval", 300, "interval of etcd compaction; 0 disables it")
     flags.duration("event-ttl", 3600, "how long Events are kept")
-    encryption.declare(flags)
-    authn.declare(flags)
-    modes.declare(flags)
-    tokens.declare(flags)
-    admission.declare(flags)
-    proxy.declare(flags)
-    audit.declare(flags)
+    encryption.add_flags(flags)
+    authn.add_flags(flags)
+    modes.add_flags(flags)
+    tokens.add_flags(flags)
+    admission.add_flags(flags)
+    proxy.add_flags(flags)
+    audit.add_flags(flags)
     flags.string("service-cluster-ip-range", "10.0.0.0/24", "CIDR of Service addresses, or one of each IP family")
     flags.string("log-dir", "/var/log/skiff", "directory served at /logs")
     flags.string("service-node-port-range", "30000-32767", "ports of Services of type NodePort and LoadBalancer")
@@ -49,15 +49,15 @@ def declare() -> FlagSet:
     flags.string("proxy-client-key-file", "", "PEM key of --proxy-client-cert-file")
     flags.boolean("aggregator-reject-forwarding-redirect", True, "reject redirects from aggregated API servers")
     flags.boolean("allow-privileged", True, "allow privileged containers; use Pod Security to restrict them")
-    kinds = ("lease", "master-count", "none")
-    flags.choice("endpoint-reconciler-type", "lease", kinds, "endpoint reconciler of the kubernetes Service")
-    what = "APIs to enable or disable: api/all, api/beta, GROUP/VERSION or GROUP/VERSION/RESOURCE"
-    flags.switches("runtime-config", what, alone="true")
-    ignored_flags.declare(flags)
+    reconcilers = ("lease", "master-count", "none")
+    flags.choice("endpoint-reconciler-type", "lease", reconcilers, "endpoint reconciler of the kubernetes Service")
+    runtime_config_help = "APIs to enable or disable: api/all, api/beta, GROUP/VERSION or GROUP/VERSION/RESOURCE"
+    flags.bool_map("runtime-config", runtime_config_help, default_value="true")
+    ignored_flags.add_flags(flags)
     return flags
 
 
-def _serving(flags: FlagSet) -> None:
+def _add_serving_flags(flags: FlagSet) -> None:
     flags.string("bind-address", "0.0.0.0", "address to listen on")
     flags.port("secure-port", 6443, "port to listen on with HTTPS; 0: any free one")
     flags.string("advertise-address", "", "address at which others reach this apiserver; by default --bind-address")
@@ -65,14 +65,14 @@ def _serving(flags: FlagSet) -> None:
     flags.string("tls-cert-file", "", "PEM certificate to serve with; by default the one in --cert-dir")
     flags.string("tls-private-key-file", "", "PEM key of --tls-cert-file")
     help = "certificate and key for these SNI host names; defaults to the names in the certificate"
-    flags.add(Flag("tls-sni-cert-key", (), help, "cert,key[:host,…]", named_pair, repeated=True))
+    flags.add(Flag("tls-sni-cert-key", (), help, "cert,key[:host,…]", parse_sni_cert_key, repeated=True))
     flags.string("cert-dir", "/var/run/kubernetes", "directory of apiserver.crt and .key; generated if missing")
     flags.boolean("enable-priority-and-fairness", True, "queue requests by FlowSchemas and priority levels")
     flags.boolean("check", False, "validate the flags and their files, then exit")
     flags.integer("workers", 1, "number of worker processes", minimum=1)
     flags.integer("most-workers", 1, "maximum number of workers under load; 0 means one per CPU", minimum=0)
     help = "HSTS directives: max-age=SECONDS, includeSubDomains, preload (RFC 6797)"
-    flags.add(Flag("strict-transport-security-directives", (), help, "strings", _directives, repeated=True))
+    flags.add(Flag("strict-transport-security-directives", (), help, "strings", _parse_hsts_directives, repeated=True))
     flags.number("goaway-chance", 0, "fraction of requests after which the client must reconnect")
     flags.integer("max-requests-inflight", 400, "maximum concurrent reads; with APF, adds to total seats", minimum=0)
     flags.integer("max-mutating-requests-inflight", 200, "maximum concurrent writes; with APF, more seats", minimum=0)
@@ -89,7 +89,7 @@ class Options:
     #: The address at which other hosts reach this apiserver.
     address: str
     port: int
-    service_ranges: tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...]
+    service_cidrs: tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...]
     node_ports: range
     etcd_tls: ClientTls | None
     #: The built-in resources to serve, after applying --runtime-config.
@@ -98,9 +98,9 @@ class Options:
 
 def parse(arguments: list[str] | None = None) -> Options:
     """Parses and validates the command line. Exits with a one-line message if a flag is invalid."""
-    values = declare().parse(arguments)
-    for sentence in ignored_flags.without_effect(values):
-        print(f"{PROGRAM}: {sentence}", file=sys.stderr)
+    values = build_flag_set().parse(arguments)
+    for warning in ignored_flags.unsupported_flag_warnings(values):
+        print(f"{PROGRAM}: {warning}", file=sys.stderr)
     if values["etcd-prefix"].strip("/") != "registry":
         fail(PROGRAM, "--etcd-prefix: only /registry is supported")
     if not values["allow-privileged"]:
@@ -108,35 +108,39 @@ def parse(arguments: list[str] | None = None) -> Options:
         fail(PROGRAM, f"--allow-privileged=false is not supported: {hint}")
     address = values["advertise-address"] or values["bind-address"]
     if address in ("0.0.0.0", "::"):
-        address = outward_address() or "127.0.0.1"
+        address = default_route_ip() or "127.0.0.1"
     try:
         ipaddress.ip_address(address)
     except ValueError:
         fail(PROGRAM, f"--advertise-address: {address!r} is not an IP address")
     if not values["tls-cert-file"] and not values["tls-private-key-file"]:
-        values = values.with_(_own_pair(Path(values["cert-dir"]), address))
+        values = values.with_overrides(_self_signed_cert_flags(Path(values["cert-dir"]), address))
     for name in ("tls-cert-file", "tls-private-key-file", "etcd-cafile", "etcd-certfile", "etcd-keyfile"):
         if not values[name] and name.startswith("tls"):
             fail(PROGRAM, f"--{name} is required: --tls-cert-file and --tls-private-key-file belong together")
         if values[name] and not Path(values[name]).is_file():
             fail(PROGRAM, f"--{name}: {values[name]} does not exist or is not a file")
-    resources = runtime_config.served(values["runtime-config"])
-    known = {name for info in resources for name in runtime_config.names(info)}
-    for name, is_on in values["runtime-config"].items():
-        if is_on and name.removeprefix("api/") not in known:
+    resources = runtime_config.served_resources(values["runtime-config"])
+    known = {name for info in resources for name in runtime_config.runtime_config_keys(info)}
+    for name, enabled in values["runtime-config"].items():
+        if enabled and name.removeprefix("api/") not in known:
             print(f"{PROGRAM}: --runtime-config: {name} is not served", file=sys.stderr)
-    ranges, ports, etcd_tls = _ranges(values), _node_ports(values), _etcd_tls(values)
-    return Options(values, address, values["secure-port"], ranges, ports, etcd_tls, resources)
+    cidrs = _parse_service_cidrs(values)
+    ports = _node_ports(values)
+    etcd_tls = _etcd_tls(values)
+    return Options(values, address, values["secure-port"], cidrs, ports, etcd_tls, resources)
 
 
-def _directives(text: str) -> tuple[str, ...]:
-    found = tuple(text.split(","))
-    if odd := [one for one in found if not re.fullmatch(r"max-age=\d+|includeSubDomains|preload", one)]:
-        raise ValueError(f"{odd[0]!r} is not max-age=SECONDS, includeSubDomains or preload")
-    return found
+def _parse_hsts_directives(text: str) -> tuple[str, ...]:
+    directives = tuple(text.split(","))
+    if invalid := [
+        directive for directive in directives if not re.fullmatch(r"max-age=\d+|includeSubDomains|preload", directive)
+    ]:
+        raise ValueError(f"{invalid[0]!r} is not max-age=SECONDS, includeSubDomains or preload")
+    return directives
 
 
-def named_pair(text: str) -> tuple[tuple[Path, Path, Sequence[str]]]:
+def parse_sni_cert_key(text: str) -> tuple[tuple[Path, Path, Sequence[str]]]:
     """Parses one `--tls-sni-cert-key` value into certificate, key and host names. Raises ValueError."""
     files, colon, names = text.partition(":")
     pair = [Path(file.strip()) for file in files.split(",")]
@@ -161,33 +165,34 @@ def certificates_by_name(pairs: Sequence[tuple[Path, Path, Sequence[str]]]) -> d
     return {name: (certificate, key) for certificate, key, names in reversed(pairs) for name in names}
 
 
-def _own_pair(folder: Path, address: str) -> dict[str, str]:
+def _self_signed_cert_flags(directory: Path, address: str) -> dict[str, str]:
     """The flags for the certificate in --cert-dir, which is created if it is missing."""
-    certificate, key = folder / "apiserver.crt", folder / "apiserver.key"
+    certificate = directory / "apiserver.crt"
+    key = directory / "apiserver.key"
     if not certificate.exists() or not key.exists():
         from component_base.pki import CertificateAuthority, KeyPair, Usage  # lazy import, for a faster startup
 
         names = ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc"]
-        authority = CertificateAuthority.create(f"{address}-ca")
-        pair = authority.issue(address, dns=names, ips=[address, "127.0.0.1"], usages=Usage.SERVER)
+        ca = CertificateAuthority.create(f"{address}-ca")
+        pair = ca.issue(address, dns=names, ips=[address, "127.0.0.1"], usages=Usage.SERVER)
         try:
-            folder.mkdir(parents=True, exist_ok=True)
-            KeyPair(pair.certificate + authority.certificate_pem, pair.key).write(certificate, key)
+            directory.mkdir(parents=True, exist_ok=True)
+            KeyPair(pair.certificate + ca.certificate_pem, pair.key).write(certificate, key)
         except OSError as error:
-            fail(PROGRAM, f"--cert-dir: {folder}: {error.strerror}; use another directory or --tls-cert-file")
+            fail(PROGRAM, f"--cert-dir: {directory}: {error.strerror}; use another directory or --tls-cert-file")
     return {"tls-cert-file": str(certificate), "tls-private-key-file": str(key)}
 
 
-def _ranges(values: Values) -> tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...]:
-    found = []
+def _parse_service_cidrs(values: Values) -> tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...]:
+    cidrs = []
     for text in values["service-cluster-ip-range"].split(","):
         try:
-            found.append(ipaddress.ip_network(text.strip()))
+            cidrs.append(ipaddress.ip_network(text.strip()))
         except ValueError as error:
             fail(PROGRAM, f"--service-cluster-ip-range: {error}")
-    if len(found) > 2 or (len(found) == 2 and found[0].version == found[1].version):
+    if len(cidrs) > 2 or (len(cidrs) == 2 and cidrs[0].version == cidrs[1].version):
         fail(PROGRAM, "--service-cluster-ip-range: at most one range of each family")
-    return tuple(found)
+    return tuple(cidrs)
 
 
 def _node_ports(values: Values) -> range:
@@ -204,8 +209,10 @@ def _node_ports(values: Values) -> range:
 
 def _etcd_tls(values: Values) -> ClientTls | None:
     schemes = {url.partition(":")[0] for url in values["etcd-servers"]}
-    follows = schemes == {"unix"} and values["etcd-cafile"]  # other members that it learns of have https:// URLs
-    if "https" not in schemes and not follows:
+    follows_members = (
+        schemes == {"unix"} and values["etcd-cafile"]
+    )  # other members that it learns of have https:// URLs
+    if "https" not in schemes and not follows_members:
         return None
     if schemes - {"https", "unix"}:
         fail(PROGRAM, "--etcd-servers: either all or none of the URLs begin with https://")

@@ -12,7 +12,7 @@ from apimachinery import errors
 from component_base.string_cache import cached_if_short
 
 #: IPv6 addresses that end in the IPv4 address where packets to them go: RFC 4291, 6052, 7915, 8215.
-_ENDING_IN_IPV4 = tuple(
+_IPV4_EMBEDDING_NETWORKS = tuple(
     map(IPv6Network, ("::/96", "::ffff:0:0/96", "::ffff:0:0:0/96", "64:ff9b::/96", "64:ff9b:1::/48"))
 )
 _THIS_HOST = 0
@@ -29,16 +29,20 @@ def is_proxyable_ip(text: str) -> bool:
     if isinstance(address, IPv6Address):
         if address.scope_id is not None:
             return False
-        return _is_unicast(address) and all(map(_is_unicast, _inner(address)))
+        return _is_unicast(address) and all(map(_is_unicast, _embedded_ipv4(address)))
     return _is_unicast(address)
 
 
-def _inner(address: IPv6Address) -> list[IPv4Address]:
+def _embedded_ipv4(address: IPv6Address) -> list[IPv4Address]:
     """The IPv4 addresses to which translators and tunnels would send packets for this IPv6 address."""
-    found = [IPv4Address(int(address) & 0xFFFFFFFF)] if any(address in one for one in _ENDING_IN_IPV4) else []
+    addresses = (
+        [IPv4Address(int(address) & 0xFFFFFFFF)]
+        if any(address in network for network in _IPV4_EMBEDDING_NETWORKS)
+        else []
+    )
     if address.sixtofour is not None:
-        found.append(address.sixtofour)
-    return found
+        addresses.append(address.sixtofour)
+    return addresses
 
 
 def _is_unicast(address: IPv4Address | IPv6Address) -> bool:
@@ -47,22 +51,22 @@ def _is_unicast(address: IPv4Address | IPv6Address) -> bool:
     return address != _BROADCAST and (address.version == 6 or address.packed[0] != _THIS_HOST)
 
 
-def require(address: str) -> None:
+def require_proxyable_ip(address: str) -> None:
     """Raises StatusError 400 if the address is not allowed."""
     if not is_proxyable_ip(address):
         raise errors.bad_request("address not allowed")
 
 
-async def require_host(host: str) -> None:
+async def require_proxyable_host(host: str) -> None:
     """Checks an address, or all addresses of a name. Raises StatusError 400."""
     try:
         ip_address(host)
     except ValueError:
         try:
-            found = await asyncio.get_running_loop().getaddrinfo(host or ".", None, type=socket.SOCK_STREAM)
+            results = await asyncio.get_running_loop().getaddrinfo(host or ".", None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
             raise errors.bad_request(f"lookup {host}: {error}") from None
-        for address in {str(one[4][0]) for one in found}:
-            require(address)
+        for address in {str(result[4][0]) for result in results}:
+            require_proxyable_ip(address)
     else:
-        require(host)
+        require_proxyable_ip(host)

@@ -15,11 +15,11 @@ T = TypeVar("T")
 _THREAD = ThreadPoolExecutor(1, "big-object")
 
 
-async def offload(work: Callable[[], T], size: int, least: int = OFFLOAD_BYTES) -> T:
+async def offload(work: Callable[[], T], size: int, threshold: int = OFFLOAD_BYTES) -> T:
     """Returns `work()`, run in the thread if `size` reaches `threshold` bytes.
 
     The object must not change meanwhile.
     """
-    if size < least:
+    if size < threshold:
         return work()
     return await asyncio.get_running_loop().run_in_executor(_THREAD, work)

@@ -30,17 +30,17 @@ def is_websocket_request(scope: Scope) -> bool:
     return upgrade is not None and upgrade.protocol == "websocket"
 
 
-def lines(piece: bytes) -> Iterable[str]:
+def split_lines(chunk: bytes) -> Iterable[str]:
     """Splits JSON watch events into text messages, one per line."""
-    return (line.decode() for line in piece.splitlines())
+    return (line.decode() for line in chunk.splitlines())
 
 
-def frames(piece: bytes) -> Iterable[bytes]:
+def split_frames(chunk: bytes) -> Iterable[bytes]:
     """Splits protobuf watch events into binary messages, removing their length prefixes."""
     start = 0
-    while start < len(piece):
-        end = start + 4 + int.from_bytes(piece[start : start + 4], "big")
-        yield piece[start + 4 : end]
+    while start < len(chunk):
+        end = start + 4 + int.from_bytes(chunk[start : start + 4], "big")
+        yield chunk[start + 4 : end]
         start = end
 
 
@@ -51,22 +51,22 @@ class WebSocketResponse:
         from websockets.server import ServerProtocol  # only browsers need it
 
         self._scope = scope
-        self._known = protocols
+        self._subprotocols = protocols
         self._split = split or self._bytes
-        self._protocol = ServerProtocol(select_subprotocol=_select(protocols))
+        self._protocol = ServerProtocol(select_subprotocol=_subprotocol_selector(protocols))
         self._reader: Any = None
         self._writer: Any = None
 
-    def _bytes(self, piece: bytes) -> Iterable[bytes | str]:
-        return [base64.b64encode(piece).decode() if self._protocol.subprotocol == BASE64 else piece]
+    def _bytes(self, chunk: bytes) -> Iterable[bytes | str]:
+        return [base64.b64encode(chunk).decode() if self._protocol.subprotocol == BASE64 else chunk]
 
     async def send(self, message: Any) -> None:
         """Sends an ASGI response message over the WebSocket. Raises ConnectionError if the client has disconnected."""
         if message["type"] == "http.response.start":
-            await self._begin()
+            await self._handshake()
             return
         if body := message.get("body", b""):
-            self._put(body)
+            self._queue_messages(body)
             await self._flush()
         if not message.get("more_body"):
             self._protocol.send_close(1000)
@@ -80,7 +80,7 @@ class WebSocketResponse:
             await self._flush()
         await ClientStream((self._reader, self._writer)).finish()
 
-    async def _begin(self) -> None:
+    async def _handshake(self) -> None:
         from websockets.datastructures import Headers
         from websockets.http11 import Request
 
@@ -88,19 +88,19 @@ class WebSocketResponse:
         headers = Headers((name.decode("latin-1"), value.decode("latin-1")) for name, value in self._scope["headers"])
         response = self._protocol.accept(Request(self._scope["path"], headers))
         self._protocol.send_response(response)
-        if response.status_code == 101 and self._known:
-            self._put(b"")  # an empty message first, as upstream: it shows that the response has begun
+        if response.status_code == 101 and self._subprotocols:
+            self._queue_messages(b"")  # an empty message first, as upstream: it shows that the response has begun
         await self._flush()
         if response.status_code != 101:
             self._writer.close()
             raise ConnectionAbortedError("the client's handshake was rejected")
 
-    def _put(self, piece: bytes) -> None:
-        for one in self._split(piece):
-            if isinstance(one, str):
-                self._protocol.send_text(one.encode())
+    def _queue_messages(self, chunk: bytes) -> None:
+        for message in self._split(chunk):
+            if isinstance(message, str):
+                self._protocol.send_text(message.encode())
             else:
-                self._protocol.send_binary(one)
+                self._protocol.send_binary(message)
 
     async def receive(self) -> Any:
         """Returns when the client has disconnected."""
@@ -125,15 +125,17 @@ class WebSocketResponse:
         await self._writer.drain()
 
 
-def _select(known: Sequence[str]) -> Callable[[ServerProtocol, Sequence[Subprotocol]], Subprotocol | None]:
-    def select(_: ServerProtocol, theirs: Sequence[Subprotocol]) -> Subprotocol | None:
+def _subprotocol_selector(
+    supported: Sequence[str],
+) -> Callable[[ServerProtocol, Sequence[Subprotocol]], Subprotocol | None]:
+    def select(_: ServerProtocol, client_protocols: Sequence[Subprotocol]) -> Subprotocol | None:
         from websockets.exceptions import NegotiationError
 
-        offered = [name for name in theirs if not name.startswith(TOKEN_PROTOCOL)]
+        offered = [name for name in client_protocols if not name.startswith(TOKEN_PROTOCOL)]
         if not offered:
             return None
         for name in offered:
-            if name in known or not known:
+            if name in supported or not supported:
                 return name
         raise NegotiationError(f"none of the offered protocols is known: {', '.join(offered)}")
 

@@ -31,23 +31,23 @@ from serving.protocol import HttpServerState
 
 log = logging.getLogger(__name__)
 #: Tells a process that it is a worker, and which one: a `Worker` as JSON.
-VARIABLE = "SKIFF_WORKER"
+WORKER_ENV_VAR = "SKIFF_WORKER"
 _PR_SET_PDEATHSIG = 1
 #: Delay before restarting a worker that exited.
 RESTART_DELAY_SECONDS = 1.0
 #: How often the first worker samples the CPU usage of all workers.
-LOOK_SECONDS = 5.0
+SAMPLE_SECONDS = 5.0
 #: A worker is added when average CPU utilization exceeds this.
-BUSY = 0.7
+SCALE_UP_UTILIZATION = 0.7
 #: The last core is left to etcd and other components, unless the workers are busy for this many samples. Waiting for
 #: saturation would be too late: each connection that moves costs a handshake.
-BUSY_LOOKS = 6
+SCALE_UP_SAMPLES = 6
 #: The newest worker stops when the others could do all the work at this CPU utilization, for this many samples.
-QUIET, QUIET_LOOKS = 0.2, 120
+SCALE_DOWN_UTILIZATION, SCALE_DOWN_SAMPLES = 0.2, 120
 #: How often workers compare their loads, and the tolerated multiple of the mean load.
-BALANCE_SECONDS, TOLERATED = 1.0, 1.2
+BALANCE_SECONDS, MAX_LOAD_RATIO = 1.0, 1.2
 #: Accept delay of a worker with too much load, and of one with more connections than the mean.
-BUSIER_SECONDS, FULLER_SECONDS = 0.005, 0.002
+HIGH_LOAD_DELAY, MANY_CONNECTIONS_DELAY = 0.005, 0.002
 _ROW = struct.Struct("III")
 
 
@@ -72,7 +72,7 @@ class Worker(msgspec.Struct, frozen=True):
     def is_alone(self) -> bool:
         return not self.mailboxes
 
-    def share(self, load: int | None, connections: int = 0) -> tuple[float, float, int]:
+    def publish_load(self, load: int | None, connections: int = 0) -> tuple[float, float, int]:
         """Publishes this worker's load, or None if it accepts no clients.
 
         Returns the mean load, the mean number of connections, and the number of accepting workers.
@@ -89,30 +89,36 @@ async def balance(worker: Worker, state: HttpServerState) -> None:
     Connections are long-lived: otherwise the first worker would keep every node that connected before the others
     started, however idle those are. And among idle workers, the same one may always wake first.
     """
-    before = load = surplus = 0
+    previous_peak = load = surplus = 0
 
     def accept_delay() -> float:
-        _, mean, _ = worker.share(load, len(state.connections))
-        return BUSIER_SECONDS if surplus else FULLER_SECONDS if len(state.connections) > mean else 0.0
+        _, mean, _ = worker.publish_load(load, len(state.connections))
+        return HIGH_LOAD_DELAY if surplus else MANY_CONNECTIONS_DELAY if len(state.connections) > mean else 0.0
 
     state.accept_delay = accept_delay
     try:
         while True:
-            load, before, state.peak = min(before, state.peak), state.peak, 0  # ignore a single burst
-            mean, _, count = worker.share(load, len(state.connections))
+            load, previous_peak, state.peak_in_flight = (
+                min(previous_peak, state.peak_in_flight),
+                state.peak_in_flight,
+                0,
+            )  # ignore a single burst
+            mean, _, count = worker.publish_load(load, len(state.connections))
             # Shed only half the surplus: the other workers report their new clients two samples later.
-            state.surplus = surplus = max(0, math.ceil((load - max(math.ceil(mean), TOLERATED * mean)) / 2))
-            await state.clock.sleep(BALANCE_SECONDS if count > 1 else LOOK_SECONDS)
+            state.surplus_connections = surplus = max(
+                0, math.ceil((load - max(math.ceil(mean), MAX_LOAD_RATIO * mean)) / 2)
+            )
+            await state.clock.sleep(BALANCE_SECONDS if count > 1 else SAMPLE_SECONDS)
     finally:
         state.accept_delay = None
-        worker.share(None)
+        worker.publish_load(None)
 
 
 def worker_from_environment() -> Worker | None:
     """Returns this process's `Worker` if the first worker spawned it, otherwise None. It then exits with its parent."""
-    if VARIABLE not in os.environ:
+    if WORKER_ENV_VAR not in os.environ:
         return None
-    worker = msgspec.json.decode(os.environ.pop(VARIABLE), type=Worker)
+    worker = msgspec.json.decode(os.environ.pop(WORKER_ENV_VAR), type=Worker)
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
     if os.getppid() != worker.parent:
         sys.exit("the first worker has exited")
@@ -125,25 +131,27 @@ class WorkerPool:
     The total, including `first`, stays between `first.count` and `max_workers`.
     """
 
-    def __init__(self, first: Worker, most: int, clock: Clock) -> None:
-        self._first, self._clock = first, clock
-        self._least, self._most = first.count, most
+    def __init__(self, first: Worker, max_workers: int, clock: Clock) -> None:
+        self._first = first
+        self._clock = clock
+        self._min_workers = first.count
+        self._max_workers = max_workers
         self._tasks: list[asyncio.Task[None]] = []
         #: CPU time of each worker at the last sample, by PID.
-        self._used = {os.getpid(): 0.0}
-        self._quiet = self._busy = 0
+        self._cpu_seconds = {os.getpid(): 0.0}
+        self._idle_samples = self._busy_samples = 0
         #: Whether the newest worker was serving at the last sample. Filling its caches does not count as load.
         self._is_settled = False
 
-    async def keep(self) -> None:
+    async def run(self) -> None:
         """Scales the worker processes with CPU load until cancelled, then stops them."""
         try:
             while True:
-                while len(self._tasks) + 1 < self._least:
+                while len(self._tasks) + 1 < self._min_workers:
                     self._add()
-                looked = self._clock.monotonic()
-                await self._clock.sleep(LOOK_SECONDS if self._most > self._least else 3600.0)
-                self._fit(self._clock.monotonic() - looked)
+                sampled_at = self._clock.monotonic()
+                await self._clock.sleep(SAMPLE_SECONDS if self._max_workers > self._min_workers else 3600.0)
+                self._autoscale(self._clock.monotonic() - sampled_at)
         finally:
             for task in self._tasks:
                 task.cancel()
@@ -152,51 +160,56 @@ class WorkerPool:
     def _add(self) -> None:
         index = len(self._tasks) + 1
         self._tasks.append(
-            spawn(restart_on_failure(partial(self._run, index), f"worker {index}", self._clock), f"worker {index}")
+            spawn(
+                restart_on_failure(partial(self._supervise, index), f"worker {index}", self._clock), f"worker {index}"
+            )
         )
 
-    def _fit(self, seconds: float) -> None:
+    def _autoscale(self, elapsed: float) -> None:
         """Starts or stops a worker, based on CPU usage in the last `elapsed` seconds."""
-        used = {pid: processes.cpu_seconds(pid) for pid in self._used}
-        busy = sum(used[pid] - before for pid, before in self._used.items()) / seconds
-        self._used, count = used, len(self._tasks) + 1
-        self._quiet = self._quiet + 1 if busy < QUIET * (count - 1) else 0
-        self._busy = self._busy + 1 if busy > BUSY * count else 0
-        was_settled, self._is_settled = self._is_settled, count == 1 or count - 1 in listening(self._first.loads)
-        looks = BUSY_LOOKS if count + 1 == len(os.sched_getaffinity(0)) else 1
-        if was_settled and self._busy >= looks and count < self._most:
+        used = {pid: processes.cpu_seconds(pid) for pid in self._cpu_seconds}
+        busy_cores = sum(used[pid] - before for pid, before in self._cpu_seconds.items()) / elapsed
+        self._cpu_seconds, count = used, len(self._tasks) + 1
+        self._idle_samples = self._idle_samples + 1 if busy_cores < SCALE_DOWN_UTILIZATION * (count - 1) else 0
+        self._busy_samples = self._busy_samples + 1 if busy_cores > SCALE_UP_UTILIZATION * count else 0
+        was_settled, self._is_settled = (
+            self._is_settled,
+            count == 1 or count - 1 in accepting_workers(self._first.loads),
+        )
+        required_samples = SCALE_UP_SAMPLES if count + 1 == len(os.sched_getaffinity(0)) else 1
+        if was_settled and self._busy_samples >= required_samples and count < self._max_workers:
             self._is_settled = False
             self._add()
-        elif self._quiet > QUIET_LOOKS and count > self._least:
-            self._quiet = 0
+        elif self._idle_samples > SCALE_DOWN_SAMPLES and count > self._min_workers:
+            self._idle_samples = 0
             self._tasks.pop().cancel()
 
     def _start(self, worker: Worker) -> subprocess.Popen[bytes]:
         """Starts a worker process with this process's command line."""
-        environment = os.environ | {VARIABLE: msgspec.json.encode(worker).decode()}
+        environment = os.environ | {WORKER_ENV_VAR: msgspec.json.encode(worker).decode()}
         # Ctrl-C in a terminal is for this process alone, which then ends the others. And Linux may give each session
         # one share of a busy host (autogroups, sched(7)): workers need one each, like the other services.
         shared = worker.loads, worker.listener, *chain(*worker.mailboxes)
         return subprocess.Popen(sys.orig_argv, env=environment, start_new_session=True, pass_fds=shared)
 
-    async def _run(self, index: int) -> None:
+    async def _supervise(self, index: int) -> None:
         """Runs a worker process and restarts it whenever it exits."""
-        worker = replace(self._first, index=index, count=max(index + 1, self._least), parent=os.getpid())
+        worker = replace(self._first, index=index, count=max(index + 1, self._min_workers), parent=os.getpid())
         while True:
             process = self._start(worker)
-            self._used[process.pid] = 0.0
-            ended = processes.wait_for_pid(process.pid)
+            self._cpu_seconds[process.pid] = 0.0
+            exited = processes.wait_for_pid(process.pid)
             try:
                 try:
-                    await asyncio.shield(ended)
+                    await asyncio.shield(exited)
                 finally:
                     process.terminate()
-                    await ended
+                    await exited
             finally:
-                del self._used[process.pid]
+                del self._cpu_seconds[process.pid]
                 process.terminate()  # at the second signal, it no longer waits for its clients
                 code = process.wait()
-            worker.share(None)
+            worker.publish_load(None)
             log.error("worker %d (process %d) exited with code %d; restarting", index, process.pid, code)
             await self._clock.sleep(RESTART_DELAY_SECONDS)
 
@@ -240,7 +253,7 @@ async def _send_metrics(connection: socket.socket) -> None:
             writer.write(text)
 
 
-def listening(loads: int) -> list[int]:
+def accepting_workers(loads: int) -> list[int]:
     """Returns the indexes of the workers that take clients. `loads` is `Worker.loads`."""
     rows = _ROW.iter_unpack(os.pread(loads, os.fstat(loads).st_size, 0))
     return [index for index, (takes_clients, _, _) in enumerate(rows) if takes_clients]
@@ -250,9 +263,9 @@ async def exposition(worker: Worker) -> bytes:
     """Returns the metrics of this process, or of all workers that respond."""
     if worker.is_alone:
         return await asyncio.to_thread(metrics.exposition)
-    indexes = sorted({worker.index, *listening(worker.loads)})
-    answers = await asyncio.gather(*(_fetch_metrics(worker, index) for index in indexes))
-    return (await asyncio.to_thread(merge, zip(indexes, answers, strict=True))).encode()
+    indexes = sorted({worker.index, *accepting_workers(worker.loads)})
+    responses = await asyncio.gather(*(_fetch_metrics(worker, index) for index in indexes))
+    return (await asyncio.to_thread(merge_metrics, zip(indexes, responses, strict=True))).encode()
 
 
 async def _fetch_metrics(worker: Worker, index: int) -> str:
@@ -271,13 +284,13 @@ async def _fetch_metrics(worker: Worker, index: int) -> str:
         return ""
 
 
-def merge(texts: Iterable[tuple[int, str]]) -> str:
+def merge_metrics(texts: Iterable[tuple[int, str]]) -> str:
     """Labels samples with their worker, and groups them by metric name, as the format demands."""
     families: dict[str, list[str]] = {}
     for index, text in texts:
         for block in f"\n{text}".split("\n# HELP ")[1:]:
             lines = f"# HELP {block}".splitlines()
             family = families.setdefault(block.split(maxsplit=1)[0], [line for line in lines if line.startswith("#")])
-            for name, brace, rest in (found.groups() for found in map(_SAMPLE.match, lines) if found):
+            for name, brace, rest in (match.groups() for match in map(_SAMPLE.match, lines) if match):
                 family.append(f'{name}{{worker="{index}"{"," if brace else "}"}{rest}')
     return "".join(f"{line}\n" for family in families.values() for line in family)

@@ -7,7 +7,7 @@ import orjson
 
 from apimachinery import RELEASE, Obj, errors, timestamps
 from apiserver.request.exchange import TEXT, HttpExchange, as_yaml
-from apiserver.request.request_info import JSON, YAML, clauses
+from apiserver.request.request_info import JSON, YAML, parse_accept
 from component_base.clock import Clock
 from component_base.flags import Values, format_value
 
@@ -15,7 +15,7 @@ from component_base.flags import Values, format_value
 PATHS = ("/flagz", "/healthz", "/livez", "/logs", "/metrics", "/readyz", "/statusz", "/version")
 
 
-def pages(flags: Values, clock: Clock) -> dict[str, Callable[[HttpExchange], Awaitable[None]]]:
+def handlers(flags: Values, clock: Clock) -> dict[str, Callable[[HttpExchange], Awaitable[None]]]:
     """Returns the handlers of `/flagz` and `/statusz`, keyed by path."""
     started = clock.now()
     texts = {"flags": {name: format_value(value, flags.kinds.get(name, "")) for name, value in sorted(flags.items())}}
@@ -27,25 +27,26 @@ def pages(flags: Values, clock: Clock) -> dict[str, Callable[[HttpExchange], Awa
     return {"/flagz": partial(_respond, "Flagz", lambda: texts), "/statusz": partial(_respond, "Statusz", status)}
 
 
-async def _respond(kind: str, facts: Callable[[], Obj], exchange: HttpExchange) -> None:
+async def _respond(kind: str, get_fields: Callable[[], Obj], exchange: HttpExchange) -> None:
     media, version = _negotiate(exchange.headers.get("accept", "").replace("\n", ","), kind)
-    found, page = facts(), kind.lower()
+    fields = get_fields()
+    page = kind.lower()
     if not version:
-        lines = "".join(f"{name}={format_value(value)}\n" for name, value in found.get("flags", found).items())
+        lines = "".join(f"{name}={format_value(value)}\n" for name, value in fields.get("flags", fields).items())
         hint = f"Human-readable output. For machine-readable output, accept {JSON};g=config.k8s.io;v=v1beta1;as={kind}."
-        await exchange.answer(200, f"\napiserver {page}\n{hint}\n\n{lines}".encode(), TEXT)
+        await exchange.respond(200, f"\napiserver {page}\n{hint}\n\n{lines}".encode(), TEXT)
         return
     if version == "v1alpha1":
         exchange.warnings.append(f"This version of the {page} endpoint is deprecated. Please use a newer version.")
     head = {"kind": kind, "apiVersion": f"config.k8s.io/{version}", "metadata": {"name": "apiserver"}}
-    data = orjson.dumps(head | found, option=orjson.OPT_APPEND_NEWLINE)
-    form = f"{media};g=config.k8s.io;v={version};as={kind}"
-    await exchange.answer(200, as_yaml(data) if media == YAML else data, form)
+    data = orjson.dumps(head | fields, option=orjson.OPT_APPEND_NEWLINE)
+    content_type = f"{media};g=config.k8s.io;v={version};as={kind}"
+    await exchange.respond(200, as_yaml(data) if media == YAML else data, content_type)
 
 
 def _negotiate(accept: str, kind: str) -> tuple[str, str]:
     """Media type and version; only text has no version. Raises StatusError 406."""
-    for media, _, parameters in clauses(accept or "*/*"):
+    for media, _, parameters in parse_accept(accept or "*/*"):
         if (parameters.get("g"), parameters.get("as")) == ("config.k8s.io", kind) and parameters.get("v") in (
             "v1beta1",
             "v1alpha1",

@@ -16,7 +16,7 @@ from component_base.rng import system_rng
 from component_base.tasks import run_until
 from kubeclient.informer import InformerFactory
 from serving import component_flags
-from serving.component import load_client, run_program, start_port
+from serving.component import load_client, run_main, start_http_server
 
 PROGRAM = "cluster_dns"
 
@@ -31,7 +31,7 @@ def flags() -> FlagSet:
     found.string("service-address", "", "Address of Service kube-dns: never asked as a resolver.")
     found.string("resolv-conf", "/etc/resolv.conf", "Resolvers for names outside of the cluster.")
     found.string("metrics-bind-address", "", "ADDRESS:PORT of /metrics, /health and /ready.", required=True)
-    component_flags.declare(found)
+    component_flags.add_flags(found)
     return found
 
 
@@ -65,7 +65,7 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
                 print(f"{PROGRAM}: ready on {address}:{port}", file=sys.stderr, flush=True)
                 await asyncio.Event().wait()
 
-    host = await start_port(PROGRAM, "metrics-bind-address", values["metrics-bind-address"], app)
+    host = await start_http_server(PROGRAM, "metrics-bind-address", values["metrics-bind-address"], app)
     try:
         await run_until(stop, informers.run(), answer())
     finally:
@@ -76,4 +76,4 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
 
 
 if __name__ == "__main__":
-    run_program(flags(), serve)
+    run_main(flags(), serve)

@@ -12,7 +12,7 @@ from contextlib import suppress
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from cluster_dns.views import Node
-from component_base.hosts import source_towards
+from component_base.hosts import source_ip_for
 
 MAX_LOGGED_CLIENTS = 20
 
@@ -53,7 +53,7 @@ class ClientACL:
         for version, length in self._sizes:
             if version == address.version and ip_network((address, length), strict=False) in self._ranges:
                 return True
-        if source_towards(str(address)) == str(address):  # of this host, as Docker's bridge: no other one can use it
+        if source_ip_for(str(address)) == str(address):  # of this host, as Docker's bridge: no other one can use it
             return True
         if source not in self._strangers and len(self._strangers) < MAX_LOGGED_CLIENTS:
             self._strangers.add(source)

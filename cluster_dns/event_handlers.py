@@ -12,7 +12,10 @@ def add_event_handlers(informers: InformerFactory, zone: Zone, audience: ClientA
     """Registers the handlers. Call it before `informers.run()`; zone and ACL are complete once the informers have
     synced.
     """
-    namespaces, services = informers.of("/api/v1/namespaces", Namespace), informers.of("/api/v1/services", Service)
+    namespaces, services = (
+        informers.informer_for("/api/v1/namespaces", Namespace),
+        informers.informer_for("/api/v1/services", Service),
+    )
 
     def on_slice(old: EndpointSlice | None, new: EndpointSlice | None) -> None:
         before, after = (one.service if one is not None else "" for one in (old, new))
@@ -23,5 +26,5 @@ def add_event_handlers(informers: InformerFactory, zone: Zone, audience: ClientA
 
     namespaces.add_key_handler(lambda name: zone.set_namespace(name, namespaces.get(name) is not None))
     services.add_key_handler(lambda key: zone.set_service(key, services.get(key)))
-    informers.of("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice).add_handler(on_slice)
-    informers.of("/api/v1/nodes", Node, params=NO_HEARTBEATS).add_handler(audience.on_node)
+    informers.informer_for("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice).add_handler(on_slice)
+    informers.informer_for("/api/v1/nodes", Node, params=NO_HEARTBEATS).add_handler(audience.on_node)

@@ -28,7 +28,7 @@ from component_base.listening.guard import Guard
 from component_base.listening.listener import Listener, start_stream_server
 from component_base.metric_types import Gauge
 from component_base.rng import system_rng
-from serving.http_server import App, small_app
+from serving.http_server import App, simple_app
 
 #: Some 5,000 queries can wait for their turn, or fewer if net.core.rmem_max says so. The kernel drops others,
 #: and their clients ask again after seconds.
@@ -183,4 +183,4 @@ def pages(is_ready: Callable[[], bool], audience: ClientACL) -> App:
             return 200, metrics.exposition(), metrics.CONTENT_TYPE
         return 404, b"404 page not found\n", "text/plain"
 
-    return small_app(page)
+    return simple_app(page)

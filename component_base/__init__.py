@@ -12,4 +12,4 @@ from component_base import compiled
 sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
 
 #: Human-readable status of the mypyc-compiled modules.
-COMPILED = compiled.prefer()
+COMPILED = compiled.install_finder()

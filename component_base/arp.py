@@ -7,8 +7,8 @@ BROADCAST_MAC = b"\xff" * 6
 ETHERNET, IPV4, ARP, REQUEST = 1, 0x0800, 0x0806, 1
 
 
-def announcement(hardware: bytes, address: str) -> bytes:
+def build_gratuitous_arp(mac: bytes, address: str) -> bytes:
     """Builds an Ethernet frame with an ARP request of `address` for itself (RFC 5227, section 3)."""
     packed = socket.inet_aton(address)
-    head = struct.pack("!HHHBBH", ARP, ETHERNET, IPV4, len(hardware), len(packed), REQUEST)
-    return BROADCAST_MAC + hardware + head + hardware + packed + bytes(6) + packed
+    header = struct.pack("!HHHBBH", ARP, ETHERNET, IPV4, len(mac), len(packed), REQUEST)
+    return BROADCAST_MAC + mac + header + mac + packed + bytes(6) + packed

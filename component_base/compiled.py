@@ -17,11 +17,11 @@ from importlib.util import spec_from_file_location
 from types import ModuleType
 from typing import Final
 
-_SWITCH: Final = "SKIFF_COMPILED"
+_ENV_VAR: Final = "SKIFF_COMPILED"
 ROOT: Final = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-FOLDER: Final = os.path.join(ROOT, "build", "compiled")
+DIRECTORY: Final = os.path.join(ROOT, "build", "compiled")
 #: The sources (path below the root -> checksum), and the modules with their compiled files.
-MANIFEST: Final = os.path.join(FOLDER, "manifest.json")
+MANIFEST: Final = os.path.join(DIRECTORY, "manifest.json")
 
 
 class _Finder:
@@ -34,7 +34,7 @@ class _Finder:
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         file = self._files.get(fullname)
-        return None if file is None else spec_from_file_location(fullname, os.path.join(FOLDER, file))
+        return None if file is None else spec_from_file_location(fullname, os.path.join(DIRECTORY, file))
 
 
 def checksum(source: str) -> int:
@@ -46,10 +46,10 @@ def checksum(source: str) -> int:
         return 0
 
 
-def prefer() -> str:
+def install_finder() -> str:
     """Installs the import finder if the compiled modules are up to date; returns a human-readable status."""
-    if os.environ.get(_SWITCH) == "no":
-        return f"not used: {_SWITCH}=no"
+    if os.environ.get(_ENV_VAR) == "no":
+        return f"not used: {_ENV_VAR}=no"
     try:
         with open(MANIFEST, encoding="utf-8") as file:
             manifest = json.load(file)
@@ -57,7 +57,7 @@ def prefer() -> str:
         return "there are none; `make compiled` makes them"
     if manifest["suffix"] != EXTENSION_SUFFIXES[0]:
         return f"not used: they are for another Python; `make compiled` makes them for {sys.implementation.cache_tag}"
-    changed = [source for source, known in manifest["sources"].items() if checksum(source) != known]
+    changed = [source for source, expected in manifest["sources"].items() if checksum(source) != expected]
     if changed:
         return f"not used: {changed[0]} has changed; `make compiled` makes them anew"
     sys.meta_path.insert(0, _Finder(manifest["modules"]))

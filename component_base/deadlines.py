@@ -14,35 +14,35 @@ T = TypeVar("T", bound=Hashable)
 class Deadlines(Generic[T]):
     """Calls `on_expired` with each item that has not ended `timeout` seconds after it began."""
 
-    def __init__(self, seconds: float, late: Callable[[T], None]) -> None:
-        self._seconds = seconds
-        self._late = late
+    def __init__(self, timeout: float, on_expired: Callable[[T], None]) -> None:
+        self._timeout = timeout
+        self._on_expired = on_expired
         #: The start time of each item, oldest first.
-        self._running: dict[T, float] = {}
+        self._started_at: dict[T, float] = {}
         self._timer: asyncio.TimerHandle | None = None
         #: The running loop, kept because looking it up is a system call.
         self._loop: asyncio.AbstractEventLoop | None = None
 
-    def begin(self, one: T) -> None:
+    def begin(self, item: T) -> None:
         loop = self._loop
         if loop is None:
             loop = self._loop = asyncio.get_running_loop()
-        self._running[one] = loop.time()
+        self._started_at[item] = loop.time()
         if self._timer is None:
-            self._timer = loop.call_later(self._seconds, self._look)
+            self._timer = loop.call_later(self._timeout, self._expire_overdue)
 
-    def end(self, one: T) -> None:
+    def end(self, item: T) -> None:
         """Cancels an item's timeout. Does nothing if it has already expired or ended."""
-        self._running.pop(one, None)
+        self._started_at.pop(item, None)
 
-    def _look(self) -> None:
+    def _expire_overdue(self) -> None:
         loop = asyncio.get_running_loop()
         self._timer = None
-        while self._running:
-            oldest, began = next(iter(self._running.items()))
-            left = began + self._seconds - loop.time()
-            if left > 0:
-                self._timer = loop.call_later(left, self._look)
+        while self._started_at:
+            oldest, started_at = next(iter(self._started_at.items()))
+            remaining = started_at + self._timeout - loop.time()
+            if remaining > 0:
+                self._timer = loop.call_later(remaining, self._expire_overdue)
                 return
-            del self._running[oldest]
-            self._late(oldest)
+            del self._started_at[oldest]
+            self._on_expired(oldest)

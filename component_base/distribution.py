@@ -23,5 +23,5 @@ class Distribution:
 
     def add(self, other: "Distribution") -> None:
         """Adds the values of another histogram with the same bounds."""
-        self.counts = [own + more for own, more in zip(self.counts, other.counts, strict=True)]
+        self.counts = [count + other_count for count, other_count in zip(self.counts, other.counts, strict=True)]
         self.sum += other.sum

@@ -34,8 +34,8 @@ def sync_filesystem(directory: Path) -> None:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         if ctypes.CDLL(None, use_errno=True).syncfs(descriptor) != 0:
-            number = ctypes.get_errno()
-            raise OSError(number, os.strerror(number), str(directory))
+            error_code = ctypes.get_errno()
+            raise OSError(error_code, os.strerror(error_code), str(directory))
     finally:
         os.close(descriptor)
 

@@ -9,7 +9,7 @@ _UNITS |= {"m": 60 * SECOND, "h": 3600 * SECOND}
 _PART = re.compile(r"([0-9]+\.?[0-9]*|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)")
 
 
-def nanoseconds(text: str) -> int:
+def parse_nanoseconds(text: str) -> int:
     """Parses a Go duration into nanoseconds. A bare `0` is allowed. Raises ValueError."""
     body = text[1:] if text[:1] in ("-", "+") else text
     total = 0
@@ -23,21 +23,21 @@ def nanoseconds(text: str) -> int:
 
 def parse_duration(text: str) -> float:
     """Parses a Go duration into seconds. Raises ValueError."""
-    return nanoseconds(text) / SECOND
+    return parse_nanoseconds(text) / SECOND
 
 
 def format_duration(seconds: float) -> str:
     """Formats seconds as a Go duration: 250ms, 10s, 1m30s, 1h0m0s."""
     if 0 < seconds < 1:
-        return f"{_trim(seconds * 1e3)}ms" if seconds >= 1e-3 else f"{_trim(seconds * 1e6)}µs"
+        return f"{_format_decimal(seconds * 1e3)}ms" if seconds >= 1e-3 else f"{_format_decimal(seconds * 1e6)}µs"
     minutes, rest = divmod(round(seconds, 9), 60)
     hours, minutes = divmod(int(minutes), 60)
     if hours:
-        return f"{hours}h{minutes}m{_trim(rest)}s"
+        return f"{hours}h{minutes}m{_format_decimal(rest)}s"
     if minutes:
-        return f"{minutes}m{_trim(rest)}s"
-    return f"{_trim(rest)}s"
+        return f"{minutes}m{_format_decimal(rest)}s"
+    return f"{_format_decimal(rest)}s"
 
 
-def _trim(number: float) -> str:
+def _format_decimal(number: float) -> str:
     return f"{number:.9f}".rstrip("0").rstrip(".")

@@ -31,45 +31,45 @@ class ErrorIsolator:
     `operation` is used in the log and the metric. `on_first_error` is called with an object's name.
     """
 
-    def __init__(self, work: str, tell: Callable[[str], None] = lambda name: None) -> None:
-        self._work = work
-        self._tell = tell
-        self._open: set[str] = set()
+    def __init__(self, operation: str, on_first_error: Callable[[str], None] = lambda name: None) -> None:
+        self._operation = operation
+        self._on_first_error = on_first_error
+        self._failing: set[str] = set()
 
     @contextmanager
-    def of(self, name: str) -> Iterator[None]:
+    def isolate(self, name: str) -> Iterator[None]:
         """Returns a context manager that records and suppresses exceptions from processing one object."""
         try:
             yield
         except Exception:  # noqa: BLE001 - one odd object must not stop the work for all others
-            self.note(name)
+            self.record_error(name)
         else:
-            self.over(name)
+            self.clear_error(name)
 
-    def each(self, items: Mapping[str, Item], work: Callable[[Item], Result]) -> dict[str, Result]:
+    def map_isolated(self, items: Mapping[str, Item], function: Callable[[Item], Result]) -> dict[str, Result]:
         """Applies `function` to each item and returns the results by name, omitting items that failed."""
-        done = {}
+        results = {}
         for name, item in items.items():
-            with self.of(name):
-                done[name] = work(item)
-        return done
+            with self.isolate(name):
+                results[name] = function(item)
+        return results
 
     @property
-    def look_again(self) -> float | None:
+    def retry_delay(self) -> float | None:
         """Returns the retry delay in seconds, for a loop without its own, or None if no object is failing."""
-        return RETRY_SECONDS if self._open else None
+        return RETRY_SECONDS if self._failing else None
 
-    def note(self, name: str) -> None:
+    def record_error(self, name: str) -> None:
         """Records the current exception for an object. Call it in an `except` block."""
-        UNEXPECTED_ERRORS.add(self._work)
-        if name in self._open:
+        UNEXPECTED_ERRORS.add(self._operation)
+        if name in self._failing:
             return
-        if len(self._open) >= MAX_TRACKED_OBJECTS:
-            self._open.clear()
-        self._open.add(name)
-        log.exception("%s: %s failed with an unexpected error; skipping it", self._work, name)
-        self._tell(name)
+        if len(self._failing) >= MAX_TRACKED_OBJECTS:
+            self._failing.clear()
+        self._failing.add(name)
+        log.exception("%s: %s failed with an unexpected error; skipping it", self._operation, name)
+        self._on_first_error(name)
 
-    def over(self, name: str) -> None:
+    def clear_error(self, name: str) -> None:
         """Marks an object as recovered or deleted, so that its next error is logged."""
-        self._open.discard(name)
+        self._failing.discard(name)

@@ -19,7 +19,7 @@ from component_base.metric_types import DurationHistogram, Gauge
 log = logging.getLogger(__name__)
 
 #: Event-loop callbacks that take at least this long are counted.
-LONG_SECONDS = 0.2
+LONG_STEP_SECONDS = 0.2
 #: CPU time between two stack samples. A step may have started up to this long before it is detected.
 SAMPLE_CPU_SECONDS = 0.05
 #: The sampling interval under load. It doubles while idle, since wake-ups are the cost of idling.
@@ -30,9 +30,9 @@ IDLE_CPU_SHARE = 0.02
 BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0)
 
 #: The generation 0 threshold, in objects per second that the last collection took.
-OBJECTS_FOR_A_SECOND = 2_000_000
-PAUSES = DurationHistogram("skiff_gc_pause_seconds", "Pauses of the garbage collector", buckets=BUCKETS)
-LONGEST = Gauge("skiff_gc_pause_longest_seconds", "The longest pause of the garbage collector so far")
+GC_THRESHOLD_PER_PAUSE_SECOND = 2_000_000
+GC_PAUSES = DurationHistogram("skiff_gc_pause_seconds", "Pauses of the garbage collector", buckets=BUCKETS)
+LONGEST_GC_PAUSE = Gauge("skiff_gc_pause_longest_seconds", "The longest pause of the garbage collector so far")
 LONG_STEPS = DurationHistogram(
     "skiff_event_loop_long_step_seconds",
     "Steps of the event loop of 0.2 s and more, by the function they were in",
@@ -42,43 +42,46 @@ LONG_STEPS = DurationHistogram(
 LAG = DurationHistogram("skiff_event_loop_lag_seconds", "How late a timer of the event loop fires", buckets=BUCKETS)
 
 
-def watch_steps(clock: Clock) -> Callable[[], None]:
+def monitor_long_steps(clock: Clock) -> Callable[[], None]:
     """Counts long steps of the running event loop from now on; call the returned function before the loop is closed.
 
     A timer of CPU time (setitimer(2)) never wakes an idle process. Call it in the main thread.
     """
     loop = asyncio.get_running_loop()
-    noticed: float | None = None
+    sampled_at: float | None = None
     function = ""
 
-    def look(_: int, frame: FrameType | None) -> None:
-        nonlocal noticed, function
-        function = _own_function(frame)
-        if noticed is None:
-            noticed = clock.monotonic()
+    def on_sigprof(_: int, frame: FrameType | None) -> None:
+        nonlocal sampled_at, function
+        function = _innermost_skiff_function(frame)
+        if sampled_at is None:
+            sampled_at = clock.monotonic()
             loop.call_soon_threadsafe(next_step)
 
     def next_step() -> None:
-        nonlocal noticed
+        nonlocal sampled_at
         now = clock.monotonic()
-        took, noticed = now - (now if noticed is None else noticed), None  # None if one signal has interrupted another
-        if took >= LONG_SECONDS:
+        elapsed, sampled_at = (
+            now - (now if sampled_at is None else sampled_at),
+            None,
+        )  # None if one signal has interrupted another
+        if elapsed >= LONG_STEP_SECONDS:
             if (function,) not in LONG_STEPS.distributions:
-                log.info("event loop blocked for %.1f s in %s; repeats are only counted in metrics", took, function)
-            LONG_STEPS.observe(took, function)
+                log.info("event loop blocked for %.1f s in %s; repeats are only counted in metrics", elapsed, function)
+            LONG_STEPS.observe(elapsed, function)
 
-    signal.signal(signal.SIGPROF, look)
+    signal.signal(signal.SIGPROF, on_sigprof)
     signal.siginterrupt(signal.SIGPROF, False)
     signal.setitimer(signal.ITIMER_PROF, SAMPLE_CPU_SECONDS, SAMPLE_CPU_SECONDS)
 
-    def end() -> None:
+    def stop() -> None:
         signal.setitimer(signal.ITIMER_PROF, 0)
         signal.signal(signal.SIGPROF, signal.SIG_IGN)
 
-    return end
+    return stop
 
 
-def _own_function(frame: FrameType | None) -> str:
+def _innermost_skiff_function(frame: FrameType | None) -> str:
     """The innermost function of the stack that is neither Python's nor a library's."""
     while frame is not None:
         module = str(frame.f_globals.get("__name__"))
@@ -89,37 +92,41 @@ def _own_function(frame: FrameType | None) -> str:
     return "unknown"
 
 
-def watch_collector(clock: Clock) -> Callable[[], None]:
+def monitor_gc(clock: Clock) -> Callable[[], None]:
     """Measures garbage collections from now on, and makes slow ones rarer; call the returned function to stop.
 
     The threshold counts objects made minus objects freed, but a collection visits all that have replaced others, too.
     With the connections of 5000 nodes that takes a sixth of a second, and finds next to nothing.
     """
-    began = most = 0.0
-    least = gc.get_threshold()[0]
+    started_at = longest_pause = 0.0
+    min_threshold = gc.get_threshold()[0]
 
-    def note(phase: str, about: Mapping[str, Any]) -> None:
-        nonlocal began, most
+    def on_gc(phase: str, info: Mapping[str, Any]) -> None:
+        nonlocal started_at, longest_pause
         if phase == "start":
-            began = clock.monotonic()
+            started_at = clock.monotonic()
             return
-        took = clock.monotonic() - began
-        PAUSES.observe(took)
-        if about["generation"] == 0:
-            gc.set_threshold(min(max(least, int(took * OBJECTS_FOR_A_SECOND)), 10 * least))
-        if took > most:
-            most = took
-            LONGEST.set(took)
+        elapsed = clock.monotonic() - started_at
+        GC_PAUSES.observe(elapsed)
+        if info["generation"] == 0:
+            gc.set_threshold(min(max(min_threshold, int(elapsed * GC_THRESHOLD_PER_PAUSE_SECOND)), 10 * min_threshold))
+        if elapsed > longest_pause:
+            longest_pause = elapsed
+            LONGEST_GC_PAUSE.set(elapsed)
 
-    gc.callbacks.append(note)
-    return lambda: gc.callbacks.remove(note)
+    gc.callbacks.append(on_gc)
+    return lambda: gc.callbacks.remove(on_gc)
 
 
-async def watch_loop(clock: Clock, worked: Callable[[], float] = time.process_time) -> None:
+async def monitor_loop_lag(clock: Clock, cpu_time: Callable[[], float] = time.process_time) -> None:
     """Samples event-loop lag forever. `cpu_time` returns the CPU seconds that the process has used."""
-    pause = SAMPLE_SECONDS
+    interval = SAMPLE_SECONDS
     while True:
-        before, due = worked(), clock.monotonic() + pause
-        await clock.sleep(pause)
+        cpu_before, due = cpu_time(), clock.monotonic() + interval
+        await clock.sleep(interval)
         LAG.observe(max(0.0, clock.monotonic() - due))
-        pause = min(2 * pause, IDLE_SAMPLE_SECONDS) if worked() - before < IDLE_CPU_SHARE * pause else SAMPLE_SECONDS
+        interval = (
+            min(2 * interval, IDLE_SAMPLE_SECONDS)
+            if cpu_time() - cpu_before < IDLE_CPU_SHARE * interval
+            else SAMPLE_SECONDS
+        )

@@ -31,14 +31,14 @@ def parse_strings(text: str) -> tuple[str, ...]:
     return tuple(part.strip() for part in text.split(",") if part.strip())
 
 
-def parse_mapping(text: str, alone: str | None = None) -> dict[str, str]:
+def parse_mapping(text: str, default_value: str | None = None) -> dict[str, str]:
     """Parses `a=1,b=2` into a dict. A key without a value gets `default_value`. Raises ValueError."""
     result = {}
     for pair in filter(None, text.split(",")):
         key, equals, value = pair.partition("=")
-        if not equals and alone is None:
+        if not equals and default_value is None:
             raise ValueError(f"{pair!r} is not of the form key=value")
-        result[key.strip()] = value.strip() or alone or ""
+        result[key.strip()] = value.strip() or default_value or ""
     return result
 
 
@@ -59,16 +59,17 @@ class Values(dict[str, Any]):
     """Parsed flag values by name. `is_set(name)` returns whether the user set a flag; `kinds` has each flag's type."""
 
     def __init__(
-        self, values: Mapping[str, Any], given: frozenset[str], kinds: Mapping[str, str] | None = None
+        self, values: Mapping[str, Any], explicit: frozenset[str], kinds: Mapping[str, str] | None = None
     ) -> None:
         super().__init__(values)
-        self._given, self.kinds = given, kinds or {}
+        self._explicit = explicit
+        self.kinds = kinds or {}
 
-    def given(self, name: str) -> bool:
-        return name in self._given
+    def is_set(self, name: str) -> bool:
+        return name in self._explicit
 
-    def with_(self, more: Mapping[str, Any]) -> "Values":
-        return Values({**self, **more}, self._given, self.kinds)
+    def with_overrides(self, overrides: Mapping[str, Any]) -> "Values":
+        return Values({**self, **overrides}, self._explicit, self.kinds)
 
 
 class ConfigFileValues(dict[str, Any]):
@@ -84,8 +85,8 @@ class FlagError(Exception):
 class FlagSet:
     """Declares and parses the command-line flags of one component."""
 
-    def __init__(self, program: str, summary: str) -> None:
-        self.program = program
+    def __init__(self, program_name: str, summary: str) -> None:
+        self.program = program_name
         self.summary = summary
         self._flags: dict[str, Flag] = {}
 
@@ -94,14 +95,14 @@ class FlagSet:
 
     def choice(self, name: str, default: str, choices: Sequence[str], help: str) -> None:
         """Declares a flag that takes one of `choices`. An empty choice is allowed, but not shown in the help."""
-        named = [one for one in choices if one]
+        visible_choices = [option for option in choices if option]
 
         def parse(text: str) -> str:
             if text not in choices:
-                raise ValueError(f"{text!r} is not one of {', '.join(named)}")
+                raise ValueError(f"{text!r} is not one of {', '.join(visible_choices)}")
             return text
 
-        self.add(Flag(name, default, help, "|".join(named), parse))
+        self.add(Flag(name, default, help, "|".join(visible_choices), parse))
 
     def integer(
         self, name: str, default: int, help: str, minimum: int | None = None, maximum: int | None = None
@@ -144,25 +145,27 @@ class FlagSet:
     def mapping(self, name: str, default: Mapping[str, str], help: str) -> None:
         self.add(Flag(name, dict(default), help, "key=value,…", parse_mapping, repeated=True))
 
-    def switches(self, name: str, help: str, alone: str | None = None, known: Features | None = None) -> None:
+    def bool_map(
+        self, name: str, help: str, default_value: str | None = None, known_gates: Features | None = None
+    ) -> None:
         """Declares a flag of `name=true|false` pairs, such as --feature-gates.
 
         `default_value` is the value of a name without `=`; by default such a name is rejected.
         """
 
         def parse(text: str) -> dict[str, bool]:
-            chosen = {key: parse_boolean(value) for key, value in parse_mapping(text, alone).items()}
-            kept = known() if known is not None and chosen else dict.fromkeys(chosen)
-            for key, is_on in chosen.items():
-                if key not in kept:
-                    raise ValueError(f"unrecognized feature gate: {key}{_nearest(key, kept)}")
-                if kept[key] is (not is_on):
-                    raise ValueError(f"{key} is locked to {str(not is_on).lower()}")
-            return chosen
+            gates = {key: parse_boolean(value) for key, value in parse_mapping(text, default_value).items()}
+            locked_values = known_gates() if known_gates is not None and gates else dict.fromkeys(gates)
+            for key, enabled in gates.items():
+                if key not in locked_values:
+                    raise ValueError(f"unrecognized feature gate: {key}{_did_you_mean(key, locked_values)}")
+                if locked_values[key] is (not enabled):
+                    raise ValueError(f"{key} is locked to {str(not enabled).lower()}")
+            return gates
 
         self.add(Flag(name, {}, help, "name=true|false,…", parse, repeated=True))
 
-    def value_of(self, name: str, text: str) -> Any:
+    def parse_value(self, name: str, text: str) -> Any:
         try:
             return self._flags[name].parse(text)
         except ValueError as error:
@@ -180,9 +183,11 @@ class FlagSet:
         `check` raises ValueError for conflicting values. Flags before --help must be valid, as upstream.
         """
         arguments = sys.argv[1:] if arguments is None else arguments
-        help_index = next((at for at, argument in enumerate(arguments) if argument in ("-h", "--help")), None)
+        help_index = next((index for index, argument in enumerate(arguments) if argument in ("-h", "--help")), None)
         try:
-            values = self.parse_or_raise(arguments) if help_index is None else self._read(arguments[:help_index])
+            values = (
+                self.parse_or_raise(arguments) if help_index is None else self._parse_arguments(arguments[:help_index])
+            )
             if help_index != 0:
                 check(values)
             if help_index is None:
@@ -197,39 +202,39 @@ class FlagSet:
             raise SystemExit(2) from None
 
     def parse_or_raise(self, arguments: Sequence[str]) -> Values:
-        values = self._read(arguments)
+        values = self._parse_arguments(arguments)
         for flag in self._flags.values():
             if flag.required and not values[flag.name]:
                 raise FlagError(f"--{flag.name} is required: {flag.help}")
         return values
 
-    def _read(self, arguments: Sequence[str]) -> Values:
+    def _parse_arguments(self, arguments: Sequence[str]) -> Values:
         values: dict[str, Any] = {name: flag.default for name, flag in self._flags.items()}
-        given: set[str] = set()
-        rest = list(arguments)
-        while rest:
-            if not (argument := rest.pop(0)):
+        explicit: set[str] = set()
+        remaining = list(arguments)
+        while remaining:
+            if not (argument := remaining.pop(0)):
                 continue  # a script's empty variable, in quotes
             if not argument.startswith("-") or argument in ("-", "--"):
                 raise FlagError(f"unexpected argument {argument!r}; flags look like --name=value")
             name, equals, text = argument.lstrip("-").partition("=")
             flag = self._flags.get(name)
             if flag is None:
-                raise FlagError(f"--{name}: unknown flag{_nearest(name, self._flags, '--') or '; see --help'}")
+                raise FlagError(f"--{name}: unknown flag{_did_you_mean(name, self._flags, '--') or '; see --help'}")
             if not equals:
-                if flag.kind != "bool" and not rest:
+                if flag.kind != "bool" and not remaining:
                     raise FlagError(f"--{name}: needs a value")
-                text = "true" if flag.kind == "bool" else rest.pop(0)
-            value = self.value_of(name, text)
-            if flag.repeated and name in given:
+                text = "true" if flag.kind == "bool" else remaining.pop(0)
+            value = self.parse_value(name, text)
+            if flag.repeated and name in explicit:
                 value = {**values[name], **value} if isinstance(value, dict) else (*values[name], *value)
             values[name] = value
-            given.add(name)
+            explicit.add(name)
         for file in [value for value in values.values() if isinstance(value, ConfigFileValues)]:
             file["feature-gates"] = file.get("feature-gates", {}) | values["feature-gates"]  # as upstream merges them
-            values |= {name: value for name, value in file.items() if name not in given - {"feature-gates"}}
-            given |= file.keys()
-        return Values(values, frozenset(given), {flag.name: flag.kind for flag in self._flags.values()})
+            values |= {name: value for name, value in file.items() if name not in explicit - {"feature-gates"}}
+            explicit |= file.keys()
+        return Values(values, frozenset(explicit), {flag.name: flag.kind for flag in self._flags.values()})
 
     def usage(self) -> str:
         lines = [f"{self.program}: {self.summary}", "", "Flags:"]
@@ -251,14 +256,14 @@ def format_value(value: Any, kind: str = "") -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def _nearest(name: str, known: Iterable[str], prefix: str = "") -> str:
+def _did_you_mean(name: str, known: Iterable[str], prefix: str = "") -> str:
     import difflib
 
-    near = difflib.get_close_matches(name, known, 1)
-    return f"; did you mean {prefix}{near[0]}?" if near else ""
+    matches = difflib.get_close_matches(name, known, 1)
+    return f"; did you mean {prefix}{matches[0]}?" if matches else ""
 
 
-def fail(program: str, sentence: str) -> NoReturn:
+def fail(program_name: str, message: str) -> NoReturn:
     """Prints why a component cannot start to stderr, and exits with code 1."""
-    print(f"{program}: {sentence}", file=sys.stderr)
+    print(f"{program_name}: {message}", file=sys.stderr)
     raise SystemExit(1)

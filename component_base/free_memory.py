@@ -17,12 +17,12 @@ from collections.abc import Callable
 from component_base.clock import Clock
 
 #: How often to check, and how many seconds of CPU time must have been used since to make it worthwhile.
-LOOK_SECONDS = 60.0
+CHECK_INTERVAL_SECONDS = 60.0
 BUSY_CPU_SECONDS = 1.0
 #: While idle, caches are cleared again whenever the process has used this many CPU seconds.
-CACHED_SECONDS = 10.0
+CACHE_CLEAR_CPU_SECONDS = 10.0
 #: The number of trims after a busy period: the datastore frees old revisions only after up to ten minutes.
-TRIES = 12
+TRIM_ATTEMPTS = 12
 #: mallopt(3), from malloc.h.
 _M_ARENA_MAX, _M_MMAP_THRESHOLD, _M_TRIM_THRESHOLD = -8, -3, -1
 
@@ -30,18 +30,18 @@ _M_ARENA_MAX, _M_MMAP_THRESHOLD, _M_TRIM_THRESHOLD = -8, -3, -1
 _caches: list[Callable[[], Callable[[], None] | None]] = []
 
 
-def empty_at_rest(empty: Callable[[], None]) -> None:
+def clear_when_idle(clear: Callable[[], None]) -> None:
     """Registers a function that clears a cache when the process becomes idle. Bound methods are weakly referenced."""
-    if isinstance(empty, types.MethodType):
-        _caches.append(weakref.WeakMethod(empty, _caches.remove))
+    if isinstance(clear, types.MethodType):
+        _caches.append(weakref.WeakMethod(clear, _caches.remove))
     else:
-        _caches.append(lambda: empty)
+        _caches.append(lambda: clear)
 
 
-def empty_caches() -> None:
+def clear_caches() -> None:
     for cache in list(_caches):
-        if (empty := cache()) is not None:
-            empty()
+        if (clear := cache()) is not None:
+            clear()
 
 
 def tune_heap() -> None:
@@ -53,14 +53,14 @@ def tune_heap() -> None:
     Event loops read TLS into 256 KB buffers, of which a record fills 16. By default glibc maps each of them anew, which
     tripled the CPU time for receiving (findings/asyncio-tls-maps-memory-for-every-read.sh).
     """
-    choose = getattr(ctypes.CDLL(None), "mallopt", None)
-    if choose is not None:
-        choose(_M_ARENA_MAX, 1)
-        choose(_M_MMAP_THRESHOLD, 1 << 20)
-        choose(_M_TRIM_THRESHOLD, 8 << 20)
+    mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
+    if mallopt is not None:
+        mallopt(_M_ARENA_MAX, 1)
+        mallopt(_M_MMAP_THRESHOLD, 1 << 20)
+        mallopt(_M_TRIM_THRESHOLD, 8 << 20)
 
 
-async def give_back(clock: Clock, worked: Callable[[], float] = time.process_time) -> None:
+async def release_memory_periodically(clock: Clock, cpu_time: Callable[[], float] = time.process_time) -> None:
     """Periodically clears caches when idle and returns free memory to the operating system.
 
     Runs forever, unless the C library lacks malloc_trim(3). `cpu_time` returns the CPU seconds used so far.
@@ -68,20 +68,23 @@ async def give_back(clock: Clock, worked: Callable[[], float] = time.process_tim
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if trim is None:
         return
-    before = last = emptied = 0.0
-    tries, was_busy = 0, False
+    cpu_at_trim = cpu_at_check = cpu_at_clear = 0.0
+    trims_left = 0
+    was_busy = False
     while True:
-        await clock.sleep(LOOK_SECONDS)
-        now = worked()
-        is_busy, last = now - last >= BUSY_CPU_SECONDS, now
-        if not is_busy and (was_busy or now - emptied >= CACHED_SECONDS):
-            emptied = now
-            empty_caches()
+        await clock.sleep(CHECK_INTERVAL_SECONDS)
+        cpu_now = cpu_time()
+        is_busy = cpu_now - cpu_at_check >= BUSY_CPU_SECONDS
+        cpu_at_check = cpu_now
+        if not is_busy and (was_busy or cpu_now - cpu_at_clear >= CACHE_CLEAR_CPU_SECONDS):
+            cpu_at_clear = cpu_now
+            clear_caches()
             # Python collects garbage only after many allocations, which an idle process does not make.
             gc.collect()
         was_busy = is_busy
-        if now - before >= BUSY_CPU_SECONDS:
-            before, tries = now, TRIES
-        if tries:
-            tries -= 1
+        if cpu_now - cpu_at_trim >= BUSY_CPU_SECONDS:
+            cpu_at_trim = cpu_now
+            trims_left = TRIM_ATTEMPTS
+        if trims_left:
+            trims_left -= 1
             trim(0)

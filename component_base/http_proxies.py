@@ -12,28 +12,28 @@ def from_environment(server: str, environ: Mapping[str, str]) -> str | None:
     """
     url = urlsplit(server)
     host = (url.hostname or "").rstrip(".")
-    if host == "localhost" or _is_in("127.0.0.0/8", host) or _is_in("::1/128", host):
+    if host == "localhost" or _cidr_contains("127.0.0.0/8", host) or _cidr_contains("::1/128", host):
         return None
-    excluded = _value(environ, "NO_PROXY").replace(" ", "").lower().split(",")
-    if any(_covers(one, host, f"{host}:{url.port}") for one in excluded if one):
+    excluded = _getenv(environ, "NO_PROXY").replace(" ", "").lower().split(",")
+    if any(_matches_no_proxy(entry, host, f"{host}:{url.port}") for entry in excluded if entry):
         return None
-    found = _value(environ, f"{url.scheme.upper()}_PROXY")
-    if not found:
+    proxy = _getenv(environ, f"{url.scheme.upper()}_PROXY")
+    if not proxy:
         return None
-    return found if "://" in found else f"http://{found}"
+    return proxy if "://" in proxy else f"http://{proxy}"
 
 
-def _value(environ: Mapping[str, str], name: str) -> str:
+def _getenv(environ: Mapping[str, str], name: str) -> str:
     return environ.get(name) or environ.get(name.lower()) or ""
 
 
-def _covers(entry: str, host: str, with_port: str) -> bool:
-    if entry in ("*", host, with_port) or _is_in(entry, host):
+def _matches_no_proxy(entry: str, host: str, with_port: str) -> bool:
+    if entry in ("*", host, with_port) or _cidr_contains(entry, host):
         return True
     return host.endswith(entry if entry.startswith(".") else f".{entry}")
 
 
-def _is_in(network: str, host: str) -> bool:
+def _cidr_contains(network: str, host: str) -> bool:
     try:
         return ip_address(host) in ip_network(network, strict=False)
     except ValueError:

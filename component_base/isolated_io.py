@@ -31,7 +31,7 @@ class _DaemonThreads(Executor):
         return future
 
 
-async def isolated(key: Hashable, work: Callable[..., Result], *arguments: Any) -> Result:
+async def run_isolated(key: Hashable, work: Callable[..., Result], *arguments: Any) -> Result:
     """Calls `work` in a thread of its own, after earlier calls with the same `key` have returned.
 
     A cancelled caller continues at once, while its call keeps the key. So retries never add threads, and a cleanup
@@ -55,6 +55,6 @@ async def probe(path: str, work: Callable[..., Result], *arguments: Any, timeout
     """Like `run_isolated`, for a short call on `path`. Raises TimeoutError, an OSError, after `timeout` seconds."""
     try:
         async with asyncio.timeout(timeout or PROBE_SECONDS):
-            return await isolated(path, work, *arguments)
+            return await run_isolated(path, work, *arguments)
     except TimeoutError:
         raise TimeoutError(f"the filesystem of {path} is not responding") from None

@@ -15,14 +15,14 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from component_base.lazy import defer_package_init, lazily
-from component_base.private_keys import load_key, signs
+from component_base.lazy import defer_package_init, lazy_import
+from component_base.private_keys import can_sign, load_key
 
 if TYPE_CHECKING:
     from jwt import api_jws, api_jwt, exceptions
 else:
     defer_package_init("jwt")  # its __init__ imports Python's HTTP clients
-    api_jws, api_jwt, exceptions = lazily("jwt.api_jws"), lazily("jwt.api_jwt"), lazily("jwt.exceptions")
+    api_jws, api_jwt, exceptions = lazy_import("jwt.api_jws"), lazy_import("jwt.api_jwt"), lazy_import("jwt.exceptions")
 
 PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey
@@ -39,11 +39,11 @@ class VerificationKey:
     key_id: str
     algorithm: str
 
-    def as_object(self) -> dict[str, Any]:
+    def to_jwk(self) -> dict[str, Any]:
         """A JSON Web Key (RFC 7517)."""
-        found = {**api_jws.get_algorithm_by_name(self.algorithm).to_jwk(self.key, as_dict=True), "use": "sig"}
-        found.pop("key_ops", None)  # says the same as `use`
-        return {**found, "kid": self.key_id, "alg": self.algorithm}
+        jwk = {**api_jws.get_algorithm_by_name(self.algorithm).to_jwk(self.key, as_dict=True), "use": "sig"}
+        jwk.pop("key_ops", None)  # says the same as `use`
+        return {**jwk, "kid": self.key_id, "alg": self.algorithm}
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,10 +77,12 @@ def sign(claims: Mapping[str, Any], key: PrivateKey) -> str:
 def parse(token: str) -> UnverifiedToken | None:
     """Parses a token without verifying it. Returns None unless it is a compact JWS of JSON objects."""
     try:
-        found = api_jwt.decode_complete(token, options={"verify_signature": False})
+        decoded = api_jwt.decode_complete(token, options={"verify_signature": False})
     except exceptions.InvalidTokenError:
         return None
-    return UnverifiedToken(found["header"], found["payload"], token.rpartition(".")[0].encode(), found["signature"])
+    return UnverifiedToken(
+        decoded["header"], decoded["payload"], token.rpartition(".")[0].encode(), decoded["signature"]
+    )
 
 
 def is_signed(token: UnverifiedToken, key: Any, algorithm: str) -> bool:
@@ -90,10 +92,12 @@ def is_signed(token: UnverifiedToken, key: Any, algorithm: str) -> bool:
     return bool(api_jws.get_algorithm_by_name(algorithm).verify(token.signed, key, token.signature))
 
 
-def verified(token: UnverifiedToken, keys: Sequence[VerificationKey]) -> bool:
+def is_signed_by_any(token: UnverifiedToken, keys: Sequence[VerificationKey]) -> bool:
     """Whether one of the keys made the signature. A `kid` in the header limits which keys are tried."""
-    wanted = token.header.get("kid")
-    return any(is_signed(token, one.key, one.algorithm) for one in keys if not wanted or one.key_id == wanted)
+    kid = token.header.get("kid")
+    return any(
+        is_signed(token, candidate.key, candidate.algorithm) for candidate in keys if not kid or candidate.key_id == kid
+    )
 
 
 def load_public_keys(path: str | Path) -> list[VerificationKey]:
@@ -123,7 +127,7 @@ def load_private_key(path: str | Path) -> PrivateKey:
     try:
         key = load_key(Path(path).read_bytes())
         algorithm(key)
-        if not signs(key):
+        if not can_sign(key):
             raise ValueError("its signatures are wrong")
     except (ValueError, TypeError) as error:
         raise ValueError(f"{path} is not an unencrypted PEM key of RSA or NIST ECDSA: {error}") from error

@@ -11,11 +11,11 @@ import sys
 from types import ModuleType
 
 
-def lazily(name: str) -> ModuleType:
+def lazy_import(name: str) -> ModuleType:
     """Imports a module lazily: it runs on first attribute access. Raises ModuleNotFoundError if it does not exist."""
-    found = sys.modules.get(name)
-    if found is not None:
-        return found
+    loaded = sys.modules.get(name)
+    if loaded is not None:
+        return loaded
     spec = importlib.util.find_spec(name)
     if spec is None or spec.loader is None:
         raise ModuleNotFoundError(f"No module named {name!r}", name=name)
@@ -38,9 +38,9 @@ def defer_package_init(package: str) -> None:
         return
     module = sys.modules[package] = importlib.util.module_from_spec(spec)
 
-    def whole(name: str) -> object:
+    def load_package(name: str) -> object:
         del module.__getattr__
         loader.exec_module(module)
         return getattr(module, name)
 
-    vars(module)["__getattr__"] = whole
+    vars(module)["__getattr__"] = load_package

@@ -8,21 +8,22 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 #: IN_CLOSE_WRITE, IN_CREATE, IN_DELETE, IN_MOVED_FROM, IN_MOVED_TO and IN_ONLYDIR.
-_FILES_CHANGE = 0x8 | 0x100 | 0x200 | 0x40 | 0x80 | 0x01000000
+_INOTIFY_MASK = 0x8 | 0x100 | 0x200 | 0x40 | 0x80 | 0x01000000
 
 
 @contextlib.contextmanager
-def watched(directories: Path | Iterable[Path], changed: Callable[[], object]) -> Iterator[None]:
+def watch_directories(directories: Path | Iterable[Path], on_change: Callable[[], object]) -> Iterator[None]:
     """Calls back on the event loop when a file in a directory is created, removed or written. Raises OSError."""
-    loop, descriptor = asyncio.get_running_loop(), _call("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
+    loop = asyncio.get_running_loop()
+    descriptor = _call_libc("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
 
     def read() -> None:
         os.read(descriptor, 65536)
-        changed()
+        on_change()
 
     try:
         for directory in [directories] if isinstance(directories, Path) else directories:
-            _call("inotify_add_watch", descriptor, os.fsencode(directory), _FILES_CHANGE)
+            _call_libc("inotify_add_watch", descriptor, os.fsencode(directory), _INOTIFY_MASK)
         loop.add_reader(descriptor, read)
         yield
     finally:
@@ -30,7 +31,7 @@ def watched(directories: Path | Iterable[Path], changed: Callable[[], object]) -
         os.close(descriptor)
 
 
-def memory_file(content: bytes = b"") -> int:
+def create_memfd(content: bytes = b"") -> int:
     """Creates a memfd with `content` and returns its descriptor, positioned at the end. `/proc/self/fd/N`
     reopens it.
     """
@@ -38,31 +39,31 @@ def memory_file(content: bytes = b"") -> int:
     if hasattr(os, "memfd_create"):
         descriptor = os.memfd_create("skiff", flags)
     else:
-        descriptor = _call("memfd_create", b"skiff", flags)
+        descriptor = _call_libc("memfd_create", b"skiff", flags)
     os.write(descriptor, content)
     return descriptor
 
 
-def connected(address: str) -> socket.socket:
+def connect_unix(address: str) -> socket.socket:
     """Connects to a unix socket, even an abstract one, which uvloop rejects. Raises OSError, also on a full backlog."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as made:
-        made.connect(address)
-        return made.dup()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as sock:
+        sock.connect(address)
+        return sock.dup()
 
 
-def process_descriptor(pid: int) -> int:
+def open_pidfd(pid: int) -> int:
     """Returns a pidfd, which becomes readable when the process exits; see pidfd_open(2). Raises ProcessLookupError."""
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
-    return _call("syscall", 434, pid, 0)  # the same number on all architectures; older C libraries have no wrapper
+    return _call_libc("syscall", 434, pid, 0)  # the same number on all architectures; older C libraries have no wrapper
 
 
-def _call(name: str, *arguments: object) -> int:
+def _call_libc(name: str, *arguments: object) -> int:
     import ctypes
 
     libc = ctypes.CDLL(None, use_errno=True)
-    found = int(libc[name](*arguments))
-    if found < 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
-    return found
+    result = int(libc[name](*arguments))
+    if result < 0:
+        error_code = ctypes.get_errno()
+        raise OSError(error_code, os.strerror(error_code))
+    return result

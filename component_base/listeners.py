@@ -8,16 +8,16 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 #: The state of a socket that accepts: LISTEN for TCP; UDP sockets without a peer have 7 (TCP_CLOSE).
-_ACCEPTING = {"tcp": "0A", "udp": "07"}
+_LISTEN_STATES = {"tcp": "0A", "udp": "07"}
 #: Sockets with one of these accept on all addresses.
-ANY = ("0.0.0.0", "::")
+WILDCARD_ADDRESSES = ("0.0.0.0", "::")
 
 
-def listener(protocol: str, port: int, addresses: Iterable[str], proc: Path = Path("/proc")) -> str:
+def find_listening_process(protocol: str, port: int, addresses: Iterable[str], proc: Path = Path("/proc")) -> str:
     """Returns `NAME (pid N)` of the process that listens on the port at any of the addresses, or "". Blocks."""
-    wanted = {*addresses, *ANY}
-    for address, number, inode in sockets(protocol, proc):
-        if number == port and address in wanted:
+    candidates = {*addresses, *WILDCARD_ADDRESSES}
+    for address, local_port, inode in listening_sockets(protocol, proc):
+        if local_port == port and address in candidates:
             for directory in proc.iterdir():
                 if not directory.name.isdigit():
                     continue
@@ -28,23 +28,23 @@ def listener(protocol: str, port: int, addresses: Iterable[str], proc: Path = Pa
     return ""
 
 
-def sockets(protocol: str, proc: Path = Path("/proc")) -> Iterator[tuple[str, int, str]]:
+def listening_sockets(protocol: str, proc: Path = Path("/proc")) -> Iterator[tuple[str, int, str]]:
     """Yields (address, port, inode) of each listening TCP or unconnected UDP socket. Blocks."""
-    if protocol not in _ACCEPTING:
+    if protocol not in _LISTEN_STATES:
         return
     for table in (protocol, f"{protocol}6"):
         with contextlib.suppress(FileNotFoundError):  # a kernel without IPv6
             for line in (proc / "net" / table).read_text().splitlines()[1:]:
-                words = line.split()
-                if words[3] == _ACCEPTING[protocol]:
-                    address, _, port = words[1].partition(":")
-                    yield _address(address), int(port, 16), words[9]
+                fields = line.split()
+                if fields[3] == _LISTEN_STATES[protocol]:
+                    address, _, port = fields[1].partition(":")
+                    yield _parse_hex_address(address), int(port, 16), fields[9]
 
 
-def _address(text: str) -> str:
+def _parse_hex_address(text: str) -> str:
     """The kernel prints each 32-bit word in the machine's byte order."""
     words = [int(text[start : start + 8], 16) for start in range(0, len(text), 8)]
     packed = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
-    found = ipaddress.ip_address(packed)
-    mapped = found.ipv4_mapped if isinstance(found, ipaddress.IPv6Address) else None
-    return str(mapped or found)
+    address = ipaddress.ip_address(packed)
+    mapped = address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None
+    return str(mapped or address)

@@ -5,12 +5,12 @@ from collections.abc import Hashable
 from weakref import WeakValueDictionary
 
 
-class Locks:
+class KeyedLocks:
     """One asyncio lock per key: `async with locks.for_key(name): …`."""
 
     def __init__(self) -> None:
         #: A lock exists as long as somebody holds it or waits for it.
         self._locks: WeakValueDictionary[Hashable, asyncio.Lock] = WeakValueDictionary()
 
-    def of(self, name: Hashable) -> asyncio.Lock:
+    def for_key(self, name: Hashable) -> asyncio.Lock:
         return self._locks.setdefault(name, asyncio.Lock())

@@ -6,7 +6,7 @@ Counting an event costs one dictionary lookup; the text is made when metrics are
 from collections.abc import Iterator, Sequence
 
 from component_base.distribution import Distribution
-from component_base.metrics_text import Family, labelled, publish
+from component_base.metrics_text import MetricFamily, format_labels, register_collector
 
 #: Upper bounds in seconds: the defaults of upstream's metrics.
 DEFAULT_BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
@@ -17,18 +17,23 @@ class Counter:
 
     kind = "counter"
 
-    def __init__(self, name: str, about: str, labels: Sequence[str] = ()) -> None:
-        self._name, self._about, self._labels = name, about, tuple(labels)
+    def __init__(self, name: str, help_text: str, labels: Sequence[str] = ()) -> None:
+        self._name = name
+        self._help = help_text
+        self._labels = tuple(labels)
         self.counts: dict[tuple[str, ...], float] = {} if labels else {(): 0}
-        publish(self._families)
+        register_collector(self._collect)
 
-    def add(self, *values: str, by: float = 1) -> None:
+    def add(self, *label_values: str, by: float = 1) -> None:
         """Increments the counter of these label values."""
-        self.counts[values] = self.counts.get(values, 0) + by
+        self.counts[label_values] = self.counts.get(label_values, 0) + by
 
-    def _families(self) -> Iterator[Family]:
-        samples = [(labelled(self._labels, values), count) for values, count in sorted(self.counts.copy().items())]
-        yield Family(self._name, self.kind, self._about, samples)
+    def _collect(self) -> Iterator[MetricFamily]:
+        samples = [
+            (format_labels(self._labels, label_values), count)
+            for label_values, count in sorted(self.counts.copy().items())
+        ]
+        yield MetricFamily(self._name, self.kind, self._help, samples)
 
 
 class Gauge(Counter):
@@ -44,20 +49,23 @@ class DurationHistogram:
     """A histogram of seconds, published like a `Counter`."""
 
     def __init__(
-        self, name: str, about: str, labels: Sequence[str] = (), buckets: Sequence[float] = DEFAULT_BUCKETS
+        self, name: str, help_text: str, labels: Sequence[str] = (), buckets: Sequence[float] = DEFAULT_BUCKETS
     ) -> None:
-        self._name, self._about, self._labels, self.buckets = name, about, tuple(labels), tuple(buckets)
+        self._name = name
+        self._help = help_text
+        self._labels = tuple(labels)
+        self.buckets = tuple(buckets)
         self.distributions: dict[tuple[str, ...], Distribution] = {} if labels else {(): Distribution(self.buckets)}
-        publish(self._families)
+        register_collector(self._collect)
 
-    def observe(self, seconds: float, *values: str) -> None:
-        found = self.distributions.get(values)
-        if found is None:
-            found = self.distributions[values] = Distribution(self.buckets)
-        found.observe(seconds)
+    def observe(self, seconds: float, *label_values: str) -> None:
+        distribution = self.distributions.get(label_values)
+        if distribution is None:
+            distribution = self.distributions[label_values] = Distribution(self.buckets)
+        distribution.observe(seconds)
 
-    def _families(self) -> Iterator[Family]:
-        family = Family(self._name, "histogram", self._about)
-        for values, distribution in sorted(self.distributions.copy().items(), key=lambda item: item[0]):
-            family.add_distribution(labelled(self._labels, values), distribution)
+    def _collect(self) -> Iterator[MetricFamily]:
+        family = MetricFamily(self._name, "histogram", self._help)
+        for label_values, distribution in sorted(self.distributions.copy().items(), key=lambda item: item[0]):
+            family.add_distribution(format_labels(self._labels, label_values), distribution)
         yield family

@@ -9,18 +9,23 @@ from collections.abc import Callable, Iterable, Sequence
 from component_base.distribution import Distribution
 
 
-class Family:
+class MetricFamily:
     """One metric with all its samples."""
 
     __slots__ = ("_lines", "_name", "_stamp")
 
     def __init__(
-        self, name: str, kind: str, about: str, samples: Iterable[tuple[str, float]] = (), at: float | None = None
+        self,
+        name: str,
+        kind: str,
+        help_text: str,
+        samples: Iterable[tuple[str, float]] = (),
+        timestamp: float | None = None,
     ) -> None:
         """`kind` is counter, gauge or histogram. `timestamp` is the Unix time of the samples, if not now."""
         self._name = name
-        self._stamp = "" if at is None else f" {int(at * 1000)}"
-        self._lines = [f"# HELP {name} {about}\n# TYPE {name} {kind}\n"]
+        self._stamp = "" if timestamp is None else f" {int(timestamp * 1000)}"
+        self._lines = [f"# HELP {name} {help_text}\n# TYPE {name} {kind}\n"]
         for labels, value in samples:
             self.add(labels, value)
 
@@ -28,37 +33,39 @@ class Family:
         braced = f"{{{labels}}}" if labels else ""
         self._lines.append(f"{self._name}{braced} {value}{self._stamp}\n")
 
-    def add_distribution(self, labels: str, of: Distribution) -> None:
-        self.add_histogram(labels, of.bounds, of.counts, of.sum)
+    def add_distribution(self, labels: str, distribution: Distribution) -> None:
+        self.add_histogram(labels, distribution.bounds, distribution.counts, distribution.sum)
 
     def add_histogram(self, labels: str, bounds: Sequence[float], counts: Sequence[int], total: float) -> None:
-        name, running, comma = self._name, 0, "," if labels else ""
+        name = self._name
+        cumulative = 0
+        comma = "," if labels else ""
         # Bounds are spelled as Go does, since queries name them (`le="1"`).
         for bound, count in zip((*(f"{bound:g}" for bound in bounds), "+Inf"), counts, strict=True):
-            running += count
-            self._lines.append(f'{name}_bucket{{{labels}{comma}le="{bound}"}} {running}\n')
+            cumulative += count
+            self._lines.append(f'{name}_bucket{{{labels}{comma}le="{bound}"}} {cumulative}\n')
         braced = f"{{{labels}}}" if labels else ""
-        self._lines.append(f"{name}_sum{braced} {total}\n{name}_count{braced} {running}\n")
+        self._lines.append(f"{name}_sum{braced} {total}\n{name}_count{braced} {cumulative}\n")
 
     def text(self) -> str:
         return "".join(self._lines)
 
 
-def labelled(names: Iterable[str], values: Iterable[str]) -> str:
+def format_labels(names: Iterable[str], values: Iterable[str]) -> str:
     """Formats Prometheus labels as `name="value",…`, without braces."""
     escaped = [value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") for value in values]
     return ",".join([f'{name}="{value}"' for name, value in zip(names, escaped, strict=True)])
 
 
-Source = Callable[[], Iterable[Family]]
-_sources: list[Source] = []
+Collector = Callable[[], Iterable[MetricFamily]]
+_collectors: list[Collector] = []
 
 
-def publish(source: Source) -> Source:
+def register_collector(source: Collector) -> Collector:
     """Registers `source`. Another thread calls it, so it must copy containers that may change meanwhile."""
-    _sources.append(source)
+    _collectors.append(source)
     return source
 
 
-def published() -> str:
-    return "".join([family.text() for source in _sources for family in source()])
+def render_registered() -> str:
+    return "".join([family.text() for source in _collectors for family in source()])

@@ -16,46 +16,59 @@ def read() -> str:
     return os.fsdecode(Path("/proc/self/mountinfo").read_bytes())
 
 
-def mount_of(path: str, mountinfo: str) -> tuple[str, list[str]]:
+def find_mount(path: str, mountinfo: str) -> tuple[str, list[str]]:
     """The mount point of a path, and the optional fields of that mount, such as `shared:1`."""
-    best, options = "", list[str]()
-    for point, fields in _mounts(mountinfo):
+    best = ""
+    options = list[str]()
+    for point, fields in _parse_mountinfo(mountinfo):
         inside = path == point or point == "/" or path.startswith(point + "/")
         if inside and len(point) >= len(best):
-            best, options = point, fields[6 : fields.index("-")]
+            best = point
+            options = fields[6 : fields.index("-")]
     return best, options
 
 
 def file_system_options(point: str, mountinfo: str) -> list[str]:
     """Returns the superblock options of the topmost filesystem at a mount point; empty if nothing is mounted."""
-    return next((fields[-1].split(",") for at, fields in reversed([*_mounts(mountinfo)]) if at == point), [])
+    return next(
+        (
+            fields[-1].split(",")
+            for mount_point, fields in reversed([*_parse_mountinfo(mountinfo)])
+            if mount_point == point
+        ),
+        [],
+    )
 
 
-def points_below(path: str, mountinfo: str, itself: bool = False) -> list[str]:
+def mount_points_under(path: str, mountinfo: str, include_self: bool = False) -> list[str]:
     """Returns the mount points under a path, in mount order. `include_self` adds the path once for each mount on it."""
-    return [at for at, _ in _mounts(mountinfo) if at.startswith(path + "/") or (itself and at == path)]
+    return [
+        mount_point
+        for mount_point, _ in _parse_mountinfo(mountinfo)
+        if mount_point.startswith(path + "/") or (include_self and mount_point == path)
+    ]
 
 
 def self_binds(mountinfo: str) -> list[str]:
     """Returns the mount points whose topmost mount is a bind mount of the directory onto itself."""
-    topmost = {point: is_self_bind for point, _, is_self_bind in _classified(mountinfo)}
+    topmost = {point: is_self_bind for point, _, is_self_bind in _classify_mounts(mountinfo)}
     return [point for point, is_self_bind in topmost.items() if is_self_bind]
 
 
-def storage_points(mountinfo: str) -> list[str]:
+def storage_mount_points(mountinfo: str) -> list[str]:
     """Returns the mount points that change what a directory contains: all but self binds and automount triggers."""
-    return [point for point, kind, is_self_bind in _classified(mountinfo) if kind != "autofs" and not is_self_bind]
+    return [point for point, kind, is_self_bind in _classify_mounts(mountinfo) if kind != "autofs" and not is_self_bind]
 
 
-def fstab_points(fstab: str) -> list[str]:
+def fstab_mount_points(fstab: str) -> list[str]:
     """Returns the mount points in the text of an fstab(5), except those of self binds."""
     rows = [line.split() for line in fstab.splitlines() if not line.lstrip().startswith("#")]
     return [os.path.normpath(_unescape(row[1])) for row in rows if row[1:] and row[1][0] == "/" and row[0] != row[1]]
 
 
-def _classified(mountinfo: str) -> Iterator[tuple[str, str, bool]]:
+def _classify_mounts(mountinfo: str) -> Iterator[tuple[str, str, bool]]:
     """Yields the mount point and filesystem type of each mount, and whether it shows the directory that it covers."""
-    by_id = {fields[0]: (point, fields) for point, fields in _mounts(mountinfo)}
+    by_id = {fields[0]: (point, fields) for point, fields in _parse_mountinfo(mountinfo)}
     for point, fields in by_id.values():
         is_self_bind = False
         if fields[1] in by_id and fields[1] != fields[0]:
@@ -66,16 +79,16 @@ def _classified(mountinfo: str) -> Iterator[tuple[str, str, bool]]:
 
 
 def _unescape(path: str) -> str:
-    return _ESCAPED.sub(lambda found: chr(int(found[1], 8)), path)
+    return _ESCAPED.sub(lambda match: chr(int(match[1], 8)), path)
 
 
-def has_disk(number: int, mountinfo: str) -> bool:
+def is_device_mounted(device: int, mountinfo: str) -> bool:
     """Whether the disk with this device number is mounted somewhere."""
-    wanted = f"{os.major(number)}:{os.minor(number)}"
-    return any(fields[2] == wanted for _, fields in _mounts(mountinfo))
+    major_minor = f"{os.major(device)}:{os.minor(device)}"
+    return any(fields[2] == major_minor for _, fields in _parse_mountinfo(mountinfo))
 
 
-def _mounts(mountinfo: str) -> Iterator[tuple[str, list[str]]]:
+def _parse_mountinfo(mountinfo: str) -> Iterator[tuple[str, list[str]]]:
     """Yields the mount point and the fields of each line."""
     for line in filter(None, mountinfo.split("\n")):
         fields = line.split(" ")

@@ -11,22 +11,22 @@ MNT_DETACH = 2
 _MS_SLAVE, _CLONE_NEWNS = 1 << 19, 0x20000
 #: Numbers of system calls, the same on all processors, and their flags.
 _OPEN_TREE, _MOVE_MOUNT, _MOUNT_SETATTR = 428, 429, 442
-_CLONE, _EMPTY_PATH, _MOVE_EMPTY_PATH, _IDMAP, _HERE = 1, 0x1000, 4, 0x100000, -100
+_OPEN_TREE_CLONE, _AT_EMPTY_PATH, _MOVE_EMPTY_PATH, _MOUNT_ATTR_IDMAP, _AT_FDCWD = 1, 0x1000, 4, 0x100000, -100
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def check_call(result: int, what: str) -> None:
+def check_call(result: int, operation: str) -> None:
     """Raises OSError with the C library's last error unless the result of its function is 0."""
     if result != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{what}: {os.strerror(number)}")
+        error_code = ctypes.get_errno()
+        raise OSError(error_code, f"{operation}: {os.strerror(error_code)}")
 
 
-def mount(source: str, target: str, kind: str, flags: int = 0, data: str = "") -> None:
+def mount(source: str, target: str, fs_type: str, flags: int = 0, data: str = "") -> None:
     """Calls mount(2). Raises an OSError that names both paths."""
-    given = source.encode(), target.encode(), kind.encode(), ctypes.c_ulong(flags), data.encode() or None
-    check_call(_libc.mount(*given), f"mount {source} on {target}")
+    arguments = source.encode(), target.encode(), fs_type.encode(), ctypes.c_ulong(flags), data.encode() or None
+    check_call(_libc.mount(*arguments), f"mount {source} on {target}")
 
 
 def unmount(target: str) -> None:
@@ -54,15 +54,15 @@ def switch_root(root: str) -> None:
 
 def bind_idmapped(source: str, target: str, namespace: str) -> None:
     """Creates an ID-mapped bind mount of a directory. `namespace` is the path of the user namespace."""
-    tree = _libc.syscall(_OPEN_TREE, _HERE, source.encode(), _CLONE | os.O_CLOEXEC)
-    users = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
+    tree_fd = _libc.syscall(_OPEN_TREE, _AT_FDCWD, source.encode(), _OPEN_TREE_CLONE | os.O_CLOEXEC)
+    userns_fd = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        wanted = struct.pack("4Q", _IDMAP, 0, 0, users)
-        what = f"bind {source} on {target} with ID mapping"
-        check_call(tree < 0, what)
-        check_call(_libc.syscall(_MOUNT_SETATTR, tree, b"", _EMPTY_PATH, wanted, len(wanted)), what)
-        check_call(_libc.syscall(_MOVE_MOUNT, tree, b"", _HERE, target.encode(), _MOVE_EMPTY_PATH), what)
+        mount_attr = struct.pack("4Q", _MOUNT_ATTR_IDMAP, 0, 0, userns_fd)
+        operation = f"bind {source} on {target} with ID mapping"
+        check_call(tree_fd < 0, operation)
+        check_call(_libc.syscall(_MOUNT_SETATTR, tree_fd, b"", _AT_EMPTY_PATH, mount_attr, len(mount_attr)), operation)
+        check_call(_libc.syscall(_MOVE_MOUNT, tree_fd, b"", _AT_FDCWD, target.encode(), _MOVE_EMPTY_PATH), operation)
     finally:
-        os.close(users)
-        if tree >= 0:
-            os.close(tree)
+        os.close(userns_fd)
+        if tree_fd >= 0:
+            os.close(tree_fd)

@@ -69,7 +69,7 @@ class CertificateAuthority:
         clock = clock or SystemClock()
         key = ec.generate_private_key(ec.SECP256R1())
         name = subject_name(common_name)
-        builder = _validity(days, clock)
+        builder = _builder_with_validity(days, clock)
         builder = builder.subject_name(name).issuer_name(name).public_key(key.public_key())
         builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         builder = builder.add_extension(_key_usage({"digital_signature", "key_cert_sign", "crl_sign"}), critical=True)
@@ -96,7 +96,7 @@ class CertificateAuthority:
     def certificate_pem(self) -> bytes:
         return self.certificate.public_bytes(Encoding.PEM)
 
-    def pair(self) -> KeyPair:
+    def key_pair(self) -> KeyPair:
         return KeyPair(self.certificate_pem, private_pem(self._key))
 
     def issue(
@@ -110,7 +110,8 @@ class CertificateAuthority:
     ) -> KeyPair:
         key = ec.generate_private_key(ec.SECP256R1())
         purposes = [purpose for usage, purpose in _PURPOSES.items() if usage in usages]
-        subject, names = subject_name(common_name, organizations), subject_alt_names(dns, ips)
+        subject = subject_name(common_name, organizations)
+        names = subject_alt_names(dns, ips)
         return KeyPair(self.sign(key.public_key(), subject, names, purposes, days=days), private_pem(key))
 
     def sign(
@@ -126,7 +127,7 @@ class CertificateAuthority:
 
         Empty `purposes` or `key_usages` leave its use unrestricted.
         """
-        builder = _validity(days, self._clock, self.certificate.not_valid_after_utc)
+        builder = _builder_with_validity(days, self._clock, self.certificate.not_valid_after_utc)
         builder = builder.subject_name(subject).issuer_name(self.certificate.subject).public_key(public_key)
         builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         if key_usages:
@@ -159,9 +160,9 @@ class CertificateAuthority:
 
 
 def subject_name(common_name: str, organizations: Sequence[str] = ()) -> x509.Name:
-    names = [(NameOID.ORGANIZATION_NAME, one) for one in organizations]
+    names = [(NameOID.ORGANIZATION_NAME, organization) for organization in organizations]
     names += [(NameOID.COMMON_NAME, common_name)] if common_name else []
-    return x509.Name([x509.NameAttribute(*one) for one in names])
+    return x509.Name([x509.NameAttribute(*attribute) for attribute in names])
 
 
 def subject_alt_names(dns: Iterable[str], ips: Iterable[str]) -> list[x509.GeneralName]:
@@ -170,13 +171,15 @@ def subject_alt_names(dns: Iterable[str], ips: Iterable[str]) -> list[x509.Gener
     return [*map(x509.DNSName, dict.fromkeys(dns)), *addresses]
 
 
-def _validity(days: float, clock: Clock, limit: datetime.datetime | None = None) -> x509.CertificateBuilder:
+def _builder_with_validity(
+    days: float, clock: Clock, limit: datetime.datetime | None = None
+) -> x509.CertificateBuilder:
     now = datetime.datetime.fromtimestamp(clock.now(), datetime.UTC).replace(microsecond=0)
-    end = now + datetime.timedelta(days=days)
+    not_after = now + datetime.timedelta(days=days)
     if limit is not None:
-        end = min(end, limit)
+        not_after = min(not_after, limit)
     builder = x509.CertificateBuilder().not_valid_before(now - max(BACKDATE, datetime.timedelta(days // 365)))
-    return builder.not_valid_after(end).serial_number(x509.random_serial_number())
+    return builder.not_valid_after(not_after).serial_number(x509.random_serial_number())
 
 
 _KEY_USAGES = (
@@ -185,17 +188,17 @@ _KEY_USAGES = (
 )
 
 
-def _key_usage(chosen: Collection[str]) -> x509.KeyUsage:
+def _key_usage(usages: Collection[str]) -> x509.KeyUsage:
     """Builds the KeyUsage extension. encipher_only and decipher_only are dropped without key_agreement."""
-    known = _KEY_USAGES if "key_agreement" in chosen else _KEY_USAGES[:-2]
-    return x509.KeyUsage(*(name in chosen and name in known for name in _KEY_USAGES))
+    allowed = _KEY_USAGES if "key_agreement" in usages else _KEY_USAGES[:-2]
+    return x509.KeyUsage(*(name in usages and name in allowed for name in _KEY_USAGES))
 
 
 def private_pem(key: CertificateIssuerPrivateKeyTypes) -> bytes:
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 
-def signing_key_pair() -> tuple[bytes, bytes]:
+def generate_signing_key_pair() -> tuple[bytes, bytes]:
     """(private, public) PEM for signing ServiceAccount tokens; RSA, since every JWT library verifies RS256."""
     key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
     public = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
@@ -214,7 +217,7 @@ def common_name(subject: x509.Name) -> str:
 
 def organizations(subject: x509.Name) -> tuple[str, ...]:
     """The organizations, which are the user's groups in Kubernetes."""
-    return tuple(str(each.value) for each in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME))
+    return tuple(str(attribute.value) for attribute in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME))
 
 
 def alternative_names(certificate: x509.Certificate) -> set[str]:
@@ -234,10 +237,10 @@ def spki_hash(certificate_pem: bytes) -> str:
     return "sha256:" + hashlib.sha256(public).hexdigest()
 
 
-def days_left(certificate_pem: bytes, now: float) -> float:
+def days_until_expiry(certificate_pem: bytes, now: float) -> float:
     """Days until the first certificate of a PEM file expires; negative if it has expired."""
-    end = x509.load_pem_x509_certificate(certificate_pem).not_valid_after_utc
-    return (end.timestamp() - now) / 86400
+    not_after = x509.load_pem_x509_certificate(certificate_pem).not_valid_after_utc
+    return (not_after.timestamp() - now) / 86400
 
 
 def write_private(path: Path, content: bytes) -> bool:
@@ -253,13 +256,13 @@ def write_file(path: Path, content: bytes, mode: int) -> bool:
         path.chmod(mode)
         return False
     make_directories(path.parent)
-    part = path.with_name(path.name + ".part")
-    descriptor = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode)
+    temp_path = path.with_name(path.name + ".part")
+    descriptor = os.open(temp_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode)
     with os.fdopen(descriptor, "wb") as file:
         os.fchmod(file.fileno(), mode)
         file.write(content)
         file.flush()
         os.fsync(file.fileno())
-    part.replace(path)
+    temp_path.replace(path)
     sync_directory(path.parent)
     return True

@@ -20,12 +20,12 @@ def load_key(pem: bytes) -> PrivateKeyTypes:
     Raises ValueError, TypeError or UnsupportedAlgorithm if it is malformed, encrypted or inconsistent.
     """
     key = serialization.load_pem_private_key(pem, password=None, unsafe_skip_rsa_key_validation=True)
-    if isinstance(key, rsa.RSAPrivateKey) and not _is_sound(key.private_numbers()):
+    if isinstance(key, rsa.RSAPrivateKey) and not _is_consistent(key.private_numbers()):
         raise ValueError("inconsistent RSA key parameters")
     return key
 
 
-def signs(key: PrivateKeyTypes) -> bool:
+def can_sign(key: PrivateKeyTypes) -> bool:
     """Whether an RSA key from `load_key` makes valid signatures, as it does if its factors are prime. Takes 2 ms for
     2048 bits, and half a second for the longest keys. True for keys of other kinds.
     """
@@ -41,8 +41,12 @@ def signs(key: PrivateKeyTypes) -> bool:
     return True
 
 
-def _is_sound(numbers: rsa.RSAPrivateNumbers) -> bool:
-    p, q, d, e, n = numbers.p, numbers.q, numbers.d, numbers.public_numbers.e, numbers.public_numbers.n
+def _is_consistent(numbers: rsa.RSAPrivateNumbers) -> bool:
+    p = numbers.p
+    q = numbers.q
+    d = numbers.d
+    e = numbers.public_numbers.e
+    n = numbers.public_numbers.n
     return (
         min(p, q) > 2
         and n % 2 == 1

@@ -22,17 +22,19 @@ def drop(uid: int, *, keep_net_bind_service: bool = False) -> None:
 
     The process must have a single thread. See capabilities(7).
     """
-    kept = 1 << _CAP_NET_BIND_SERVICE if keep_net_bind_service else 0
+    capability_mask = 1 << _CAP_NET_BIND_SERVICE if keep_net_bind_service else 0
     for capability in range(int(Path("/proc/sys/kernel/cap_last_cap").read_bytes()) + 1):
-        if not kept >> capability & 1:
+        if not capability_mask >> capability & 1:
             _prctl(_PR_CAPBSET_DROP, capability)
     _prctl(_PR_SET_KEEPCAPS, 1)
     os.setgroups([])
     os.setresgid(uid, uid, uid)
     os.setresuid(uid, uid, uid)
     header = ctypes.create_string_buffer(struct.pack("Ii", _CAPABILITY_VERSION_3, 0))
-    check_call(_libc.capset(header, struct.pack("6I", kept, kept, kept, 0, 0, 0)), "capset")
-    if kept:
+    check_call(
+        _libc.capset(header, struct.pack("6I", capability_mask, capability_mask, capability_mask, 0, 0, 0)), "capset"
+    )
+    if capability_mask:
         _prctl(_PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE, _CAP_NET_BIND_SERVICE)
     _prctl(_PR_SET_NO_NEW_PRIVS, 1)
 

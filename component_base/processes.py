@@ -7,10 +7,10 @@ import signal
 import socket
 from pathlib import Path
 
-from component_base.linux import connected, process_descriptor
+from component_base.linux import connect_unix, open_pidfd
 
 
-def text_of(path: Path) -> str:
+def read_text_or_empty(path: Path) -> str:
     """Returns a file's stripped text, or "" if it is unreadable: files in /proc and /sys come and go."""
     try:
         return path.read_text().strip()
@@ -24,27 +24,27 @@ def start_ticks(pid: int) -> str:
     With the PID, this identifies a process even across exec(2), during which its command line is briefly empty.
     """
     # comm is in parentheses and may contain spaces; the state is the first field after it.
-    words = text_of(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
-    return "" if not words or words[0] == "Z" else words[19]
+    fields = read_text_or_empty(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
+    return "" if not fields or fields[0] == "Z" else fields[19]
 
 
 def cpu_seconds(pid: int) -> float:
     """Returns the CPU seconds used by a process, without its children. Raises OSError if it is gone."""
-    words = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(words[11]) + int(words[12])) / os.sysconf("SC_CLK_TCK")
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def children(pid: int) -> list[int]:
-    found: list[int] = []
+def child_pids(pid: int) -> list[int]:
+    pids: list[int] = []
     with contextlib.suppress(OSError):
         for task in Path(f"/proc/{pid}/task").iterdir():
-            found += [int(child) for child in (task / "children").read_text().split()]
-    return found
+            pids += [int(child) for child in (task / "children").read_text().split()]
+    return pids
 
 
-def server_of(path: str) -> int:
+def unix_listener_pid(path: str) -> int:
     """Returns the PID that listens on a unix socket, or 0 if there is none or its backlog is full."""
-    with contextlib.suppress(OSError), connected(path) as probe:
+    with contextlib.suppress(OSError), connect_unix(path) as probe:
         return probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED)  # the PID is the first field of struct ucred
     return 0
 
@@ -55,37 +55,37 @@ def wait_for_pid(pid: int, *, reap: bool = False) -> asyncio.Future[str]:
     `reap` is for children that this process did not start: a supervisor adopts those of its predecessor.
     """
     loop = asyncio.get_running_loop()
-    ended: asyncio.Future[str] = loop.create_future()
+    exited: asyncio.Future[str] = loop.create_future()
     try:
-        descriptor = process_descriptor(pid)
+        descriptor = open_pidfd(pid)
     except ProcessLookupError:
-        ended.set_result("had ended")
-        return ended
+        exited.set_result("had ended")
+        return exited
 
-    def on_end() -> None:
+    def on_exit() -> None:
         loop.remove_reader(descriptor)
         os.close(descriptor)
         description = "ended"
         if reap:
             with contextlib.suppress(ChildProcessError):
                 description = describe_exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
-        if not ended.done():
-            ended.set_result(description)
+        if not exited.done():
+            exited.set_result(description)
 
-    loop.add_reader(descriptor, on_end)
-    return ended
+    loop.add_reader(descriptor, on_exit)
+    return exited
 
 
 async def terminate_pid(pid: int, grace_seconds: float, *, reap: bool = False) -> bool:
     """Sends SIGTERM, then SIGKILL after the grace period. Waits for the exit; returns whether SIGTERM was enough."""
-    ended = wait_for_pid(pid, reap=reap)
-    for number in (signal.SIGTERM, signal.SIGKILL):
+    exited = wait_for_pid(pid, reap=reap)
+    for signum in (signal.SIGTERM, signal.SIGKILL):
         with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, number)
+            os.kill(pid, signum)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(grace_seconds):
-                await asyncio.shield(ended)
-            return number is signal.SIGTERM
+                await asyncio.shield(exited)
+            return signum is signal.SIGTERM
     return False
 
 

@@ -8,7 +8,7 @@ from typing import Protocol, TypeVar
 T = TypeVar("T")
 #: Maps a hexadecimal digit to one that is valid as a UUID's variant.
 _VARIANTS = bytes.maketrans(b"0123456789abcdef", b"89ab" * 4)
-_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
+_NAME_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 class Rng(Protocol):
@@ -45,20 +45,20 @@ def uuid4() -> str:
     return uuid4()
 
 
-def suffix(rng: Rng) -> str:
+def random_suffix(rng: Rng) -> str:
     """Five characters that make a name unique.
 
     Drawn as one number, since each read from the operating system is a system call.
     """
-    return spelled(rng.randrange(len(_LETTERS) ** 5), 5)
+    return safe_encode(rng.randrange(len(_NAME_ALPHABET) ** 5), 5)
 
 
-def spelled(number: int, length: int) -> str:
+def safe_encode(number: int, length: int) -> str:
     """Encodes a number in upstream's alphabet for generated names, which has no vowels so that no words appear."""
     letters = ""
     for _ in range(length):
-        number, index = divmod(number, len(_LETTERS))
-        letters += _LETTERS[index]
+        number, index = divmod(number, len(_NAME_ALPHABET))
+        letters += _NAME_ALPHABET[index]
     return letters
 
 

@@ -54,7 +54,7 @@ class Code(IntEnum):
     UNAUTHENTICATED = 16
 
     @property
-    def spelled(self) -> str:
+    def display_name(self) -> str:
         """Returns the name as gRPC libraries print it: DeadlineExceeded, Canceled, OK."""
         special = {Code.OK: "OK", Code.CANCELLED: "Canceled"}
         return special.get(self) or self.name.title().replace("_", "")
@@ -69,9 +69,9 @@ class RpcError(Exception):
         self.message = message
 
     @property
-    def told(self) -> str:
+    def go_message(self) -> str:
         """The error as Go's clients show it."""
-        return f"rpc error: code = {self.code.spelled} desc = {self.message}"
+        return f"rpc error: code = {self.code.display_name} desc = {self.message}"
 
 
 async def ignore_missing(call: Awaitable[T]) -> T | None:
@@ -100,9 +100,9 @@ class CallContext(Protocol):
 class DirectCall(CallContext, Protocol):
     """A unary call served without an asyncio task. Complete it once; after cancellation both methods do nothing."""
 
-    def answer(self, response: bytes) -> None: ...
+    def respond(self, response: bytes) -> None: ...
 
-    def refuse(self, error: RpcError) -> None: ...
+    def fail(self, error: RpcError) -> None: ...
 
 
 class DirectStream(CallContext, Protocol):
@@ -111,7 +111,7 @@ class DirectStream(CallContext, Protocol):
     def send(self, response: bytes) -> None:
         """Sends a response, unless the call has ended. There is no flow control, so send only a few small ones."""
 
-    def refuse(self, error: Exception) -> None:
+    def fail(self, error: Exception) -> None:
         """Ends the call as if the handler had raised this."""
 
 
@@ -142,7 +142,7 @@ class ServerTls:
     key_file: Path
     client_ca_file: Path | None = None
     require_client_certificate: bool = False
-    handshakes: TlsOptions = DEFAULT_TLS_OPTIONS
+    options: TlsOptions = DEFAULT_TLS_OPTIONS
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,11 +155,11 @@ class ClientTls:
     server_name: str | None = None
 
 
-def renamed(service: ServiceDescriptor, package: str) -> ServiceDescriptor:
+def service_in_package(service: ServiceDescriptor, package: str) -> ServiceDescriptor:
     """The same service as part of another package, for peers that only know its earlier name."""
-    contract = FileDescriptorProto(name=f"{package}/{service.name}", package=package, dependency=[service.file.name])
-    service.CopyToProto(contract.service.add())
-    return Default().AddSerializedFile(contract.SerializeToString()).services_by_name[service.name]
+    file_proto = FileDescriptorProto(name=f"{package}/{service.name}", package=package, dependency=[service.file.name])
+    service.CopyToProto(file_proto.service.add())
+    return Default().AddSerializedFile(file_proto.SerializeToString()).services_by_name[service.name]
 
 
 def method_path(method: MethodDescriptor) -> str:

@@ -20,111 +20,112 @@ class DirectoryMovedError(OSError):
     """A directory was moved out of its parent during a walk. Retrying may help."""
 
 
-def enter(parent: int, name: str, make: int | None = None) -> int:
+def open_child(parent: int, name: str, mkdir_mode: int | None = None) -> int:
     """Opens the entry `name` of the directory `parent` (O_PATH).
 
     With `mkdir_mode`, a missing entry is created as a directory. Raises OSError with ELOOP for a symlink.
     """
     flags = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
     try:
-        found = os.open(name, flags, dir_fd=parent)
+        descriptor = os.open(name, flags, dir_fd=parent)
     except FileNotFoundError:
-        if make is None:
+        if mkdir_mode is None:
             raise
         with contextlib.suppress(FileExistsError):
             os.mkdir(name, dir_fd=parent)
-        found = os.open(name, flags, dir_fd=parent)
-        if stat.S_ISDIR(os.fstat(found).st_mode):  # another process may have replaced it already
-            os.chmod(f"/proc/self/fd/{found}", make)
-    if stat.S_ISLNK(os.fstat(found).st_mode):
-        os.close(found)
+        descriptor = os.open(name, flags, dir_fd=parent)
+        if stat.S_ISDIR(os.fstat(descriptor).st_mode):  # another process may have replaced it already
+            os.chmod(f"/proc/self/fd/{descriptor}", mkdir_mode)
+    if stat.S_ISLNK(os.fstat(descriptor).st_mode):
+        os.close(descriptor)
         raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), name)
-    return found
+    return descriptor
 
 
-def walk_down(root: str | os.PathLike[str], names: Sequence[str], make: int | None = None) -> int:
+def open_beneath(root: str | os.PathLike[str], names: Sequence[str], mkdir_mode: int | None = None) -> int:
     """Opens the path components `names` below `root` one by one, and returns the last descriptor (O_PATH).
 
     Only `root` may contain symlinks. `mkdir_mode` and errors are as in `open_child`.
     """
-    here = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+    current_fd = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     for name in names:
         try:
-            below = enter(here, name, make)
+            child_fd = open_child(current_fd, name, mkdir_mode)
         finally:
-            os.close(here)
-        here = below
-    return here
+            os.close(current_fd)
+        current_fd = child_fd
+    return current_fd
 
 
 def open_no_symlinks(
-    path: str | os.PathLike[str], own: int, flags: int, mode: int = 0o666, make: int | None = None
+    path: str | os.PathLike[str], untrusted_depth: int, flags: int, mode: int = 0o666, mkdir_mode: int | None = None
 ) -> int:
     """Opens a file, raising OSError with ELOOP if any of the last `untrusted_depth` path components is a symlink.
 
     With `mkdir_mode`, missing directories are created, the untrusted ones with that mode.
     """
     parts = os.fspath(path).split("/")
-    own = min(own, len(parts) - 1)
-    above = "/".join(parts[:-own]) or "/"
-    if make is not None:
-        os.makedirs(above, exist_ok=True)
-    directory = walk_down(above, parts[-own:-1], make)
+    untrusted_depth = min(untrusted_depth, len(parts) - 1)
+    trusted_root = "/".join(parts[:-untrusted_depth]) or "/"
+    if mkdir_mode is not None:
+        os.makedirs(trusted_root, exist_ok=True)
+    directory = open_beneath(trusted_root, parts[-untrusted_depth:-1], mkdir_mode)
     try:
         return os.open(parts[-1], flags | os.O_NOFOLLOW | os.O_CLOEXEC, mode, dir_fd=directory)
     finally:
         os.close(directory)
 
 
-def deepest_first(root: int, through_mounts: bool = False) -> Iterator[tuple[int, str]]:
+def walk_bottom_up(root: int, through_mounts: bool = False) -> Iterator[tuple[int, str]]:
     """Yields everything below `root` as (parent descriptor, name), each directory after its contents.
 
     The descriptor is valid until the next step. Symlinks are yielded but not followed. Unless `through_mounts`, mount
     points, including bind mounts, are skipped without a call to their filesystem. Raises `DirectoryMovedError`.
     """
     mount = None if through_mounts else _mount_id(root)
-    here = os.open(".", _DIRECTORY_FLAGS, dir_fd=root)
+    current_fd = os.open(".", _DIRECTORY_FLAGS, dir_fd=root)
     #: For each ancestor: its (device, inode), the child being visited, and the subdirectories still to visit.
-    above: list[tuple[tuple[int, int], str, list[str]]] = []
+    stack: list[tuple[tuple[int, int], str, list[str]]] = []
     try:
-        others, directories = _content(here)
+        files, directories = _list_directory(current_fd)
         while True:
-            for name in others:
-                yield here, name
-            others = []
+            for name in files:
+                yield current_fd, name
+            files = []
             if directories:
                 name = directories.pop()
                 try:
-                    below = _open_directory(here, name, mount)
+                    child_fd = _open_directory(current_fd, name, mount)
                 except (FileNotFoundError, NotADirectoryError):  # it was a directory only a moment ago
-                    below, others = None, [name]
-                if below is None:
+                    child_fd = None
+                    files = [name]
+                if child_fd is None:
                     continue
-                above.append((_identity(here), name, directories))
-                os.close(here)
-                here = below
-                others, directories = _content(here)
-            elif above:
-                identity, name, directories = above.pop()
-                parent = os.open("..", _DIRECTORY_FLAGS, dir_fd=here)
-                os.close(here)
-                here = parent
-                if _identity(here) != identity:
+                stack.append((_device_and_inode(current_fd), name, directories))
+                os.close(current_fd)
+                current_fd = child_fd
+                files, directories = _list_directory(current_fd)
+            elif stack:
+                identity, name, directories = stack.pop()
+                parent = os.open("..", _DIRECTORY_FLAGS, dir_fd=current_fd)
+                os.close(current_fd)
+                current_fd = parent
+                if _device_and_inode(current_fd) != identity:
                     raise DirectoryMovedError(errno.ESTALE, "directory was moved during the walk", name)
-                yield here, name
+                yield current_fd, name
             else:
                 return
     finally:
-        os.close(here)
+        os.close(current_fd)
 
 
-def _content(folder: int) -> tuple[list[str], list[str]]:
-    others: list[str] = []
+def _list_directory(directory_fd: int) -> tuple[list[str], list[str]]:
+    files: list[str] = []
     directories: list[str] = []
-    with os.scandir(folder) as entries:
+    with os.scandir(directory_fd) as entries:
         for entry in entries:
-            (directories if entry.is_dir(follow_symlinks=False) else others).append(entry.name)
-    return others, directories
+            (directories if entry.is_dir(follow_symlinks=False) else files).append(entry.name)
+    return files, directories
 
 
 def _open_directory(parent: int | None, name: str | os.PathLike[str], mount: int | None) -> int | None:
@@ -158,9 +159,9 @@ def is_mount_point(path: str | os.PathLike[str]) -> bool:
         return False
 
 
-def _identity(descriptor: int) -> tuple[int, int]:
-    found = os.fstat(descriptor)
-    return found.st_dev, found.st_ino
+def _device_and_inode(descriptor: int) -> tuple[int, int]:
+    info = os.fstat(descriptor)
+    return info.st_dev, info.st_ino
 
 
 def disk_usage(path: str | os.PathLike[str]) -> tuple[int, int]:
@@ -173,17 +174,18 @@ def disk_usage(path: str | os.PathLike[str]) -> tuple[int, int]:
     with contextlib.suppress(OSError):
         root = os.open(path, _DIRECTORY_FLAGS)
         try:
-            total, inodes = os.fstat(root).st_blocks * _BLOCK, 1
-            for parent, name in deepest_first(root):
+            total = os.fstat(root).st_blocks * _BLOCK
+            inodes = 1
+            for parent, name in walk_bottom_up(root):
                 try:
-                    found = os.stat(name, dir_fd=parent, follow_symlinks=False)
+                    info = os.stat(name, dir_fd=parent, follow_symlinks=False)
                 except FileNotFoundError:
                     continue
-                identity = found.st_dev, found.st_ino
+                identity = info.st_dev, info.st_ino
                 if identity not in linked:
-                    total += found.st_blocks * _BLOCK
+                    total += info.st_blocks * _BLOCK
                     inodes += 1
-                if found.st_nlink > 1 and not stat.S_ISDIR(found.st_mode):
+                if info.st_nlink > 1 and not stat.S_ISDIR(info.st_mode):
                     linked.add(identity)
         finally:
             os.close(root)
@@ -197,7 +199,7 @@ def remove_tree(path: str | os.PathLike[str]) -> None:
         if root is None:
             return
         try:
-            for parent, name in deepest_first(root):
+            for parent, name in walk_bottom_up(root):
                 with contextlib.suppress(OSError):
                     try:
                         os.unlink(name, dir_fd=parent)

@@ -12,11 +12,11 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
 from component_base import certificate_chains
 from component_base.clock import SystemClock
-from component_base.linux import memory_file
+from component_base.linux import create_memfd
 
 #: OpenSSL's certificate verification error codes.
 EXPIRED, UNKNOWN, PURPOSE, HOSTNAME = 10, 20, 26, 62
-_KNOWN = frozenset(
+_HANDLED_EXTENSIONS = frozenset(
     {
         ExtensionOID.AUTHORITY_INFORMATION_ACCESS,
         ExtensionOID.AUTHORITY_KEY_IDENTIFIER,
@@ -30,35 +30,35 @@ _KNOWN = frozenset(
         ExtensionOID.SUBJECT_KEY_IDENTIFIER,
     }
 )
-_FOR_SERVERS = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
+_SERVER_USAGES = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
 
 
-def context(authorities: bytes | str | None) -> ssl.SSLContext:
+def client_context(ca_bundle: bytes | str | None) -> ssl.SSLContext:
     """Returns a client context that trusts a PEM CA bundle, or else the system's CAs.
 
     Raises ValueError if the bundle contains no certificate.
     """
-    if not authorities:
+    if not ca_bundle:
         return ssl.create_default_context()
-    pem = authorities.encode() if isinstance(authorities, str) else authorities
+    pem = ca_bundle.encode() if isinstance(ca_bundle, str) else ca_bundle
     return VerifyingContext(x509.load_pem_x509_certificates(pem))
 
 
-def unverified() -> ssl.SSLContext:
+def insecure_context() -> ssl.SSLContext:
     """Returns a client context that skips certificate verification."""
-    made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    made.check_hostname = False
-    made.verify_mode = ssl.CERT_NONE
-    return made
+    tls_context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls_context.check_hostname = False
+    tls_context.verify_mode = ssl.CERT_NONE
+    return tls_context
 
 
-class _Object(ssl.SSLObject):
+class _VerifyingSSLObject(ssl.SSLObject):
     def do_handshake(self) -> None:
         super().do_handshake()
         _verify_server(self)
 
 
-class _Socket(ssl.SSLSocket):
+class _VerifyingSSLSocket(ssl.SSLSocket):
     def do_handshake(self, block: bool = False) -> None:
         super().do_handshake(block)
         _verify_server(self)
@@ -67,51 +67,56 @@ class _Socket(ssl.SSLSocket):
 class VerifyingContext(ssl.SSLContext):
     """An SSL context that verifies the server by Go's rules before any request data is sent."""
 
-    sslobject_class, sslsocket_class = _Object, _Socket
+    sslobject_class, sslsocket_class = _VerifyingSSLObject, _VerifyingSSLSocket
 
-    def __new__(cls, authorities: list[x509.Certificate]) -> "VerifyingContext":
-        made = super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
-        made.check_hostname = False
-        made.verify_mode = ssl.CERT_NONE
-        made.options |= ssl.OP_NO_RENEGOTIATION  # a server could change its certificate
-        return made
+    def __new__(cls, trusted_cas: list[x509.Certificate]) -> "VerifyingContext":
+        tls_context = super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
+        tls_context.check_hostname = False
+        tls_context.verify_mode = ssl.CERT_NONE
+        tls_context.options |= ssl.OP_NO_RENEGOTIATION  # a server could change its certificate
+        return tls_context
 
-    def __init__(self, authorities: list[x509.Certificate]) -> None:
-        self.authorities = authorities
+    def __init__(self, trusted_cas: list[x509.Certificate]) -> None:
+        self.trusted_cas = trusted_cas
 
 
 def _verify_server(connection: ssl.SSLObject | ssl.SSLSocket) -> None:
     """Raises ssl.SSLCertVerificationError."""
-    trusted = connection.context
-    assert isinstance(trusted, VerifyingContext)
+    tls_context = connection.context
+    assert isinstance(tls_context, VerifyingContext)
     now = SystemClock().now()
     try:
         code, reason = verification_error(
-            certificate_chains.peer_certificates(connection), trusted.authorities, connection.server_hostname or "", now
+            certificate_chains.peer_certificates(connection),
+            tls_context.trusted_cas,
+            connection.server_hostname or "",
+            now,
         )
     except ValueError as error:
-        code, reason = UNKNOWN, f"unreadable certificate: {error}"
+        code = UNKNOWN
+        reason = f"unreadable certificate: {error}"
     if code:
         failure = ssl.SSLCertVerificationError(
             1, f"[SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed: {reason}"
         )
-        failure.verify_code, failure.verify_message = code, reason
+        failure.verify_code = code
+        failure.verify_message = reason
         raise failure
 
 
 def verification_error(
-    sent: tuple[bytes, ...], authorities: list[x509.Certificate], name: str, now: float
+    peer_chain: tuple[bytes, ...], trusted_cas: list[x509.Certificate], name: str, now: float
 ) -> tuple[int, str]:
     """Verifies a server's certificates for the hostname `name`.
 
     Returns (OpenSSL error code, reason), or (0, "") if they are valid. Raises ValueError if one is malformed.
     """
-    if not sent:
+    if not peer_chain:
         return UNKNOWN, "the server has sent no certificate"
-    if not _is_for(x509.load_der_x509_certificate(sent[0]), name):
+    if not _matches_hostname(x509.load_der_x509_certificate(peer_chain[0]), name):
         return HOSTNAME, f"the certificate is not valid for {name!r}"
     chain = certificate_chains.build_chain(
-        sent[0], sent[1 : 1 + certificate_chains.MAX_INTERMEDIATES], authorities, now
+        peer_chain[0], peer_chain[1 : 1 + certificate_chains.MAX_INTERMEDIATES], trusted_cas, now
     )
     if chain is None:
         return UNKNOWN, "unable to get local issuer certificate"
@@ -119,14 +124,14 @@ def verification_error(
         if not certificate.not_valid_before_utc.timestamp() <= now <= certificate.not_valid_after_utc.timestamp():
             return EXPIRED, "certificate has expired or is not yet valid"
         for extension in certificate.extensions:
-            if extension.critical and extension.oid not in _KNOWN:
+            if extension.critical and extension.oid not in _HANDLED_EXTENSIONS:
                 return UNKNOWN, f"unhandled critical extension {extension.oid.dotted_string}"
-            if isinstance(extension.value, x509.ExtendedKeyUsage) and not _FOR_SERVERS.intersection(extension.value):
+            if isinstance(extension.value, x509.ExtendedKeyUsage) and not _SERVER_USAGES.intersection(extension.value):
                 return PURPOSE, "unsuitable certificate purpose"
     return 0, ""
 
 
-def _is_for(certificate: x509.Certificate, name: str) -> bool:
+def _matches_hostname(certificate: x509.Certificate, name: str) -> bool:
     """Matches `name` against the SANs, never the subject. A wildcard covers the whole first label (RFC 6125)."""
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -138,10 +143,10 @@ def _is_for(certificate: x509.Certificate, name: str) -> bool:
         host = name.lower().removesuffix(".")
     first, _, rest = host.partition(".")
     accepted = {host, f"*.{rest}"} if first and rest else {host}
-    return bool(host) and any(one.lower() in accepted for one in names.get_values_for_type(x509.DNSName))
+    return bool(host) and any(dns_name.lower() in accepted for dns_name in names.get_values_for_type(x509.DNSName))
 
 
-def load_pair(context: ssl.SSLContext, pem: bytes) -> None:
+def load_key_pair(context: ssl.SSLContext, pem: bytes) -> None:
     """Loads a PEM certificate and key into the context without writing them to disk. Raises SSLError."""
-    with open(memory_file(pem), "rb") as file:
+    with open(create_memfd(pem), "rb") as file:
         context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")

@@ -10,7 +10,7 @@ import zlib
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
 from typing import Any
 
-from component_base.late_httpx import httpx
+from component_base.lazy_httpx import httpx
 
 #: A request extension for `limited_client`: the caller streams the body with `aiter_raw`, and bounds it.
 STREAMED = "skiff.streamed"
@@ -22,8 +22,8 @@ _ANY_HEADER = zlib.MAX_WBITS | 32
 class TooLarge(OSError):
     """A peer sent more than its limit. As an OSError, it is handled wherever a failed connection or plugin is."""
 
-    def __init__(self, limit: int, what: str = "the response") -> None:
-        super().__init__(f"{what} is larger than {limit} bytes")
+    def __init__(self, limit: int, subject: str = "the response") -> None:
+        super().__init__(f"{subject} is larger than {limit} bytes")
 
 
 async def read_limited(chunks: AsyncIterable[bytes], limit: int) -> bytes:
@@ -36,7 +36,7 @@ async def read_limited(chunks: AsyncIterable[bytes], limit: int) -> bytes:
     return bytes(data)
 
 
-async def chunks_of(read: Callable[[], Awaitable[bytes]]) -> AsyncIterator[bytes]:
+async def iter_chunks(read: Callable[[], Awaitable[bytes]]) -> AsyncIterator[bytes]:
     """Yields the results of `read` until one is empty."""
     while chunk := await read():
         yield chunk

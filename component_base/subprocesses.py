@@ -11,7 +11,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from component_base.linux import memory_file
+from component_base.linux import create_memfd
 from component_base.processes import wait_for_pid
 from component_base.size_limits import TooLarge
 
@@ -27,8 +27,8 @@ class ProcessResult:
     """The exit code, stdout and stderr of a subprocess. `code` is negative if a signal killed it."""
 
     code: int
-    output: bytes
-    errors: bytes
+    stdout: bytes
+    stderr: bytes
 
 
 class _OutputLimit:
@@ -38,7 +38,8 @@ class _OutputLimit:
     """
 
     def __init__(self, process: subprocess.Popen[bytes], descriptors: Sequence[int]) -> None:
-        self._process, self._descriptors = process, descriptors
+        self._process = process
+        self._descriptors = descriptors
         self.timer = asyncio.get_running_loop().call_later(_CHECK_SECONDS, self._check)
 
     def is_exceeded(self) -> bool:
@@ -53,12 +54,12 @@ class _OutputLimit:
         self._process.kill()
 
 
-async def run_program(
+async def run_subprocess(
     command: Sequence[str],
     data: bytes = b"",
     *,
     environment: Mapping[str, str] | None = None,
-    seconds: float | None = None,
+    timeout: float | None = None,
 ) -> ProcessResult:
     """Runs a command to completion with `data` on stdin. Raises OSError if it cannot be started.
 
@@ -67,16 +68,16 @@ async def run_program(
     """
     # Files in memory: unlike pipes they never fill up, and nobody can keep them open.
     with (
-        os.fdopen(memory_file(), "wb") as given,
-        os.fdopen(memory_file(), "rb") as output,
-        os.fdopen(memory_file(), "rb") as errors,
+        os.fdopen(create_memfd(), "wb") as stdin,
+        os.fdopen(create_memfd(), "rb") as stdout,
+        os.fdopen(create_memfd(), "rb") as stderr,
     ):
-        given.write(data)
-        given.seek(0)
-        process = subprocess.Popen(command, stdin=given, stdout=output, stderr=errors, env=environment)  # noqa: ASYNC220
-        limit = _OutputLimit(process, (output.fileno(), errors.fileno()))
+        stdin.write(data)
+        stdin.seek(0)
+        process = subprocess.Popen(command, stdin=stdin, stdout=stdout, stderr=stderr, env=environment)  # noqa: ASYNC220
+        limit = _OutputLimit(process, (stdout.fileno(), stderr.fileno()))
         try:
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(timeout):
                 await wait_for_pid(process.pid)
         except (TimeoutError, asyncio.CancelledError):
             process.kill()
@@ -88,4 +89,4 @@ async def run_program(
         if limit.is_exceeded():
             raise TooLarge(MAX_OUTPUT, f"the output of {command[0]}")
         assert code is not None, "the process has exited"
-        return ProcessResult(code, os.pread(output.fileno(), MAX_OUTPUT, 0), os.pread(errors.fileno(), MAX_OUTPUT, 0))
+        return ProcessResult(code, os.pread(stdout.fileno(), MAX_OUTPUT, 0), os.pread(stderr.fileno(), MAX_OUTPUT, 0))

@@ -7,15 +7,15 @@ from typing import Any
 
 
 @asynccontextmanager
-async def side_tasks() -> AsyncIterator[Callable[[Coroutine[Any, Any, Any]], asyncio.Task[Any]]]:
+async def background_tasks() -> AsyncIterator[Callable[[Coroutine[Any, Any, Any]], asyncio.Task[Any]]]:
     """Like asyncio.TaskGroup, but cancels the tasks that still run at the end of the block. Raises the first failure
     itself instead of a group, so that callers can catch what they expect.
     """
     running: set[asyncio.Task[Any]] = set()
     failure: BaseException | None = None
 
-    def start(work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
-        running.add(task := group.create_task(work))
+    def start(coroutine: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+        running.add(task := group.create_task(coroutine))
         task.add_done_callback(running.discard)
         return task
 

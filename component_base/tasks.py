@@ -14,9 +14,9 @@ from typing import Any, TypeVar
 
 from component_base.clock import Clock, SystemClock
 from component_base.error_isolation import ErrorIsolator
-from component_base.event_loop_metrics import watch_steps
-from component_base.free_memory import give_back, tune_heap
-from component_base.metrics_text import Family, publish
+from component_base.event_loop_metrics import monitor_long_steps
+from component_base.free_memory import release_memory_periodically, tune_heap
+from component_base.metrics_text import MetricFamily, register_collector
 
 log = logging.getLogger(__name__)
 
@@ -38,15 +38,17 @@ def run_service(main: Callable[[asyncio.Event], Awaitable[int | None]]) -> int:
         raise SystemExit("refusing to run with assertions off: they guard the data")
     tune_heap()
     # Each connection is an open file. Shells allow 1024, for old programs that use select(2).
-    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
-    async def shell() -> int:
+    async def run_main() -> int:
         stop = asyncio.Event()
         loop = asyncio.get_running_loop()
         # Dashboards of Kubernetes show this metric for each service; tasks are what goroutines are in Go.
-        about = "Tasks that exist at present"
-        publish(lambda: [Family("go_goroutines", "gauge", about, [("", len(asyncio.all_tasks(loop)))])])
+        help_text = "Tasks that exist at present"
+        register_collector(
+            lambda: [MetricFamily("go_goroutines", "gauge", help_text, [("", len(asyncio.all_tasks(loop)))])]
+        )
         task = asyncio.ensure_future(main(stop))
 
         def on_signal() -> None:
@@ -54,20 +56,20 @@ def run_service(main: Callable[[asyncio.Event], Awaitable[int | None]]) -> int:
                 task.cancel()
             stop.set()
 
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, on_signal)
-        spawn(give_back(SystemClock()), "release free memory")
-        watched = watch_steps(SystemClock())
+        for signum in (signal.SIGTERM, signal.SIGINT):
+            loop.add_signal_handler(signum, on_signal)
+        spawn(release_memory_periodically(SystemClock()), "release free memory")
+        stop_monitor = monitor_long_steps(SystemClock())
         try:
             return await task or 0
         except asyncio.CancelledError:
             return 1
         finally:
-            watched()
+            stop_monitor()
 
     try:
         with asyncio.Runner(loop_factory=new_loop) as runner:
-            return runner.run(shell())
+            return runner.run(run_main())
     except Exception:  # the one place in a process that catches everything
         log.exception("exiting after an unhandled exception")
         return 1
@@ -95,28 +97,31 @@ async def first_of(*work: Awaitable[Any]) -> Any:
 
 async def all_of(*work: Awaitable[Any]) -> None:
     """Waits for all of `work`, even if one fails. Then raises the first error, and logs the others."""
-    errors = [one for one in await asyncio.gather(*work, return_exceptions=True) if isinstance(one, BaseException)]
-    for further in errors[1:]:
-        log.warning("additional error: %s", further)
+    errors = [
+        result for result in await asyncio.gather(*work, return_exceptions=True) if isinstance(result, BaseException)
+    ]
+    for error in errors[1:]:
+        log.warning("additional error: %s", error)
     if errors:
         raise errors[0]
 
 
-async def for_each(items: Sequence[Item], work: Callable[[Item], Awaitable[object]], at_once: int) -> None:
+async def for_each(items: Sequence[Item], work: Callable[[Item], Awaitable[object]], concurrency: int) -> None:
     """Runs `work` on each item, at most `concurrency` at a time.
 
     After a failure no new item is started. The first error is raised when the running ones have finished.
     """
-    waiting, errors = iter(items), list[Exception]()
+    remaining = iter(items)
+    errors = list[Exception]()
 
-    async def take_turns() -> None:
+    async def worker() -> None:
         try:
-            for item in takewhile(lambda _: not errors, waiting):
+            for item in takewhile(lambda _: not errors, remaining):
                 await work(item)
         except Exception as error:  # noqa: BLE001 - it is raised below
             errors.append(error)
 
-    await asyncio.gather(*(take_turns() for _ in items[:at_once]))
+    await asyncio.gather(*(worker() for _ in items[:concurrency]))
     if errors:
         raise errors[0]
 
@@ -130,43 +135,43 @@ async def restart_on_failure(work: Callable[[], Awaitable[None]], name: str, clo
     """Runs a long-lived task and restarts it with backoff if it fails, so that it cannot take down its TaskGroup."""
     delay = FIRST_DELAY
     while True:
-        began = clock.monotonic()
+        started_at = clock.monotonic()
         try:
             return await work()
         except Exception:  # noqa: BLE001 - one part must not end the others
-            _task_errors.note(name)
-        if clock.monotonic() - began > MAX_DELAY:
-            _task_errors.over(name)
+            _task_errors.record_error(name)
+        if clock.monotonic() - started_at > MAX_DELAY:
+            _task_errors.clear_error(name)
             delay = FIRST_DELAY
         await clock.sleep(delay)
         delay = min(delay * 2, MAX_DELAY)
 
 
-async def wait_at_most(seconds: float | None, event: asyncio.Event, clock: Clock) -> None:
+async def wait_at_most(timeout: float | None, event: asyncio.Event, clock: Clock) -> None:
     """Waits until `event` is set or `timeout` seconds have passed. None disables the timeout."""
-    await (event.wait() if seconds is None else first_of(clock.sleep(seconds), event.wait()))
+    await (event.wait() if timeout is None else first_of(clock.sleep(timeout), event.wait()))
 
 
-async def clock_changed(clock: Clock) -> None:
+async def wait_for_clock_jump(clock: Clock) -> None:
     """Waits until the wall clock jumps by ten seconds or more, because it was set or the host was suspended.
 
     Returns within 15 s of the jump. Timers use the monotonic clock, so a wait for a time of day must be recomputed.
     """
-    ahead = clock.now() - clock.monotonic()
-    while abs(change := clock.now() - clock.monotonic() - ahead) < 10.0:
+    offset = clock.now() - clock.monotonic()
+    while abs(jump := clock.now() - clock.monotonic() - offset) < 10.0:
         await clock.sleep(15.0)
-    log.info("wall clock jumped by %.0f s: it was set, or the host was suspended", change)
+    log.info("wall clock jumped by %.0f s: it was set, or the host was suspended", jump)
 
 
 def spawn(work: Coroutine[Any, Any, Any], name: str) -> asyncio.Task[Any]:
     """Starts a background task. It stays referenced, so that it cannot be collected, and its failure is logged."""
     task = asyncio.create_task(work, name=name)
     _running.add(task)
-    task.add_done_callback(_finished)
+    task.add_done_callback(_on_task_done)
     return task
 
 
-def _finished(task: asyncio.Task[Any]) -> None:
+def _on_task_done(task: asyncio.Task[Any]) -> None:
     _running.discard(task)
     if not task.cancelled() and (error := task.exception()) is not None:
         log.error("background task %s failed", task.get_name(), exc_info=error)

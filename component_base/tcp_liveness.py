@@ -13,8 +13,8 @@ ACK_TIMEOUT_SECONDS: Final = 0.3
 
 #: Four fields of Linux' `struct tcp_info`: unanswered probes, packets that wait to be acknowledged, milliseconds since
 #: the last acknowledgement, and how many bytes the peer accepts at present.
-_FIELDS: Final = struct.Struct("3xB20xI28xI168xI")
-_OPTION: Final[int | None] = getattr(socket, "TCP_INFO", None)
+_TCP_INFO_FIELDS: Final = struct.Struct("3xB20xI28xI168xI")
+_TCP_INFO: Final[int | None] = getattr(socket, "TCP_INFO", None)
 
 
 def is_peer_unreachable(connection: Any) -> bool:
@@ -22,14 +22,14 @@ def is_peer_unreachable(connection: Any) -> bool:
 
     After an idle period the last ACK is always old, so call it only that long after the first new packet.
     """
-    if _OPTION is None or connection is None:  # uvloop has no socket for a TLS connection that was aborted
+    if _TCP_INFO is None or connection is None:  # uvloop has no socket for a TLS connection that was aborted
         return False
     try:
-        found = connection.getsockopt(socket.IPPROTO_TCP, _OPTION, _FIELDS.size)
+        tcp_info = connection.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _TCP_INFO_FIELDS.size)
     except (OSError, ValueError):  # the socket is closed (ValueError: by uvloop), or is not TCP
         return False
-    probes, waiting, milliseconds, accepted = _FIELDS.unpack(found.ljust(_FIELDS.size, b"\0"))
+    probes, unacked, ms_since_ack, peer_window = _TCP_INFO_FIELDS.unpack(tcp_info.ljust(_TCP_INFO_FIELDS.size, b"\0"))
     # Packets dropped by a local firewall count as unsent, and the kernel then sends probes. It also probes a peer with
     # a zero window.
-    is_blocked = probes and accepted
-    return bool(waiting or is_blocked) and milliseconds >= 1000 * ACK_TIMEOUT_SECONDS
+    is_blocked = probes and peer_window
+    return bool(unacked or is_blocked) and ms_since_ack >= 1000 * ACK_TIMEOUT_SECONDS

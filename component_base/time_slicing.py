@@ -17,28 +17,28 @@ class TimeSliceQueue:
 
     async def next(self) -> None:
         loop = asyncio.get_running_loop()
-        turn: asyncio.Future[None] = loop.create_future()
-        self._waiting.append(turn)
+        waiter: asyncio.Future[None] = loop.create_future()
+        self._waiting.append(waiter)
         if len(self._waiting) == 1:
-            loop.call_soon(self._give)
-        await turn
+            loop.call_soon(self._resume_next)
+        await waiter
 
-    def _give(self) -> None:
+    def _resume_next(self) -> None:
         waiting = self._waiting
         while waiting and waiting[0].done():  # finished or cancelled
             waiting.popleft()
         if waiting:
             waiting[0].set_result(None)
-            asyncio.get_running_loop().call_soon(self._give)
+            asyncio.get_running_loop().call_soon(self._resume_next)
 
 
-_turns: WeakKeyDictionary[asyncio.AbstractEventLoop, TimeSliceQueue] = WeakKeyDictionary()
+_queues: WeakKeyDictionary[asyncio.AbstractEventLoop, TimeSliceQueue] = WeakKeyDictionary()
 
 
 async def next_time_slice() -> None:
     """Yields to the event loop until the caller's next slice, which should take at most a millisecond."""
     loop = asyncio.get_running_loop()
-    found = _turns.get(loop)
-    if found is None:
-        found = _turns[loop] = TimeSliceQueue()
-    await found.next()
+    queue = _queues.get(loop)
+    if queue is None:
+        queue = _queues[loop] = TimeSliceQueue()
+    await queue.next()

@@ -14,12 +14,12 @@ _CIPHERS: Final = {
     "AES_128_CBC_SHA256": "AES128-SHA256",
     "AES_256_CBC_SHA": "AES256-SHA",
 }
-_NEWER: Final = dict.fromkeys(("CHACHA20_POLY1305", "CHACHA20_POLY1305_SHA256"), "CHACHA20-POLY1305")
+_CHACHA_CIPHERS: Final = dict.fromkeys(("CHACHA20_POLY1305", "CHACHA20_POLY1305_SHA256"), "CHACHA20-POLY1305")
 #: Suites without forward secrecy are included, since users may list them.
 _SUITES: Final = {f"TLS_RSA_WITH_{name}": cipher for name, cipher in _CIPHERS.items()} | {
     f"TLS_ECDHE_{key}_WITH_{name}": f"ECDHE-{key}-{cipher}"
     for key in ("ECDSA", "RSA")
-    for name, cipher in (_CIPHERS | _NEWER).items()
+    for name, cipher in (_CIPHERS | _CHACHA_CIPHERS).items()
 }
 #: Forward secrecy and authenticated encryption only, so no CBC (RFC 9325, 4.2). The level is Python's default.
 _DEFAULT_CIPHERS: Final = "@SECLEVEL=2:ECDHE+AESGCM:ECDHE+CHACHA20"
@@ -34,16 +34,16 @@ class TlsOptions:
     `suites` are Go's names; the default is ECDHE with AES-GCM or ChaCha20. All TLS 1.3 suites are always allowed.
     """
 
-    least: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2
-    most: ssl.TLSVersion = ssl.TLSVersion.MAXIMUM_SUPPORTED
+    min_version: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2
+    max_version: ssl.TLSVersion = ssl.TLSVersion.MAXIMUM_SUPPORTED
     suites: tuple[str, ...] = ()
 
-    def limit(self, context: ssl.SSLContext) -> None:
-        older = [_SUITES[name] for name in self.suites if name in _SUITES]
+    def apply(self, context: ssl.SSLContext) -> None:
+        tls12_ciphers = [_SUITES[name] for name in self.suites if name in _SUITES]
         # If only TLS 1.3 suites are listed, older versions have no usable suite.
-        context.minimum_version = ssl.TLSVersion.TLSv1_3 if self.suites and not older else self.least
-        context.maximum_version = self.most
-        context.set_ciphers(":".join(older) or _DEFAULT_CIPHERS)
+        context.minimum_version = ssl.TLSVersion.TLSv1_3 if self.suites and not tls12_ciphers else self.min_version
+        context.maximum_version = self.max_version
+        context.set_ciphers(":".join(tls12_ciphers) or _DEFAULT_CIPHERS)
         _disable_session_cache(context)
 
 

@@ -17,21 +17,21 @@ class TtlCache(Generic[T]):
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._known: dict[bytes, tuple[T, float]] = {}
+        self._entries: dict[bytes, tuple[T, float]] = {}
 
-    def get(self, question: object) -> T | None:
-        entry = self._known.get(_digest(question))
+    def get(self, cache_key: object) -> T | None:
+        entry = self._entries.get(_digest(cache_key))
         return entry[0] if entry is not None and self._clock.monotonic() < entry[1] else None
 
-    def put(self, question: object, answer: T, seconds: float) -> None:
-        if seconds <= 0:
+    def put(self, cache_key: object, value: T, ttl: float) -> None:
+        if ttl <= 0:
             return
-        key = _digest(question)
-        if len(self._known) >= MAX_CACHE_ENTRIES:
-            del self._known[next(iter(self._known))]
-        self._known.pop(key, None)
-        self._known[key] = (answer, self._clock.monotonic() + seconds)
+        digest = _digest(cache_key)
+        if len(self._entries) >= MAX_CACHE_ENTRIES:
+            del self._entries[next(iter(self._entries))]
+        self._entries.pop(digest, None)
+        self._entries[digest] = (value, self._clock.monotonic() + ttl)
 
 
-def _digest(question: object) -> bytes:
-    return sha256(repr(question).encode()).digest()
+def _digest(cache_key: object) -> bytes:
+    return sha256(repr(cache_key).encode()).digest()

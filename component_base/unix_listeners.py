@@ -5,12 +5,12 @@ import socket
 from collections.abc import Iterable
 
 #: Lines of `DESCRIPTOR PATH`.
-VARIABLE = "SKIFF_UNIX_LISTENERS"
+LISTENERS_ENV_VAR = "SKIFF_UNIX_LISTENERS"
 
 
 def bind(path: str) -> socket.socket:
     """Returns a bound socket that only its owner can connect to. It does not listen yet. Raises OSError."""
-    for line in os.environ.get(VARIABLE, "").splitlines():
+    for line in os.environ.get(LISTENERS_ENV_VAR, "").splitlines():
         descriptor, _, inherited = line.partition(" ")
         if inherited == os.path.normpath(path):
             return socket.socket(fileno=int(descriptor))
@@ -29,4 +29,4 @@ def bind_for_exec(paths: Iterable[str]) -> None:
         listener = bind(path)
         listener.set_inheritable(True)
         lines.append(f"{listener.detach()} {path}")
-    os.environ[VARIABLE] = "\n".join(lines)
+    os.environ[LISTENERS_ENV_VAR] = "\n".join(lines)

@@ -2,7 +2,7 @@
 
 from functools import lru_cache
 
-from component_base.free_memory import empty_at_rest
+from component_base.free_memory import clear_when_idle
 
 
 def varint(value: int) -> bytes:
@@ -36,14 +36,14 @@ def read_varint(buffer: bytes, position: int) -> tuple[int, int]:
 
 #: For lengths and versions, which often repeat.
 small_varint = lru_cache(4096)(varint)
-empty_at_rest(small_varint.cache_clear)
+clear_when_idle(small_varint.cache_clear)
 
 
-def sized(tag: bytes, payload: bytes) -> bytes:
+def bytes_field(tag: bytes, payload: bytes) -> bytes:
     """Encodes a length-delimited protobuf field."""
     return tag + small_varint(len(payload)) + payload
 
 
-def number(tag: bytes, value: int) -> bytes:
+def varint_field(tag: bytes, value: int) -> bytes:
     """A varint field; 0 is the default and is left out."""
     return tag + varint(value) if value else b""

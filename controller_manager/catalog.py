@@ -10,13 +10,13 @@ from component_base.flags import Values, fail
 from component_base.jwt import load_private_key
 from component_base.pki import CertificateAuthority
 from component_base.rng import system_rng
-from component_base.tasks import clock_changed, first_of, spawn
+from component_base.tasks import first_of, spawn, wait_for_clock_jump
 from controller_manager import storage_protection
 from controller_manager.admission_policies.controller import PolicyStatusController
 from controller_manager.bootstrap_tokens import OFF_BY_DEFAULT, BootstrapSigner, TokenCleaner
 from controller_manager.certificates.approval import SIGNERS, ApprovalController
 from controller_manager.certificates.root_ca import RootCaPublisher, TrustBundlePublisher
-from controller_manager.certificates.signing import POD_REQUESTS, CsrCleaner, SigningController
+from controller_manager.certificates.signing import POD_CERTIFICATE_REQUESTS, CsrCleaner, SigningController
 from controller_manager.cronjob.controller import CronJobController
 from controller_manager.daemonset.controller import DaemonSetController
 from controller_manager.deployment.controller import DeploymentController
@@ -78,94 +78,108 @@ class ControllerContext:
 
 
 #: Returns None if the flags leave this controller nothing to do.
-Build = Callable[[ControllerContext], Controller | ImperativeController | None]
+ControllerConstructor = Callable[[ControllerContext], Controller | ImperativeController | None]
 
 
 @dataclass(frozen=True, slots=True)
 class ControllerDescriptor:
     """A controller's constructor, worker count, ServiceAccount and event source."""
 
-    build: Build
+    build: ControllerConstructor
     #: A number, or the name of the flag that holds it.
     workers: int | str = 5
     #: Its ServiceAccount in kube-system, to which upstream's role is bound; the controller's name unless given.
-    account: str = ""
+    service_account: str = ""
     #: The source of its events in upstream; the controller's name unless given.
-    events: str = ""
+    event_source: str = ""
 
 
-def _with_informers(kind: Callable[[InformerFactory], Controller | ImperativeController]) -> Build:
+def _with_informers(
+    controller_class: Callable[[InformerFactory], Controller | ImperativeController],
+) -> ControllerConstructor:
     """Returns a builder for a controller that needs only informers."""
-    return lambda parts: kind(parts.informers)
+    return lambda context: controller_class(context.informers)
 
 
-def _with_client(kind: Callable[[InformerFactory, RestClient], Controller | ImperativeController]) -> Build:
+def _with_client(
+    controller_class: Callable[[InformerFactory, RestClient], Controller | ImperativeController],
+) -> ControllerConstructor:
     """Returns a builder for a controller that also needs an API client."""
-    return lambda parts: kind(parts.informers, parts.client)
+    return lambda context: controller_class(context.informers, context.client)
 
 
-def _ipam(parts: ControllerContext) -> Controller | None:
-    values = parts.values
+def _new_node_ipam_controller(context: ControllerContext) -> Controller | None:
+    values = context.values
     if not values["allocate-node-cidrs"]:
         return None
     if not values["cluster-cidr"]:
         fail(PROGRAM, "--cluster-cidr is required with --allocate-node-cidrs")
-    single = values["node-cidr-mask-size"]
-    four = values["node-cidr-mask-size-ipv4"]
-    six = values["node-cidr-mask-size-ipv6"]
-    if single and "," in values["cluster-cidr"]:
+    mask_size = values["node-cidr-mask-size"]
+    ipv4_mask_size = values["node-cidr-mask-size-ipv4"]
+    ipv6_mask_size = values["node-cidr-mask-size-ipv6"]
+    if mask_size and "," in values["cluster-cidr"]:
         fail(PROGRAM, "--node-cidr-mask-size: in a dual-stack cluster, use --node-cidr-mask-size-ipv4 and -ipv6")
-    masks = {4: single or four, 6: single or six}
+    mask_sizes = {4: mask_size or ipv4_mask_size, 6: mask_size or ipv6_mask_size}
     try:
-        return NodeIpamController(parts.informers, values["cluster-cidr"], masks, values["service-cluster-ip-range"])
+        return NodeIpamController(
+            context.informers, values["cluster-cidr"], mask_sizes, values["service-cluster-ip-range"]
+        )
     except ValueError as error:
         fail(PROGRAM, f"--cluster-cidr or --service-cluster-ip-range: {error}")
 
 
-def _lifecycle(parts: ControllerContext) -> Controller:
-    values = parts.values
-    grace, startup = values["node-monitor-grace-period"], values["node-startup-grace-period"]
-    usual, slow = values["node-eviction-rate"], values["secondary-node-eviction-rate"]
-    rates = EvictionRates(usual, slow, values["unhealthy-zone-threshold"], values["large-cluster-size-threshold"])
-    return NodeLifecycleController(parts.informers, parts.clock, grace, startup, rates, parts.client)
+def _new_node_lifecycle_controller(context: ControllerContext) -> Controller:
+    values = context.values
+    monitor_grace = values["node-monitor-grace-period"]
+    startup_grace = values["node-startup-grace-period"]
+    primary_rate = values["node-eviction-rate"]
+    secondary_rate = values["secondary-node-eviction-rate"]
+    rates = EvictionRates(
+        primary_rate, secondary_rate, values["unhealthy-zone-threshold"], values["large-cluster-size-threshold"]
+    )
+    return NodeLifecycleController(
+        context.informers, context.clock, monitor_grace, startup_grace, rates, context.client
+    )
 
 
-def _root_ca(parts: ControllerContext, publisher: type[RootCaPublisher | TrustBundlePublisher]) -> Controller | None:
-    if not parts.values["root-ca-file"]:
+def _new_root_ca_publisher(
+    context: ControllerContext, publisher: type[RootCaPublisher | TrustBundlePublisher]
+) -> Controller | None:
+    if not context.values["root-ca-file"]:
         return None
-    return publisher(parts.informers, read_flag_file(parts.values, "root-ca-file").decode())
+    return publisher(context.informers, read_flag_file(context.values, "root-ca-file").decode())
 
 
-def _tokens(parts: ControllerContext) -> Controller | None:
-    path = parts.values["service-account-private-key-file"]
+def _new_tokens_controller(context: ControllerContext) -> Controller | None:
+    path = context.values["service-account-private-key-file"]
     if not path:
         return None
     try:
         key = load_private_key(path)
     except (OSError, ValueError) as error:
         fail(PROGRAM, f"--service-account-private-key-file: {error}")
-    ca_bundle = read_flag_file(parts.values, "root-ca-file") if parts.values["root-ca-file"] else b""
-    with_token = "kube-system/default" if parts.values["classic-tokens"] else ""
-    return TokensController(parts.informers, parts.client, key, ca_bundle, system_rng(), with_token)
+    ca_bundle = read_flag_file(context.values, "root-ca-file") if context.values["root-ca-file"] else b""
+    legacy_token_account = "kube-system/default" if context.values["classic-tokens"] else ""
+    return TokensController(context.informers, context.client, key, ca_bundle, system_rng(), legacy_token_account)
 
 
-def _signing(parts: ControllerContext) -> ImperativeController | None:
+def _new_csr_signing_controller(context: ControllerContext) -> ImperativeController | None:
     """Builds the CSR signer, with one CA for all signer names or one each. A signer without a CA signs nothing."""
-    values = parts.values
-    general = _load_ca(values, "cluster-signing")
-    own = {signer: _load_ca(values, f"cluster-signing-{short}") for short, signer in SIGNERS.items()}
-    signer_cas = {signer: ca for signer, ca in own.items() if ca is not None}
-    if general is not None and signer_cas:
+    values = context.values
+    default_ca = _load_ca(values, "cluster-signing")
+    specific_cas = {signer: _load_ca(values, f"cluster-signing-{flag_name}") for flag_name, signer in SIGNERS.items()}
+    signer_cas = {signer: ca for signer, ca in specific_cas.items() if ca is not None}
+    if default_ca is not None and signer_cas:
         fail(PROGRAM, "--cluster-signing-cert-file: cannot be combined with --cluster-signing-SIGNER-cert-file")
-    if general is not None:
-        signer_cas = dict.fromkeys(own, general)
+    if default_ca is not None:
+        signer_cas = dict.fromkeys(specific_cas, default_ca)
     if not signer_cas:
         return None
-    return SigningController(parts.informers, parts.client, signer_cas, values["cluster-signing-duration"])
+    return SigningController(context.informers, context.client, signer_cas, values["cluster-signing-duration"])
 
 
-def _autoscaler(parts: ControllerContext) -> ImperativeController:
-    values = parts.values
+def _new_hpa_controller(context: ControllerContext) -> ImperativeController:
+    values = context.values
     startup_delays = StartupDelays(
         values["horizontal-pod-autoscaler-cpu-initialization-period"],
         values["horizontal-pod-autoscaler-initial-readiness-delay"],
@@ -176,32 +190,34 @@ def _autoscaler(parts: ControllerContext) -> ImperativeController:
         values["horizontal-pod-autoscaler-tolerance"],
         startup_delays,
     )
-    return HorizontalPodAutoscalerController(parts.informers, parts.client, parts.recorder, settings)
+    return HorizontalPodAutoscalerController(context.informers, context.client, context.recorder, settings)
 
 
-def _load_balancer(parts: ControllerContext) -> Controller:
-    given = parts.values["load-balancer-pool"]
+def _new_load_balancer_controller(context: ControllerContext) -> Controller:
+    pool = context.values["load-balancer-pool"]
     try:
-        return LoadBalancerController(parts.informers, LoadBalancerIPPool(given) if given else None)
+        return LoadBalancerController(context.informers, LoadBalancerIPPool(pool) if pool else None)
     except ValueError as error:
         fail(PROGRAM, f"--load-balancer-pool: {error}")
 
 
-def _gateway(parts: ControllerContext) -> Controller:
+def _new_gateway_controller(context: ControllerContext) -> Controller:
     """Builds the Gateway controller. Services share IPs only with the built-in load balancer without an IP pool."""
-    pool, controllers = parts.values["load-balancer-pool"], enabled_controllers(parts.values["controllers"])
+    pool = context.values["load-balancer-pool"]
+    controllers = enabled_controllers(context.values["controllers"])
     is_shared = not pool and "load-balancer-controller" in controllers
-    return GatewayController(parts.informers, parts.client, parts.clock, is_shared=is_shared)
+    return GatewayController(context.informers, context.client, context.clock, is_shared=is_shared)
 
 
 def _load_ca(values: Values, prefix: str) -> CertificateAuthority | None:
-    certificate, key = values[f"{prefix}-cert-file"], values[f"{prefix}-key-file"]
-    if not certificate and not key:
+    cert_file = values[f"{prefix}-cert-file"]
+    key_file = values[f"{prefix}-key-file"]
+    if not cert_file and not key_file:
         return None
-    if not certificate or not key:
+    if not cert_file or not key_file:
         fail(PROGRAM, f"--{prefix}-cert-file and --{prefix}-key-file must be specified together")
     try:
-        return CertificateAuthority.load(Path(certificate), Path(key))
+        return CertificateAuthority.load(Path(cert_file), Path(key_file))
     except (OSError, ValueError) as error:
         fail(PROGRAM, f"--{prefix}-cert-file: {error}")
 
@@ -214,176 +230,206 @@ def read_flag_file(values: Values, flag: str) -> bytes:
         fail(PROGRAM, f"--{flag}: {values[flag]}: {error.strerror}")
 
 
-ENTRIES: dict[str, ControllerDescriptor] = {
-    "serviceaccount-token-controller": ControllerDescriptor(_tokens),
+CONTROLLER_DESCRIPTORS: dict[str, ControllerDescriptor] = {
+    "serviceaccount-token-controller": ControllerDescriptor(_new_tokens_controller),
     "serviceaccount-controller": ControllerDescriptor(
-        _with_informers(ServiceAccountsController), account="service-account-controller"
+        _with_informers(ServiceAccountsController), service_account="service-account-controller"
     ),
     "root-ca-certificate-publisher-controller": ControllerDescriptor(
-        lambda p: _root_ca(p, RootCaPublisher), account="root-ca-cert-publisher"
+        lambda context: _new_root_ca_publisher(context, RootCaPublisher), service_account="root-ca-cert-publisher"
     ),
     "kube-apiserver-serving-clustertrustbundle-publisher-controller": ControllerDescriptor(
-        lambda p: _root_ca(p, TrustBundlePublisher), 1, account="kube-apiserver-serving-clustertrustbundle-publisher"
+        lambda context: _new_root_ca_publisher(context, TrustBundlePublisher),
+        1,
+        service_account="kube-apiserver-serving-clustertrustbundle-publisher",
     ),
     "endpoints-controller": ControllerDescriptor(
         _with_informers(EndpointsController),
         "concurrent-endpoint-syncs",
-        account="endpoint-controller",
-        events="endpoint-controller",
+        service_account="endpoint-controller",
+        event_source="endpoint-controller",
     ),
     "endpointslice-controller": ControllerDescriptor(
-        _with_informers(EndpointSliceController), "concurrent-endpoint-syncs", events="endpoint-slice-controller"
+        _with_informers(EndpointSliceController), "concurrent-endpoint-syncs", event_source="endpoint-slice-controller"
     ),
     # Upstream does not have these five.
     "cluster-dns-controller": ControllerDescriptor(
-        _with_informers(HostEndpointsController), 1, account="endpointslice-controller"
+        _with_informers(HostEndpointsController), 1, service_account="endpointslice-controller"
     ),
-    "load-balancer-controller": ControllerDescriptor(_load_balancer, 1, events="service-controller"),
+    "load-balancer-controller": ControllerDescriptor(
+        _new_load_balancer_controller, 1, event_source="service-controller"
+    ),
     "ingress-controller": ControllerDescriptor(_with_informers(IngressController), 1),
     "ingress-endpoints-controller": ControllerDescriptor(
-        lambda p: HostEndpointsController(p.informers, NAMESPACE, ()), 1, account="endpointslice-controller"
+        lambda context: HostEndpointsController(context.informers, NAMESPACE, ()),
+        1,
+        service_account="endpointslice-controller",
     ),
-    "gateway-controller": ControllerDescriptor(_gateway, 1),
+    "gateway-controller": ControllerDescriptor(_new_gateway_controller, 1),
     "endpointslice-mirroring-controller": ControllerDescriptor(
-        _with_informers(EndpointSliceMirroringController), account="endpointslicemirroring-controller"
+        _with_informers(EndpointSliceMirroringController), service_account="endpointslicemirroring-controller"
     ),
     "replicaset-controller": ControllerDescriptor(_with_informers(ReplicaSetController), "concurrent-replicaset-syncs"),
     "replicationcontroller-controller": ControllerDescriptor(
-        lambda p: ReplicaSetController(p.informers, REPLICATION_CONTROLLERS),
-        account="replication-controller",
-        events="replication-controller",
+        lambda context: ReplicaSetController(context.informers, REPLICATION_CONTROLLERS),
+        service_account="replication-controller",
+        event_source="replication-controller",
     ),
     "deployment-controller": ControllerDescriptor(_with_informers(DeploymentController), "concurrent-deployment-syncs"),
     "daemonset-controller": ControllerDescriptor(
-        _with_informers(DaemonSetController), "concurrent-daemonset-syncs", account="daemon-set-controller"
+        _with_informers(DaemonSetController), "concurrent-daemonset-syncs", service_account="daemon-set-controller"
     ),
     "statefulset-controller": ControllerDescriptor(
         _with_informers(StatefulSetController), "concurrent-statefulset-syncs"
     ),
-    "disruption-controller": ControllerDescriptor(_with_client(DisruptionController), events="controllermanager"),
+    "disruption-controller": ControllerDescriptor(_with_client(DisruptionController), event_source="controllermanager"),
     "job-controller": ControllerDescriptor(_with_informers(JobController), "concurrent-job-syncs"),
     "cronjob-controller": ControllerDescriptor(_with_informers(CronJobController), "concurrent-cron-job-syncs"),
     "ttl-after-finished-controller": ControllerDescriptor(_with_informers(TtlAfterFinishedController)),
     "horizontal-pod-autoscaler-controller": ControllerDescriptor(
-        _autoscaler,
+        _new_hpa_controller,
         "concurrent-horizontal-pod-autoscaler-syncs",
-        account="horizontal-pod-autoscaler",
-        events="horizontal-pod-autoscaler",
+        service_account="horizontal-pod-autoscaler",
+        event_source="horizontal-pod-autoscaler",
     ),
     "namespace-controller": ControllerDescriptor(_with_client(NamespaceController), "concurrent-namespace-syncs"),
     "garbage-collector-controller": ControllerDescriptor(
-        lambda p: GarbageCollector(p.client, p.clock, p.recorder, p.informers),
+        lambda context: GarbageCollector(context.client, context.clock, context.recorder, context.informers),
         "concurrent-gc-syncs",
-        account="generic-garbage-collector",
+        service_account="generic-garbage-collector",
     ),
     "node-ipam-controller": ControllerDescriptor(
-        _ipam, MANY_WORKERS, account="node-controller", events="cidrAllocator"
+        _new_node_ipam_controller, MANY_WORKERS, service_account="node-controller", event_source="cidrAllocator"
     ),
     "node-lifecycle-controller": ControllerDescriptor(
-        _lifecycle, MANY_WORKERS, account="node-controller", events="node-controller"
+        _new_node_lifecycle_controller, MANY_WORKERS, service_account="node-controller", event_source="node-controller"
     ),
     "ttl-controller": ControllerDescriptor(_with_informers(ObjectTtlController)),
     "taint-eviction-controller": ControllerDescriptor(
-        _with_informers(TaintEvictionController), MANY_WORKERS, account="node-controller"
+        _with_informers(TaintEvictionController), MANY_WORKERS, service_account="node-controller"
     ),
     "device-taint-eviction-controller": ControllerDescriptor(
         _with_informers(DeviceTaintEvictionController), "concurrent-device-taint-eviction-syncs"
     ),
     "pod-garbage-collector-controller": ControllerDescriptor(
-        lambda p: PodGcController(p.informers, p.client, p.values["terminated-pod-gc-threshold"]),
+        lambda context: PodGcController(
+            context.informers, context.client, context.values["terminated-pod-gc-threshold"]
+        ),
         1,
-        account="pod-garbage-collector",
+        service_account="pod-garbage-collector",
     ),
     "persistentvolumeclaim-protection-controller": ControllerDescriptor(
-        _with_client(storage_protection.ClaimProtectionController), account="pvc-protection-controller"
+        _with_client(storage_protection.PvcProtectionController), service_account="pvc-protection-controller"
     ),
     "persistentvolume-binder-controller": ControllerDescriptor(
         _with_informers(PersistentVolumeBinder),
-        account="persistent-volume-binder",
-        events="persistentvolume-controller",
+        service_account="persistent-volume-binder",
+        event_source="persistentvolume-controller",
     ),
     "resourceclaim-controller": ControllerDescriptor(
         _with_informers(ResourceClaimController),
         MANY_WORKERS,
-        account="resource-claim-controller",
-        events="resource_claim",
+        service_account="resource-claim-controller",
+        event_source="resource_claim",
     ),
     "ephemeral-volume-controller": ControllerDescriptor(
-        _with_informers(EphemeralVolumeController), events="ephemeral_volume"
+        _with_informers(EphemeralVolumeController), event_source="ephemeral_volume"
     ),
     "persistentvolume-attach-detach-controller": ControllerDescriptor(
-        _with_informers(AttachDetachController), account="attachdetach-controller", events="attachdetach-controller"
+        _with_informers(AttachDetachController),
+        service_account="attachdetach-controller",
+        event_source="attachdetach-controller",
     ),
     "persistentvolume-expander-controller": ControllerDescriptor(
-        _with_informers(ExpandController), 1, account="expand-controller", events="volume_expand"
+        _with_informers(ExpandController), 1, service_account="expand-controller", event_source="volume_expand"
     ),
     # Upstream does not have this one.
     "node-folder-provisioner-controller": ControllerDescriptor(
-        _with_informers(LocalPathProvisioner), account="node-folder-provisioner", events=PROVISIONER
+        _with_informers(LocalPathProvisioner), service_account="node-folder-provisioner", event_source=PROVISIONER
     ),
     "persistentvolume-protection-controller": ControllerDescriptor(
-        _with_informers(storage_protection.VolumeProtectionController), 1, account="pv-protection-controller"
+        _with_informers(storage_protection.PvProtectionController), 1, service_account="pv-protection-controller"
     ),
     "volumeattributesclass-protection-controller": ControllerDescriptor(
         _with_informers(storage_protection.AttributesClassProtectionController), 1
     ),
     "service-cidr-controller": ControllerDescriptor(
-        lambda p: ServiceCidrController(p.informers, p.client, p.clock), 1, account="service-cidrs-controller"
+        lambda context: ServiceCidrController(context.informers, context.client, context.clock),
+        1,
+        service_account="service-cidrs-controller",
     ),
     "storage-version-migrator-controller": ControllerDescriptor(
-        lambda p: StorageVersionMigrator(p.informers, p.client, p.clock)
+        lambda context: StorageVersionMigrator(context.informers, context.client, context.clock)
     ),
     "resourcequota-controller": ControllerDescriptor(_with_client(ResourceQuotaController)),
     "certificatesigningrequest-approving-controller": ControllerDescriptor(
-        _with_client(ApprovalController), account="certificate-controller"
+        _with_client(ApprovalController), service_account="certificate-controller"
     ),
-    "certificatesigningrequest-signing-controller": ControllerDescriptor(_signing, account="certificate-controller"),
+    "certificatesigningrequest-signing-controller": ControllerDescriptor(
+        _new_csr_signing_controller, service_account="certificate-controller"
+    ),
     "certificatesigningrequest-cleaner-controller": ControllerDescriptor(
-        _with_informers(CsrCleaner), 1, account="certificate-controller"
+        _with_informers(CsrCleaner), 1, service_account="certificate-controller"
     ),
     "podcertificaterequest-cleaner-controller": ControllerDescriptor(
-        lambda p: CsrCleaner(p.informers, POD_REQUESTS), 1, account="podcertificaterequestcleaner"
+        lambda context: CsrCleaner(context.informers, POD_CERTIFICATE_REQUESTS),
+        1,
+        service_account="podcertificaterequestcleaner",
     ),
     "validatingadmissionpolicy-status-controller": ControllerDescriptor(_with_client(PolicyStatusController)),
-    "bootstrap-signer-controller": ControllerDescriptor(_with_client(BootstrapSigner), 1, account="bootstrap-signer"),
-    "token-cleaner-controller": ControllerDescriptor(_with_informers(TokenCleaner), 1, account="token-cleaner"),
+    "bootstrap-signer-controller": ControllerDescriptor(
+        _with_client(BootstrapSigner), 1, service_account="bootstrap-signer"
+    ),
+    "token-cleaner-controller": ControllerDescriptor(_with_informers(TokenCleaner), 1, service_account="token-cleaner"),
 }
 
 
-def enabled_controllers(wanted: tuple[str, ...]) -> list[str]:
+def enabled_controllers(requested: tuple[str, ...]) -> list[str]:
     """Returns the controllers that --controllers enables; * omits those off by default. Exits on an unknown name."""
-    named = {name.removeprefix("-") for name in wanted} - {"*"}
-    if unknown := named - ENTRIES.keys():
-        known = ", ".join(sorted(ENTRIES))
+    named = {name.removeprefix("-") for name in requested} - {"*"}
+    if unknown := named - CONTROLLER_DESCRIPTORS.keys():
+        known = ", ".join(sorted(CONTROLLER_DESCRIPTORS))
         fail(PROGRAM, f"--controllers: {min(unknown)!r} is not in the list of known controllers: {known}")
-    on = ENTRIES.keys() - OFF_BY_DEFAULT if "*" in wanted else set()
-    return [name for name in ENTRIES if f"-{name}" not in wanted and (name in on or name in wanted)]
+    default_enabled = CONTROLLER_DESCRIPTORS.keys() - OFF_BY_DEFAULT if "*" in requested else set()
+    return [
+        name
+        for name in CONTROLLER_DESCRIPTORS
+        if f"-{name}" not in requested and (name in default_enabled or name in requested)
+    ]
 
 
 class ControllerManager:
     """Creates the enabled controllers and runs them with shared informers."""
 
     def __init__(
-        self, values: Values, client: RestClient, clock: Clock, of_account: Callable[[str], RestClient] | None = None
+        self,
+        values: Values,
+        client: RestClient,
+        clock: Clock,
+        client_for_account: Callable[[str], RestClient] | None = None,
     ) -> None:
         """`client_for_account` returns the write client of a kube-system ServiceAccount; reads always use `client`."""
         self._recorders = [EventRecorder(client, "controllermanager", "", clock)]
         self._informers = InformerFactory(client, clock, self._recorders[0])
         self.runners: list[ControllerRunner] = []
         #: Controllers that start and stop watches as API resources are added and removed.
-        self._followers: list[GarbageCollector | GatewayController] = []
+        self._dynamic_controllers: list[GarbageCollector | GatewayController] = []
         for name in enabled_controllers(values["controllers"]):
-            entry = ENTRIES[name]
-            own = client if of_account is None else of_account(entry.account or name)
-            recorder = EventRecorder(own, entry.events or name, "", clock)
-            controller = entry.build(ControllerContext(values, own, self._informers, clock, recorder))
+            descriptor = CONTROLLER_DESCRIPTORS[name]
+            controller_client = (
+                client if client_for_account is None else client_for_account(descriptor.service_account or name)
+            )
+            recorder = EventRecorder(controller_client, descriptor.event_source or name, "", clock)
+            controller = descriptor.build(
+                ControllerContext(values, controller_client, self._informers, clock, recorder)
+            )
             if controller is None:
                 continue
             if isinstance(controller, GarbageCollector | GatewayController):
-                self._followers.append(controller)
-            workers = entry.workers if isinstance(entry.workers, int) else int(values[entry.workers])
+                self._dynamic_controllers.append(controller)
+            workers = descriptor.workers if isinstance(descriptor.workers, int) else int(values[descriptor.workers])
             self._recorders.append(recorder)
-            executor = PlanExecutor(own, self._informers, recorder, clock)
+            executor = PlanExecutor(controller_client, self._informers, recorder, clock)
             self.runners.append(ControllerRunner(controller, executor, clock, workers))
 
     async def run(self) -> None:
@@ -392,8 +438,8 @@ class ControllerManager:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._informers.run())
                 await self._informers.synced()
-                for follower in self._followers:
-                    group.create_task(follower.follow_kinds())
+                for controller in self._dynamic_controllers:
+                    group.create_task(controller.run_discovery())
                 for runner in self.runners:
                     group.create_task(runner.run())
         finally:
@@ -403,7 +449,7 @@ class ControllerManager:
                 asyncio.get_running_loop().call_later(EVENT_FLUSH_SECONDS, task.cancel)
 
 
-async def control(make: Callable[[], ControllerManager], clock: Clock) -> None:
+async def run_controllers(create_manager: Callable[[], ControllerManager], clock: Clock) -> None:
     """Runs the controllers forever, and restarts them when the system clock jumps, since they keep wall-clock times."""
     while True:
-        await first_of(make().run(), clock_changed(clock))
+        await first_of(create_manager().run(), wait_for_clock_jump(clock))

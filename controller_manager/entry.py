@@ -11,7 +11,7 @@ from apimachinery import Obj
 
 RBAC = "rbac.authorization.k8s.io"
 ROLES = f"/apis/{RBAC}/v1/clusterroles"
-_PREFIX = "system:controller:"
+_ROLE_PREFIX = "system:controller:"
 #: Account in kube-system -> (verb, group, resources).
 EXTRA_PERMISSIONS: dict[str, tuple[tuple[str, str, str], ...]] = {
     # These three read live objects from the apiserver before they write.
@@ -49,29 +49,33 @@ EXTRA_PERMISSIONS: dict[str, tuple[tuple[str, str, str], ...]] = {
 }
 
 
-def additions(present: Iterable[Obj], labels: dict[str, str]) -> Iterator[tuple[str, Obj]]:
+def extra_rbac_objects(cluster_roles: Iterable[Obj], labels: dict[str, str]) -> Iterator[tuple[str, Obj]]:
     """Yields (collection path, object) for the extra ClusterRoles and ClusterRoleBindings of the controllers.
 
     `cluster_roles` are the existing ClusterRoles.
     """
-    rules = {name: list(_patches(one)) for one in present if (name := one["metadata"]["name"]).startswith(_PREFIX)}
-    for account in sorted({name.removeprefix(_PREFIX) for name in rules} | EXTRA_PERMISSIONS.keys()):
-        more = [
-            {"apiGroups": [group], "resources": names.split(), "verbs": [verb]}
-            for verb, group, names in EXTRA_PERMISSIONS.get(account, ())
+    rules = {
+        name: list(_patch_rules(role))
+        for role in cluster_roles
+        if (name := role["metadata"]["name"]).startswith(_ROLE_PREFIX)
+    }
+    for account in sorted({name.removeprefix(_ROLE_PREFIX) for name in rules} | EXTRA_PERMISSIONS.keys()):
+        extra_rules = [
+            {"apiGroups": [group], "resources": resources.split(), "verbs": [verb]}
+            for verb, group, resources in EXTRA_PERMISSIONS.get(account, ())
         ]
-        if wanted := [*rules.get(_PREFIX + account, ()), *more]:
+        if role_rules := [*rules.get(_ROLE_PREFIX + account, ()), *extra_rules]:
             name = f"skiff:controller:{account}"
             subject = {"kind": "ServiceAccount", "name": account, "namespace": "kube-system"}
-            head = {"apiVersion": f"{RBAC}/v1", "metadata": {"name": name, "labels": labels}}
-            bound = {"roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": name}, "subjects": [subject]}
-            yield ROLES, {"kind": "ClusterRole", **head, "rules": wanted}
-            yield f"/apis/{RBAC}/v1/clusterrolebindings", {"kind": "ClusterRoleBinding", **head, **bound}
+            common = {"apiVersion": f"{RBAC}/v1", "metadata": {"name": name, "labels": labels}}
+            binding = {"roleRef": {"apiGroup": RBAC, "kind": "ClusterRole", "name": name}, "subjects": [subject]}
+            yield ROLES, {"kind": "ClusterRole", **common, "rules": role_rules}
+            yield f"/apis/{RBAC}/v1/clusterrolebindings", {"kind": "ClusterRoleBinding", **common, **binding}
 
 
-def _patches(present: Obj) -> Iterator[Obj]:
-    for one in present["rules"]:
+def _patch_rules(role: Obj) -> Iterator[Obj]:
+    for rule in role["rules"]:
         # `pods/finalizers` is never written: the permission to update it only allows setting blockOwnerDeletion.
-        names = [name for name in one.get("resources", ()) if not name.endswith("/finalizers")]
-        if names and "update" in one["verbs"] and not {"patch", "*"} & set(one["verbs"]):
-            yield {**one, "resources": names, "verbs": ["patch"]}
+        resources = [name for name in rule.get("resources", ()) if not name.endswith("/finalizers")]
+        if resources and "update" in rule["verbs"] and not {"patch", "*"} & set(rule["verbs"]):
+            yield {**rule, "resources": resources, "verbs": ["patch"]}

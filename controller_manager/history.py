@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from component_base.rng import spelled
+from component_base.rng import safe_encode
 from controller_manager.ownership import ControllerOwner
 from kubeclient.informer import Informer
 from kubeclient.plan import Action, Create, Delete, Patch
@@ -38,7 +38,7 @@ class RevisionHistory:
     actions: tuple[Action, ...]
     old: tuple[ControllerRevision, ...]
     #: The hashes of duplicate revisions that equal the template; `actions` delete them.
-    twins: frozenset[str] = frozenset()
+    duplicate_hashes: frozenset[str] = frozenset()
 
 
 def template_patch(template: msgspec.Raw) -> dict[str, Any]:
@@ -50,12 +50,12 @@ def template_patch(template: msgspec.Raw) -> dict[str, Any]:
     return json.loads(json.dumps(patch, sort_keys=True))
 
 
-def digest(data: dict[str, Any], collisions: int) -> str:
+def hash_revision(data: dict[str, Any], collisions: int) -> str:
     canonical = json.dumps(data, sort_keys=True, separators=(",", ":")).encode()
-    return spelled(int.from_bytes(hashlib.sha256(canonical + str(collisions).encode()).digest()[:8], "big"), 10)
+    return safe_encode(int.from_bytes(hashlib.sha256(canonical + str(collisions).encode()).digest()[:8], "big"), 10)
 
 
-def record(
+def construct_history(
     owner: ControllerOwner,
     template: msgspec.Raw,
     owned: Sequence[ControllerRevision],
@@ -64,36 +64,39 @@ def record(
     hash_label: str,
 ) -> RevisionHistory:
     """Returns the revision history, with the writes that make the newest ControllerRevision match the template."""
-    data, collisions = template_patch(template), collisions or 0
+    data = template_patch(template)
+    collisions = collisions or 0
     ordered = sorted(owned, key=lambda r: (r.revision, r.metadata.creationTimestamp or "", r.metadata.name))
-    same = [r for r in ordered if msgspec.json.decode(r.data) == data]
-    others = tuple(r for r in ordered if r not in same)
+    matching = [r for r in ordered if msgspec.json.decode(r.data) == data]
+    others = tuple(r for r in ordered if r not in matching)
     newest = max((r.revision for r in others), default=0)
-    if same:
-        kept = same[-1]
-        actions: list[Action] = [Delete(r.metadata.path(COLLECTION), r.metadata.uid) for r in same[:-1]]
-        if kept.revision <= newest:
-            body = {"metadata": {"uid": kept.metadata.uid}, "revision": newest + 1}
-            actions.append(Patch(kept.metadata.path(COLLECTION), body))
-        name = kept.metadata.name
-        hashed = kept.metadata.labels.get(hash_label, name.rpartition("-")[2])
-        twins = frozenset(r.metadata.labels.get(hash_label, "") for r in same[:-1]) - {"", hashed}
-        return RevisionHistory(name, hashed, collisions, tuple(actions), others, twins)
-    while revisions.get(f"{owner.meta.namespace}/{owner.meta.name[:223]}-{digest(data, collisions)}") is not None:
+    if matching:
+        current = matching[-1]
+        actions: list[Action] = [Delete(r.metadata.path(COLLECTION), r.metadata.uid) for r in matching[:-1]]
+        if current.revision <= newest:
+            body = {"metadata": {"uid": current.metadata.uid}, "revision": newest + 1}
+            actions.append(Patch(current.metadata.path(COLLECTION), body))
+        name = current.metadata.name
+        revision_hash = current.metadata.labels.get(hash_label, name.rpartition("-")[2])
+        duplicates = frozenset(r.metadata.labels.get(hash_label, "") for r in matching[:-1]) - {"", revision_hash}
+        return RevisionHistory(name, revision_hash, collisions, tuple(actions), others, duplicates)
+    while (
+        revisions.get(f"{owner.meta.namespace}/{owner.meta.name[:223]}-{hash_revision(data, collisions)}") is not None
+    ):
         collisions += 1
-    hashed = digest(data, collisions)
-    name = f"{owner.meta.name[:223]}-{hashed}"
+    revision_hash = hash_revision(data, collisions)
+    name = f"{owner.meta.name[:223]}-{revision_hash}"
     labels = (data["spec"]["template"].get("metadata") or {}).get("labels") or {}
-    meta = {"name": name, "namespace": owner.meta.namespace, "labels": {**labels, hash_label: hashed}}
-    meta |= {"annotations": dict(owner.meta.annotations), "ownerReferences": [owner.reference()]}
-    kind = {"apiVersion": "apps/v1", "kind": "ControllerRevision"}
-    body = {**kind, "metadata": meta, "data": data, "revision": newest + 1}
+    meta = {"name": name, "namespace": owner.meta.namespace, "labels": {**labels, hash_label: revision_hash}}
+    meta |= {"annotations": dict(owner.meta.annotations), "ownerReferences": [owner.controller_ref()]}
+    type_meta = {"apiVersion": "apps/v1", "kind": "ControllerRevision"}
+    body = {**type_meta, "metadata": meta, "data": data, "revision": newest + 1}
     create = Create(f"/apis/apps/v1/namespaces/{owner.meta.namespace}/controllerrevisions", body)
-    return RevisionHistory(name, hashed, collisions, (create,), others)
+    return RevisionHistory(name, revision_hash, collisions, (create,), others)
 
 
-def outdated(old: Sequence[ControllerRevision], live: set[str], limit: int | None) -> list[Action]:
+def truncate_history(old: Sequence[ControllerRevision], live: set[str], limit: int | None) -> list[Action]:
     """Deletes the oldest revisions beyond the limit, except those that pods still use (`live`: names)."""
-    surplus = len(old) - (10 if limit is None else limit)
-    dead = [r for r in old if r.metadata.name not in live]
-    return [Delete(r.metadata.path(COLLECTION), r.metadata.uid) for r in dead[: max(surplus, 0)]]
+    excess = len(old) - (10 if limit is None else limit)
+    unused = [r for r in old if r.metadata.name not in live]
+    return [Delete(r.metadata.path(COLLECTION), r.metadata.uid) for r in unused[: max(excess, 0)]]

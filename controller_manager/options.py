@@ -1,12 +1,12 @@
 """The flags of `python -m controller_manager`."""
 
 from component_base.flags import FlagSet
-from controller_manager.catalog import ENTRIES, PROGRAM
+from controller_manager.catalog import CONTROLLER_DESCRIPTORS, PROGRAM
 from controller_manager.certificates.approval import SIGNERS
 from serving.component import add_common_flags
 
-_SWITCHES = "configure-cloud-routes disable-attach-detach-reconcile-sync enable-garbage-collector"
-_TEXTS = """\
+_IGNORED_BOOL_FLAGS = "configure-cloud-routes disable-attach-detach-reconcile-sync enable-garbage-collector"
+_IGNORED_STRING_FLAGS = """\
 attach-detach-reconcile-sync-period cloud-provider concurrent-ephemeralvolume-syncs concurrent-rc-syncs
 concurrent-resource-quota-syncs concurrent-resourceclaim-syncs concurrent-service-endpoint-syncs
 concurrent-service-syncs concurrent-serviceaccount-token-syncs concurrent-ttl-after-finished-syncs
@@ -18,28 +18,22 @@ node-monitor-period pvclaimbinder-sync-period resource-quota-sync-period route-r
 
 def flags() -> FlagSet:
     flag_set = FlagSet(PROGRAM, "runs the controllers that move the cluster towards its desired state")
-    add_common_flags(flag_set, 10257, "kube-controller-manager", _SWITCHES, _TEXTS)
-    names = ", ".join(sorted(ENTRIES))
+    add_common_flags(flag_set, 10257, "kube-controller-manager", _IGNORED_BOOL_FLAGS, _IGNORED_STRING_FLAGS)
+    names = ", ".join(sorted(CONTROLLER_DESCRIPTORS))
     flag_set.strings("controllers", ("*",), f"Controllers to enable: *, NAME, or -NAME to disable. Known: {names}.")
     flag_set.string("cluster-name", "kubernetes", "Name of the cluster.")
     flag_set.string("cluster-cidr", "", "Pod CIDR, or one per IP family for dual-stack.")
     flag_set.string("service-cluster-ip-range", "", "Service CIDR, or one per IP family for dual-stack.")
-    help_text = (
-        "IP pool for LoadBalancer Services: ADDRESS, FIRST-LAST or CIDR. Defaults to the node IPs."
-    )
+    help_text = "IP pool for LoadBalancer Services: ADDRESS, FIRST-LAST or CIDR. Defaults to the node IPs."
     flag_set.strings("load-balancer-pool", (), help_text)
     flag_set.integer("node-cidr-mask-size", 0, "Mask size of node pod CIDRs in a single-stack cluster.", 0, 128)
     flag_set.integer("node-cidr-mask-size-ipv4", 24, "Mask size of each node's IPv4 pod CIDR.", 1, 32)
     flag_set.integer("node-cidr-mask-size-ipv6", 64, "Mask size of each node's IPv6 pod CIDR.", 1, 128)
     flag_set.boolean("allocate-node-cidrs", False, "Allocate a pod CIDR to each node from --cluster-cidr.")
-    help_text = (
-        "Each controller writes as its own ServiceAccount in kube-system, with only that account's permissions."
-    )
+    help_text = "Each controller writes as its own ServiceAccount in kube-system, with only that account's permissions."
     flag_set.boolean("use-service-account-credentials", False, help_text)
     flag_set.boolean("classic-tokens", True, "Give kube-system/default a Secret with a token that never expires.")
-    flag_set.string(
-        "root-ca-file", "", "CA bundle with which pods verify the apiserver, published in every namespace."
-    )
+    flag_set.string("root-ca-file", "", "CA bundle with which pods verify the apiserver, published in every namespace.")
     flag_set.string("service-account-private-key-file", "", "Private key that signs ServiceAccount token Secrets.")
     flag_set.string("cluster-signing-cert-file", "", "CA certificate that signs CSRs for all signers.")
     flag_set.string("cluster-signing-key-file", "", "Key of --cluster-signing-cert-file.")

@@ -7,7 +7,7 @@ from typing import Any, Protocol, TypeVar
 from kubeclient.events import reference_to
 from kubeclient.informer import Informer
 from kubeclient.plan import OutcomeEvents, Patch
-from kubeclient.rest import STRATEGIC
+from kubeclient.rest import STRATEGIC_MERGE_PATCH
 from kubeclient.views import LabelSelector, Meta
 
 
@@ -33,34 +33,38 @@ class ControllerOwner:
         group = "apis" if "/" in self.api_version else "api"
         return self.meta.path(f"/{group}/{self.api_version}/{self.kind.lower()}s")
 
-    def reference(self) -> dict[str, Any]:
-        whose = {"apiVersion": self.api_version, "kind": self.kind, "name": self.meta.name, "uid": self.meta.uid}
-        return {**whose, "controller": True, "blockOwnerDeletion": True}
+    def controller_ref(self) -> dict[str, Any]:
+        identity = {"apiVersion": self.api_version, "kind": self.kind, "name": self.meta.name, "uid": self.meta.uid}
+        return {**identity, "controller": True, "blockOwnerDeletion": True}
 
     def event_reference(self) -> dict[str, Any]:
         return reference_to(self.api_version, self.kind, self.meta)
 
     @property
-    def makes(self) -> OutcomeEvents:
+    def create_events(self) -> OutcomeEvents:
         """The SuccessfulCreate and FailedCreate Events for the owner's pods."""
-        done, failed = ("SuccessfulCreate", "Created pod: {name}"), ("FailedCreate", "Error creating: {error}")
-        return OutcomeEvents(self.event_reference(), done, failed)
+        on_success = ("SuccessfulCreate", "Created pod: {name}")
+        on_failure = ("FailedCreate", "Error creating: {error}")
+        return OutcomeEvents(self.event_reference(), on_success, on_failure)
 
     @property
-    def removes(self) -> OutcomeEvents:
-        done, failed = ("SuccessfulDelete", "Deleted pod: {name}"), ("FailedDelete", "Error deleting: {error}")
-        return OutcomeEvents(self.event_reference(), done, failed)
+    def delete_events(self) -> OutcomeEvents:
+        on_success = ("SuccessfulDelete", "Deleted pod: {name}")
+        on_failure = ("FailedDelete", "Error deleting: {error}")
+        return OutcomeEvents(self.event_reference(), on_success, on_failure)
 
-    def pod(self, template: dict[str, Any], **metadata: Any) -> dict[str, Any]:
+    def new_pod(self, template: dict[str, Any], **metadata: Any) -> dict[str, Any]:
         """Builds a pod from a template; `metadata` overrides its fields. The apiserver generates the name."""
-        given = template.get("metadata") or {}
-        kept = {key: given[key] for key in ("labels", "annotations", "finalizers") if given.get(key)}
-        own = {"generateName": f"{self.meta.name}-", "ownerReferences": [self.reference()]}
-        whole = {**kept, "namespace": self.meta.namespace, **own, **metadata}
-        return {"apiVersion": "v1", "kind": "Pod", "metadata": whole, "spec": template.get("spec") or {}}
+        template_meta = template.get("metadata") or {}
+        inherited = {
+            key: template_meta[key] for key in ("labels", "annotations", "finalizers") if template_meta.get(key)
+        }
+        generated = {"generateName": f"{self.meta.name}-", "ownerReferences": [self.controller_ref()]}
+        pod_meta = {**inherited, "namespace": self.meta.namespace, **generated, **metadata}
+        return {"apiVersion": "v1", "kind": "Pod", "metadata": pod_meta, "spec": template.get("spec") or {}}
 
 
-def claim(
+def claim_objects(
     owner: ControllerOwner, selector: LabelSelector, candidates: Iterable[T], collection: str
 ) -> tuple[list[T], list[Patch]]:
     """Returns the objects that the owner controls, and the patches that adopt or release others.
@@ -74,16 +78,17 @@ def claim(
         meta = candidate.metadata
         if (controller := meta.controller) is not None and controller.uid != owner.meta.uid:
             continue
-        matches, is_ours = selector.matches(meta.labels), controller is not None
-        if is_ours and matches:
+        matches = selector.matches(meta.labels)
+        is_owned = controller is not None
+        if is_owned and matches:
             owned.append(candidate)
-        elif owner.meta.deletionTimestamp is None and (is_ours or (matches and meta.deletionTimestamp is None)):
-            reference = {"$patch": "delete", "uid": owner.meta.uid} if is_ours else owner.reference()
+        elif owner.meta.deletionTimestamp is None and (is_owned or (matches and meta.deletionTimestamp is None)):
+            reference = {"$patch": "delete", "uid": owner.meta.uid} if is_owned else owner.controller_ref()
             body = {"metadata": {"uid": meta.uid, "ownerReferences": [reference]}}
             # Adoption requires that the owner still exists: otherwise the objects that it orphaned would be garbage
             # collected.
-            under = None if is_ours else (owner.path, owner.meta.uid)
-            patches.append(Patch(meta.path(collection), body, STRATEGIC, under=under))
+            required_owner = None if is_owned else (owner.path, owner.meta.uid)
+            patches.append(Patch(meta.path(collection), body, STRATEGIC_MERGE_PATCH, required_owner=required_owner))
     return owned, patches
 
 
@@ -93,7 +98,7 @@ def enqueue_owners(
     kind: str,
     enqueue: Callable[[str], None],
     selector: Callable[[Any], LabelSelector] = lambda owner: owner.spec.selector,
-    new_ones: bool = True,
+    on_create: bool = True,
 ) -> None:
     """After each change of an owned object, enqueues its owner; for an orphan, all `owners` that may adopt it.
 
@@ -101,32 +106,33 @@ def enqueue_owners(
     """
 
     def on_change(old: Owned | None, new: Owned | None) -> None:
-        for found in (old, new):
-            if found is None:
+        for obj in (old, new):
+            if obj is None:
                 continue
-            namespace, controller = found.metadata.namespace, found.metadata.controller
+            namespace = obj.metadata.namespace
+            controller = obj.metadata.controller
             if controller is None:
                 for owner in owners.in_namespace(namespace):
-                    wanted = selector(owner)
-                    if not wanted.is_empty and wanted.matches(found.metadata.labels):
+                    owner_selector = selector(owner)
+                    if not owner_selector.is_empty and owner_selector.matches(obj.metadata.labels):
                         enqueue(owner.metadata.key)
-            elif controller.kind == kind and (new_ones or old is not None):
+            elif controller.kind == kind and (on_create or old is not None):
                 enqueue(f"{namespace}/{controller.name}")
 
     owned.add_handler(on_change)
 
 
-def by_controller(found: Owned) -> list[str]:
+def by_controller(obj: Owned) -> list[str]:
     """Indexes an object by namespace and controller UID; the namespace matters because anybody can name any UID."""
-    controller = found.metadata.controller
-    return [f"{found.metadata.namespace}/{controller.uid if controller is not None else ''}"]
+    controller = obj.metadata.controller
+    return [f"{obj.metadata.namespace}/{controller.uid if controller is not None else ''}"]
 
 
-def controlled(informer: Informer[T], owner: Meta) -> list[T]:
+def controlled_by(informer: Informer[T], owner: Meta) -> list[T]:
     """Returns the objects that `owner` controls. The informer needs the `by_controller` index."""
-    return informer.indexed("controller", f"{owner.namespace}/{owner.uid}")
+    return informer.by_index("controller", f"{owner.namespace}/{owner.uid}")
 
 
 def owned_and_orphans(informer: Informer[T], owner: Meta) -> list[T]:
     """Returns the objects that `owner` controls, and the orphans in its namespace that it might adopt."""
-    return controlled(informer, owner) + informer.indexed("controller", f"{owner.namespace}/")
+    return controlled_by(informer, owner) + informer.by_index("controller", f"{owner.namespace}/")

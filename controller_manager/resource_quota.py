@@ -25,28 +25,28 @@ from apimachinery.quantity import canonical
 from apimachinery.resources import ResourceInfo
 from controller_manager.views import ObjectList, Pod, ResourceQuota, Service
 from kinds.core import quota
-from kinds.podspec.resources import ResourceList, add, amounts
+from kinds.podspec.resources import ResourceList, add_resources, parse_resource_list
 from kubeclient import discovery
 from kubeclient.contracts.devices import DEVICE_CLASSES
 from kubeclient.contracts.volumes import CLAIMS, PersistentVolumeClaim
-from kubeclient.informer import SLICE, Informer, InformerFactory
+from kubeclient.informer import YIELD_EVERY, Informer, InformerFactory
 from kubeclient.rest import RestClient
 from kubeclient.runner import ImperativeController
 
-RECOUNT_SECONDS = 30.0
-RECOUNT_PODS_SECONDS = 300.0
+RESYNC_SECONDS = 30.0
+PODS_RESYNC_SECONDS = 300.0
 #: After counting at least this many objects, a quota's next sync is delayed per object, which batches deletions.
-MANY, REST_SECONDS = 500, 0.0002
+THROTTLE_THRESHOLD, THROTTLE_SECONDS_PER_OBJECT = 500, 0.0002
 #: Attempts at a conservative write before everything is recalculated.
-ATTEMPTS = 10
+MAX_WRITE_ATTEMPTS = 10
 #: The uid and usage of objects by the hash of their JSON.
 Usages = dict[int, tuple[str, ResourceList]]
 
 
-class _Count(msgspec.Struct):
+class _UsageSnapshot(msgspec.Struct):
     """A quota's last usage calculation. Only objects that have changed since are evaluated again."""
 
-    at: float = 0.0
+    calculated_at: float = 0.0
     spec: Obj | None = None
     usages: Usages = {}
     #: What counted objects no longer use, and the status still includes.
@@ -58,16 +58,16 @@ class ResourceQuotaController(ImperativeController):
 
     def __init__(self, informers: InformerFactory, client: RestClient) -> None:
         self._client = client
-        self._quotas = informers.of("/api/v1/resourcequotas", ResourceQuota)
-        self._pods = informers.of("/api/v1/pods", Pod)
-        self._claims = informers.of(CLAIMS, PersistentVolumeClaim)
-        self._services = informers.of("/api/v1/services", Service)
+        self._quotas = informers.informer_for("/api/v1/resourcequotas", ResourceQuota)
+        self._pods = informers.informer_for("/api/v1/pods", Pod)
+        self._pvcs = informers.informer_for(CLAIMS, PersistentVolumeClaim)
+        self._services = informers.informer_for("/api/v1/services", Service)
         self._informers = informers
         #: The informers whose delete events trigger a recalculation. Each disappears with its kind.
-        self._followed = WeakSet[Informer[Any]]()
+        self._monitored = WeakSet[Informer[Any]]()
         #: The UIDs of pods whose containers have changed. Any later update may lower their usage.
-        self._changed: set[str] = set()
-        self._counted: dict[str, _Count] = {}
+        self._resized_pods: set[str] = set()
+        self._snapshots: dict[str, _UsageSnapshot] = {}
         self._enqueue: Callable[[str], None] = lambda key: None
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -77,172 +77,198 @@ class ResourceQuotaController(ImperativeController):
                 return
             enqueue((new or old).metadata.key)  # type: ignore[union-attr]
 
-        def size(claim: PersistentVolumeClaim) -> tuple[object, ...]:
-            return claim.spec.resources, claim.status.capacity, claim.attributes_classes
+        def quota_fields(pvc: PersistentVolumeClaim) -> tuple[object, ...]:
+            return pvc.spec.resources, pvc.status.capacity, pvc.attributes_classes
 
         self._enqueue = enqueue
         self._quotas.add_handler(on_quota)
-        self._follow(self._pods, self._pod_uses_less)
-        self._follow(self._claims, lambda old, new: size(old) != size(new))
-        self._follow(self._services, lambda old, new: old.spec.type != new.spec.type)
+        self._monitor(self._pods, self._pod_may_free_quota)
+        self._monitor(self._pvcs, lambda old, new: quota_fields(old) != quota_fields(new))
+        self._monitor(self._services, lambda old, new: old.spec.type != new.spec.type)
 
-    def _follow(self, informer: Informer[Any], uses_less: Callable[[Any, Any], bool] = lambda old, new: False) -> None:
+    def _monitor(
+        self, informer: Informer[Any], may_free_quota: Callable[[Any, Any], bool] = lambda old, new: False
+    ) -> None:
         """Enqueues the namespace's quotas after a deletion, and after an update for which `may_free_quota` is true."""
-        if informer in self._followed:
+        if informer in self._monitored:
             return
-        self._followed.add(informer)
+        self._monitored.add(informer)
 
         def on_change(old: Any, new: Any) -> None:
-            if old is not None and (new is None or uses_less(old, new)):
-                for one in self._quotas.in_namespace(old.metadata.namespace):
-                    self._enqueue(one.metadata.key)
+            if old is not None and (new is None or may_free_quota(old, new)):
+                for resource_quota in self._quotas.in_namespace(old.metadata.namespace):
+                    self._enqueue(resource_quota.metadata.key)
             if new is None:
-                self._changed.discard(old.metadata.uid)
+                self._resized_pods.discard(old.metadata.uid)
 
         informer.add_handler(on_change)
 
-    def _pod_uses_less(self, old: Pod, new: Pod) -> bool:
+    def _pod_may_free_quota(self, old: Pod, new: Pod) -> bool:
         # Being bound and being deleted change the generation, too.
         if old.metadata.generation != new.metadata.generation and (
             (old.spec.nodeName, old.metadata.deletionTimestamp) == (new.spec.nodeName, new.metadata.deletionTimestamp)
         ):
-            self._changed.add(new.metadata.uid)
-        return new.is_terminal != old.is_terminal or new.metadata.uid in self._changed
+            self._resized_pods.add(new.metadata.uid)
+        return new.is_terminal != old.is_terminal or new.metadata.uid in self._resized_pods
 
-    async def sync(self, key: str, now: float, is_second: bool = False) -> float | None:
-        if (found := self._quotas.get(key)) is None:
-            self._counted.pop(key, None)
+    async def sync(self, key: str, now: float, is_second_pass: bool = False) -> float | None:
+        if (cached := self._quotas.get(key)) is None:
+            self._snapshots.pop(key, None)
             return None
-        last = self._counted.get(key, _Count())
-        may_rest = len(last.usages) >= MANY and not is_second and found.status.hard == found.spec.hard
-        if may_rest and last.at <= now < (rested := last.at + len(last.usages) * REST_SECONDS):
-            return rested - now
-        namespace, path = found.metadata.namespace, found.metadata.path(self._quotas.path)
-        stored = await self._client.get(path)
-        hard = (stored.get("spec") or {}).get("hard") or {}
+        last = self._snapshots.get(key, _UsageSnapshot())
+        may_throttle = (
+            len(last.usages) >= THROTTLE_THRESHOLD and not is_second_pass and cached.status.hard == cached.spec.hard
+        )
+        if may_throttle and last.calculated_at <= now < (
+            not_before := last.calculated_at + len(last.usages) * THROTTLE_SECONDS_PER_OBJECT
+        ):
+            return not_before - now
+        namespace, path = cached.metadata.namespace, cached.metadata.path(self._quotas.path)
+        live_quota = await self._client.get(path)
+        hard = (live_quota.get("spec") or {}).get("hard") or {}
         kinds = limited_kinds(hard)
-        if custom := uncounted(hard, kinds):
-            served = {f"count/{r.group_resource}": r for r in await discovery.resources(self._client) if r.namespaced}
-            named = [one for name, one in served.items() if name in custom]
-            kinds += [ResourceInfo(r.group, r.version, r.kind, r.plural, namespaced=True) for r in named]
+        if custom := custom_count_limits(hard, kinds):
+            served = {
+                f"count/{r.group_resource}": r for r in await discovery.discover_resources(self._client) if r.namespaced
+            }
+            custom_resources = [resource for name, resource in served.items() if name in custom]
+            kinds += [ResourceInfo(r.group, r.version, r.kind, r.plural, namespaced=True) for r in custom_resources]
         used: ResourceList = {name: quota.ZERO for name in hard}
-        last, usages = last if last.spec == stored.get("spec") else _Count(), Usages()
+        last, usages = last if last.spec == live_quota.get("spec") else _UsageSnapshot(), Usages()
         list_errors: dict[str, StatusError] = {}
         for info in kinds:
-            if (informer := self._informers.collected.get(info.path(), self._informers.at(info.path()))) is not None:
-                self._follow(informer)
+            if (
+                informer := self._informers.gc_informers.get(info.path(), self._informers.find(info.path()))
+            ) is not None:
+                self._monitor(informer)
             try:
-                items = await self._items(info.path(namespace))
+                items = await self._list_raw(info.path(namespace))
             except StatusError as error:  # as without a conversion webhook; the other kinds are still counted
-                list_errors |= {name: error for name in hard if quota.concerns(info.group, info.plural, name)}
+                list_errors |= {
+                    name: error for name in hard if quota.matches_resource_name(info.group, info.plural, name)
+                }
                 continue
-            if (info.group, info.plural) == quota.DEVICE_CLAIMS:
-                await self._count_devices(stored, info, [*map(msgspec.json.decode, items)], used, now)
+            if (info.group, info.plural) == quota.RESOURCE_CLAIMS:
+                await self._add_resource_claim_usage(live_quota, info, [*map(msgspec.json.decode, items)], used, now)
                 continue
-            for number, raw in enumerate(items, 1):
+            for position, raw in enumerate(items, 1):
                 # The usage of a deleted pod ends with its grace period, so the time is part of its state.
-                mark = hash((info.group_resource, text := bytes(raw), b'"deletionTimestamp"' in text and now))
-                if (known := last.usages.get(mark)) is None:
+                cache_key = hash((info.group_resource, text := bytes(raw), b'"deletionTimestamp"' in text and now))
+                if (entry := last.usages.get(cache_key)) is None:
                     item = msgspec.json.decode(text)
-                    known = item["metadata"].get("uid", ""), usage_of(stored, info, item, now, quota.EMPTY_CONTEXT)
-                usages[mark] = known
-                add(used, known[1])
-                if number % SLICE == 0:
+                    entry = item["metadata"].get("uid", ""), usage_of(live_quota, info, item, now, quota.EMPTY_CONTEXT)
+                usages[cache_key] = entry
+                add_resources(used, entry[1])
+                if position % YIELD_EVERY == 0:
                     await asyncio.sleep(0)
-        used = {name: one for name, one in used.items() if name not in list_errors}
+        used = {name: amount for name, amount in used.items() if name not in list_errors}
         # No pause after an error: it would count as a success, and the retry backoff would never grow.
-        count = self._counted[key] = _Count(0.0 if list_errors else now, stored.get("spec"), usages)
-        freed = _freed(last, usages, used)
-        is_overtaken = not await self._write(path, stored, used, freed if is_second else None)
-        if is_overtaken and not await self._give_back(path, stored, used, freed):
-            count.freed = freed
+        snapshot = self._snapshots[key] = _UsageSnapshot(0.0 if list_errors else now, live_quota.get("spec"), usages)
+        freed = _freed_since(last, usages, used)
+        had_conflict = not await self._update_status(path, live_quota, used, freed if is_second_pass else None)
+        if had_conflict and not await self._release_freed(path, live_quota, used, freed):
+            snapshot.freed = freed
         if list_errors:
             raise next(iter(list_errors.values()))
-        if not is_second and amounts((stored.get("status") or {}).get("hard")) != amounts(hard):
-            await self.sync(key, now, is_second=True)
-        if is_overtaken:  # only a pass without a concurrent charge releases objects that no pass has seen
-            raise modified("resourcequotas", "", found.metadata.name)
-        return RECOUNT_PODS_SECONDS if not custom and all(info.plural == "pods" for info in kinds) else RECOUNT_SECONDS
+        if not is_second_pass and parse_resource_list(
+            (live_quota.get("status") or {}).get("hard")
+        ) != parse_resource_list(hard):
+            await self.sync(key, now, is_second_pass=True)
+        if had_conflict:  # only a pass without a concurrent charge releases objects that no pass has seen
+            raise modified("resourcequotas", "", cached.metadata.name)
+        return PODS_RESYNC_SECONDS if not custom and all(info.plural == "pods" for info in kinds) else RESYNC_SECONDS
 
-    async def _give_back(self, path: str, counted: Obj, used: ResourceList, freed: ResourceList) -> bool:
+    async def _release_freed(self, path: str, counted_quota: Obj, used: ResourceList, freed: ResourceList) -> bool:
         """Subtracts `freed` in a quick read-modify-write, which rarely conflicts with admission.
 
         Returns its success.
         """
-        for _ in range(ATTEMPTS):
-            stored = await self._client.get(path)
-            if stored.get("spec") == counted.get("spec") and await self._write(path, stored, used, freed):
+        for _ in range(MAX_WRITE_ATTEMPTS):
+            live_quota = await self._client.get(path)
+            if live_quota.get("spec") == counted_quota.get("spec") and await self._update_status(
+                path, live_quota, used, freed
+            ):
                 return True
         return False
 
-    async def _write(self, path: str, stored: Obj, used: ResourceList, freed: ResourceList | None) -> bool:
+    async def _update_status(self, path: str, live_quota: Obj, used: ResourceList, freed: ResourceList | None) -> bool:
         """Writes the usage, and returns False on a conflict. With `freed`, usage drops by at most that."""
-        hard, before = (stored.get("spec") or {}).get("hard") or {}, (stored.get("status") or {}).get("used") or {}
-        least = {} if freed is None else _less(amounts(before), freed)
-        reported = {name: before[name] for name in hard if name in before}  # stays if its kind could not be listed
-        reported |= {name: str(max(one, least.get(name, one))) for name, one in used.items()}
+        hard = (live_quota.get("spec") or {}).get("hard") or {}
+        old_used = (live_quota.get("status") or {}).get("used") or {}
+        floor = {} if freed is None else _subtract(parse_resource_list(old_used), freed)
+        reported = {name: old_used[name] for name in hard if name in old_used}  # stays if its kind could not be listed
+        reported |= {name: str(max(amount, floor.get(name, amount))) for name, amount in used.items()}
         status = {"hard": {name: canonical(amount) for name, amount in hard.items()}, "used": reported}
         with tolerate(409):
-            if stored.get("status") != status:
-                await self._client.replace(f"{path}/status", {**stored, "status": status})
+            if live_quota.get("status") != status:
+                await self._client.replace(f"{path}/status", {**live_quota, "status": status})
             return True
         return False
 
-    async def _count_devices(
-        self, stored: Obj, info: ResourceInfo, claims: list[Obj], used: ResourceList, now: float
+    async def _add_resource_claim_usage(
+        self, live_quota: Obj, info: ResourceInfo, claims: list[Obj], used: ResourceList, now: float
     ) -> None:
         """Adds the usage of ResourceClaims to `used`. It depends on other objects too, so it is not cached."""
-        path = f"/api/v1/namespaces/{stored['metadata']['namespace']}/pods"
-        pods = map(msgspec.json.decode, await self._items(path) if any(map(quota.owner_pod, claims)) else ())
-        classes = [*map(msgspec.json.decode, await self._items(DEVICE_CLASSES))]
-        around = quota.ResourceClaimContext(
-            classes, {one["metadata"]["name"]: one for one in pods}.get, partial(tuple, claims)
+        path = f"/api/v1/namespaces/{live_quota['metadata']['namespace']}/pods"
+        pods = map(msgspec.json.decode, await self._list_raw(path) if any(map(quota.owner_pod, claims)) else ())
+        classes = [*map(msgspec.json.decode, await self._list_raw(DEVICE_CLASSES))]
+        context = quota.ResourceClaimContext(
+            classes, {pod["metadata"]["name"]: pod for pod in pods}.get, partial(tuple, claims)
         )
         for claim in claims:
-            add(used, usage_of(stored, info, claim, now, around))
+            add_resources(used, usage_of(live_quota, info, claim, now, context))
 
-    async def _items(self, path: str) -> Sequence[msgspec.Raw]:
+    async def _list_raw(self, path: str) -> Sequence[msgspec.Raw]:
         """Lists undecoded objects. The result is empty if the kind is not served, as with --runtime-config."""
         with tolerate(404):
             return msgspec.json.decode(await self._client.get_bytes(path), type=ObjectList[msgspec.Raw]).items or ()
         return ()
 
 
-def _freed(last: _Count, usages: Usages, names: Iterable[str]) -> ResourceList:
+def _freed_since(last: _UsageSnapshot, usages: Usages, names: Iterable[str]) -> ResourceList:
     """Returns the usage still to be released, plus what the objects of the last snapshot no longer use."""
-    freed, present = dict(last.freed), dict(usages.values())
-    for mark in last.usages.keys() - usages.keys():
-        uid, usage = last.usages[mark]
-        add(freed, _less(usage, present.get(uid, {})))
+    freed = dict(last.freed)
+    current = dict(usages.values())
+    for cache_key in last.usages.keys() - usages.keys():
+        uid, usage = last.usages[cache_key]
+        add_resources(freed, _subtract(usage, current.get(uid, {})))
     return {name: freed[name] for name in names if name in freed}
 
 
-def _less(whole: ResourceList, part: ResourceList) -> ResourceList:
-    return {name: max(one - part.get(name, quota.ZERO), quota.ZERO) for name, one in whole.items()}
+def _subtract(total: ResourceList, part: ResourceList) -> ResourceList:
+    return {name: max(amount - part.get(name, quota.ZERO), quota.ZERO) for name, amount in total.items()}
 
 
 def limited_kinds(hard: Iterable[str]) -> list[ResourceInfo]:
     """Returns the built-in kinds that a quota's spec.hard limits, each in one version."""
     from kinds.resources import RESOURCES  # 2 MB, which clusters without quotas save
 
-    found: dict[str, ResourceInfo] = {}
+    by_resource: dict[str, ResourceInfo] = {}
     for info in RESOURCES:
-        if info.namespaced and info.is_stored and any(quota.concerns(info.group, info.plural, name) for name in hard):
-            found.setdefault(info.group_resource, info)
-    return list(found.values())
+        if (
+            info.namespaced
+            and info.is_stored
+            and any(quota.matches_resource_name(info.group, info.plural, name) for name in hard)
+        ):
+            by_resource.setdefault(info.group_resource, info)
+    return list(by_resource.values())
 
 
-def uncounted(hard: Iterable[str], kinds: Iterable[ResourceInfo]) -> set[str]:
+def custom_count_limits(hard: Iterable[str], kinds: Iterable[ResourceInfo]) -> set[str]:
     """Returns the `count/<plural>.<group>` limits that match none of `kinds`: custom resources, or unknown names."""
     known = {f"count/{info.group_resource}" for info in kinds}
     return {name for name in hard if name.startswith("count/") and "." in name} - known
 
 
 def usage_of(
-    stored: Obj, info: ResourceInfo, item: Obj, now: float, around: quota.ResourceClaimContext
+    live_quota: Obj, info: ResourceInfo, item: Obj, now: float, context: quota.ResourceClaimContext
 ) -> ResourceList:
     """The usage of an object, as far as the quota limits it."""
-    hard = (stored.get("spec") or {}).get("hard") or {}
-    if not quota.covers(stored, hard, info.group, info.plural, item):
+    hard = (live_quota.get("spec") or {}).get("hard") or {}
+    if not quota.quota_matches(live_quota, hard, info.group, info.plural, item):
         return {}
-    return {name: one for name, one in quota.usage(info.group, info.plural, item, now, around).items() if name in hard}
+    return {
+        name: amount
+        for name, amount in quota.usage(info.group, info.plural, item, now, context).items()
+        if name in hard
+    }

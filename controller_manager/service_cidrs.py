@@ -14,22 +14,24 @@ from apimachinery import timestamps
 from component_base.clock import Clock
 from component_base.tasks import spawn
 from controller_manager.views import AnyObject, Condition, ConditionsOnly
-from kinds.networking.service_ranges import contains, has_address, networks
+from kinds.networking.service_ranges import contains, has_address, parse_cidrs
 from kubeclient.informer import Informer, InformerFactory
-from kubeclient.plan import NOTHING, Patch, Plan
+from kubeclient.plan import EMPTY_PLAN, Patch, Plan
 from kubeclient.rest import RestClient
 from kubeclient.runner import Controller
 from kubeclient.views import Meta, ServiceCIDRSpec
 
 SERVICE_CIDRS = "/apis/networking.k8s.io/v1/servicecidrs"
-ADDRESSES = "/apis/networking.k8s.io/v1/ipaddresses"
+IP_ADDRESSES = "/apis/networking.k8s.io/v1/ipaddresses"
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"
 #: How long after the deletion began an apiserver may not know of it, and still allocate an address.
 GRACE_SECONDS = 10.0
-_OF_SERVICES = {"labelSelector": "ipaddress.kubernetes.io/managed-by=ipallocator.k8s.io"}
+_SERVICE_IP_SELECTOR = {"labelSelector": "ipaddress.kubernetes.io/managed-by=ipallocator.k8s.io"}
 _READY = Condition("Ready", "True", message="Kubernetes Service CIDR is ready")
-_WHY = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR"
-_IN_USE = Condition("Ready", "False", "Terminating", _WHY)
+_IN_USE_MESSAGE = (
+    "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR"
+)
+_IN_USE = Condition("Ready", "False", "Terminating", _IN_USE_MESSAGE)
 
 
 class ServiceCIDR(Struct, frozen=True):
@@ -38,7 +40,7 @@ class ServiceCIDR(Struct, frozen=True):
     status: ConditionsOnly = ConditionsOnly()
 
     @property
-    def is_leaving(self) -> bool:
+    def is_terminating(self) -> bool:
         return self.metadata.deletionTimestamp is not None
 
 
@@ -53,75 +55,82 @@ class ServiceCidrController(Controller):
     def __init__(self, informers: InformerFactory, client: RestClient, clock: Clock) -> None:
         self._client = client
         self._clock = clock
-        self._ranges = informers.of(SERVICE_CIDRS, ServiceCIDR)
+        self._service_cidrs = informers.informer_for(SERVICE_CIDRS, ServiceCIDR)
         self._addresses: Informer[AnyObject] | None = None
         self._enqueue: Callable[[str], None] = lambda key: None
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._enqueue = enqueue
-        self._ranges.add_key_handler(enqueue)
-        self._ranges.add_key_handler(lambda key: self._look_at_leaving(), shown=lambda one: one.is_leaving)
+        self._service_cidrs.add_key_handler(enqueue)
+        self._service_cidrs.add_key_handler(
+            lambda key: self._enqueue_terminating(), change_key=lambda cidr: cidr.is_terminating
+        )
 
-    def _look_at_leaving(self) -> None:
-        for one in self._ranges.values():
-            if one.is_leaving:
-                self._enqueue(one.metadata.name)
+    def _enqueue_terminating(self) -> None:
+        for cidr in self._service_cidrs.values():
+            if cidr.is_terminating:
+                self._enqueue(cidr.metadata.name)
 
     async def prepare(self, key: str) -> None:
-        if not any(one.is_leaving for one in self._ranges.values()):
-            for task in self.running.values():
+        if not any(cidr.is_terminating for cidr in self._service_cidrs.values()):
+            for task in self.watch_tasks.values():
                 task.cancel()
-            self._addresses, self.running = None, {}
+            self._addresses = None
+            self.watch_tasks = {}
             return
         if self._addresses is None:
-            addresses = Informer(self._client, ADDRESSES, AnyObject, self._clock, _OF_SERVICES, metadata_only=True)
-            self.running = {ADDRESSES: spawn(addresses.run(), "watch Service IPAddresses")}
-            addresses.add_handler(lambda old, new: self._look_at_leaving() if new is None else None)
+            addresses = Informer(
+                self._client, IP_ADDRESSES, AnyObject, self._clock, _SERVICE_IP_SELECTOR, metadata_only=True
+            )
+            self.watch_tasks = {IP_ADDRESSES: spawn(addresses.run(), "watch Service IPAddresses")}
+            addresses.add_handler(lambda old, new: self._enqueue_terminating() if new is None else None)
             self._addresses = addresses
         await self._addresses.synced.wait()
 
     def reconcile(self, key: str, now: float) -> Plan:
-        found = self._ranges.get(key)
-        if found is None:
-            return NOTHING
-        meta = found.metadata
+        service_cidr = self._service_cidrs.get(key)
+        if service_cidr is None:
+            return EMPTY_PLAN
+        meta = service_cidr.metadata
         if meta.deletionTimestamp is None:
-            return Plan([readiness_patches(meta, found.status.conditions, now)])
+            return Plan([readiness_patches(meta, service_cidr.status.conditions, now)])
         if FINALIZER not in meta.finalizers:
-            return NOTHING
-        if self._is_needed(found):
-            return Plan([_condition(meta, found.status.conditions, _IN_USE, now)])
-        left = timestamps.parse(meta.deletionTimestamp) + GRACE_SECONDS - now
-        if left > 0:
-            return Plan(requeue_after=left)
+            return EMPTY_PLAN
+        if self._is_in_use(service_cidr):
+            return Plan([_patch_condition(meta, service_cidr.status.conditions, _IN_USE, now)])
+        remaining = timestamps.parse(meta.deletionTimestamp) + GRACE_SECONDS - now
+        if remaining > 0:
+            return Plan(requeue_after=remaining)
         body = {"metadata": {"uid": meta.uid, "$deleteFromPrimitiveList/finalizers": [FINALIZER]}}
         return Plan([[Patch(f"{SERVICE_CIDRS}/{key}", body)]])
 
-    def _is_needed(self, leaving: ServiceCIDR) -> bool:
+    def _is_in_use(self, terminating: ServiceCIDR) -> bool:
         """Whether a Service has an address in this range only.
 
         Upstream also counts other ranges that are being deleted, and so lets two equal ones go together.
         """
-        staying = [n for one in self._ranges.values() if not one.is_leaving for n in networks(one.spec.cidrs)]
-        alone = [n for n in networks(leaving.spec.cidrs) if not any(contains(one, n) for one in staying)]
-        if not alone or self._addresses is None:
+        remaining = [
+            n for cidr in self._service_cidrs.values() if not cidr.is_terminating for n in parse_cidrs(cidr.spec.cidrs)
+        ]
+        uncovered = [n for n in parse_cidrs(terminating.spec.cidrs) if not any(contains(cidr, n) for cidr in remaining)]
+        if not uncovered or self._addresses is None:
             return False
         addresses = (ipaddress.ip_address(name) for name, _ in self._addresses.items())
-        orphans = (one for one in addresses if not any(has_address(network, one) for network in staying))
-        return any(has_address(network, one) for one in orphans for network in alone)
+        orphans = (ip for ip in addresses if not any(has_address(network, ip) for network in remaining))
+        return any(has_address(network, ip) for ip in orphans for network in uncovered)
 
 
 def readiness_patches(meta: Meta, conditions: list[Condition], now: float) -> list[Patch]:
     """Returns the patches that give a ServiceCIDR its finalizer and Ready condition, if missing."""
-    found = _condition(meta, conditions, _READY, now)
+    patches = _patch_condition(meta, conditions, _READY, now)
     if FINALIZER in meta.finalizers:
-        return found
-    return [Patch(f"{SERVICE_CIDRS}/{meta.name}", {"metadata": {"uid": meta.uid, "finalizers": [FINALIZER]}}), *found]
+        return patches
+    return [Patch(f"{SERVICE_CIDRS}/{meta.name}", {"metadata": {"uid": meta.uid, "finalizers": [FINALIZER]}}), *patches]
 
 
-def _condition(meta: Meta, present: list[Condition], wanted: Condition, now: float) -> list[Patch]:
-    fields = {part: getattr(wanted, part) for part in ("type", "status", "reason", "message")}
-    if any(all(getattr(one, part) == text for part, text in fields.items()) for one in present):
+def _patch_condition(meta: Meta, existing: list[Condition], desired: Condition, now: float) -> list[Patch]:
+    fields = {name: getattr(desired, name) for name in ("type", "status", "reason", "message")}
+    if any(all(getattr(c, name) == value for name, value in fields.items()) for c in existing):
         return []
     condition = {**fields, "lastTransitionTime": timestamps.format(now)}
     body = {"metadata": {"uid": meta.uid}, "status": {"conditions": [condition]}}

@@ -18,7 +18,7 @@ from kubeclient.views import ClaimSource, EndpointConditions, Hints, LabelSelect
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 T = TypeVar("T")
-_NOTHING: dict[str, str] = {}
+_EMPTY: dict[str, str] = {}
 
 
 class AnyObject(Struct, frozen=True, gc=False):
@@ -27,8 +27,8 @@ class AnyObject(Struct, frozen=True, gc=False):
     metadata: Meta
 
     def __post_init__(self) -> None:
-        msgspec.structs.force_setattr(self.metadata, "labels", _NOTHING)
-        msgspec.structs.force_setattr(self.metadata, "annotations", _NOTHING)
+        msgspec.structs.force_setattr(self.metadata, "labels", _EMPTY)
+        msgspec.structs.force_setattr(self.metadata, "annotations", _EMPTY)
 
 
 class ObjectList(Struct, Generic[T], frozen=True):
@@ -55,15 +55,15 @@ class Condition(views.Condition, frozen=True):
     observedGeneration: int | None = None
 
 
-def condition(conditions: Iterable[Condition], kind: str) -> Condition | None:
-    return next((c for c in conditions if c.type == kind), None)
+def find_condition(conditions: Iterable[Condition], condition_type: str) -> Condition | None:
+    return next((c for c in conditions if c.type == condition_type), None)
 
 
-def is_true(conditions: Iterable[Condition], kind: str) -> bool:
-    return any(one.type == kind and one.status == "True" for one in conditions)
+def is_condition_true(conditions: Iterable[Condition], condition_type: str) -> bool:
+    return any(c.type == condition_type and c.status == "True" for c in conditions)
 
 
-def number_in(annotations: dict[str, str], name: str) -> int:
+def int_annotation(annotations: dict[str, str], name: str) -> int:
     """Returns an annotation as an integer, or 0 if it is absent or not a number."""
     try:
         return int(annotations.get(name, "0"))
@@ -153,9 +153,9 @@ class Pod(Struct, frozen=True, gc=False):
 
     def __post_init__(self) -> None:
         if self.status.startTime:  # earlier states are too short-lived to be worth interning
-            views.share(self.metadata, "labels", "annotations", "ownerReferences")
-            views.share(self.spec, "containers", "tolerations", "nodeSelector")
-            views.share(self.status, "conditions", "containerStatuses")
+            views.intern_fields(self.metadata, "labels", "annotations", "ownerReferences")
+            views.intern_fields(self.spec, "containers", "tolerations", "nodeSelector")
+            views.intern_fields(self.status, "conditions", "containerStatuses")
 
     @property
     def is_terminal(self) -> bool:
@@ -168,7 +168,7 @@ class Pod(Struct, frozen=True, gc=False):
 
     @property
     def is_ready(self) -> bool:
-        return is_true(self.status.conditions, "Ready")
+        return is_condition_true(self.status.conditions, "Ready")
 
 
 def by_node(pod: Pod) -> list[str]:
@@ -252,7 +252,7 @@ class Deployment(Struct, frozen=True):
     status: DeploymentStatus = DeploymentStatus()
 
 
-def decoded(raw: msgspec.Raw) -> dict[str, Any]:
+def decode_raw(raw: msgspec.Raw) -> dict[str, Any]:
     """A new, mutable copy of a raw part of an object."""
     return msgspec.json.decode(raw)
 
@@ -369,17 +369,17 @@ class Node(Struct, frozen=True):
     @property
     def addresses(self) -> list[str]:
         """The node's InternalIP addresses: one per IP family, the primary family first."""
-        return [one.address for one in self.status.addresses if one.type == "InternalIP"]
+        return [entry.address for entry in self.status.addresses if entry.type == "InternalIP"]
 
     @property
     def is_available(self) -> bool:
         """Whether the node is Ready and not being deleted."""
-        return is_true(self.status.conditions, "Ready") and self.metadata.deletionTimestamp is None
+        return is_condition_true(self.status.conditions, "Ready") and self.metadata.deletionTimestamp is None
 
     @property
-    def is_silent(self) -> bool:
+    def is_unreachable(self) -> bool:
         """Whether the Ready condition is Unknown, because the kubelet stopped sending heartbeats."""
-        ready = condition(self.status.conditions, "Ready")
+        ready = find_condition(self.status.conditions, "Ready")
         return ready is not None and ready.status == "Unknown"
 
 
@@ -445,26 +445,26 @@ class CertificateSigningRequest(Struct, frozen=True):
 
 def available_at(pod: Pod, min_ready_seconds: int, now: float) -> float | None:
     """When the pod has been ready for minReadySeconds without interruption; None while it is not ready."""
-    ready = condition(pod.status.conditions, "Ready")
+    ready = find_condition(pod.status.conditions, "Ready")
     if ready is None or ready.status != "True":
         return None
     return timestamps.parse_or(ready.lastTransitionTime, now) + min_ready_seconds
 
 
 def is_available(pod: Pod, min_ready_seconds: int, now: float) -> bool:
-    at = available_at(pod, min_ready_seconds, now)
-    return at is not None and (min_ready_seconds == 0 or at <= now)
+    available_time = available_at(pod, min_ready_seconds, now)
+    return available_time is not None and (min_ready_seconds == 0 or available_time <= now)
 
 
-def next_available(pods: Iterable[Pod], min_ready_seconds: int, now: float) -> float | None:
+def seconds_until_next_available(pods: Iterable[Pod], min_ready_seconds: int, now: float) -> float | None:
     """Seconds until the next pod becomes available without any event."""
     if min_ready_seconds == 0:
         return None
-    moments = (available_at(pod, min_ready_seconds, now) for pod in pods)
-    return min((at - now for at in moments if at is not None and at > now), default=None)
+    times = (available_at(pod, min_ready_seconds, now) for pod in pods)
+    return min((t - now for t in times if t is not None and t > now), default=None)
 
 
-def scaled(value: int | str, total: int, *, round_up: bool) -> int:
+def resolve_int_or_percent(value: int | str, total: int, *, round_up: bool) -> int:
     """Resolves an integer or a percentage of `total`, such as "25%". Validation has rejected all other strings."""
     if isinstance(value, int):
         return value

@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 
 from component_base import logs, tasks
 from component_base.flags import Flag, FlagSet, Values, fail, parse_mapping
-from component_base.http2.host import GrpcServer
+from component_base.http2.server import GrpcServer
 from component_base.rpc import RpcError, RpcService
-from component_base.task_groups import side_tasks
+from component_base.task_groups import background_tasks
 from cri_shim.image_service import ImageService
 from cri_shim.orphan_cleanup import remove_leftovers
 from cri_shim.runtime_service import RuntimeService
@@ -51,11 +51,11 @@ def parse_flags(arguments: list[str] | None = None) -> Values:
 
 
 def parse_runtime_handlers(text: str) -> dict[str, str]:
-    found = parse_mapping(text)
-    for name, program in found.items():
-        if not (os.path.isabs(program) and os.access(program, os.X_OK)):
-            raise ValueError(f"executable {program!r} for {name} not found; install it, or give its full path")
-    return found
+    handlers = parse_mapping(text)
+    for name, binary in handlers.items():
+        if not (os.path.isabs(binary) and os.access(binary, os.X_OK)):
+            raise ValueError(f"executable {binary!r} for {name} not found; install it, or give its full path")
+    return handlers
 
 
 async def serve(values: Values, stop: asyncio.Event) -> None:
@@ -71,38 +71,39 @@ async def serve(values: Values, stop: asyncio.Event) -> None:
         if values["docker"]:  # only one of them is imported
             from cri_shim.docker.factory import open_docker
 
-            opened = await open_docker(settings, values["docker"])
+            backend = await open_docker(settings, values["docker"])
         else:
             from cri_shim.containerd.factory import open_containerd
 
-            opened = await open_containerd(settings, values)
+            backend = await open_containerd(settings, values)
     except RpcError as error:
-        name, where = ("Docker", values["docker"]) if values["docker"] else ("containerd", values["containerd"])
-        fail(PROGRAM, f"{name} at {where} is not responding: {error.message}")
-    core, store = opened.core, opened.core.store
-    await asyncio.to_thread(remove_leftovers, core.settings, store.sandboxes.keys(), store.containers.keys())
+        name, endpoint = ("Docker", values["docker"]) if values["docker"] else ("containerd", values["containerd"])
+        fail(PROGRAM, f"{name} at {endpoint} is not responding: {error.message}")
+    shim, store = backend.shim, backend.shim.store
+    await asyncio.to_thread(remove_leftovers, shim.settings, store.sandboxes.keys(), store.containers.keys())
     # An error in the event loop exits the shim, which is then restarted. Otherwise container exits would go unnoticed.
-    async with side_tasks() as start:
-        start(opened.events.follow())
+    async with background_tasks() as start:
+        start(backend.events.watch())
         # Adopt running containers before serving the first call, so that no response is incomplete.
-        await opened.events.connected.wait()
-        start(tasks.restart_on_failure(lambda: host_ports.maintain(core), "host ports", core.clock))
-        runtime, services = RuntimeService(opened), cri.DESCRIPTOR.services_by_name
-        base = await runtime.streaming.start(values["streaming-address"], values["streaming-port"])
-        images = ImageService(opened)
-        served = [RpcService(services["RuntimeService"], runtime), RpcService(services["ImageService"], images)]
-        if opened.shared is not None:
-            served.append(RpcService(shared.DESCRIPTOR.services_by_name["SharedImages"], opened.shared))
-        host = GrpcServer(served)
-        host.add_listener(values["listen"])
-        await host.start()
-        logger.info("serving CRI on %s, streams on %s", values["listen"], base)
+        await backend.events.connected.wait()
+        start(tasks.restart_on_failure(lambda: host_ports.maintain(shim), "host ports", shim.clock))
+        runtime = RuntimeService(backend)
+        services = cri.DESCRIPTOR.services_by_name
+        streaming_url = await runtime.streaming.start(values["streaming-address"], values["streaming-port"])
+        images = ImageService(backend)
+        rpc_services = [RpcService(services["RuntimeService"], runtime), RpcService(services["ImageService"], images)]
+        if backend.shared_images is not None:
+            rpc_services.append(RpcService(shared.DESCRIPTOR.services_by_name["SharedImages"], backend.shared_images))
+        server = GrpcServer(rpc_services)
+        server.add_listener(values["listen"])
+        await server.start()
+        logger.info("serving CRI on %s, streams on %s", values["listen"], streaming_url)
         await stop.wait()
-        core.feed.close()
-        await host.stop(1.0)
+        shim.broadcaster.close()
+        await server.stop(1.0)
         await runtime.streaming.stop()
         for container_id in store.containers:
-            if (io := store.running(container_id).io) is not None:
+            if (io := store.transient_state(container_id).io) is not None:
                 io.close()
 
 

@@ -22,7 +22,7 @@ class ContainerCreateRequest:
     target: ContainerRecord | None
 
 
-class Output(Protocol):
+class OutputLogger(Protocol):
     """Writes a running container's output to its log file."""
 
     def reopen_log(self) -> None: ...
@@ -45,23 +45,23 @@ class SandboxBackend(Protocol):
     async def start(self, record: SandboxRecord) -> None:
         """Starts the pause container if it does not run yet, and sets `pid`; or sets `pinned` if there is none."""
 
-    async def end(self, sandbox_id: str) -> None:
+    async def stop(self, sandbox_id: str) -> None:
         """Kills the pause container and waits for it to exit; succeeds if there is none."""
 
     async def delete(self, sandbox_id: str) -> None: ...
 
 
 class ContainerBackend(Protocol):
-    async def create(self, record: ContainerRecord, wanted: ContainerCreateRequest) -> None:
+    async def create(self, record: ContainerRecord, request: ContainerCreateRequest) -> None:
         """Creates a container, sets the record's ID and user, and saves it.
 
         Also raises ValueError or OSError for an invalid config.
         """
 
-    async def start(self, record: ContainerRecord) -> Output:
+    async def start(self, record: ContainerRecord) -> OutputLogger:
         """Starts the container's process and sets `pid`."""
 
-    async def signal(self, container_id: str, number: int) -> None:
+    async def signal(self, container_id: str, signum: int) -> None:
         """Sends a signal to a container. Succeeds if the process has just exited or does not exist."""
 
     async def release(self, container_id: str) -> None:
@@ -85,7 +85,7 @@ class CommandBackend(Protocol):
     ) -> int:
         """Runs another process in the container and returns its exit code. A cancellation kills it."""
 
-    async def attach(self, record: ContainerRecord, channels: CommandChannels, heard: int = -1) -> None:
+    async def attach(self, record: ContainerRecord, channels: CommandChannels, log_offset: int = -1) -> None:
         """Attaches a client to the container's main process until either side closes.
 
         `log_offset` is how many bytes of the log the client has already read; -1 if unknown.

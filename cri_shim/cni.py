@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from component_base.size_limits import TooLarge
-from component_base.subprocesses import run_program
+from component_base.subprocesses import run_subprocess
 
 SUPPORTED_VERSIONS = ("0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0")
 PLUGIN_TIMEOUT = 120.0
@@ -54,8 +54,8 @@ def parse_network_list(text: str, source: str) -> NetworkList:
         network = msgspec.convert({"plugins": [loaded], **loaded, "cniVersion": version}, NetworkList)
     except msgspec.MsgspecError as error:
         raise CniError(f"{source} is not a valid CNI configuration: {error}") from error
-    kinds = [plugin.get("type") for plugin in network.plugins]
-    if not kinds or any(not isinstance(kind, str) or "/" in kind for kind in kinds):
+    plugin_types = [plugin.get("type") for plugin in network.plugins]
+    if not plugin_types or any(not isinstance(plugin_type, str) or "/" in plugin_type for plugin_type in plugin_types):
         raise CniError(f"{source} has no plugins, or one without a valid type")
     if network.cniVersion not in SUPPORTED_VERSIONS:
         raise CniError(f"{source} requires CNI version {network.cniVersion}, which is not supported")
@@ -83,28 +83,29 @@ def plugin_input(
 ) -> dict[str, Any]:
     """Returns the JSON for a plugin's standard input."""
     config = {key: value for key, value in plugin.items() if key != "capabilities"}
-    config["name"], config["cniVersion"] = network.name, network.cniVersion
-    wanted = plugin.get("capabilities") or {}
-    runtime = {
-        name: attachment.capabilities[name] for name in wanted if wanted[name] and name in attachment.capabilities
+    config["name"] = network.name
+    config["cniVersion"] = network.cniVersion
+    declared = plugin.get("capabilities") or {}
+    runtime_config = {
+        name: attachment.capabilities[name] for name in declared if declared[name] and name in attachment.capabilities
     }
-    if runtime:
-        config["runtimeConfig"] = runtime
+    if runtime_config:
+        config["runtimeConfig"] = runtime_config
     if previous is not None:
         config["prevResult"] = previous
     return config
 
 
-def addresses(result: Mapping[str, Any]) -> list[str]:
+def pod_ips(result: Mapping[str, Any]) -> list[str]:
     """Returns the pod's own addresses: those on interfaces inside its namespace, in the plugin's order."""
     interfaces = result.get("interfaces") or []
-    found = []
+    ips = []
     for entry in result.get("ips") or []:
         index = entry.get("interface")
         inside = index is None or (0 <= index < len(interfaces) and interfaces[index].get("sandbox"))
         if inside and isinstance(entry.get("address"), str):
-            found.append(entry["address"].partition("/")[0])
-    return found
+            ips.append(entry["address"].partition("/")[0])
+    return ips
 
 
 class CniClient:
@@ -114,7 +115,7 @@ class CniClient:
     async def add(self, network: NetworkList, attachment: Attachment) -> dict[str, Any]:
         """Runs the whole chain; if a plugin fails, undoes the work of the ones before it."""
         result: dict[str, Any] | None = None
-        for plugin in _needed(network, attachment):
+        for plugin in _active_plugins(network, attachment):
             try:
                 result = await self._run("ADD", network, plugin, attachment, result)
             except CniError:
@@ -125,7 +126,7 @@ class CniClient:
         return result or {}
 
     async def delete(self, network: NetworkList, attachment: Attachment, result: Mapping[str, Any] | None) -> None:
-        for plugin in reversed(_needed(network, attachment)):
+        for plugin in reversed(_active_plugins(network, attachment)):
             await self._run("DEL", network, plugin, attachment, result)
 
     async def restore_port_mappings(
@@ -139,7 +140,7 @@ class CniClient:
     def check_plugins(self, network: NetworkList) -> None:
         """Raises CniError if a plugin of the list is not installed."""
         for plugin in network.plugins:
-            self._find(plugin["type"])
+            self._find_plugin(plugin["type"])
 
     async def _run(
         self,
@@ -149,8 +150,8 @@ class CniClient:
         attachment: Attachment,
         previous: Mapping[str, Any] | None,
     ) -> dict[str, Any] | None:
-        kind = plugin["type"]
-        executable = self._find(kind)
+        plugin_type = plugin["type"]
+        executable = self._find_plugin(plugin_type)
         environment = {
             "PATH": os.environ.get("PATH", "/usr/sbin:/usr/bin:/sbin:/bin"),
             "CNI_COMMAND": command,
@@ -162,35 +163,37 @@ class CniClient:
         }
         document = json.dumps(plugin_input(network, plugin, attachment, previous)).encode()
         try:
-            ended = await run_program([executable], document, environment=environment, seconds=PLUGIN_TIMEOUT)
+            process = await run_subprocess([executable], document, environment=environment, timeout=PLUGIN_TIMEOUT)
         except TimeoutError:
-            raise CniError(f"cni plugin {kind} {command} took longer than {PLUGIN_TIMEOUT:.0f} s") from None
+            raise CniError(f"cni plugin {plugin_type} {command} took longer than {PLUGIN_TIMEOUT:.0f} s") from None
         except TooLarge as error:
-            raise CniError(f"cni plugin {kind} {command} failed: {error}") from None
-        if ended.code != 0:
-            raise CniError(f"cni plugin {kind} {command} failed: {_failure(ended.output, ended.errors)}")
+            raise CniError(f"cni plugin {plugin_type} {command} failed: {error}") from None
+        if process.code != 0:
+            raise CniError(
+                f"cni plugin {plugin_type} {command} failed: {_error_message(process.stdout, process.stderr)}"
+            )
         if command != "ADD":
             return None
         try:
-            result = json.loads(ended.output)
+            result = json.loads(process.stdout)
         except ValueError as error:
-            raise CniError(f"cni plugin {kind} {command} printed no JSON result") from error
+            raise CniError(f"cni plugin {plugin_type} {command} printed no JSON result") from error
         return result if isinstance(result, dict) else {}
 
-    def _find(self, kind: str) -> str:
-        if found := shutil.which(kind, path=self._path):
-            return found
-        raise CniError(f"cni plugin {kind} is not in {self._path}")
+    def _find_plugin(self, plugin_type: str) -> str:
+        if path := shutil.which(plugin_type, path=self._path):
+            return path
+        raise CniError(f"cni plugin {plugin_type} is not in {self._path}")
 
 
-def _needed(network: NetworkList, attachment: Attachment) -> list[Mapping[str, Any]]:
+def _active_plugins(network: NetworkList, attachment: Attachment) -> list[Mapping[str, Any]]:
     """Returns the plugins to run, skipping portmap and bandwidth if the pod has no host ports or bandwidth limits."""
-    needs = {"portmap": "portMappings", "bandwidth": "bandwidth"}
-    idle = {kind for kind, name in needs.items() if not attachment.capabilities.get(name)}
-    return [plugin for plugin in network.plugins if plugin["type"] not in idle]
+    capability_by_type = {"portmap": "portMappings", "bandwidth": "bandwidth"}
+    skipped = {plugin_type for plugin_type, name in capability_by_type.items() if not attachment.capabilities.get(name)}
+    return [plugin for plugin in network.plugins if plugin["type"] not in skipped]
 
 
-def _failure(output: bytes, errors: bytes) -> str:
+def _error_message(output: bytes, errors: bytes) -> str:
     try:
         loaded = json.loads(output)
         text = f"{loaded.get('msg', '')} {loaded.get('details', '')}".strip()

@@ -11,7 +11,7 @@ from google.protobuf.field_mask_pb2 import FieldMask
 from google.protobuf.message import Message
 
 from component_base.http2.channel import Http2Channel
-from component_base.rpc import Code, RpcError, ignore_missing, renamed
+from component_base.rpc import Code, RpcError, ignore_missing, service_in_package
 from component_base.tasks import run_shielded
 from cri_shim.stdio.fifos import ExecStreams
 from skiff_pb.containerd import containerd_pb2 as pb
@@ -30,7 +30,7 @@ M = TypeVar("M", bound=Message)
 
 
 def service(name: str) -> ServiceDescriptor:
-    return renamed(pb.DESCRIPTOR.services_by_name[name], f"containerd.services.{name.lower()}.v1")
+    return service_in_package(pb.DESCRIPTOR.services_by_name[name], f"containerd.services.{name.lower()}.v1")
 
 
 CONTAINERS, TASKS, SNAPSHOTS = service("Containers"), service("Tasks"), service("Snapshots")
@@ -50,7 +50,9 @@ class Containerd:
     def __init__(
         self, channel: Http2Channel, namespace: str, snapshotter: str = "overlayfs", lease_prefix: str = "skiff"
     ) -> None:
-        self.lease_prefix, self._channel, self.namespace = lease_prefix, channel, namespace
+        self.lease_prefix = lease_prefix
+        self._channel = channel
+        self.namespace = namespace
         self.snapshotter = snapshotter
 
     def _metadata(self, lease: str) -> dict[str, str]:
@@ -61,23 +63,25 @@ class Containerd:
 
     async def call(
         self,
-        where: ServiceDescriptor,
+        descriptor: ServiceDescriptor,
         method: str,
         request: Message,
-        answer: type[M],
+        response_type: type[M],
         *,
         timeout: float | None = 60.0,
         lease: str = "",
     ) -> M:
-        response = await self._channel.unary(where, method, request, timeout=timeout, metadata=self._metadata(lease))
-        if not isinstance(response, answer):
+        response = await self._channel.unary(
+            descriptor, method, request, timeout=timeout, metadata=self._metadata(lease)
+        )
+        if not isinstance(response, response_type):
             raise RpcError(Code.INTERNAL, f"{method} returned unexpected {type(response).__name__}")
         return response
 
     def stream(
-        self, where: ServiceDescriptor, method: str, requests: AsyncIterator[Message] | Message, lease: str = ""
+        self, descriptor: ServiceDescriptor, method: str, requests: AsyncIterator[Message] | Message, lease: str = ""
     ) -> AsyncIterator[Message]:
-        return self._channel.stream(where, method, requests, metadata=self._metadata(lease))
+        return self._channel.stream(descriptor, method, requests, metadata=self._metadata(lease))
 
     async def version(self) -> str:
         return (await self.call(VERSION, "Version", Empty(), pb.VersionResponse, timeout=10.0)).version
@@ -96,7 +100,7 @@ class Containerd:
         spec: Mapping[str, Any],
         image: str,
         systemd_cgroup: bool = False,
-        program: str = "",
+        runtime_binary: str = "",
     ) -> None:
         """Creates a container on the snapshot of the same name. `runtime_binary` replaces runc if set."""
         container = pb.Container(
@@ -108,9 +112,11 @@ class Containerd:
             spec=any_json(SPEC_TYPE, spec),
         )
         container.runtime.name = RUNTIME
-        users = spec["linux"].get("uidMappings")
-        root = users[0]["hostID"] if users else 0
-        options = pb.Options(systemd_cgroup=systemd_cgroup, binary_name=program, io_uid=root, io_gid=root)
+        uid_mappings = spec["linux"].get("uidMappings")
+        root_uid = uid_mappings[0]["hostID"] if uid_mappings else 0
+        options = pb.Options(
+            systemd_cgroup=systemd_cgroup, binary_name=runtime_binary, io_uid=root_uid, io_gid=root_uid
+        )
         container.runtime.options.CopyFrom(AnyMessage(type_url=RUNC_OPTIONS_TYPE, value=options.SerializeToString()))
         request = pb.ContainerRequest(container=container)
         await self.call(CONTAINERS, "Create", request, Empty)
@@ -153,8 +159,8 @@ class Containerd:
         request = pb.ProcessId(container_id=container_id, exec_id=exec_id)
         return (await run_shielded(self.call(TASKS, "Start", request, pb.StartResponse, timeout=120.0))).pid
 
-    async def kill(self, container_id: str, signal: int, *, exec_id: str = "", everyone: bool = False) -> None:
-        request = pb.KillRequest(container_id=container_id, exec_id=exec_id, signal=signal, all=everyone)
+    async def kill(self, container_id: str, signal: int, *, exec_id: str = "", all_processes: bool = False) -> None:
+        request = pb.KillRequest(container_id=container_id, exec_id=exec_id, signal=signal, all=all_processes)
         await ignore_missing(self.call(TASKS, "Kill", request, Empty))
 
     async def wait(self, container_id: str, exec_id: str = "") -> pb.WaitResponse:
@@ -170,8 +176,8 @@ class Containerd:
 
     async def task(self, container_id: str) -> pb.Process | None:
         request = pb.ProcessId(container_id=container_id)
-        found = await ignore_missing(self.call(TASKS, "Get", request, pb.GetResponse))
-        return found.process if found is not None else None
+        response = await ignore_missing(self.call(TASKS, "Get", request, pb.GetResponse))
+        return response.process if response is not None else None
 
     async def exec(self, streams: ExecStreams, process: Mapping[str, Any]) -> None:
         """Creates an exec process; `process` is an OCI spec's `process`."""
@@ -212,8 +218,8 @@ class Containerd:
 
     async def view_snapshot(self, key: str, parent: str, labels: Mapping[str, str]) -> Sequence[pb.Mount]:
         """Returns a read-only view of a committed snapshot, which stays until it is removed."""
-        kept = GC_ROOT_LABELS | dict(labels)
-        request = pb.NewSnapshotRequest(snapshotter=self.snapshotter, key=key, parent=parent, labels=kept)
+        all_labels = GC_ROOT_LABELS | dict(labels)
+        request = pb.NewSnapshotRequest(snapshotter=self.snapshotter, key=key, parent=parent, labels=all_labels)
         return (await self.call(SNAPSHOTS, "View", request, pb.MountsResponse)).mounts
 
     async def commit_snapshot(self, name: str, key: str, lease: str) -> None:
@@ -226,13 +232,13 @@ class Containerd:
 
     async def has_snapshot(self, key: str) -> bool:
         request = pb.SnapshotId(snapshotter=self.snapshotter, key=key)
-        found = await ignore_missing(self.call(SNAPSHOTS, "Stat", request, Empty))
-        return found is not None
+        response = await ignore_missing(self.call(SNAPSHOTS, "Stat", request, Empty))
+        return response is not None
 
-    async def snapshot_root(self, probe: str) -> str:
+    async def snapshot_root(self, probe_key: str) -> str:
         """Returns the snapshotter's directory on disk, taken from the mounts of an empty snapshot."""
-        mounts = await self.prepare_snapshot(probe, "")
-        await self.remove_snapshot(probe)
+        mounts = await self.prepare_snapshot(probe_key, "")
+        await self.remove_snapshot(probe_key)
         source = mounts[0].source if mounts else ""
         return source.partition("/snapshots/")[0]
 
@@ -274,7 +280,7 @@ class Containerd:
             if isinstance(envelope, pb.Envelope):
                 yield envelope
 
-    async def mark(self, value: str) -> None:
+    async def publish_marker(self, value: str) -> None:
         """Publishes an event that a subscriber recognises, which proves that the subscription works."""
         event = AnyMessage(type_url=MARK_TYPE, value=value.encode())
         await self.call(EVENTS, "Publish", pb.PublishRequest(topic=MARK_TOPIC, event=event), Empty)

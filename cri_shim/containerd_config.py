@@ -2,7 +2,7 @@
 
 import json
 
-CRI = "io.containerd.grpc.v1.cri"
+CRI_PLUGIN = "io.containerd.grpc.v1.cri"
 
 
 def containerd_config(
@@ -18,7 +18,7 @@ def containerd_config(
 
     With `cri_plugin`, containerd itself serves CRI on `socket`, and our pause image must be loaded first.
     """
-    disabled = ["io.containerd.internal.v1.opt"] if cri_plugin else ["io.containerd.internal.v1.opt", CRI]
+    disabled = ["io.containerd.internal.v1.opt"] if cri_plugin else ["io.containerd.internal.v1.opt", CRI_PLUGIN]
     text = f"""version = 2
 root = {json.dumps(root)}
 state = {json.dumps(state)}
@@ -34,13 +34,13 @@ disabled_plugins = {json.dumps(disabled)}
         return text
     # The restriction lets it run without CAP_SYS_RESOURCE.
     return f"""{text}
-[plugins."{CRI}"]
+[plugins."{CRI_PLUGIN}"]
   sandbox_image = "skiff.local/pause:1"
   restrict_oom_score_adj = true
   image_pull_with_sync_fs = true
   stream_server_address = "127.0.0.1"
   stream_server_port = "0"
-  [plugins."{CRI}".cni]
+  [plugins."{CRI_PLUGIN}".cni]
     bin_dir = {json.dumps(cni_bin_dir)}
     conf_dir = {json.dumps(cni_conf_dir)}
     ip_pref = "cni"

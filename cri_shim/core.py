@@ -10,7 +10,7 @@ from component_base.clock import Clock, SystemClock
 from component_base.rng import Rng, system_rng
 from component_base.rpc import Code, RpcError
 from cri_shim import views
-from cri_shim.backend import Output
+from cri_shim.backend import OutputLogger
 from cri_shim.cni import CniClient
 from cri_shim.oci.oci_resources import HostTraits
 from cri_shim.records import ContainerRecord, Record, RecordFiles, SandboxRecord
@@ -20,7 +20,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 logger = logging.getLogger(__name__)
 
-BACKLOG = 1000
+EVENT_QUEUE_SIZE = 1000
 UNKNOWN_EXIT = 255
 
 
@@ -31,7 +31,7 @@ class EventBroadcaster:
         self._queues: set[asyncio.Queue[cri.ContainerEventResponse | None]] = set()
 
     @property
-    def wanted(self) -> bool:
+    def has_subscribers(self) -> bool:
         """Whether there are subscribers: making an event needs a query of every container in the pod."""
         return bool(self._queues)
 
@@ -45,7 +45,7 @@ class EventBroadcaster:
                 queue.put_nowait(event)
 
     async def subscribe(self) -> AsyncIterator[cri.ContainerEventResponse]:
-        queue: asyncio.Queue[cri.ContainerEventResponse | None] = asyncio.Queue(BACKLOG)
+        queue: asyncio.Queue[cri.ContainerEventResponse | None] = asyncio.Queue(EVENT_QUEUE_SIZE)
         self._queues.add(queue)
         try:
             while (event := await queue.get()) is not None:
@@ -68,58 +68,58 @@ class TransientState:
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
         self.exited = asyncio.Event()
-        self.io: Output | None = None
+        self.io: OutputLogger | None = None
         #: The stop signal was sent. It is not repeated: some applications treat a second one as a forced exit.
-        self.is_told = False
+        self.stop_signal_sent = False
 
 
 class Store:
     """Sandboxes and containers: read from their files at the start; changes are written there at once."""
 
-    def __init__(self, kept: RecordFiles) -> None:
-        self._kept = kept
+    def __init__(self, record_files: RecordFiles) -> None:
+        self._record_files = record_files
         self.sandboxes: dict[str, SandboxRecord] = {}
         self.containers: dict[str, ContainerRecord] = {}
         self.live_sandboxes: set[str] = set()
-        self._running: dict[str, TransientState] = {}
+        self._transient: dict[str, TransientState] = {}
 
     async def load(self) -> None:
-        for record in await self._kept.load():
+        for record in await self._record_files.load():
             if isinstance(record, SandboxRecord):
                 self.sandboxes[record.id] = record
             else:
                 self.containers[record.id] = record
 
-    def running(self, identity: str) -> TransientState:
-        return self._running.setdefault(identity, TransientState())
+    def transient_state(self, record_id: str) -> TransientState:
+        return self._transient.setdefault(record_id, TransientState())
 
     async def save(self, record: Record) -> None:
-        await self._kept.save(record)
+        await self._record_files.save(record)
 
-    def forget(self, identity: str) -> None:
-        self.sandboxes.pop(identity, None)
-        self.containers.pop(identity, None)
-        self.live_sandboxes.discard(identity)
-        self._running.pop(identity, None)
+    def forget(self, record_id: str) -> None:
+        self.sandboxes.pop(record_id, None)
+        self.containers.pop(record_id, None)
+        self.live_sandboxes.discard(record_id)
+        self._transient.pop(record_id, None)
 
-    def sandbox(self, identity: str) -> SandboxRecord:
-        return _lookup(self.sandboxes, identity, "sandbox")
+    def sandbox(self, record_id: str) -> SandboxRecord:
+        return _lookup(self.sandboxes, record_id, "sandbox")
 
-    def container(self, identity: str) -> ContainerRecord:
-        return _lookup(self.containers, identity, "container")
+    def container(self, record_id: str) -> ContainerRecord:
+        return _lookup(self.containers, record_id, "container")
 
     def containers_of(self, sandbox_id: str) -> list[ContainerRecord]:
         return [record for record in self.containers.values() if record.sandbox_id == sandbox_id]
 
 
-def _lookup(known: Mapping[str, T], identity: str, what: str) -> T:
+def _lookup(by_id: Mapping[str, T], record_id: str, kind: str) -> T:
     """Finds an entry by its full id or by a unique prefix."""
-    if identity in known:
-        return known[identity]
-    matches = [full for full in known if identity and full.startswith(identity)]
+    if record_id in by_id:
+        return by_id[record_id]
+    matches = [full_id for full_id in by_id if record_id and full_id.startswith(record_id)]
     if len(matches) == 1:
-        return known[matches[0]]
-    raise RpcError(Code.NOT_FOUND, f"{what} {identity!r}: not found")
+        return by_id[matches[0]]
+    raise RpcError(Code.NOT_FOUND, f"{kind} {record_id!r}: not found")
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +130,7 @@ class ShimContext:
     traits: HostTraits
     store: Store
     cni: CniClient
-    feed: EventBroadcaster = field(default_factory=EventBroadcaster)
+    broadcaster: EventBroadcaster = field(default_factory=EventBroadcaster)
     clock: Clock = field(default_factory=SystemClock)
     rng: Rng = field(default_factory=system_rng)
 
@@ -140,25 +140,27 @@ class ShimContext:
     def now_ns(self) -> int:
         return int(self.clock.now() * 1e9)
 
-    def read_profile(self, reference: str) -> str:
+    def read_seccomp_profile(self, reference: str) -> str:
         """Reads a Localhost seccomp profile; the kubelet sends its full path."""
         with open(reference, encoding="utf-8") as file:
             return file.read()
 
-    async def container_ended(self, record: ContainerRecord, status: int, at_ns: int, reason: str = "") -> None:
+    async def record_container_exit(
+        self, record: ContainerRecord, exit_code: int, exited_at_ns: int, reason: str = ""
+    ) -> None:
         """Records a container's exit after draining its output, and publishes it. The caller holds the container's
         lock.
         """
-        running = self.store.running(record.id)
-        if running.io is not None:
-            await running.io.wait_drained()
-            running.io.close(remove=True)
-            running.io = None
-        record.pid, record.exit_code, record.finished_at = 0, status, max(at_ns, record.started_at)
+        transient = self.store.transient_state(record.id)
+        if transient.io is not None:
+            await transient.io.wait_drained()
+            transient.io.close(remove=True)
+            transient.io = None
+        record.pid, record.exit_code, record.finished_at = 0, exit_code, max(exited_at_ns, record.started_at)
         record.reason = reason
         await self.save_exit(record)
-        running.exited.set()
-        self.announce(record.id, record.sandbox_id, cri.CONTAINER_STOPPED_EVENT)
+        transient.exited.set()
+        self.publish_event(record.id, record.sandbox_id, cri.CONTAINER_STOPPED_EVENT)
 
     async def save_exit(self, record: ContainerRecord) -> None:
         """Persists a container's exit, and only logs errors.
@@ -172,26 +174,28 @@ class ShimContext:
 
     async def container_lost(self, record: ContainerRecord) -> None:
         """Records the exit of a container whose process the runtime no longer knows."""
-        async with self.store.running(record.id).lock:
+        async with self.store.transient_state(record.id).lock:
             if not record.finished_at and record.id in self.store.containers:
                 code, reason = (record.exit_code, "") if record.exited_at else (UNKNOWN_EXIT, "Unknown")
-                await self.container_ended(record, code, record.exited_at or self.now_ns(), reason)
+                await self.record_container_exit(record, code, record.exited_at or self.now_ns(), reason)
 
-    def sandbox_ended(self, sandbox_id: str) -> None:
+    def record_sandbox_exit(self, sandbox_id: str) -> None:
         if sandbox_id in self.store.live_sandboxes:
             logger.warning("sandbox %s exited unexpectedly", sandbox_id)
             self.store.live_sandboxes.discard(sandbox_id)
-        self.announce(sandbox_id, sandbox_id, cri.CONTAINER_STOPPED_EVENT)
+        self.publish_event(sandbox_id, sandbox_id, cri.CONTAINER_STOPPED_EVENT)
 
-    def announce(self, container_id: str, sandbox_id: str, kind: cri.ContainerEventType) -> None:
+    def publish_event(self, container_id: str, sandbox_id: str, event_type: cri.ContainerEventType) -> None:
         """Sends an event with the pod's whole state to all subscribers, as the kubelet's event-driven mode expects."""
-        if not self.feed.wanted:
+        if not self.broadcaster.has_subscribers:
             return
         event = cri.ContainerEventResponse(
-            container_id=container_id, container_event_type=kind, created_at=self.now_ns()
+            container_id=container_id, container_event_type=event_type, created_at=self.now_ns()
         )
         sandbox = self.store.sandboxes.get(sandbox_id)
         if sandbox is not None:
             event.pod_sandbox_status.CopyFrom(views.sandbox_status(sandbox, sandbox_id in self.store.live_sandboxes))
-        event.containers_statuses.extend(views.container_status(each) for each in self.store.containers_of(sandbox_id))
-        self.feed.publish(event)
+        event.containers_statuses.extend(
+            views.container_status(record) for record in self.store.containers_of(sandbox_id)
+        )
+        self.broadcaster.publish(event)

@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
-from component_base.linux import process_descriptor
+from component_base.linux import open_pidfd
 from component_base.mounting import MS_BIND, check_call, mount, unmount
 
 CLONE_NEWNET = 0x40000000
@@ -39,7 +39,7 @@ async def in_fresh_thread(work: Callable[[], T]) -> T:
 
 
 async def create_namespaces(
-    paths: Mapping[str, str], hostname: str = "", settings: Mapping[str, str] | None = None, users: str = ""
+    paths: Mapping[str, str], hostname: str = "", sysctls: Mapping[str, str] | None = None, id_map: str = ""
 ) -> None:
     """Creates namespaces and pins each at its path in `paths`, which is keyed by the names in NAMESPACES.
 
@@ -51,40 +51,41 @@ async def create_namespaces(
         os.makedirs(os.path.dirname(path), exist_ok=True)
         os.close(os.open(path, os.O_RDONLY | os.O_CREAT, 0o444))
 
-    def work() -> None:
-        what, kinds = f"create namespaces ({', '.join(paths)})", sum(NAMESPACES[kind] for kind in paths)
-        if users:
+    def create() -> None:
+        operation = f"create namespaces ({', '.join(paths)})"
+        clone_flags = sum(NAMESPACES[kind] for kind in paths)
+        if id_map:
             # A multithreaded process cannot unshare a user namespace, so a helper does; its echo signals readiness.
-            program = ["unshare", *(f"--{kind}" for kind in paths), "cat"]
-            with subprocess.Popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as other:
-                assert other.stdin is not None
-                assert other.stdout is not None
-                other.stdin.write(b"?")
-                if not other.stdout.read(1):
-                    raise OSError(f"{what}: unshare failed")
+            command = ["unshare", *(f"--{kind}" for kind in paths), "cat"]
+            with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as helper:
+                assert helper.stdin is not None
+                assert helper.stdout is not None
+                helper.stdin.write(b"?")
+                if not helper.stdout.read(1):
+                    raise OSError(f"{operation}: unshare failed")
                 for kind in ("uid", "gid"):
-                    Path(f"/proc/{other.pid}/{kind}_map").write_text(users)
-                mount(f"/proc/{other.pid}/ns/user", paths["user"], "none", MS_BIND)
-                found = process_descriptor(other.pid)
+                    Path(f"/proc/{helper.pid}/{kind}_map").write_text(id_map)
+                mount(f"/proc/{helper.pid}/ns/user", paths["user"], "none", MS_BIND)
+                pidfd = open_pidfd(helper.pid)
                 try:
-                    check_call(_libc.setns(found, kinds & ~NAMESPACES["user"]), what)
+                    check_call(_libc.setns(pidfd, clone_flags & ~NAMESPACES["user"]), operation)
                 finally:
-                    os.close(found)
+                    os.close(pidfd)
         else:
-            check_call(_libc.unshare(kinds), what)
+            check_call(_libc.unshare(clone_flags), operation)
         if "net" in paths:
             _bring_loopback_up()
         if hostname:
-            text = hostname.encode()
-            check_call(_libc.sethostname(text, ctypes.c_size_t(len(text))), f"set the host name {hostname}")
-        for name, value in (settings or {}).items():
+            encoded = hostname.encode()
+            check_call(_libc.sethostname(encoded, ctypes.c_size_t(len(encoded))), f"set the host name {hostname}")
+        for name, value in (sysctls or {}).items():
             Path(f"/proc/sys/{name}").write_text(value, "utf-8")
         for kind, path in paths.items():
             if kind != "user":
                 mount(f"/proc/self/task/{threading.get_native_id()}/ns/{kind}", path, "none", MS_BIND)
 
     try:
-        await in_fresh_thread(work)
+        await in_fresh_thread(create)
     except OSError:
         for path in paths.values():
             remove_namespace(path)

@@ -18,15 +18,15 @@ def remove_leftovers(settings: ShimSettings, sandboxes: Collection[str], contain
 
     Call it once at startup, before anything is created.
     """
-    networks = {os.path.basename(settings.netns(identity)) for identity in sandboxes}
+    networks = {os.path.basename(settings.netns(sandbox_id)) for sandbox_id in sandboxes}
 
-    def forget_sandbox(path: str) -> None:
+    def remove_sandbox(path: str) -> None:
         sandbox_files.remove(settings, os.path.basename(path))
 
     removed: list[str] = []
     for directory, known, remove in (
-        (os.path.join(settings.root, "sandboxes"), sandboxes, forget_sandbox),
-        (os.path.join(settings.state, "sandboxes"), sandboxes, forget_sandbox),
+        (os.path.join(settings.root, "sandboxes"), sandboxes, remove_sandbox),
+        (os.path.join(settings.state, "sandboxes"), sandboxes, remove_sandbox),
         (os.path.join(settings.state, "netns"), networks, linux_syscalls.remove_namespace),
         (os.path.join(settings.state, "image-mounts"), containers, image_mounts.unmount_all),
         (os.path.join(settings.state, "io"), containers, remove_tree),

@@ -66,7 +66,7 @@ class ContainerRecord(msgspec.Struct, kw_only=True):
         return cri.ContainerConfig.FromString(self.config)
 
     @property
-    def log_own(self) -> int:
+    def log_path_depth(self) -> int:
         """The number of trailing log path components that the kubelet created, from the pod's log directory down."""
         return self.container_config().log_path.strip("/").count("/") + 2
 
@@ -79,7 +79,7 @@ class ContainerRecord(msgspec.Struct, kw_only=True):
 
 Record = SandboxRecord | ContainerRecord
 
-SANDBOX, CONTAINER, PART = ".sandbox", ".container", ".part"
+SANDBOX_SUFFIX, CONTAINER_SUFFIX, TEMP_SUFFIX = ".sandbox", ".container", ".part"
 logger = logging.getLogger(__name__)
 
 
@@ -92,7 +92,7 @@ class RecordFiles:
     """
 
     def __init__(self, root: str) -> None:
-        self._folder = Path(root, "records")
+        self._directory = Path(root, "records")
 
     async def load(self) -> list[Record]:
         """Loads all records. Each backend also removes its containers that have no record."""
@@ -100,43 +100,45 @@ class RecordFiles:
 
     def read(self) -> list[Record]:
         """Reads all records and deletes incomplete files, so call it before anything is saved. Blocks."""
-        self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        found: list[Record] = []
-        for path in self._folder.iterdir():
+        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        loaded: list[Record] = []
+        for path in self._directory.iterdir():
             try:
-                if path.suffix == SANDBOX:
-                    found.append(msgspec.msgpack.decode(path.read_bytes(), type=SandboxRecord))
-                elif path.suffix == CONTAINER:
-                    found.append(msgspec.msgpack.decode(path.read_bytes(), type=ContainerRecord))
-                elif path.suffix == PART:  # the shim was killed while it wrote
+                if path.suffix == SANDBOX_SUFFIX:
+                    loaded.append(msgspec.msgpack.decode(path.read_bytes(), type=SandboxRecord))
+                elif path.suffix == CONTAINER_SUFFIX:
+                    loaded.append(msgspec.msgpack.decode(path.read_bytes(), type=ContainerRecord))
+                elif path.suffix == TEMP_SUFFIX:  # the shim was killed while it wrote
                     path.unlink()
             except msgspec.MsgspecError as error:
                 logger.warning("%s is not readable, so it is removed with its container: %s", path, error)
                 path.unlink()
-        return found
+        return loaded
 
     async def save(self, record: Record) -> None:
         """Writes a record atomically. The caller must not save the same record concurrently."""
-        path = self._folder / f"{record.id}{SANDBOX if isinstance(record, SandboxRecord) else CONTAINER}"
+        path = (
+            self._directory / f"{record.id}{SANDBOX_SUFFIX if isinstance(record, SandboxRecord) else CONTAINER_SUFFIX}"
+        )
         try:
             # The filesystem may be busy with writing its journal.
-            await to_thread_shielded(_replace, path, msgspec.msgpack.encode(record))
+            await to_thread_shielded(_write_atomically, path, msgspec.msgpack.encode(record))
         except OSError as error:
             raise RpcError(Code.UNKNOWN, f"{path} cannot be written: {error.strerror}") from error
 
-    def remove(self, identity: str) -> None:
-        for suffix in (SANDBOX, CONTAINER):
-            (self._folder / f"{identity}{suffix}").unlink(missing_ok=True)
+    def remove(self, record_id: str) -> None:
+        for suffix in (SANDBOX_SUFFIX, CONTAINER_SUFFIX):
+            (self._directory / f"{record_id}{suffix}").unlink(missing_ok=True)
 
-    def has(self, identity: str) -> bool:
-        return any((self._folder / f"{identity}{suffix}").exists() for suffix in (SANDBOX, CONTAINER))
+    def has(self, record_id: str) -> bool:
+        return any((self._directory / f"{record_id}{suffix}").exists() for suffix in (SANDBOX_SUFFIX, CONTAINER_SUFFIX))
 
 
-def _replace(path: Path, data: bytes) -> None:
-    part = path.with_suffix(PART)
+def _write_atomically(path: Path, data: bytes) -> None:
+    temp_path = path.with_suffix(TEMP_SUFFIX)
     try:
-        part.write_bytes(data)
-        part.replace(path)
+        temp_path.write_bytes(data)
+        temp_path.replace(path)
     except OSError:  # do not leave a partial file on a full disk
-        part.unlink(missing_ok=True)
+        temp_path.unlink(missing_ok=True)
         raise

@@ -17,11 +17,11 @@ T = TypeVar("T")
 RESTART_SECONDS = 60.0
 
 
-class Events(Protocol):
+class EventMonitor(Protocol):
     #: Set when running containers have been taken over.
     connected: asyncio.Event
 
-    async def follow(self) -> None:
+    async def watch(self) -> None:
         """Adopts running containers, then handles the backend's events until cancelled."""
 
 
@@ -29,7 +29,7 @@ class Events(Protocol):
 class RuntimeBackend:
     """A connected container runtime with all its backend components, and with its records loaded."""
 
-    core: ShimContext
+    shim: ShimContext
     #: What the node reports as its runtime, and the scheme of container ids in pods.
     runtime_name: str
     #: Returns the runtime's version.
@@ -43,17 +43,17 @@ class RuntimeBackend:
     #: The directory with images and containers, whose free space kubelets check.
     image_root: str
     cgroups: CgroupReader
-    events: Events
+    events: EventMonitor
     #: None with Docker, whose images are not shared between nodes.
-    shared: SharedImages | None = None
+    shared_images: SharedImages | None = None
 
 
-async def retry_while_unavailable(ask: Callable[[], Awaitable[T]], clock: Clock, seconds: float) -> T:
+async def retry_while_unavailable(call: Callable[[], Awaitable[T]], clock: Clock, timeout: float) -> T:
     """Retries a runtime call on UNAVAILABLE or DEADLINE_EXCEEDED; raises the last error after `timeout` seconds."""
-    deadline = clock.monotonic() + seconds
+    deadline = clock.monotonic() + timeout
     while True:
         try:
-            return await ask()
+            return await call()
         except RpcError as error:
             if error.code not in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED) or clock.monotonic() > deadline:
                 raise

@@ -22,20 +22,21 @@ class RuntimeService:
     plain lists.
     """
 
-    def __init__(self, opened: RuntimeBackend) -> None:
-        core = opened.core
-        self._core, self._opened = core, opened
-        self._sandboxes = Sandboxes(core, opened.sandboxes)
-        self._containers = Containers(core, opened.containers, opened.images)
-        self._processes = Processes(core, opened.commands)
-        self._stats = Stats(core, opened.cgroups, opened.containers, opened.image_root)
-        self.streaming = StreamingServer(self._processes, core.clock)
+    def __init__(self, backend: RuntimeBackend) -> None:
+        shim = backend.shim
+        self._shim = shim
+        self._backend = backend
+        self._sandboxes = Sandboxes(shim, backend.sandboxes)
+        self._containers = Containers(shim, backend.containers, backend.images)
+        self._processes = Processes(shim, backend.commands)
+        self._stats = Stats(shim, backend.cgroups, backend.containers, backend.image_root)
+        self.streaming = StreamingServer(self._processes, shim.clock)
 
     async def version(self, *_: object) -> cri.VersionResponse:
         return cri.VersionResponse(
             version="0.1.0",
-            runtime_name=self._opened.runtime_name,
-            runtime_version=await self._opened.version(),
+            runtime_name=self._backend.runtime_name,
+            runtime_version=await self._backend.version(),
             runtime_api_version="v1",
         )
 
@@ -43,8 +44,8 @@ class RuntimeService:
 
     async def run_pod_sandbox(self, request: cri.RunPodSandboxRequest, _: CallContext) -> cri.PodSandboxId:
         sandbox_id = await self._sandboxes.run(request.config, request.runtime_handler)
-        self._core.announce(sandbox_id, sandbox_id, cri.CONTAINER_CREATED_EVENT)
-        self._core.announce(sandbox_id, sandbox_id, cri.CONTAINER_STARTED_EVENT)
+        self._shim.publish_event(sandbox_id, sandbox_id, cri.CONTAINER_CREATED_EVENT)
+        self._shim.publish_event(sandbox_id, sandbox_id, cri.CONTAINER_STARTED_EVENT)
         return cri.PodSandboxId(pod_sandbox_id=sandbox_id)
 
     async def stop_pod_sandbox(self, request: cri.PodSandboxId, _: CallContext) -> cri.Empty:
@@ -52,43 +53,43 @@ class RuntimeService:
         return cri.Empty()
 
     async def _stop_with_containers(self, sandbox_id: str) -> None:
-        record = self._core.store.sandbox(sandbox_id)
-        for container in self._core.store.containers_of(record.id):
+        record = self._shim.store.sandbox(sandbox_id)
+        for container in self._shim.store.containers_of(record.id):
             await self._containers.stop(container.id, 0)
-        was_live = record.id in self._core.store.live_sandboxes
+        was_live = record.id in self._shim.store.live_sandboxes
         await self._sandboxes.stop(record.id)
         if was_live and record.pinned:  # without a pause container there is no exit event
-            self._core.sandbox_ended(record.id)
+            self._shim.record_sandbox_exit(record.id)
 
     async def remove_pod_sandbox(self, request: cri.PodSandboxId, _: CallContext) -> cri.Empty:
         await ignore_missing(self._remove_with_containers(request.pod_sandbox_id))
         return cri.Empty()
 
     async def _remove_with_containers(self, sandbox_id: str) -> None:
-        record = self._core.store.sandbox(sandbox_id)
+        record = self._shim.store.sandbox(sandbox_id)
         await self._stop_with_containers(record.id)
-        for container in self._core.store.containers_of(record.id):
+        for container in self._shim.store.containers_of(record.id):
             await self._containers.remove(container.id)
         await self._sandboxes.remove(record.id)
-        self._core.announce(record.id, record.id, cri.CONTAINER_DELETED_EVENT)
+        self._shim.publish_event(record.id, record.id, cri.CONTAINER_DELETED_EVENT)
 
     async def pod_sandbox_status(
         self, request: cri.PodSandboxStatusRequest, _: CallContext
     ) -> cri.PodSandboxStatusResponse:
-        record = self._core.store.sandbox(request.pod_sandbox_id)
-        live = record.id in self._core.store.live_sandboxes
+        record = self._shim.store.sandbox(request.pod_sandbox_id)
+        live = record.id in self._shim.store.live_sandboxes
         response = cri.PodSandboxStatusResponse(status=views.sandbox_status(record, live))
         response.containers_statuses.extend(
-            views.container_status(each) for each in self._core.store.containers_of(record.id)
+            views.container_status(container) for container in self._shim.store.containers_of(record.id)
         )
-        response.timestamp = self._core.now_ns()
+        response.timestamp = self._shim.now_ns()
         if request.verbose:
             info = {"pid": record.pid, "netns": record.netns, "cniResult": json.loads(record.cni_result or "null")}
             response.info["info"] = json.dumps(info)
         return response
 
     async def list_pod_sandbox(self, request: cri.ListPodSandboxRequest, _: CallContext) -> cri.ListPodSandboxResponse:
-        store = self._core.store
+        store = self._shim.store
         items = [views.sandbox_item(record, record.id in store.live_sandboxes) for record in store.sandboxes.values()]
         return cri.ListPodSandboxResponse(items=[item for item in items if views.matches_filter(item, request.filter)])
 
@@ -96,19 +97,19 @@ class RuntimeService:
         self, request: cri.UpdatePodSandboxResourcesRequest, _: CallContext
     ) -> cri.Empty:
         """Has no effect: the kubelet manages the pod's cgroup, and the pause container needs no more resources."""
-        self._core.store.sandbox(request.pod_sandbox_id)
+        self._shim.store.sandbox(request.pod_sandbox_id)
         return cri.Empty()
 
     # containers
 
     async def create_container(self, request: cri.CreateContainerRequest, _: CallContext) -> cri.ContainerId:
         container_id = await self._containers.create(request.pod_sandbox_id, request.config, request.sandbox_config)
-        self._announce(container_id, cri.CONTAINER_CREATED_EVENT)
+        self._publish_event(container_id, cri.CONTAINER_CREATED_EVENT)
         return cri.ContainerId(container_id=container_id)
 
     async def start_container(self, request: cri.ContainerId, _: CallContext) -> cri.Empty:
         await self._containers.start(request.container_id)
-        self._announce(request.container_id, cri.CONTAINER_STARTED_EVENT)
+        self._publish_event(request.container_id, cri.CONTAINER_STARTED_EVENT)
         # Let the event go out first: a kubelet that gets it after the response syncs the pod twice.
         await asyncio.sleep(0)
         return cri.Empty()
@@ -120,21 +121,28 @@ class RuntimeService:
     async def remove_container(self, request: cri.ContainerId, _: CallContext) -> cri.Empty:
         record = await ignore_missing(self._containers.remove(request.container_id))
         if record is not None:
-            self._core.announce(record.id, record.sandbox_id, cri.CONTAINER_DELETED_EVENT)
+            self._shim.publish_event(record.id, record.sandbox_id, cri.CONTAINER_DELETED_EVENT)
         return cri.Empty()
 
     async def list_containers(self, request: cri.ListContainersRequest, _: CallContext) -> cri.ListContainersResponse:
-        records, wanted = self._core.store.containers.values(), request.filter
-        items = [views.container_item(one) for one in records if one.sandbox_id.startswith(wanted.pod_sandbox_id)]
-        return cri.ListContainersResponse(containers=[item for item in items if views.matches_filter(item, wanted)])
+        records = self._shim.store.containers.values()
+        container_filter = request.filter
+        items = [
+            views.container_item(record)
+            for record in records
+            if record.sandbox_id.startswith(container_filter.pod_sandbox_id)
+        ]
+        return cri.ListContainersResponse(
+            containers=[item for item in items if views.matches_filter(item, container_filter)]
+        )
 
     async def container_status(
         self, request: cri.ContainerStatusRequest, _: CallContext
     ) -> cri.ContainerStatusResponse:
-        record = self._core.store.container(request.container_id)
+        record = self._shim.store.container(request.container_id)
         response = cri.ContainerStatusResponse(status=views.container_status(record))
         if request.verbose:
-            spec = await self._opened.containers.spec(record.id)
+            spec = await self._backend.containers.spec(record.id)
             info = {"sandboxID": record.sandbox_id, "pid": record.pid, "runtimeSpec": spec}
             response.info["info"] = json.dumps(info)
         return response
@@ -158,23 +166,23 @@ class RuntimeService:
         return cri.ExecSyncResponse(stdout=output, stderr=errors, exit_code=code)
 
     async def exec(self, request: cri.ExecRequest, _: CallContext) -> cri.StreamUrl:
-        wanted = _streams(request)
+        streams = _validate_streams(request)
         if not request.cmd:
             raise RpcError(Code.INVALID_ARGUMENT, "missing required cmd")
         record = self._processes.running_container(request.container_id)
-        return cri.StreamUrl(url=self.streaming.issue("exec", record.id, wanted, command=request.cmd))
+        return cri.StreamUrl(url=self.streaming.issue_url("exec", record.id, streams, command=request.cmd))
 
     async def attach(self, request: cri.AttachRequest, _: CallContext) -> cri.StreamUrl:
-        wanted = _streams(request)
-        record = self._core.store.container(request.container_id)
-        return cri.StreamUrl(url=self.streaming.issue("attach", record.id, wanted))
+        streams = _validate_streams(request)
+        record = self._shim.store.container(request.container_id)
+        return cri.StreamUrl(url=self.streaming.issue_url("attach", record.id, streams))
 
     async def port_forward(self, request: cri.PortForwardRequest, _: CallContext) -> cri.StreamUrl:
-        record = self._core.store.sandbox(request.pod_sandbox_id)
-        if record.id not in self._core.store.live_sandboxes:
+        record = self._shim.store.sandbox(request.pod_sandbox_id)
+        if record.id not in self._shim.store.live_sandboxes:
             raise RpcError(Code.FAILED_PRECONDITION, f"sandbox container {record.id!r} is not running")
-        wanted = RequestedStreams(False, False, False, False)
-        return cri.StreamUrl(url=self.streaming.issue("portforward", record.id, wanted, ports=request.port))
+        streams = RequestedStreams(False, False, False, False)
+        return cri.StreamUrl(url=self.streaming.issue_url("portforward", record.id, streams, ports=request.port))
 
     # usage
 
@@ -201,44 +209,46 @@ class RuntimeService:
         return cri.Empty()
 
     async def runtime_config(self, *_: object) -> cri.RuntimeConfigResponse:
-        driver = cri.SYSTEMD if self._core.traits.systemd_cgroup else cri.CGROUPFS
+        driver = cri.SYSTEMD if self._shim.traits.systemd_cgroup else cri.CGROUPFS
         return cri.RuntimeConfigResponse(linux=cri.LinuxRuntimeConfiguration(cgroup_driver=driver))
 
     async def status(self, request: cri.StatusRequest, _: CallContext) -> cri.StatusResponse:
         # Fail while the backend restarts, so that the kubelet allows it 30 s before reporting the node as NotReady.
-        await self._opened.version()
-        core, response = self._core, cri.StatusResponse()
+        await self._backend.version()
+        shim = self._shim
+        response = cri.StatusResponse()
         response.status.conditions.add(type="RuntimeReady", status=True)
         network = response.status.conditions.add(type="NetworkReady", status=True)
         try:
-            core.cni.check_plugins(await asyncio.to_thread(load_network_list, core.settings.cni_conf_dir))
+            shim.cni.check_plugins(await asyncio.to_thread(load_network_list, shim.settings.cni_conf_dir))
         except CniError as error:
-            network.status, network.reason = False, "NetworkPluginNotReady"
+            network.status = False
+            network.reason = "NetworkPluginNotReady"
             network.message = f"Network plugin returns error: {error}"
         for name in ("", "runc"):
             handler = response.runtime_handlers.add(name=name)
-            handler.features.recursive_read_only_mounts = core.traits.recursive_read_only
-            handler.features.user_namespaces = core.traits.user_namespaces
-        for name in core.settings.runtimes:
+            handler.features.recursive_read_only_mounts = shim.traits.recursive_read_only
+            handler.features.user_namespaces = shim.traits.user_namespaces
+        for name in shim.settings.runtimes:
             response.runtime_handlers.add(name=name)
         response.features.supplemental_groups_policy = True
         if request.verbose:
-            settings = core.settings
+            settings = shim.settings
             response.info["config"] = json.dumps(
                 {"root": settings.root, "state": settings.state, "cniConfDir": settings.cni_conf_dir}
             )
         return response
 
     async def get_container_events(self, *_: object) -> AsyncIterator[cri.ContainerEventResponse]:
-        async for event in self._core.feed.subscribe():
+        async for event in self._shim.broadcaster.subscribe():
             yield event
 
-    def _announce(self, container_id: str, kind: cri.ContainerEventType) -> None:
-        record = self._core.store.container(container_id)
-        self._core.announce(record.id, record.sandbox_id, kind)
+    def _publish_event(self, container_id: str, event_type: cri.ContainerEventType) -> None:
+        record = self._shim.store.container(container_id)
+        self._shim.publish_event(record.id, record.sandbox_id, event_type)
 
 
-def _streams(request: cri.ExecRequest | cri.AttachRequest) -> RequestedStreams:
+def _validate_streams(request: cri.ExecRequest | cri.AttachRequest) -> RequestedStreams:
     if request.tty and request.stderr:
         raise RpcError(Code.INVALID_ARGUMENT, "tty and stderr cannot both be true")
     if not (request.stdin or request.stdout or request.stderr):

@@ -52,7 +52,7 @@ class ShimSettings:
     def netns(self, sandbox_id: str) -> str:
         return os.path.join(self.state, "netns", f"cni-{sandbox_id[:24]}")
 
-    def io(self, container_id: str) -> str:
+    def io_dir(self, container_id: str) -> str:
         return os.path.join(self.state, "io", container_id)
 
 
@@ -77,10 +77,11 @@ def has_user_namespaces(features: Mapping[str, Any]) -> bool:
 
 def detect_traits(*, systemd_cgroup: bool) -> HostTraits:
     with open("/proc/self/status", encoding="ascii", errors="replace") as file:
-        facts = dict(line.split(":", 1) for line in file)
-    effective, bounding = int(facts["CapEff"], 16), int(facts["CapBnd"], 16)
+        proc_status = dict(line.split(":", 1) for line in file)
+    effective = int(proc_status["CapEff"], 16)
+    bounding = int(proc_status["CapBnd"], 16)
     version = 2 if os.path.exists(f"{CGROUPS}/cgroup.controllers") else 1
-    floor = None if effective >> CAP_SYS_RESOURCE & 1 else int(Path("/proc/self/oom_score_adj").read_text())
+    oom_floor = None if effective >> CAP_SYS_RESOURCE & 1 else int(Path("/proc/self/oom_score_adj").read_text())
     if version == 2:
         hugetlb = "hugetlb" in Path(CGROUPS, "cgroup.controllers").read_text().split()
         swap = os.path.exists("/proc/swaps")
@@ -88,21 +89,21 @@ def detect_traits(*, systemd_cgroup: bool) -> HostTraits:
         hugetlb = os.path.isdir(f"{CGROUPS}/hugetlb")
         swap = os.path.exists(f"{CGROUPS}/memory/memory.memsw.limit_in_bytes")
     features = runc_features()
-    confined = apparmor_profile.is_enabled()
+    has_apparmor = apparmor_profile.is_enabled()
     options = mount_table.file_system_options(CGROUPS, mount_table.read())
     return HostTraits(
         cgroup_version=version,
         systemd_cgroup=systemd_cgroup,
-        cgroup_options=tuple(one for one in options if one in ("nsdelegate", "memory_recursiveprot")),
+        cgroup_options=tuple(option for option in options if option in ("nsdelegate", "memory_recursiveprot")),
         architecture=platform.machine(),
-        capabilities=frozenset(name for number, name in enumerate(ALL_CAPABILITIES) if bounding >> number & 1),
-        oom_score_floor=floor,
+        capabilities=frozenset(name for bit, name in enumerate(ALL_CAPABILITIES) if bounding >> bit & 1),
+        oom_score_floor=oom_floor,
         swap_accounting=swap,
         hugetlb=hugetlb,
         recursive_read_only="rro" in features.get("mountOptions", []),
         seccomp=os.path.exists("/proc/sys/kernel/seccomp"),
-        apparmor=confined,
-        apparmor_default=apparmor_profile.load_default() if confined else "",
+        apparmor=has_apparmor,
+        apparmor_default=apparmor_profile.load_default() if has_apparmor else "",
         volatile_layers=kernel_version() >= VOLATILE_SINCE,
         user_namespaces=has_user_namespaces(features),
     )

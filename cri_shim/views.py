@@ -22,8 +22,8 @@ def sandbox_item(record: SandboxRecord, live: bool) -> cri.PodSandbox:
 
 
 def sandbox_status(record: SandboxRecord, live: bool) -> cri.PodSandboxStatus:
-    same = {field.name: value for field, value in sandbox_item(record, live).ListFields()}
-    status = cri.PodSandboxStatus(**same)
+    common_fields = {field.name: value for field, value in sandbox_item(record, live).ListFields()}
+    status = cri.PodSandboxStatus(**common_fields)
     status.linux.namespaces.options.CopyFrom(record.pod_config().linux.security_context.namespace_options)
     status.network.SetInParent()
     if record.ips and not record.stopped:
@@ -49,7 +49,8 @@ def container_item(record: ContainerRecord) -> cri.Container:
 
 
 def container_status(record: ContainerRecord) -> cri.ContainerStatus:
-    config, reason = record.container_config(), record.reason
+    config = record.container_config()
+    reason = record.reason
     if record.finished_at and not reason:
         reason = "OOMKilled" if record.oom_killed else "Error" if record.exit_code else "Completed"
     signals: dict[str, Any] = dict(cri.Signal.items())
@@ -74,7 +75,8 @@ def container_status(record: ContainerRecord) -> cri.ContainerStatus:
     )
     status.resources.linux.CopyFrom(config.linux.resources)
     user = status.user.linux
-    user.uid, user.gid = record.uid, record.gid
+    user.uid = record.uid
+    user.gid = record.gid
     user.supplemental_groups.extend(record.groups)
     return status
 
@@ -95,11 +97,13 @@ def signal_number(text: str) -> int:
         raise ValueError(f"{text!r} is not a signal") from None
 
 
-def labels_match(labels: Mapping[str, str], wanted: Mapping[str, str]) -> bool:
-    return all(labels.get(name) == value for name, value in wanted.items())
+def labels_match(labels: Mapping[str, str], selector: Mapping[str, str]) -> bool:
+    return all(labels.get(name) == value for name, value in selector.items())
 
 
-def matches_filter(item: cri.PodSandbox | cri.Container, wanted: cri.PodSandboxFilter | cri.ContainerFilter) -> bool:
+def matches_filter(
+    item: cri.PodSandbox | cri.Container, item_filter: cri.PodSandboxFilter | cri.ContainerFilter
+) -> bool:
     """Returns whether a sandbox or container matches a CRI filter: ID prefix, state and labels."""
-    in_state = not wanted.HasField("state") or item.state == wanted.state.state
-    return item.id.startswith(wanted.id) and in_state and labels_match(item.labels, wanted.label_selector)
+    in_state = not item_filter.HasField("state") or item.state == item_filter.state.state
+    return item.id.startswith(item_filter.id) and in_state and labels_match(item.labels, item_filter.label_selector)

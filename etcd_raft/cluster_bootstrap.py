@@ -22,16 +22,16 @@ from etcd_raft.raft.messages import CHANGES
 from etcd_raft.store import requests
 from etcd_raft.transport.outgoing import PEER
 from etcd_raft.transport.peer_queries import call_peer
-from etcd_raft.wal.records import RECOVERY, Identity
+from etcd_raft.wal.records import RECOVERY_HINT, Identity
 from skiff_pb.raft import peer_pb2
 
 log = logging.getLogger(__name__)
 
 PEER_TIMEOUT_SECONDS = 2.0
 #: An upper bound on any datastore's sustained write rate.
-REVISIONS_IN_A_SECOND = 10_000
+MAX_REVISIONS_PER_SECOND = 10_000
 #: The minimum revision bump, in case the clock is behind or was ahead. It exceeds what a member can have missed.
-REVISIONS_AHEAD = 1_000_000_000
+MIN_REVISION_BUMP = 1_000_000_000
 
 
 class BootstrapError(Exception):
@@ -42,7 +42,7 @@ class BootstrapError(Exception):
 class BootstrapResult:
     """The state from which a member starts, and the peers to contact when it joins a cluster."""
 
-    restart: RecoveredState
+    recovered: RecoveredState
     #: Members to contact before the log has named them.
     seeds: tuple[Member, ...] = ()
 
@@ -60,128 +60,139 @@ async def bootstrap_member(settings: StoreSettings, storage: Storage) -> Bootstr
     members = initial_members(settings)
     if await asyncio.to_thread(storage.exists):
         bootstrap = members if settings.is_new_cluster else ()
-        restart = await asyncio.to_thread(storage.open, bootstrap)
+        recovered = await asyncio.to_thread(storage.open, bootstrap)
         if settings.values["force-new-cluster"]:
-            restart = await asyncio.to_thread(force_new_cluster, storage, restart)
+            recovered = await asyncio.to_thread(force_new_cluster, storage, recovered)
         else:
-            _check_owner(settings, restart)
-        return BootstrapResult(restart)
+            _check_data_dir_owner(settings, recovered)
+        return BootstrapResult(recovered)
     if await asyncio.to_thread(storage.has_snapshots):
         raise BootstrapError(
             f"{settings.data_dir} holds snapshots but no write-ahead log, so what came after them is lost; remove the "
             "member and add it again with an empty data directory, or restore a backup"
         )
     if await asyncio.to_thread(storage.watermark.read):
-        raise BootstrapError(f"the write-ahead log of {settings.data_dir} is missing; mount its disk, or {RECOVERY}")
+        raise BootstrapError(
+            f"the write-ahead log of {settings.data_dir} is missing; mount its disk, or {RECOVERY_HINT}"
+        )
     if settings.values["force-new-cluster"]:
         raise BootstrapError(f"--force-new-cluster needs an existing member's data; {settings.data_dir} is empty")
-    others = [url for m in members if m.name != settings.name for url in m.peer_urls]
-    own = next(member for member in members if member.name == settings.name)
-    responses = await asyncio.gather(*(fetch_members(url, settings.peer_client_tls) for url in others))
-    known = [response for response in responses if response is not None]
+    peer_urls = [url for m in members if m.name != settings.name for url in m.peer_urls]
+    local_member = next(member for member in members if member.name == settings.name)
+    responses = await asyncio.gather(*(fetch_members(url, settings.peer_client_tls) for url in peer_urls))
+    replies = [response for response in responses if response is not None]
     if settings.is_new_cluster:
-        if any(m.id == own.id and m.client_urls for response in known for m in response.members):
+        if any(m.id == local_member.id and m.client_urls for response in replies for m in response.members):
             raise BootstrapError(
-                f"member {own.id:x} ({own.name}) belongs to a running cluster already but its data directory "
+                f"member {local_member.id:x} ({local_member.name}) belongs to a "
+                f"running cluster already but its data directory "
                 f"{settings.data_dir} is empty; remove it with `etcdctl member remove`, add it again and start it "
                 "with --initial-cluster-state=existing"
             )
         identity = Identity(
-            roster.cluster_id([m.id for m in members], settings.values["initial-cluster-token"]), own.id
+            roster.cluster_id([m.id for m in members], settings.values["initial-cluster-token"]), local_member.id
         )
-        for url, response in zip(others, responses, strict=True):
+        for url, response in zip(peer_urls, responses, strict=True):
             if response is not None and response.cluster_id != identity.cluster_id:
                 raise BootstrapError(
                     f"the member at {url} is in cluster {response.cluster_id:x}, but these flags define cluster "
                     f"{identity.cluster_id:x}; give all members the same --initial-cluster and --initial-cluster-token"
                 )
-        nameless = [Member(m.id, "", m.peer_urls, ()) for m in members]
-        return BootstrapResult(await asyncio.to_thread(storage.create, identity, nameless))
-    return await _join(settings, storage, known)
+        unnamed_members = [Member(m.id, "", m.peer_urls, ()) for m in members]
+        return BootstrapResult(await asyncio.to_thread(storage.create, identity, unnamed_members))
+    return await _join(settings, storage, replies)
 
 
-def _roster(restart: RecoveredState) -> MemberRoster:
+def _stored_membership(recovered: RecoveredState) -> MemberRoster:
     """Returns the membership stored in the data directory; the last changes may not be committed yet."""
-    known = MemberRoster.decode(restart.snapshot.header.membership) if restart.snapshot is not None else MemberRoster()
-    for entry in restart.entries:
+    membership = (
+        MemberRoster.decode(recovered.snapshot.header.membership) if recovered.snapshot is not None else MemberRoster()
+    )
+    for entry in recovered.entries:
         if entry.kind in CHANGES:
             change = decode_change(entry.data)
             with contextlib.suppress(MembershipError):
-                known.check(change)
-                known.apply(change)
-    return known
+                membership.check(change)
+                membership.apply(change)
+    return membership
 
 
-def _check_owner(settings: StoreSettings, restart: RecoveredState) -> None:
+def _check_data_dir_owner(settings: StoreSettings, recovered: RecoveredState) -> None:
     """A member may change its name or its address; if both differ, the data directory belongs to another member.
 
     A lone member that has never run, since its data directory comes from a backup, has no name yet: it may be anywhere.
     """
-    known = _roster(restart)
-    mine = known.get(restart.identity.member_id)
-    if mine is None or mine.name == settings.name or set(mine.peer_urls) & set(settings.advertise_peer_urls):
+    membership = _stored_membership(recovered)
+    local_member = membership.get(recovered.identity.member_id)
+    if (
+        local_member is None
+        or local_member.name == settings.name
+        or set(local_member.peer_urls) & set(settings.advertise_peer_urls)
+    ):
         return
-    if not mine.name and len(known.members()) == 1:
+    if not local_member.name and len(membership.members()) == 1:
         return
     raise BootstrapError(
-        f"--data-dir {settings.data_dir} belongs to member {mine.id:x} ({mine.name or 'without a name yet'}) at "
-        f"{','.join(mine.peer_urls)}, not to {settings.name} at {','.join(settings.advertise_peer_urls)}; give the "
+        f"--data-dir {settings.data_dir} belongs to member {local_member.id:x} "
+        f"({local_member.name or 'without a name yet'}) at "
+        f"{','.join(local_member.peer_urls)}, "
+        f"not to {settings.name} at {','.join(settings.advertise_peer_urls)}; give the "
         "data directory of this member"
     )
 
 
-def force_new_cluster(storage: Storage, restart: RecoveredState) -> RecoveredState:
+def force_new_cluster(storage: Storage, recovered: RecoveredState) -> RecoveredState:
     """--force-new-cluster: the other members are lost for good; continues alone with this member's data.
 
     Without a majority, entries that were never acknowledged cannot be told from others, so all are kept. This member
     may have missed some that clients have seen, so the revision is raised: they notice, and read everything again.
     """
-    known = _roster(restart)
-    own = restart.identity.member_id
-    words = roster.encode_context(ConfChangeContext(0, 0))
+    membership = _stored_membership(recovered)
+    local_id = recovered.identity.member_id
+    context = roster.encode_context(ConfChangeContext(0, 0))
     changes = []
-    mine = known.get(own)
-    if mine is None:
-        raise BootstrapError(f"member {own:x} is not in the stored membership; cannot force a new cluster")
-    if mine.is_learner:
-        changes.append(Change(ChangeKind.ADD_VOTER, own, words))
-    changes += [Change(ChangeKind.REMOVE, member.id, words) for member in known.members() if member.id != own]
-    log.warning("forcing a new cluster: removing %d other members", len(known.members()) - 1)
-    raised = requests.BumpRevision(int(SystemClock().now() * REVISIONS_IN_A_SECOND), REVISIONS_AHEAD)
-    return storage.take_over(restart, changes, requests.entry(raised))
+    local_member = membership.get(local_id)
+    if local_member is None:
+        raise BootstrapError(f"member {local_id:x} is not in the stored membership; cannot force a new cluster")
+    if local_member.is_learner:
+        changes.append(Change(ChangeKind.ADD_VOTER, local_id, context))
+    changes += [
+        Change(ChangeKind.REMOVE, member.id, context) for member in membership.members() if member.id != local_id
+    ]
+    log.warning("forcing a new cluster: removing %d other members", len(membership.members()) - 1)
+    bump = requests.BumpRevision(int(SystemClock().now() * MAX_REVISIONS_PER_SECOND), MIN_REVISION_BUMP)
+    return storage.force_commit(recovered, changes, requests.encode_request(bump))
 
 
-async def _join(settings: StoreSettings, storage: Storage, known: Sequence[peer_pb2.MembersReply]) -> BootstrapResult:
-    if not known:
-        raise BootstrapError(
-            "cannot join the cluster: no member in --initial-cluster is reachable"
-        )
-    wanted = set(settings.advertise_peer_urls)
-    for response in known:
-        mine = next((m for m in response.members if wanted & set(m.peer_urls)), None)
-        if mine is None:
+async def _join(settings: StoreSettings, storage: Storage, replies: Sequence[peer_pb2.MembersReply]) -> BootstrapResult:
+    if not replies:
+        raise BootstrapError("cannot join the cluster: no member in --initial-cluster is reachable")
+    peer_urls = set(settings.advertise_peer_urls)
+    for response in replies:
+        local_member = next((m for m in response.members if peer_urls & set(m.peer_urls)), None)
+        if local_member is None:
             continue
-        if mine.client_urls:
+        if local_member.client_urls:
             raise BootstrapError(
-                f"a member with peer address {','.join(mine.peer_urls)} has run before but the data directory "
-                f"{settings.data_dir} is empty; `etcdctl member remove {mine.id:x}`, then add it again"
+                f"a member with peer address {','.join(local_member.peer_urls)} has run before but the data directory "
+                f"{settings.data_dir} is empty; `etcdctl member remove {local_member.id:x}`, then add it again"
             )
         seeds = tuple(
             Member(m.id, m.name, tuple(m.peer_urls), tuple(m.client_urls), m.is_learner)
             for m in response.members
-            if m.id != mine.id
+            if m.id != local_member.id
         )
-        identity = Identity(response.cluster_id, mine.id)
+        identity = Identity(response.cluster_id, local_member.id)
         return BootstrapResult(await asyncio.to_thread(storage.create, identity), seeds)
     raise BootstrapError(
-        f"the cluster has no member with peer address {','.join(sorted(wanted))}; run "
-        f"`etcdctl member add {settings.name} --peer-urls={','.join(sorted(wanted))}` first"
+        f"the cluster has no member with peer address {','.join(sorted(peer_urls))}; run "
+        f"`etcdctl member add {settings.name} --peer-urls={','.join(sorted(peer_urls))}` first"
     )
 
 
 async def fetch_members(url: str, tls: ClientTls | None) -> peer_pb2.MembersReply | None:
     try:
         return await call_peer(url, tls, PEER, "Members", peer_pb2.Empty(), PEER_TIMEOUT_SECONDS)
-    except RpcError as problem:
-        log.debug("cannot fetch members from %s: %s", url, problem)
+    except RpcError as error:
+        log.debug("cannot fetch members from %s: %s", url, error)
         return None

@@ -3,15 +3,15 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from etcd_raft.backup import saved
+from etcd_raft.backup import snapshot_file
 from skiff_pb.etcd import rpc_pb2
 
 
 def snapshot_items(path: Path) -> Iterator[tuple[bytes, bytes]]:
     """Yields the latest (key, value) pairs of a snapshot. Raises ValueError if it is damaged, and OSError."""
     try:
-        space = saved.read(path, 0).space
-    except saved.SnapshotFileError as error:
+        space = snapshot_file.read(path, 0).keyspace
+    except snapshot_file.SnapshotFileError as error:
         raise ValueError(str(error)) from error
     for key, record in space.live.items():
         yield key, rpc_pb2.RangeResponse.FromString(record.field).kvs[0].value

@@ -12,10 +12,10 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from component_base import metrics
+from component_base.busy_polling import BusyPoller, has_cpu_to_spare
 from component_base.clock import Clock
-from component_base.http2.host import GrpcServer
-from component_base.metrics_text import publish
-from component_base.polling import Polling, has_cpu_to_spare
+from component_base.http2.server import GrpcServer
+from component_base.metrics_text import register_collector
 from component_base.rng import Rng
 from component_base.rpc import RpcService, ServerTls
 from etcd_raft.cluster_bootstrap import BootstrapError, BootstrapResult, bootstrap_member
@@ -50,26 +50,26 @@ def _check_tls(tls: ServerTls) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     try:
         context.load_cert_chain(tls.certificate_file, tls.key_file)
-    except (ssl.SSLError, OSError) as problem:
+    except (ssl.SSLError, OSError) as error:
         raise StartError(
-            f"{tls.certificate_file} and {tls.key_file} are not a valid PEM key pair: {_reason(problem)}"
+            f"{tls.certificate_file} and {tls.key_file} are not a valid PEM key pair: {_reason(error)}"
         ) from None
     if tls.client_ca_file is not None:
         try:
             context.load_verify_locations(tls.client_ca_file)
-        except (ssl.SSLError, OSError) as problem:
-            raise StartError(f"{tls.client_ca_file} contains no PEM certificate: {_reason(problem)}") from None
+        except (ssl.SSLError, OSError) as error:
+            raise StartError(f"{tls.client_ca_file} contains no PEM certificate: {_reason(error)}") from None
 
 
-def _bind(host: GrpcServer, addresses: Sequence[Address], tls: ServerTls | None) -> None:
+def _bind(server: GrpcServer, addresses: Sequence[Address], tls: ServerTls | None) -> None:
     if tls is not None:
         _check_tls(tls)
     for address in addresses:
-        host.add_listener(address.target, tls if address.is_tls else None, str(address))
+        server.add_listener(address.target, tls if address.is_tls else None, str(address))
 
 
-def _reason(problem: OSError) -> str:
-    return str(problem.strerror or problem)
+def _reason(error: OSError) -> str:
+    return str(error.strerror or error)
 
 
 class EtcdServer:
@@ -81,19 +81,19 @@ class EtcdServer:
         self.rng = rng
         self.machine = machine
         self.storage = Storage(
-            DiskFileSystem(settings.syncs), str(settings.data_dir), wal_directory=settings.values["wal-dir"]
+            DiskFileSystem(settings.fsync), str(settings.data_dir), wal_directory=settings.values["wal-dir"]
         )
         self.node: RaftNode
         self.transport: PeerTransport
-        self.questions: PeerQueries
-        self._thread: PeerThread
-        self._lock = -1
+        self.peer_queries: PeerQueries
+        self._peer_thread: PeerThread
+        self._lock_fd = -1
         limit = settings.values["max-request-bytes"] + GRPC_OVERHEAD_BYTES
-        admits = settings.client_admission.admits
-        self._peers = GrpcServer([], admits=settings.peer_admission.admits)
-        self._clients = GrpcServer([], limit, settings.client_keepalive, admits=admits)
-        self._clients.polling = Polling(self.clock.monotonic) if has_cpu_to_spare() else None
-        self._monitors = GrpcServer([], admits=admits)
+        is_client_allowed = settings.client_cert_policy.allows
+        self._peer_server = GrpcServer([], is_peer_allowed=settings.peer_cert_policy.allows)
+        self._client_server = GrpcServer([], limit, settings.client_keepalive, is_peer_allowed=is_client_allowed)
+        self._client_server.polling = BusyPoller(self.clock.monotonic) if has_cpu_to_spare() else None
+        self._metrics_server = GrpcServer([], is_peer_allowed=is_client_allowed)
 
     async def bind(self) -> None:
         """Opens all listening sockets. Raises StartError.
@@ -104,36 +104,36 @@ class EtcdServer:
         settings = self.settings
         tls = settings.client_tls
         try:
-            for host, addresses, credentials in (
-                (self._peers, settings.listen_peer, settings.peer_tls),
-                (self._clients, settings.listen_client, tls),
-                (self._monitors, settings.listen_metrics, tls),
+            for server, addresses, credentials in (
+                (self._peer_server, settings.listen_peer, settings.peer_tls),
+                (self._client_server, settings.listen_client, tls),
+                (self._metrics_server, settings.listen_metrics, tls),
             ):
-                await asyncio.to_thread(_bind, host, addresses, credentials)
-        except OSError as problem:
-            raise StartError(_reason(problem)) from None
+                await asyncio.to_thread(_bind, server, addresses, credentials)
+        except OSError as error:
+            raise StartError(_reason(error)) from None
 
     async def open(self) -> None:
         """Opens the data directory and creates the replica and the Raft node. Raises StartError."""
         settings = self.settings
         try:
             await asyncio.to_thread(self._lock_data_dir)
-            origin = await bootstrap_member(settings, self.storage)
-            replica = await asyncio.to_thread(self._replica, origin)
-        except (CorruptionError, BootstrapError) as problem:
-            raise StartError(str(problem)) from None
-        except OSError as problem:
-            raise StartError(f"cannot use --data-dir {settings.data_dir}: {problem}") from None
+            bootstrap = await bootstrap_member(settings, self.storage)
+            replica = await asyncio.to_thread(self._create_replica, bootstrap)
+        except (CorruptionError, BootstrapError) as error:
+            raise StartError(str(error)) from None
+        except OSError as error:
+            raise StartError(f"cannot use --data-dir {settings.data_dir}: {error}") from None
         self.transport = PeerTransport(
             replica.cluster_id,
             replica.member_id,
             settings.peer_client_tls,
             self.storage,
             self.clock,
-            silence_seconds=max(1.0, 3 * settings.election_ticks * settings.heartbeat_seconds),
-            elsewhere=partial(other_hosts, settings.peer_hosts_file, settings.advertise_peer_urls),
+            ack_timeout=max(1.0, 3 * settings.election_ticks * settings.heartbeat_seconds),
+            fallback_hosts=partial(other_hosts, settings.peer_hosts_file, settings.advertise_peer_urls),
         )
-        self._thread = PeerThread(self.transport)
+        self._peer_thread = PeerThread(self.transport)
         options = NodeOptions(
             tick_seconds=settings.heartbeat_seconds,
             request_seconds=settings.request_seconds,
@@ -141,34 +141,34 @@ class EtcdServer:
             name=settings.name,
             client_urls=settings.advertise_client_urls,
             snapshots=SnapshotPolicy(entries=settings.values["snapshot-count"]),
-            seeds=origin.seeds,
+            seeds=bootstrap.seeds,
         )
         self.node = RaftNode(replica, self.transport, self.clock, self.rng, options)
         self.transport.listener = self.node
-        self.node.hide = self._clients.cut_off
-        self.questions = PeerQueries(self.node, settings.peer_client_tls)
-        publish(partial(member_metrics.families, self.node))
+        self.node.disconnect_clients = self._client_server.abort
+        self.peer_queries = PeerQueries(self.node, settings.peer_client_tls)
+        register_collector(partial(member_metrics.collect, self.node))
 
     def _lock_data_dir(self) -> None:
         """Two processes would destroy the log. The kernel releases the lock when the process ends, in whatever way."""
         DiskFileSystem().make_directory(str(self.settings.data_dir))
-        self._lock = os.open(self.settings.data_dir / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        self._lock_fd = os.open(self.settings.data_dir / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
-            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(self._lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise StartError(
                 f"another process uses --data-dir {self.settings.data_dir}; stop it first, or use another directory"
             ) from None
 
-    def _replica(self, origin: BootstrapResult) -> Replica:
+    def _create_replica(self, bootstrap: BootstrapResult) -> Replica:
         config = RaftConfig(
-            member_id=origin.restart.identity.member_id,
+            member_id=bootstrap.recovered.identity.member_id,
             election_ticks=self.settings.election_ticks,
             pre_vote=self.settings.values["pre-vote"],
             lease_reads=self.settings.values["lease-reads"],
             catch_up_entries=self.settings.catch_up_entries,
         )
-        return Replica(config, self.rng, self.storage, origin.restart, self.machine)
+        return Replica(config, self.rng, self.storage, bootstrap.recovered, self.machine)
 
     async def listen(
         self,
@@ -178,47 +178,48 @@ class EtcdServer:
         authenticates: Callable[[Mapping[str, str]], bool],
     ) -> None:
         """Starts serving on the sockets that `bind` has opened. For `authenticates`, see `GrpcServer`."""
-        settings, clients = self.settings, self._clients
+        settings = self.settings
+        clients = self._client_server
         handler = PeerHandler(self.node, self.storage, self.clock)
-        peer_services = [RpcService(PEER, handler), RpcService(PEER_STORE, self.questions)]
-        self._peers.offer(peer_services)
+        peer_services = [RpcService(PEER, handler), RpcService(PEER_STORE, self.peer_queries)]
+        self._peer_server.add_services(peer_services)
         if settings.has_peer_thread:
-            self.transport.before_peers = partial(self._start_thread, peer_services)
-        await self._peers.start()
+            self.transport.on_first_peer = partial(self._start_thread, peer_services)
+        await self._peer_server.start()
         clients.authenticates = authenticates
-        clients.offer(client_services)
+        clients.add_services(client_services)
         if settings.values["metrics"] == "extensive":
             member_metrics.record_durations(clients)
-        publish(partial(member_metrics.grpc_families, clients))
+        register_collector(partial(member_metrics.collect_grpc, clients))
         monitoring = Monitoring(self.node, metrics.exposition, alarms)
-        plain = monitoring.answer
+        http_handler = monitoring.handle
         if settings.values["enable-grpc-gateway"]:
-            plain = Gateway(client_services, clients, has_users, plain).answer
-        clients.plain = settings.browsers.guard(plain)
+            http_handler = Gateway(client_services, clients, has_users, http_handler).handle
+        clients.http_handler = settings.browsers.wrap(http_handler)
         await clients.start()
-        self._monitors.plain = monitoring.answer
-        await self._monitors.start()
+        self._metrics_server.http_handler = monitoring.handle
+        await self._metrics_server.start()
 
     def _start_thread(self, services: Sequence[RpcService]) -> None:
-        if not self._peers.is_stopping:
-            self._clients.polling = None  # busy polling would starve the peer thread of the GIL
-            self._thread.start(self._peers, services)
+        if not self._peer_server.is_stopping:
+            self._client_server.polling = None  # busy polling would starve the peer thread of the GIL
+            self._peer_thread.start(self._peer_server, services)
 
     async def watch_thread(self) -> None:
-        if await self._thread.has_failed():
+        if await self._peer_thread.wait_for_exit():
             raise StoppedError("the peer transport thread failed; see the log")
 
     async def stop_serving(self) -> None:
         """Stops serving clients first, then peers. Running calls may finish, so the node must still run."""
-        await self._clients.stop(0.5)
-        await self._peers.stop(0.5)
+        await self._client_server.stop(0.5)
+        await self._peer_server.stop(0.5)
         if hasattr(self, "transport"):
-            await self._thread.stop()
+            await self._peer_thread.stop()
 
     async def stop(self) -> None:
         await self.stop_serving()
-        await self._monitors.stop(0)
+        await self._metrics_server.stop(0)
         await asyncio.to_thread(self.storage.close)
-        if self._lock >= 0:
-            os.close(self._lock)
-            self._lock = -1
+        if self._lock_fd >= 0:
+            os.close(self._lock_fd)
+            self._lock_fd = -1

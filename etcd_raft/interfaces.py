@@ -61,7 +61,7 @@ class StateMachine(Protocol):
     def load(self, chunks: Iterable[bytes]) -> object:
         """Reads the state that `snapshot` has written, for `install`. May run on another thread; changes nothing."""
 
-    def become(self, loaded: object) -> object:
+    def install(self, loaded: object) -> object:
         """Replaces the state with the result of `load`. Returns the part of the old state that is slow to free."""
 
 
@@ -88,7 +88,7 @@ def unavailable(message: str) -> EtcdError:
     return EtcdError(Code.UNAVAILABLE, "etcdserver: " + message)
 
 
-def precondition(message: str) -> EtcdError:
+def failed_precondition(message: str) -> EtcdError:
     """Returns a FAILED_PRECONDITION error, which persists until the state of the cluster changes."""
     return EtcdError(Code.FAILED_PRECONDITION, "etcdserver: " + message)
 
@@ -105,8 +105,8 @@ class Waiter(Protocol):
     def cancelled(self) -> bool:
         """Whether nobody needs the result any more: a proposal that was not sent yet may then be dropped."""
 
-    def applied(self, result: object) -> None: ...
-    def failed(self, refusal: EtcdError) -> None: ...
+    def on_applied(self, result: object) -> None: ...
+    def on_failed(self, error: EtcdError) -> None: ...
 
 
 class ReplicatedLog(Protocol):
@@ -118,7 +118,7 @@ class ReplicatedLog(Protocol):
         Works on any member. Concurrent proposals share one append and one fdatasync.
         """
 
-    def begin(self, data: bytes, waiter: Waiter, is_patient: bool = False) -> None:
+    def propose_nowait(self, data: bytes, waiter: Waiter, deferrable: bool = False) -> None:
         """Like `propose`, without a task: `waiter` gets the result in a later event-loop iteration. Raises EtcdError.
 
         With `deferrable` it may be deferred by up to half a second, to share an fdatasync.

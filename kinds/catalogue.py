@@ -20,6 +20,6 @@ _MODULES = (
     "scheduling.priority_class", "storage.classes", "storage.drivers", "storagemigration.storage_version_migration",
 )  # fmt: skip
 KINDS: tuple[Kind, ...] = (
-    *(one for name in _MODULES for one in vars(import_module(f"kinds.{name}")).values() if isinstance(one, Kind)),
+    *(value for name in _MODULES for value in vars(import_module(f"kinds.{name}")).values() if isinstance(value, Kind)),
     *REVIEWS,
 )

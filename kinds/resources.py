@@ -52,7 +52,7 @@ GROUP_VERSIONS: tuple[GroupVersion, ...] = (
 )
 
 
-def _resources(kind: Kind) -> Iterator[ResourceInfo]:
+def _parse_resources(kind: Kind) -> Iterator[ResourceInfo]:
     """Each line of `kind.resources` is: group/version plural kind scope(n|c) verb-set [short=a,b] [cat=x]
     [stored=version] [key=prefix in the store] subresources, each name:verb-set[:kind[:apiVersion]]; without a kind,
     the parent's counts.
@@ -60,7 +60,7 @@ def _resources(kind: Kind) -> Iterator[ResourceInfo]:
     for line in kind.resources.split("\n"):
         api_version, plural, name, scope, verbs, *rest = line.split()
         group, _, version = api_version.rpartition("/")
-        options = dict(word.split("=") for word in rest if "=" in word)
+        options = dict(token.split("=") for token in rest if "=" in token)
         storage_group, _, storage_version = options.get("stored", api_version).rpartition("/")
         yield ResourceInfo(
             group=group,
@@ -72,7 +72,7 @@ def _resources(kind: Kind) -> Iterator[ResourceInfo]:
             namespaced=scope == "n",
             verbs=VERB_SETS[verbs],
             categories=tuple(options["cat"].split(",")) if "cat" in options else (),
-            subresources=tuple(_subresource(word, group, version, name) for word in rest if "=" not in word),
+            subresources=tuple(_parse_subresource(token, group, version, name) for token in rest if "=" not in token),
             list_kind=options.get("list", ""),
             storage_group=storage_group,
             storage_version=storage_version,
@@ -81,22 +81,22 @@ def _resources(kind: Kind) -> Iterator[ResourceInfo]:
         )
 
 
-def _subresource(words: str, group: str, version: str, kind: str) -> SubresourceInfo:
-    name, verbs, *rest = words.split(":")
+def _parse_subresource(declaration: str, group: str, version: str, kind: str) -> SubresourceInfo:
+    name, verbs, *rest = declaration.split(":")
     if len(rest) > 1:
         group, _, version = rest[1].rpartition("/")
     return SubresourceInfo(name, rest[0] if rest else kind, group, version, VERB_SETS[verbs])
 
 
-_ALL = [info for kind in KINDS for info in _resources(kind)]
-_ORDER = {(one.group, one.version): place for place, one in enumerate(GROUP_VERSIONS)}
+_ALL = [info for kind in KINDS for info in _parse_resources(kind)]
+_ORDER = {(version.group, version.version): index for index, version in enumerate(GROUP_VERSIONS)}
 #: In the order of discovery.
 RESOURCES: tuple[ResourceInfo, ...] = tuple(
-    sorted((one for one in _ALL if one.verbs), key=lambda one: (_ORDER[one.group, one.version], one.plural))
+    sorted((info for info in _ALL if info.verbs), key=lambda info: (_ORDER[info.group, info.version], info.plural))
 )
 
-_BY_PLURAL = MappingProxyType({(one.group, one.version, one.plural): one for one in RESOURCES})
-_BY_KIND = MappingProxyType({one.gvk: one for one in _ALL})
+_BY_PLURAL = MappingProxyType({(info.group, info.version, info.plural): info for info in RESOURCES})
+_BY_KIND = MappingProxyType({info.gvk: info for info in _ALL})
 
 
 def find(group: str, version: str, plural: str) -> ResourceInfo | None:

@@ -15,47 +15,48 @@ from kinds.resources import RESOURCES
 
 _STAGES = ("alpha", "beta")
 #: Kinds without a stable version and without namespaces: upstream's types say `+genclient:nonNamespaced`.
-_CLUSTER_WIDE = ("ResourcePoolStatusRequest", "StorageVersion")
+_CLUSTER_SCOPED = ("ResourcePoolStatusRequest", "StorageVersion")
 
 
-def served(switches: Mapping[str, bool]) -> tuple[ResourceInfo, ...]:
+def served_resources(runtime_config: Mapping[str, bool]) -> tuple[ResourceInfo, ...]:
     """Returns the built-in resources that are served with this --runtime-config."""
-    if not switches:
+    if not runtime_config:
         return RESOURCES
-    settings = {name.removeprefix("api/"): is_on for name, is_on in switches.items()}
+    settings = {name.removeprefix("api/"): is_on for name, is_on in runtime_config.items()}
 
     return tuple(
         info
-        for by_default, listed in ((True, RESOURCES), (False, _unstable()))
-        for info in listed
-        if next((settings[name] for name in names(info) if name in settings), by_default)
+        for by_default, resources in ((True, RESOURCES), (False, _prerelease_resources()))
+        for info in resources
+        if next((settings[name] for name in runtime_config_keys(info) if name in settings), by_default)
     )
 
 
-def names(info: ResourceInfo) -> tuple[str, ...]:
+def runtime_config_keys(info: ResourceInfo) -> tuple[str, ...]:
     """Returns the --runtime-config keys that match a resource, without `api/`, highest precedence first."""
-    stage = next((one for one in _STAGES if one in info.version), "ga")
+    stage = next((name for name in _STAGES if name in info.version), "ga")
     return f"{info.api_version}/{info.plural}", info.api_version, stage, "all"
 
 
-def _unstable() -> Iterator[ResourceInfo]:
+def _prerelease_resources() -> Iterator[ResourceInfo]:
     """The alpha and beta versions of all kinds."""
-    found = {(one.group, one.kind): one for one in reversed(RESOURCES)}
-    for gvk, node in sorted(types().by_kind.items(), key=lambda one: version_rank(one[0].version)):
+    by_kind = {(entry.group, entry.kind): entry for entry in reversed(RESOURCES)}
+    for gvk, node in sorted(types().by_kind.items(), key=lambda entry: version_rank(entry[0].version)):
         is_unstable = any(stage in gvk.version for stage in _STAGES)
         if not is_unstable or "metadata" not in node.fields or "items" in node.fields:
             continue
-        if stable := found.get((gvk.group, gvk.kind)):
-            parts = tuple(replace(one, version=gvk.version) for one in stable.subresources)
-            yield replace(stable, version=gvk.version, subresources=parts, stable=stable)
+        if stable := by_kind.get((gvk.group, gvk.kind)):
+            subresources = tuple(replace(entry, version=gvk.version) for entry in stable.subresources)
+            yield replace(stable, version=gvk.version, subresources=subresources, stable=stable)
             continue
-        plural, has_status = f"{gvk.kind.lower()}s", "status" in node.fields
-        info = found[gvk.group, gvk.kind] = ResourceInfo(
+        plural = f"{gvk.kind.lower()}s"
+        has_status = "status" in node.fields
+        info = by_kind[gvk.group, gvk.kind] = ResourceInfo(
             *gvk,
             plural=plural,
-            namespaced=gvk.kind not in _CLUSTER_WIDE,
+            namespaced=gvk.kind not in _CLUSTER_SCOPED,
             subresources=(SubresourceInfo("status", gvk.kind, *gvk[:2], VERB_SETS["status"]),) if has_status else (),
             etcd_prefix=f"{STORAGE_ROOT}/{gvk.group}/{plural}",
-            strategy=Kind(first_status={} if has_status else None),
+            strategy=Kind(initial_status={} if has_status else None),
         )
         yield info

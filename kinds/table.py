@@ -24,57 +24,57 @@ from apimachinery import Obj, jsonpath, timestamps
 from apimachinery.schema.definitions import load
 from kinds.catalogue import KINDS
 from kinds.parts import ages, table_cells
-from kinds.parts.table_cells import AGE, DEFAULT, NAME
+from kinds.parts.table_cells import AGE, DEFAULT_COLUMNS, NAME
 
 if TYPE_CHECKING:
     from apimachinery.resources import ResourceInfo
 
-_FIELDS = {line.split("|")[4] for lines in (DEFAULT, *(kind.columns or () for kind in KINDS)) for line in lines}
+_FIELDS = {line.split("|")[4] for lines in (DEFAULT_COLUMNS, *(kind.columns or () for kind in KINDS)) for line in lines}
 #: what an absent value counts as, by the column's type
 _ABSENT = {"integer": 0, "boolean": False}
 #: The columns, besides the name, of a CRD version that defines none.
-CUSTOM: tuple[Obj, ...] = ({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},)
+DEFAULT_CRD_COLUMNS: tuple[Obj, ...] = ({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},)
 
 
 def columns(info: "ResourceInfo") -> list[Obj]:
     """The `columnDefinitions` of a kind; shared, so do not change them."""
     if info.custom is not None:
         return custom_columns(info.custom.columns)
-    return [_definition(line) for line in info.strategy.columns or DEFAULT]
+    return [_column_definition(line) for line in info.strategy.columns or DEFAULT_COLUMNS]
 
 
 def row(info: "ResourceInfo", obj: Obj, now: float) -> list[Any]:
     """The cells of one object, in the order of `columns`."""
     if info.custom is not None:
         return custom_row(info.custom.columns, obj, now)
-    rest = iter(info.strategy.row(obj, now) if info.strategy.row is not None else ())
-    shown = [_cell(line) for line in info.strategy.columns or DEFAULT]
-    return [*(next(rest) if cell is None else cell(obj, now) for cell in shown), *rest]
+    computed = iter(info.strategy.row(obj, now) if info.strategy.row is not None else ())
+    getters = [_cell_getter(line) for line in info.strategy.columns or DEFAULT_COLUMNS]
+    return [*(next(computed) if cell is None else cell(obj, now) for cell in getters), *computed]
 
 
 @cache
-def _definition(line: str) -> Obj:
-    name, kind, form, priority, source, *_ = line.split("|")
+def _column_definition(line: str) -> Obj:
+    name, kind, column_format, priority, source, *_ = line.split("|")
     text = source if " " in source else _descriptions().get(source, "")
-    return {"name": name, "type": kind, "format": form, "description": text, "priority": int(priority)}
+    return {"name": name, "type": kind, "format": column_format, "description": text, "priority": int(priority)}
 
 
 @cache
 def _descriptions() -> dict[str, str]:
     """Only the descriptions that the tables need: all of them take megabytes."""
-    found: dict[str, str] = {}
+    descriptions: dict[str, str] = {}
     # If several groups have a definition of this name, the core group's counts, otherwise the newest version.
     for full, schema in sorted(load().items(), key=lambda item: (".core.v1." in item[0], item[0].split(".")[-2])):
         # `io.k8s.api.apps.v1.DeploymentSpec` -> `DeploymentSpec`.
         short = full.rpartition(".")[2]
         for field, details in (schema.get("properties") or {}).items():
             if f"{short}.{field}" in _FIELDS and details.get("description"):
-                found[f"{short}.{field}"] = details["description"]
-    return found
+                descriptions[f"{short}.{field}"] = details["description"]
+    return descriptions
 
 
 @cache
-def _cell(line: str) -> Callable[[Obj, float], Any] | None:
+def _cell_getter(line: str) -> Callable[[Obj, float], Any] | None:
     _, kind, _, _, _, *cell_spec = line.split("|")
     if not cell_spec:
         return None
@@ -84,16 +84,16 @@ def _cell(line: str) -> Callable[[Obj, float], Any] | None:
         absent = json.loads(text)
 
     def read(obj: Obj, now: float) -> Any:
-        value = _at(obj, names)
+        value = _value_at(obj, names)
         if path[0] == "#":
             return len(value or ())
         if path[0] == "~":
             return ages.since(value, now) if value else absent
         if path[0] == "?":
-            return table_cells.selector(value, empty=text)
+            return table_cells.format_selector(value, empty=text)
         if isinstance(value, list):
             return ",".join(value) if value else absent
-        value = table_cells.labels(value) if isinstance(value, dict) else value
+        value = table_cells.format_labels(value) if isinstance(value, dict) else value
         if value in (None, ""):
             return absent
         return str(value) if path[0] == "'" else value
@@ -101,31 +101,34 @@ def _cell(line: str) -> Callable[[Obj, float], Any] | None:
     return read
 
 
-def _at(value: Any, names: Sequence[str]) -> Any:
-    for place, name in enumerate(names):
+def _value_at(value: Any, names: Sequence[str]) -> Any:
+    for depth, name in enumerate(names):
         if isinstance(value, list):
-            return [_at(one, names[place:]) or "" for one in value]
+            return [_value_at(item, names[depth:]) or "" for item in value]
         value = value.get(name) if value else None
     return value
 
 
 def custom_columns(additional: Sequence[Obj] | None) -> list[Obj]:
     """Returns the `columnDefinitions` of a custom resource, from its CRD's `additionalPrinterColumns`."""
-    found = [_definition(NAME)]
-    for column in additional or CUSTOM:
+    definitions = [_column_definition(NAME)]
+    for column in additional or DEFAULT_CRD_COLUMNS:
         path = column.get("jsonPath") or ""
-        described = f"Custom resource definition column (in JSONPath format): {path}"
+        default_description = f"Custom resource definition column (in JSONPath format): {path}"
         if path == ".metadata.creationTimestamp":
-            described = _definition(AGE)["description"]
+            default_description = _column_definition(AGE)["description"]
         texts = {field: column.get(field) or "" for field in ("name", "type", "format")}
-        text = column.get("description") or described
-        found.append({**texts, "description": text, "priority": column.get("priority") or 0})
-    return found
+        text = column.get("description") or default_description
+        definitions.append({**texts, "description": text, "priority": column.get("priority") or 0})
+    return definitions
 
 
 def custom_row(additional: Sequence[Obj] | None, obj: Obj, now: float) -> list[Any]:
     """Returns the table cells of a custom resource; null where a JSONPath finds nothing or the wrong type."""
-    return [table_cells.name(obj), *(_custom_cell(column, obj, now) for column in additional or CUSTOM)]
+    return [
+        table_cells.object_name(obj),
+        *(_custom_cell(column, obj, now) for column in additional or DEFAULT_CRD_COLUMNS),
+    ]
 
 
 def _custom_cell(column: Obj, obj: Obj, now: float) -> Any:
@@ -145,5 +148,5 @@ def _custom_cell(column: Obj, obj: Obj, now: float) -> Any:
         case "date", "":
             return ages.UNKNOWN
         case "date", str():
-            return ages.human(now - timestamps.parse_or(value, now + 60))  # unparsable: shown as <invalid>
+            return ages.human_duration(now - timestamps.parse_or(value, now + 60))  # unparsable: shown as <invalid>
     return None

@@ -15,9 +15,14 @@ from apimachinery.fields import Errors, FieldError, Path, invalid
 from apimachinery.gvk import GroupVersionKind
 from apimachinery.kind import Rules
 from apimachinery.schema import type_of
-from kinds.core.namespace import standard_finalizers
+from kinds.core.namespace import validate_kube_finalizers
 from kinds.parts.field_rules import NEW, TypeValidator
-from kinds.parts.metadata import METADATA, object_meta, object_meta_update, path_segment_prefix
+from kinds.parts.metadata import (
+    METADATA,
+    validate_object_meta,
+    validate_object_meta_update,
+    validate_path_segment_prefix,
+)
 
 if TYPE_CHECKING:
     from apimachinery.resources import ResourceInfo
@@ -30,16 +35,18 @@ _validators: dict[GroupVersionKind, TypeValidator] = {}
 def validate_create(info: ResourceInfo, obj: Obj) -> list[FieldError]:
     """Returns the validation errors of a new object."""
     rules = info.strategy.rules
-    found = [*_new_metadata(info, rules, obj), *_fields(info, obj), *rules.create(obj)]
-    if not found and not (rules.metadata and rules.prefix):
+    errors = [*_validate_new_metadata(info, rules, obj), *_validate_fields(info, obj), *rules.create(obj)]
+    if not errors and not (rules.metadata and rules.validate_generate_name):
         meta = obj.get("metadata") or {}
         if prefix := meta.get("generateName"):
-            found = [invalid(METADATA.child("generateName"), prefix, text) for text in path_segment_prefix(prefix)]
-        found += object_meta({**meta, "generateName": ""}, info.namespaced, names.path_segment)
-    return found
+            errors = [
+                invalid(METADATA.child("generateName"), prefix, text) for text in validate_path_segment_prefix(prefix)
+            ]
+        errors += validate_object_meta({**meta, "generateName": ""}, info.namespaced, names.path_segment)
+    return errors
 
 
-def _fields(info: ResourceInfo, obj: Obj, old: Any = NEW) -> list[FieldError]:
+def _validate_fields(info: ResourceInfo, obj: Obj, old: Any = NEW) -> list[FieldError]:
     if info.custom is not None:
         return []
     validator = _validators.get(info.gvk)
@@ -48,37 +55,37 @@ def _fields(info: ResourceInfo, obj: Obj, old: Any = NEW) -> list[FieldError]:
     return validator(obj, Path(), old)
 
 
-def _new_metadata(info: ResourceInfo, rules: Rules, obj: Obj) -> Errors:
+def _validate_new_metadata(info: ResourceInfo, rules: Rules, obj: Obj) -> Errors:
     if not rules.metadata:
         return []
     meta = obj.get("metadata") or {}
-    if not rules.prefix:
+    if not rules.validate_generate_name:
         meta = {name: value for name, value in meta.items() if name != "generateName"}
-    return [*object_meta(meta, info.namespaced, rules.name), *_finalizers(rules, meta)]
+    return [*validate_object_meta(meta, info.namespaced, rules.name), *_validate_finalizers(rules, meta)]
 
 
-def _finalizers(rules: Rules, meta: Obj) -> Errors:
-    return standard_finalizers(meta) if rules.core_finalizers and meta.get("finalizers") else []
+def _validate_finalizers(rules: Rules, meta: Obj) -> Errors:
+    return validate_kube_finalizers(meta) if rules.core_finalizers and meta.get("finalizers") else []
 
 
 def validate_update(info: ResourceInfo, obj: Obj, old: Obj) -> list[FieldError]:
     """Returns the validation errors of an update to the stored object `old`."""
     rules = info.strategy.rules
-    found = [*_changed_metadata(rules, obj, old), *_fields(info, obj, old)]
+    errors = [*_validate_metadata_update(rules, obj, old), *_validate_fields(info, obj, old)]
     if rules.meta_on_update:
-        found += _new_metadata(info, rules, obj)
+        errors += _validate_new_metadata(info, rules, obj)
     if rules.update is not None:
-        found += rules.update(obj, old)
+        errors += rules.update(obj, old)
     if rules.create_on_update:
-        found += rules.create(obj)
-    return found
+        errors += rules.create(obj)
+    return errors
 
 
-def _changed_metadata(rules: Rules, obj: Obj, old: Obj) -> Errors:
+def _validate_metadata_update(rules: Rules, obj: Obj, old: Obj) -> Errors:
     meta = obj.get("metadata") or {}
-    yield from object_meta_update(meta, old.get("metadata") or {})
+    yield from validate_object_meta_update(meta, old.get("metadata") or {})
     if rules.metadata:
-        yield from _finalizers(rules, meta)
+        yield from _validate_finalizers(rules, meta)
 
 
 def validate_subresource_update(info: ResourceInfo, subresource: str, obj: Obj, old: Obj) -> list[FieldError]:
@@ -89,7 +96,7 @@ def validate_subresource_update(info: ResourceInfo, subresource: str, obj: Obj, 
     rule = rules.subresources.get(subresource)
     if rule is None and subresource != "status":
         return validate_update(info, obj, old)
-    found = [*_changed_metadata(rules, obj, old), *_fields(info, obj, old)]
+    errors = [*_validate_metadata_update(rules, obj, old), *_validate_fields(info, obj, old)]
     if rule:
-        found += rule(obj, old)
-    return found
+        errors += rule(obj, old)
+    return errors

@@ -20,7 +20,7 @@ from apimachinery.integers import MAX_INT64
 from apimachinery.kind import EVERY_FIELD
 from apimachinery.schema import definitions, type_of
 from kinds.parts import field_defaults
-from kinds.parts.fields import same, take
+from kinds.parts.fields import copy_field, semantic_equal
 
 if TYPE_CHECKING:
     from apimachinery.resources import ResourceInfo
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
 _KEPT_METADATA = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
 
 #: Features that are off by default, but not in this process: their fields are kept. Set it before the first write.
-switched_on: set[str] = set()
+enabled_features: set[str] = set()
 #: Declarative defaulters by kind, compiled on first use.
-_fills: dict[GroupVersionKind, field_defaults.Fill | None] = {}
+_defaulters: dict[GroupVersionKind, field_defaults.Defaulter | None] = {}
 
 
 def apply_defaults(info: ResourceInfo, obj: Obj) -> None:
@@ -41,11 +41,11 @@ def apply_defaults(info: ResourceInfo, obj: Obj) -> None:
     apiserver has stored.
     """
     if info.custom is None:
-        if info.gvk not in _fills:
-            _fills[info.gvk] = field_defaults.of_type(type_of(*info.gvk))
-        if fill := _fills[info.gvk]:
+        if info.gvk not in _defaulters:
+            _defaulters[info.gvk] = field_defaults.defaulter_for(type_of(*info.gvk))
+        if fill := _defaulters[info.gvk]:
             fill(obj)
-    if defaults := info.strategy.older_defaults.get(info.version, info.strategy.defaults):
+    if defaults := info.strategy.defaults_by_version.get(info.version, info.strategy.defaults):
         defaults(obj)
 
 
@@ -56,43 +56,43 @@ def prepare_create(info: ResourceInfo, obj: Obj, now: float = 0.0) -> list[str]:
     """
     kind = info.strategy
     metadata = obj.setdefault("metadata", {})
-    first_status = kind.older_first_status.get(info.version, kind.first_status)
+    first_status = kind.initial_status_by_version.get(info.version, kind.initial_status)
     if first_status is not None:
         obj["status"] = copy.deepcopy(first_status) if first_status else {}
-    if kind.generation is not None and kind.first_generation:
-        metadata["generation"] = kind.first_generation
+    if kind.generation_fields is not None and kind.initial_generation:
+        metadata["generation"] = kind.initial_generation
     _drop_disabled(info, obj)
     warnings = kind.prepare_for_create(obj, timestamps.format(now)) if kind.prepare_for_create is not None else None
-    if kind.trim is not None:
-        kind.trim(obj, None)
+    if kind.drop_fields is not None:
+        kind.drop_fields(obj, None)
     return warnings or []
 
 
 def prepare_update(info: ResourceInfo, obj: Obj, old: Obj, now: float = 0.0) -> None:
     """Reverts changes that an update of the main resource must not make, and updates the generation."""
     kind = info.strategy
-    if not kind.counts_disabled:
+    if not kind.disabled_fields_bump_generation:
         _drop_disabled(info, obj, old)
     _keep_metadata(obj, old)
     if info.subresource("status") is not None:
-        take(obj, old, "status")
+        copy_field(obj, old, "status")
     if kind.prepare_for_update is not None:
         kind.prepare_for_update(obj, old, timestamps.format(now))
-    _count_generation(info, obj, old)
-    if kind.counts_disabled:
+    _update_generation(info, obj, old)
+    if kind.disabled_fields_bump_generation:
         _drop_disabled(info, obj, old)
-    if kind.trim is not None:
-        kind.trim(obj, old)
+    if kind.drop_fields is not None:
+        kind.drop_fields(obj, old)
 
 
 def prepare_subresource_update(info: ResourceInfo, subresource: str, obj: Obj, old: Obj, now: float = 0.0) -> None:
     """Reverts changes that a write to this subresource must not make; "" means the main resource."""
     if subresource == "status":
         _prepare_status_update(info, obj, old, timestamps.format(now))
-    elif (change := info.strategy.through.get(subresource)) is not None:
+    elif (change := info.strategy.prepare_for_subresource.get(subresource)) is not None:
         _keep_metadata(obj, old)
         change(obj, old, timestamps.format(now))
-        _count_generation(info, obj, old)
+        _update_generation(info, obj, old)
     else:
         prepare_update(info, obj, old, now)
 
@@ -102,7 +102,8 @@ def _prepare_status_update(info: ResourceInfo, obj: Obj, old: Obj, now: str) -> 
     kind = info.strategy
     if info.custom is not None:
         # Every field counts here, even one that is null, and no metadata may change but managedFields.
-        sent, managed = obj.get("status"), (obj.get("metadata") or {}).get("managedFields")
+        sent = obj.get("status")
+        managed = (obj.get("metadata") or {}).get("managedFields")
         obj.clear()
         obj.update({**old, "metadata": dict(old["metadata"])})
         if managed is not None:
@@ -114,91 +115,94 @@ def _prepare_status_update(info: ResourceInfo, obj: Obj, old: Obj, now: str) -> 
         _drop_disabled(info, {"status": obj.get("status")}, old)
         _keep_metadata(obj, old)
         for field in (old.keys() | obj.keys()) - {"metadata", "status", "apiVersion", "kind"}:
-            take(obj, old, field)
-        for field in kind.kept_by_status:
-            take(obj["metadata"], old["metadata"], field)
-    if kind.status_update is not None:
-        kind.status_update(obj, old, now)
+            copy_field(obj, old, field)
+        for field in kind.preserved_on_status_update:
+            copy_field(obj["metadata"], old["metadata"], field)
+    if kind.prepare_for_status_update is not None:
+        kind.prepare_for_status_update(obj, old, now)
 
 
 @cache
-def _disabled() -> dict[str, dict[str, Any]]:
+def _disabled_fields() -> dict[str, dict[str, Any]]:
     """Returns, by kind, the fields whose feature gates are disabled or removed.
 
     As a tree, since most of them lie in the same few parts of a pod; no field is listed below a listed one.
     """
     trees: dict[str, dict[str, Any]] = {}
-    for kind, paths in orjson.loads(definitions.data("dropped.json")).items():
+    for kind, paths in orjson.loads(definitions.read_data_file("dropped.json")).items():
         for path, feature in paths.items():
             fields = trees.setdefault(kind, {})
-            for name in path.split(".") if feature not in switched_on else ():
+            for name in path.split(".") if feature not in enabled_features else ():
                 fields = fields.setdefault(name, {})
     return trees
 
 
 def _drop_disabled(info: ResourceInfo, obj: Obj, old: Obj | None = None) -> None:
     """Removes the fields of disabled features, except those that the stored object already uses, as upstream does."""
-    if fields := _disabled().get(f"{info.storage_api_version} {info.kind}"):
-        _drop((obj,), fields, old)
+    if fields := _disabled_fields().get(f"{info.storage_api_version} {info.kind}"):
+        _drop_fields((obj,), fields, old)
 
 
-def _drop(parts: Iterable[Obj], fields: dict[str, Any], old: Obj | None = None) -> None:
-    found = list(_present(parts, fields))
-    in_use = {path for _, path in _present((old,), fields)} if found and old is not None else set()
+def _drop_fields(parts: Iterable[Obj], fields: dict[str, Any], old: Obj | None = None) -> None:
+    found = list(_find_set_fields(parts, fields))
+    in_use = {path for _, path in _find_set_fields((old,), fields)} if found and old is not None else set()
     for part, path in found:
         if path not in in_use:
             part.pop(path[-1], None)
 
 
-def _present(
+def _find_set_fields(
     parts: Iterable[Obj], fields: dict[str, Any], path: tuple[str, ...] = ()
 ) -> Iterator[tuple[Obj, tuple[str, ...]]]:
     """Yields (parent, path) for each leaf of the tree `fields` that is set; `*` is every element of a list or map."""
     for part in parts:
         for name in fields.keys() & part.keys():
-            below, value = fields[name], part[name]
-            if not below:
+            subtree = fields[name]
+            value = part[name]
+            if not subtree:
                 yield part, (*path, name)
-            elif value and "*" in below:
-                yield from _present(value.values() if isinstance(value, dict) else value, below["*"], (*path, name))
+            elif value and "*" in subtree:
+                yield from _find_set_fields(
+                    value.values() if isinstance(value, dict) else value, subtree["*"], (*path, name)
+                )
             elif value:
-                yield from _present((value,), below, (*path, name))
+                yield from _find_set_fields((value,), subtree, (*path, name))
 
 
 def api_warnings(info: ResourceInfo, obj: Obj, old: Obj | None = None) -> list[str]:
     """Warnings about an object that has passed validation, sent as `Warning` headers."""
-    return [*info.strategy.advice(obj, old)] if info.strategy.advice is not None else []
+    return [*info.strategy.warnings(obj, old)] if info.strategy.warnings is not None else []
 
 
 def finish(info: ResourceInfo, obj: Obj, is_new: bool = False) -> None:
     """Finalizes a validated object for storage: drops validation-only fields and applies post-validation defaults."""
-    if info.strategy.finish is not None:
-        info.strategy.finish(obj, is_new)
+    if info.strategy.canonicalize is not None:
+        info.strategy.canonicalize(obj, is_new)
     if (stored := as_stored(info, obj)) is not obj:
         obj.update(stored)
 
 
 def as_stored(info: ResourceInfo, obj: Obj) -> Obj:
     """The object as `finish` will leave it, for comparison with the stored one. Its metadata is shared, not copied."""
-    return info.strategy.stored(obj) if info.strategy.stored is not None else obj
+    return info.strategy.to_stored(obj) if info.strategy.to_stored is not None else obj
 
 
-def _count_generation(info: ResourceInfo, obj: Obj, old: Obj) -> None:
+def _update_generation(info: ResourceInfo, obj: Obj, old: Obj) -> None:
     """Increments the generation if a field that counts for it has changed."""
-    kind, metadata, before = info.strategy, obj["metadata"], old.get("metadata") or {}
-    take(metadata, before, "generation")
-    if kind.generation == EVERY_FIELD:  # in a custom resource, empty and absent values may differ
+    kind, metadata, old_metadata = info.strategy, obj["metadata"], old.get("metadata") or {}
+    copy_field(metadata, old_metadata, "generation")
+    if kind.generation_fields == EVERY_FIELD:  # in a custom resource, empty and absent values may differ
         fields = (obj.keys() | old.keys()) - {"metadata", "apiVersion", "kind"}
-        changed = not all(content_cache.same(obj.get(field), old.get(field)) for field in fields)
+        changed = not all(content_cache.json_equal(obj.get(field), old.get(field)) for field in fields)
     else:
-        changed = any(not same(obj.get(field), old.get(field)) for field in kind.generation or ())
-    if changed or (kind.also_counts is not None and kind.also_counts(obj) != kind.also_counts(old)):
-        metadata["generation"] = min((before.get("generation") or 0) + 1, MAX_INT64)
+        changed = any(not semantic_equal(obj.get(field), old.get(field)) for field in kind.generation_fields or ())
+    if changed or (kind.generation_extra is not None and kind.generation_extra(obj) != kind.generation_extra(old)):
+        metadata["generation"] = min((old_metadata.get("generation") or 0) + 1, MAX_INT64)
 
 
 def _keep_metadata(obj: Obj, old: Obj) -> None:
-    metadata, before = obj.setdefault("metadata", {}), old.get("metadata") or {}
-    take(metadata, before, "generation")
+    metadata, old_metadata = obj.setdefault("metadata", {}), old.get("metadata") or {}
+    copy_field(metadata, old_metadata, "generation")
     for field in _KEPT_METADATA:
-        if metadata.get(field) is None and before.get(field) is not None:
-            metadata[field] = before[field]
+        if metadata.get(field) is None and old_metadata.get(field) is not None:
+            metadata[field] = old_metadata[field]

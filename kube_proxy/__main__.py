@@ -19,7 +19,7 @@ from component_base.tasks import restart_on_failure, run_until
 from kube_proxy import anti_spoofing, conntrack
 from kube_proxy.anti_spoofing import AntiSpoofingFilter
 from kube_proxy.apiservers import ApiServersFile
-from kube_proxy.health import ServiceHealthServer, proxy_health, proxy_metrics
+from kube_proxy.health import ServiceHealthServer, create_healthz_app, create_metrics_app
 from kube_proxy.http.service import create_http_proxy
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
 from kube_proxy.nft import Nft, NftError
@@ -34,60 +34,63 @@ from kube_proxy.rules.base import TABLE, NetworkConfig
 from kube_proxy.views import EndpointSlice
 from kubeclient.informer import InformerFactory
 from serving import component_flags, config_file
-from serving.component import load_client, run_program, serve_metrics, start_port
+from serving.component import load_client, run_main, serve_metrics, start_http_server
 
 PROGRAM = "kube_proxy"
 
 
 def flags() -> FlagSet:
-    found = FlagSet(PROGRAM, "forwards Service traffic to endpoints, with nftables")
-    found.string("kubeconfig", "", "Path to the kubeconfig with the apiserver's address and the credentials.")
-    found.string("hostname-override", "", "Name of this node; the hostname by default.")
-    which = "Pod CIDR, or one per IP family. Service traffic from outside of it is masqueraded."
-    found.string("cluster-cidr", "", which)
-    found.choice("proxy-mode", "nftables", ("nftables",), "How Services are implemented.")
-    found.boolean("masquerade-all", False, "Masquerade all traffic to Services.")
-    which = "CIDRs of the node IPs that serve NodePorts, or `primary`. Default: all except loopback."
-    found.add(Flag("nodeport-addresses", (), which, "strings", node_port_ranges, repeated=True))
-    found.duration("nftables-min-sync-period", 1.0, "Minimum interval between nftables rule syncs.")
-    found.boolean("configure-pod-routes", True, "Maintain routes to the pod CIDRs of other nodes.")
-    found.string("pod-bridge", "cbr0", "Bridge of this node's pods.")
-    found.string("metrics-bind-address", "127.0.0.1:10249", "Address of the metrics server; empty to disable.")
-    found.string("secure-metrics-address", "", "Address for metrics over HTTPS with RBAC; empty to disable.")
-    found.string("tls-cert-file", "", "Certificate for --secure-metrics-address; it may be created later.")
-    found.string("tls-private-key-file", "", "Private key of --tls-cert-file.")
-    found.string("healthz-bind-address", "0.0.0.0:10256", "Address of the health check server; empty to disable.")
-    found.string(
+    flag_set = FlagSet(PROGRAM, "forwards Service traffic to endpoints, with nftables")
+    flag_set.string("kubeconfig", "", "Path to the kubeconfig with the apiserver's address and the credentials.")
+    flag_set.string("hostname-override", "", "Name of this node; the hostname by default.")
+    help_text = "Pod CIDR, or one per IP family. Service traffic from outside of it is masqueraded."
+    flag_set.string("cluster-cidr", "", help_text)
+    flag_set.choice("proxy-mode", "nftables", ("nftables",), "How Services are implemented.")
+    flag_set.boolean("masquerade-all", False, "Masquerade all traffic to Services.")
+    help_text = "CIDRs of the node IPs that serve NodePorts, or `primary`. Default: all except loopback."
+    flag_set.add(Flag("nodeport-addresses", (), help_text, "strings", parse_node_port_addresses, repeated=True))
+    flag_set.duration("nftables-min-sync-period", 1.0, "Minimum interval between nftables rule syncs.")
+    flag_set.boolean("configure-pod-routes", True, "Maintain routes to the pod CIDRs of other nodes.")
+    flag_set.string("pod-bridge", "cbr0", "Bridge of this node's pods.")
+    flag_set.string("metrics-bind-address", "127.0.0.1:10249", "Address of the metrics server; empty to disable.")
+    flag_set.string("secure-metrics-address", "", "Address for metrics over HTTPS with RBAC; empty to disable.")
+    flag_set.string("tls-cert-file", "", "Certificate for --secure-metrics-address; it may be created later.")
+    flag_set.string("tls-private-key-file", "", "Private key of --tls-cert-file.")
+    flag_set.string("healthz-bind-address", "0.0.0.0:10256", "Address of the health check server; empty to disable.")
+    flag_set.string(
         "network-policy-socket",
         "",
         "Unix socket on which the kubelet announces new pods. Without it, first packets may bypass NetworkPolicies.",
     )
-    found.string("apiservers-file", "", "File to write all apiserver addresses to, for this node's components.")
-    found.string("http-proxy-dir", "", "Directory of the Ingress and Gateway proxy, which runs while routes exist.")
-    found.boolean("cleanup", False, "Remove kube-proxy's nftables rules and routes, and exit.")
-    component_flags.declare(found)
-    config_file.declare(found, Path(__file__).with_name("config.yaml"))
-    return found
+    flag_set.string("apiservers-file", "", "File to write all apiserver addresses to, for this node's components.")
+    flag_set.string("http-proxy-dir", "", "Directory of the Ingress and Gateway proxy, which runs while routes exist.")
+    flag_set.boolean("cleanup", False, "Remove kube-proxy's nftables rules and routes, and exit.")
+    component_flags.add_flags(flag_set)
+    config_file.add_flags(flag_set, Path(__file__).with_name("config.yaml"))
+    return flag_set
 
 
-def node_port_ranges(text: str) -> tuple[str, ...]:
+def parse_node_port_addresses(text: str) -> tuple[str, ...]:
     """Parses --nodeport-addresses into CIDRs or `primary`. Raises ValueError for anything else: nft would look it up in
     DNS and reject the rules of all Services.
     """
-    ranges = tuple(one.strip() for one in text.split(",") if one.strip())
-    return ranges if ranges == ("primary",) else tuple(str(ip_network(one, strict=False)) for one in ranges)
+    ranges = tuple(cidr.strip() for cidr in text.split(",") if cidr.strip())
+    return ranges if ranges == ("primary",) else tuple(str(ip_network(cidr, strict=False)) for cidr in ranges)
 
 
 async def clean_up(values: Values) -> int:
     try:
-        own, other = (
-            transaction.remove(one) + transaction.remove(one, POLICY_TABLE)
-            for one in (NetworkConfig(""), NetworkConfig("", v6=True))
+        ipv4_script, ipv6_script = (
+            transaction.delete_script(network) + transaction.delete_script(network, POLICY_TABLE)
+            for network in (NetworkConfig(""), NetworkConfig("", v6=True))
         )
-        await Nft().apply(own)
-        for words in (other, anti_spoofing.REMOVE):  # some kernels have no IPv6, or do not filter bridges
+        await Nft().apply(ipv4_script)
+        for script in (
+            ipv6_script,
+            anti_spoofing.DELETE_TABLE_SCRIPT,
+        ):  # some kernels have no IPv6, or do not filter bridges
             with contextlib.suppress(NftError):
-                await Nft().apply(words)
+                await Nft().apply(script)
     except NftError as error:
         fail(PROGRAM, str(error))
     if values["configure-pod-routes"]:
@@ -95,12 +98,12 @@ async def clean_up(values: Values) -> int:
         for v6, routes in zip((False, True), tables, strict=True):
             await asyncio.to_thread(routes.reconcile, {})
             await asyncio.to_thread(LoadBalancerIPs(v6).reconcile, ())
-        if troubles := tables[0].troubles | tables[1].troubles:
-            fail(PROGRAM, "; ".join(sorted(troubles)))
+        if errors := tables[0].errors | tables[1].errors:
+            fail(PROGRAM, "; ".join(sorted(errors)))
     return 0
 
 
-def networks_of(values: Values) -> list[NetworkConfig]:
+def network_configs(values: Values) -> list[NetworkConfig]:
     """Returns the network configuration of each IP family, the primary family first."""
     return [
         NetworkConfig(
@@ -108,7 +111,7 @@ def networks_of(values: Values) -> list[NetworkConfig]:
             cluster_cidr=cidr.strip(),
             pod_bridge=values["pod-bridge"],
             node_port_addresses=tuple(
-                one for one in values["nodeport-addresses"] if one == "primary" or (":" in one) == (":" in cidr)
+                entry for entry in values["nodeport-addresses"] if entry == "primary" or (":" in entry) == (":" in cidr)
             ),
             masquerade_all=values["masquerade-all"],
             v6=":" in cidr,
@@ -141,60 +144,60 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
         return await clean_up(values)
     clock = SystemClock()
     client = load_client(PROGRAM, values, "kube-proxy")
-    networks = networks_of(values)
+    networks = network_configs(values)
     informers = InformerFactory(client, clock)
-    pause = values["nftables-min-sync-period"]
-    services: list[Proxier] = []
+    min_sync_period = values["nftables-min-sync-period"]
+    proxiers: list[Proxier] = []
 
     def is_healthy() -> bool:
-        return all(service.is_healthy for service in services)
+        return all(proxier.is_healthy for proxier in proxiers)
 
     health = ServiceHealthServer(is_healthy, "::" if any(network.v6 for network in networks) else "0.0.0.0")
     for network in networks:
         routes = RouteTable(network.v6) if values["configure-pod-routes"] else None
-        held = LoadBalancerIPs(network.v6) if routes is not None else None
-        services.append(Proxier(informers, Nft(), routes, network, clock, pause, held, health))
+        lb_ips = LoadBalancerIPs(network.v6) if routes is not None else None
+        proxiers.append(Proxier(informers, Nft(), routes, network, clock, min_sync_period, lb_ips, health))
     if values["apiservers-file"]:
-        slices = informers.of("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice)
+        slices = informers.informer_for("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice)
         slices.add_handler(ApiServersFile(Path(values["apiservers-file"])))
     policies = [NetworkPolicyController(client, Nft(), network, clock) for network in networks]
     socket = values["network-policy-socket"]
-    guard = AntiSpoofingFilter(Nft(), networks[0].pod_bridge, {network.family for network in networks})
+    spoof_filter = AntiSpoofingFilter(Nft(), networks[0].pod_bridge, {network.family for network in networks})
 
     async def announce(pod: PodAddress) -> bool:
-        await guard.look()
-        return any(await asyncio.gather(*(one.announce(pod) for one in policies)))
+        await spoof_filter.sync()
+        return any(await asyncio.gather(*(config.announce(pod) for config in policies)))
 
     directory = values["http-proxy-dir"]
     http = (
-        create_http_proxy(Path(directory), client, informers, clock, any(one.v6 for one in networks))
+        create_http_proxy(Path(directory), client, informers, clock, any(config.v6 for config in networks))
         if directory
         else None
     )
-    parts: dict[str, Callable[[], Awaitable[None]]] = {"conntrack": partial(conntrack.enforce_sysctls, clock)}
-    for network, service, policy in zip(networks, services, policies, strict=True):
-        parts |= family_tasks(network.family, service, policy, informers)
+    tasks: dict[str, Callable[[], Awaitable[None]]] = {"conntrack": partial(conntrack.enforce_sysctls, clock)}
+    for network, proxier, policy in zip(networks, proxiers, policies, strict=True):
+        tasks |= family_tasks(network.family, proxier, policy, informers)
     if socket:
-        parts["pod announcements"] = partial(announcements.serve, Path(socket), announce)
-        parts["anti-spoofing"] = partial(guard.run, clock)
+        tasks["pod announcements"] = partial(announcements.serve, Path(socket), announce)
+        tasks["anti-spoofing"] = partial(spoof_filter.run, clock)
     if http is not None:
-        parts["Ingresses"] = partial(http.run, informers)
+        tasks["Ingresses"] = partial(http.run, informers)
     if values["secure-metrics-address"]:
-        parts["metrics"] = partial(serve_metrics, values, client, clock)
-    app = proxy_health(is_healthy, lambda: services[0].node_is_leaving, clock)
-    ports = [
-        await start_port(PROGRAM, "metrics-bind-address", values["metrics-bind-address"], proxy_metrics()),
-        await start_port(PROGRAM, "healthz-bind-address", values["healthz-bind-address"], app),
+        tasks["metrics"] = partial(serve_metrics, values, client, clock)
+    app = create_healthz_app(is_healthy, lambda: proxiers[0].is_node_terminating, clock)
+    servers = [
+        await start_http_server(PROGRAM, "metrics-bind-address", values["metrics-bind-address"], create_metrics_app()),
+        await start_http_server(PROGRAM, "healthz-bind-address", values["healthz-bind-address"], app),
     ]
     print(f"{PROGRAM}: ready on {values['healthz-bind-address']}", file=sys.stderr, flush=True)
     try:
-        await run_until(stop, informers.run(), *(restart_on_failure(work, name, clock) for name, work in parts.items()))
+        await run_until(stop, informers.run(), *(restart_on_failure(work, name, clock) for name, work in tasks.items()))
     finally:
         await health.stop()
-        await asyncio.gather(*(port.stop(0) for port in ports if port is not None))
+        await asyncio.gather(*(server.stop(0) for server in servers if server is not None))
         await client.close()
     return 0
 
 
 if __name__ == "__main__":
-    run_program(flags(), serve)
+    run_main(flags(), serve)

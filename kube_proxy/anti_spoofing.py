@@ -24,13 +24,13 @@ from kube_proxy.netlink_messages import (
     NETFILTER,
     Attributes,
     attribute,
-    attributes,
     connect,
     dump,
-    parts,
-    text,
+    iter_attributes,
+    parse_attributes,
+    string_attr,
 )
-from kube_proxy.nft import ELEMENTS, Nft, NftError
+from kube_proxy.nft import GET_SET_ELEMENTS, Nft, NftError
 from kube_proxy.rules import transaction
 from kube_proxy.rules.desired_table import ElementChange, TableChange
 
@@ -40,13 +40,13 @@ FAMILY, TABLE = "bridge", "pod-senders"
 RESYNC_SECONDS = 30.0
 DEVICES, MAC_ADDRESSES, ADDRESSES = "pods-devices", "pods-cards", "pods-addresses"
 #: The same addresses in two sets, since nft has no keyword for the target address of a neighbour advertisement.
-ADDRESSES_6, TARGETS = "pods-addresses-6", "pods-targets-6"
+ADDRESSES_6, ND_TARGETS = "pods-addresses-6", "pods-targets-6"
 SETS = {
     DEVICES: "{ type ifname ; }",
     MAC_ADDRESSES: "{ type ifname . ether_addr ; }",
     ADDRESSES: "{ type ifname . ipv4_addr ; }",
 }
-SETS_6 = dict.fromkeys((ADDRESSES_6, TARGETS), "{ type ifname . ipv6_addr ; }")
+SETS_6 = dict.fromkeys((ADDRESSES_6, ND_TARGETS), "{ type ifname . ipv6_addr ; }")
 RULES = (
     f"iifname != @{DEVICES} accept",
     f"iifname . ether saddr != @{MAC_ADDRESSES} drop",
@@ -57,46 +57,46 @@ RULES = (
 RULES_6 = (
     # Duplicate address detection uses the source address :: (RFC 4862).
     f"ether type ip6 ip6 saddr != :: iifname . ip6 saddr != @{ADDRESSES_6} drop",
-    f"icmpv6 type nd-neighbor-advert iifname . @th,64,128 != @{TARGETS} drop",
+    f"icmpv6 type nd-neighbor-advert iifname . @th,64,128 != @{ND_TARGETS} drop",
     "icmpv6 type { nd-router-advert, nd-redirect } drop",
 )
-_NEIGHBOURS = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"
-BETWEEN_6 = (_NEIGHBOURS, "ip6 saddr fe80::/10 drop", "ip6 daddr fe80::/10 drop")
-BETWEEN = (f"iifname @{DEVICES} ether type ip6 drop",)
+_ALLOW_NDP = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"
+FORWARD_RULES_6 = (_ALLOW_NDP, "ip6 saddr fe80::/10 drop", "ip6 daddr fe80::/10 drop")
+FORWARD_RULES = (f"iifname @{DEVICES} ether type ip6 drop",)
 
 
 def table_script(v6: bool) -> str:
     """Returns the nft script that creates the anti-spoofing table. `v6`: pods have IPv6 addresses."""
     lines = [f"add table {FAMILY} {TABLE}"]
-    kinds = SETS | SETS_6 | {TARGETS: "{ typeof iifname . @th,64,128 ; }"} if v6 else SETS
-    lines += [f"add set {FAMILY} {TABLE} {name} {kind}" for name, kind in kinds.items()]
-    from_pods, between = (RULES + RULES_6, BETWEEN_6) if v6 else (RULES, BETWEEN)
-    for name, hook, rules in (("from-pods", "prerouting", from_pods), ("between-pods", "forward", between)):
+    sets = SETS | SETS_6 | {ND_TARGETS: "{ typeof iifname . @th,64,128 ; }"} if v6 else SETS
+    lines += [f"add set {FAMILY} {TABLE} {name} {set_type}" for name, set_type in sets.items()]
+    from_pods, forward = (RULES + RULES_6, FORWARD_RULES_6) if v6 else (RULES, FORWARD_RULES)
+    for name, hook, rules in (("from-pods", "prerouting", from_pods), ("between-pods", "forward", forward)):
         chain = f"{FAMILY} {TABLE} {name}"
         lines += [f"add chain {chain} {{ type filter hook {hook} priority -300 ; }}", f"flush chain {chain}"]
         lines += [f"add rule {chain} {rule}" for rule in rules]
     return "\n".join([*lines, ""])
 
 
-REMOVE = f"add table {FAMILY} {TABLE}\ndelete table {FAMILY} {TABLE}\n"
+DELETE_TABLE_SCRIPT = f"add table {FAMILY} {TABLE}\ndelete table {FAMILY} {TABLE}\n"
 
 #: rtnetlink message types and attributes.
-_GET_LINKS, _GET_ADDRESSES = 18, 22
-_HARDWARE, _NAME, _OTHER_END, _MASTER, _NAMESPACE, _LINKS_OF = 1, 3, 5, 10, 37, 46
-_ADDRESS, _LOCAL, _ADDRESSES_OF = 1, 2, 10
+_RTM_GETLINK, _RTM_GETADDR = 18, 22
+_IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_LINK, _IFLA_MASTER, _IFLA_LINK_NETNSID, _IFLA_TARGET_NETNSID = 1, 3, 5, 10, 37, 46
+_IFA_ADDRESS, _IFA_LOCAL, _IFA_TARGET_NETNSID = 1, 2, 10
 _SOL_NETLINK, _STRICT = 270, 12  # NETLINK_GET_STRICT_CHK
 
 
 class AntiSpoofingFilter:
-    def __init__(self, kernel: Nft, bridge: str, families: Set[str]) -> None:
+    def __init__(self, nft: Nft, bridge: str, families: Set[str]) -> None:
         """`families` are the pods' IP families as nft names them: `ip`, `ip6`."""
-        self._kernel = kernel
+        self._nft = nft
         self._bridge = bridge
         self._families = families
-        self._words = table_script("ip6" in families)
+        self._script = table_script("ip6" in families)
         self._sets = SETS | SETS_6 if "ip6" in families else SETS
         self._lock = asyncio.Lock()
-        self._trouble = ""
+        self._last_error = ""
 
     async def run(self, clock: Clock) -> None:
         """Resyncs periodically until cancelled, since pods exit and other software may delete the table."""
@@ -105,86 +105,87 @@ class AntiSpoofingFilter:
             group.create_task(watch_chain(TABLE, "from-pods", flushed.set))
             while True:
                 flushed.clear()
-                await self.look()
+                await self.sync()
                 await wait_at_most(RESYNC_SECONDS, flushed, clock)
 
-    async def look(self) -> None:
+    async def sync(self) -> None:
         """Adds the bridge's new devices, and removes those that are gone."""
         async with self._lock:
             try:
-                if not await self._kernel.has_table(FAMILY, TABLE):
-                    await self._kernel.apply(self._words)
+                if not await self._nft.has_table(FAMILY, TABLE):
+                    await self._nft.apply(self._script)
                 try:
-                    script = await asyncio.to_thread(self._compare)
+                    script = await asyncio.to_thread(self._sync_sets)
                 except FileNotFoundError:
-                    await self._kernel.apply(self._words)
-                    script = await asyncio.to_thread(self._compare)
+                    await self._nft.apply(self._script)
+                    script = await asyncio.to_thread(self._sync_sets)
                 if script:
-                    await self._kernel.apply(script)
-                self._trouble = ""
+                    await self._nft.apply(script)
+                self._last_error = ""
             except (NftError, OSError) as error:
-                if str(error) != self._trouble:
+                if str(error) != self._last_error:
                     log.error("failed to sync anti-spoofing rules; pods can spoof addresses: %s", error)
-                self._trouble = str(error)
+                self._last_error = str(error)
 
-    def _compare(self) -> str:
+    def _sync_sets(self) -> str:
         """Returns the nft script that updates the sets, or "" if they are current."""
-        with connect(NETFILTER) as kernel:
-            present = {name: set(_elements(kernel, name)) for name in self._sets}
-        with connect(socket.NETLINK_ROUTE) as kernel:
-            kernel.setsockopt(_SOL_NETLINK, _STRICT, 1)  # otherwise the kernel ignores the target namespace
-            devices = dict(_devices(kernel, self._bridge))
+        with connect(NETFILTER) as sock:
+            current = {name: set(_list_set_elements(sock, name)) for name in self._sets}
+        with connect(socket.NETLINK_ROUTE) as sock:
+            sock.setsockopt(_SOL_NETLINK, _STRICT, 1)  # otherwise the kernel ignores the target namespace
+            devices = dict(_bridge_ports(sock, self._bridge))
             added: dict[str, set[str]] = {name: set() for name in self._sets}
-            for name in devices.keys() - present[DEVICES]:
-                macs, addresses = _veth_peer_addresses(kernel, devices[name])
-                families = {"ip6" if ":" in one else "ip" for one in addresses if one[:4] != "fe80"}
+            for name in devices.keys() - current[DEVICES]:
+                macs, addresses = _veth_peer_addresses(sock, devices[name])
+                families = {"ip6" if ":" in address else "ip" for address in addresses if address[:4] != "fe80"}
                 if self._families <= families:  # otherwise CNI is not ready
                     added[DEVICES].add(name)
-                    added[MAC_ADDRESSES] |= {f"{name} . {one}" for one in macs}
-                    for one in addresses:
-                        for kind in (ADDRESSES_6, TARGETS) if ":" in one else (ADDRESSES,):
-                            added.get(kind, set()).add(f"{name} . {one}")
+                    added[MAC_ADDRESSES] |= {f"{name} . {mac}" for mac in macs}
+                    for address in addresses:
+                        for kind in (ADDRESSES_6, ND_TARGETS) if ":" in address else (ADDRESSES,):
+                            added.get(kind, set()).add(f"{name} . {address}")
         # A dump may miss a device while others are added or removed.
-        ended = {name for name in present[DEVICES] - devices.keys() if not _index(name)}
+        removed_devices = {name for name in current[DEVICES] - devices.keys() if not _interface_index(name)}
         changes = []
         for name, kind in self._sets.items():
-            gone = tuple(one for one in present[name] if one.partition(" ")[0] in ended)
-            if gone or added[name]:
-                removed = tuple(_nft_syntax(name, element) for element in gone)
+            stale = tuple(element for element in current[name] if element.partition(" ")[0] in removed_devices)
+            if stale or added[name]:
+                removed = tuple(_nft_syntax(name, element) for element in stale)
                 new = {_nft_syntax(name, element): "" for element in added[name]}
                 changes.append(ElementChange(name, f"set {name} {kind}", removed, new))
         change = TableChange({}, {}, (), tuple(changes), (), ())
-        return "".join(f"{line}\n" for line in transaction.steps(change, f"{FAMILY} {TABLE}"))
+        return "".join(f"{line}\n" for line in transaction.change_commands(change, f"{FAMILY} {TABLE}"))
 
 
 def _nft_syntax(set_name: str, element: str) -> str:
     """Quotes an element's interface name, which may be a keyword of nft. Raw payloads are written as integers."""
     interface, separator, address = element.partition(" . ")
-    return f'"{interface}"{separator}{hex(int(ip_address(address))) if set_name == TARGETS else address}'
+    return f'"{interface}"{separator}{hex(int(ip_address(address))) if set_name == ND_TARGETS else address}'
 
 
-def _elements(kernel: socket.socket, name: str) -> Iterator[str]:
+def _list_set_elements(sock: socket.socket, name: str) -> Iterator[str]:
     """Yields a set's elements in nft syntax. Raises FileNotFoundError if the set does not exist."""
-    head = struct.pack("!BBH", FAMILIES[FAMILY], 0, 0)
-    for _, response in dump(kernel, ELEMENTS, head, text(1, TABLE) + text(2, name)):
-        for _, element in attributes(response.get(3, b"")):
-            key = parts(parts(element)[1])[1]
-            device, rest = key[:16].rstrip(b"\0").decode(), key[16:]
+    header = struct.pack("!BBH", FAMILIES[FAMILY], 0, 0)
+    for _, response in dump(sock, GET_SET_ELEMENTS, header, string_attr(1, TABLE) + string_attr(2, name)):
+        for _, element in iter_attributes(response.get(3, b"")):
+            key = parse_attributes(parse_attributes(element)[1])[1]
+            device = key[:16].rstrip(b"\0").decode()
+            rest = key[16:]
             if name == MAC_ADDRESSES:
                 yield f"{device} . {rest[:6].hex(':')}"
             else:
                 yield f"{device} . {ip_address(rest)}" if rest else device
 
 
-def _devices(kernel: socket.socket, bridge: str) -> Iterator[tuple[str, Attributes]]:
-    master = _index(bridge)  # the bridge is created with the first pod
-    wanted = attribute(_MASTER, struct.pack("=I", master))
-    for _, link in dump(kernel, _GET_LINKS, bytes(16), wanted) if master else ():
-        if b'"' not in link[_NAME]:  # nft cannot quote such a name, and CNI never chooses one
-            yield link[_NAME].rstrip(b"\0").decode(), link
+def _bridge_ports(sock: socket.socket, bridge: str) -> Iterator[tuple[str, Attributes]]:
+    bridge_index = _interface_index(bridge)  # the bridge is created with the first pod
+    link_filter = attribute(_IFLA_MASTER, struct.pack("=I", bridge_index))
+    for _, link in dump(sock, _RTM_GETLINK, bytes(16), link_filter) if bridge_index else ():
+        if b'"' not in link[_IFLA_IFNAME]:  # nft cannot quote such a name, and CNI never chooses one
+            yield link[_IFLA_IFNAME].rstrip(b"\0").decode(), link
 
 
-def _index(device: str) -> int:
+def _interface_index(device: str) -> int:
     """Returns an interface's index, or 0 if it does not exist."""
     try:
         return socket.if_nametoindex(device)
@@ -192,18 +193,23 @@ def _index(device: str) -> int:
         return 0
 
 
-def _veth_peer_addresses(kernel: socket.socket, device: Attributes) -> tuple[list[str], list[str]]:
+def _veth_peer_addresses(sock: socket.socket, device: Attributes) -> tuple[list[str], list[str]]:
     """Returns the MAC and IP addresses of the pod's end of a veth pair."""
-    if _NAMESPACE not in device or _OTHER_END not in device:
+    if _IFLA_LINK_NETNSID not in device or _IFLA_LINK not in device:
         return [], []
-    space, index = device[_NAMESPACE], device[_OTHER_END]
-    links = dump(kernel, _GET_LINKS, bytes(16), attribute(_LINKS_OF, space))
+    netns_id = device[_IFLA_LINK_NETNSID]
+    index = device[_IFLA_LINK]
+    links = dump(sock, _RTM_GETLINK, bytes(16), attribute(_IFLA_TARGET_NETNSID, netns_id))
     try:
-        macs = [link[_HARDWARE].hex(":") for head, link in links if head[4:8] == index]
-        found = list(dump(kernel, _GET_ADDRESSES, bytes(8), attribute(_ADDRESSES_OF, space)))
+        macs = [link[_IFLA_ADDRESS].hex(":") for header, link in links if header[4:8] == index]
+        entries = list(dump(sock, _RTM_GETADDR, bytes(8), attribute(_IFA_TARGET_NETNSID, netns_id)))
     except OSError as error:
         if error.errno != errno.EINVAL:
             raise
         return [], []  # the pod has just ended, and its namespace with it
     # Only IPv4 addresses have IFA_LOCAL, which takes precedence.
-    return macs, [str(ip_address(one.get(_LOCAL) or one[_ADDRESS])) for head, one in found if head[4:8] == index]
+    return macs, [
+        str(ip_address(attrs.get(_IFA_LOCAL) or attrs[_IFA_ADDRESS]))
+        for header, attrs in entries
+        if header[4:8] == index
+    ]

@@ -5,18 +5,18 @@ The proxy watches all EndpointSlices anyway; that of the Service default/kuberne
 
 from pathlib import Path
 
-from component_base.hosts import authority
+from component_base.hosts import join_host_port
 from component_base.pki import write_file
 from kube_proxy.views import EndpointSlice
 
 NAMESPACE, NAME = "default", "kubernetes"
 
 
-def urls(found: EndpointSlice) -> list[str]:
+def apiserver_urls(endpoint_slice: EndpointSlice) -> list[str]:
     """https://ADDRESS:PORT of each apiserver, in a fixed order."""
-    ports = [port.port for port in found.ports or () if port.name == "https" and port.port]
-    addresses = sorted({address for one in found.endpoints or () for address in one.addresses})
-    return [f"https://{authority(address, port)}" for address in addresses for port in ports]
+    ports = [port.port for port in endpoint_slice.ports or () if port.name == "https" and port.port]
+    addresses = sorted({address for endpoint in endpoint_slice.endpoints or () for address in endpoint.addresses})
+    return [f"https://{join_host_port(address, port)}" for address in addresses for port in ports]
 
 
 class ApiServersFile:
@@ -31,8 +31,8 @@ class ApiServersFile:
     def __call__(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
         if new is None or (new.metadata.namespace, new.metadata.name) != (NAMESPACE, NAME):
             return
-        found = urls(new)
-        if not found or found == self._written:
+        current = apiserver_urls(new)
+        if not current or current == self._written:
             return  # An empty list would help nobody: keep the last one.
-        write_file(self._path, "".join(f"{url}\n" for url in found).encode(), 0o644)
-        self._written = found
+        write_file(self._path, "".join(f"{url}\n" for url in current).encode(), 0o644)
+        self._written = current

@@ -12,7 +12,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from component_base.clock import Clock
-from kube_proxy.netlink_messages import NETFILTER, REQUEST, attribute, connect, dump, message, nested, parts
+from kube_proxy.netlink_messages import (
+    NETFILTER,
+    REQUEST,
+    attribute,
+    connect,
+    dump,
+    encode_message,
+    nested,
+    parse_attributes,
+)
 from kube_proxy.rules.service_map import ServicePort
 
 log = logging.getLogger(__name__)
@@ -27,11 +36,11 @@ _ORIGINAL, _REPLY, _FILTER = 1, 2, 25  # CTA_TUPLE_ORIG, CTA_TUPLE_REPLY, CTA_FI
 _ADDRESSES, _PORTS = 1, 2  # CTA_TUPLE_IP, CTA_TUPLE_PROTO
 _PROTOCOL = 1  # CTA_PROTO_NUM, whose bit in a filter is 1 << 3
 #: Sources have an odd number and destinations the next one, for both families.
-_SOURCES, _TARGETS, _SOURCE_PORT, _TARGET_PORT = (1, 3), (2, 4), 2, 3
+_SOURCES, _DESTINATIONS, _SOURCE_PORT, _DESTINATION_PORT = (1, 3), (2, 4), 2, 3
 #: Flows deleted per netlink send.
 _BATCH_SIZE = 200
 
-SETTINGS = {
+SYSCTL_MINIMUMS = {
     "max": min(max(1 << 17, (os.cpu_count() or 1) << 15), 1 << 20),  # connections
     "tcp_timeout_close_wait": 3600,  # seconds during which a server may still respond on a half-closed connection
     # Packets outside of the window are translated, too. Otherwise they would arrive with the endpoint's address instead
@@ -40,14 +49,14 @@ SETTINGS = {
 }
 
 
-async def enforce_sysctls(clock: Clock, folder: Path = Path("/proc/sys/net/netfilter")) -> None:
+async def enforce_sysctls(clock: Clock, directory: Path = Path("/proc/sys/net/netfilter")) -> None:
     """Periodically raises conntrack sysctls that are below `SYSCTL_MINIMUMS`, until cancelled.
 
     They appear with the first rules, and are read-only in some containers.
     """
     while True:
-        for name, value in SETTINGS.items():
-            file = folder / f"nf_conntrack_{name}"
+        for name, value in SYSCTL_MINIMUMS.items():
+            file = directory / f"nf_conntrack_{name}"
             try:
                 if int(file.read_text()) < value:
                     file.write_text(str(value))
@@ -58,14 +67,19 @@ async def enforce_sysctls(clock: Clock, folder: Path = Path("/proc/sys/net/netfi
 
 def changed_frontends(old: Iterable[ServicePort], new: Iterable[ServicePort]) -> Frontends:
     """Returns the UDP Service addresses affected by a change from `old` to `new`, each with its serving endpoints."""
-    found: dict[AddressPort, frozenset[AddressPort]] = {
-        front: frozenset() for service in old if service.protocol == "udp" for front in _fronts(service)
+    frontends: dict[AddressPort, frozenset[AddressPort]] = {
+        frontend: frozenset()
+        for service in old
+        if service.protocol == "udp"
+        for frontend in _service_frontends(service)
     }
     for service in new:
         if service.protocol == "udp":
-            serving = frozenset((packed(one.ip), one.port) for one in service.endpoints if one.serving)
-            found |= dict.fromkeys(_fronts(service), serving)
-    return found
+            serving = frozenset(
+                (packed(endpoint.ip), endpoint.port) for endpoint in service.endpoints if endpoint.serving
+            )
+            frontends |= dict.fromkeys(_service_frontends(service), serving)
+    return frontends
 
 
 def packed(address: str) -> bytes:
@@ -73,47 +87,47 @@ def packed(address: str) -> bytes:
     return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
 
 
-def _fronts(service: ServicePort) -> Iterator[AddressPort]:
+def _service_frontends(service: ServicePort) -> Iterator[AddressPort]:
     for address in (service.cluster_ip, *service.external_ips, *service.load_balancer_ips):
         yield packed(address), service.port
     if service.node_port:
         yield b"", service.node_port
 
 
-def clear_stale_entries(fronts: Frontends, v6: bool = False) -> int:
+def clear_stale_entries(frontends: Frontends, v6: bool = False) -> int:
     """Deletes UDP conntrack entries from these Service addresses to stale endpoints, and returns the count. Takes a
     second per 100,000 flows. Logs errors.
     """
-    head = struct.pack("!BBH", socket.AF_INET6 if v6 else socket.AF_INET, 0, 0)
+    header = struct.pack("!BBH", socket.AF_INET6 if v6 else socket.AF_INET, 0, 0)
     only_udp = nested(_ORIGINAL, nested(_PORTS, attribute(_PROTOCOL, bytes([socket.IPPROTO_UDP]))))
     only_udp += nested(_FILTER, attribute(1, struct.pack("=I", 1 << 3)))  # older kernels ignore it
     try:
-        with connect(NETFILTER) as kernel:
-            stale = [flow for _, flow in dump(kernel, _GET, head, only_udp) if _is_stale(flow, fronts)]
+        with connect(NETFILTER) as sock:
+            stale = [flow for _, flow in dump(sock, _GET, header, only_udp) if _is_stale(flow, frontends)]
             for start in range(0, len(stale), _BATCH_SIZE):
                 flows = (attribute(0x8000 | _ORIGINAL, flow[_ORIGINAL]) for flow in stale[start : start + _BATCH_SIZE])
-                kernel.send(b"".join(message(_DELETE, REQUEST, head + flow) for flow in flows))
+                sock.send(b"".join(encode_message(_DELETE, REQUEST, header + flow) for flow in flows))
     except OSError as error:
         log.warning("failed to clear stale UDP conntrack entries: %s", error)
         return 0
     return len(stale)
 
 
-def _is_stale(flow: Mapping[int, bytes], fronts: Frontends) -> bool:
-    sent = parts(flow[_ORIGINAL])
-    ports = parts(sent[_PORTS])
+def _is_stale(flow: Mapping[int, bytes], frontends: Frontends) -> bool:
+    original = parse_attributes(flow[_ORIGINAL])
+    ports = parse_attributes(original[_PORTS])
     if ports[_PROTOCOL] != bytes([socket.IPPROTO_UDP]):
         return False
-    target = _one(sent[_ADDRESSES], _TARGETS), int.from_bytes(ports[_TARGET_PORT])
-    allowed = fronts.get(target, fronts.get((b"", target[1])))
+    destination = _tuple_address(original[_ADDRESSES], _DESTINATIONS), int.from_bytes(ports[_DESTINATION_PORT])
+    allowed = frontends.get(destination, frontends.get((b"", destination[1])))
     if allowed is None:
         return False
-    answers = parts(flow[_REPLY])
-    source = _one(answers[_ADDRESSES], _SOURCES), int.from_bytes(parts(answers[_PORTS])[_SOURCE_PORT])
+    reply = parse_attributes(flow[_REPLY])
+    source = _tuple_address(reply[_ADDRESSES], _SOURCES), int.from_bytes(parse_attributes(reply[_PORTS])[_SOURCE_PORT])
     # For a removed Service, keep the flows that were never DNATed: they do not belong to it.
-    return source not in (allowed or {target})
+    return source not in (allowed or {destination})
 
 
-def _one(addresses: bytes, kinds: tuple[int, int]) -> bytes:
-    found = parts(addresses)
-    return next(found[kind] for kind in kinds if kind in found)
+def _tuple_address(addresses: bytes, attribute_types: tuple[int, int]) -> bytes:
+    attrs = parse_attributes(addresses)
+    return next(attrs[attribute_type] for attribute_type in attribute_types if attribute_type in attrs)

@@ -4,24 +4,24 @@ import contextlib
 import os
 from pathlib import Path
 
-from component_base.processes import server_of, start_ticks
+from component_base.processes import start_ticks, unix_listener_pid
 
 #: Marks our routes and IPv6 addresses in the kernel: a number above RTPROT_STATIC that nobody else uses.
-PROTOCOL = 157
+ROUTE_PROTOCOL = 157
 
 #: The file in `--http-proxy-dir` with HAProxy's PID and its `component_base.processes.start_ticks`.
 HTTP_PROXY_PID = "pid"
 #: HAProxy's Runtime API socket, in the same directory.
-SOCKET = "admin.sock"
+ADMIN_SOCKET = "admin.sock"
 
 
-def http_proxy_pid(folder: Path) -> int:
+def http_proxy_pid(directory: Path) -> int:
     """Returns the PID of the HAProxy that uses this directory, or 0 if none is running."""
     with contextlib.suppress(OSError, ValueError):
-        pid, began = (folder / HTTP_PROXY_PID).read_text().split()
-        if start_ticks(int(pid)) == began:
+        pid, start_time = (directory / HTTP_PROXY_PID).read_text().split()
+        if start_ticks(int(pid)) == start_time:
             return int(pid)
     with contextlib.suppress(OSError):  # no PID file if kube-proxy died early; the master is the session leader
-        if (server := server_of(str(folder / SOCKET))) and start_ticks(master := os.getsid(server)):
+        if (server := unix_listener_pid(str(directory / ADMIN_SOCKET))) and start_ticks(master := os.getsid(server)):
             return master
     return 0

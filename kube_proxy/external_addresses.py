@@ -11,9 +11,9 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from ipaddress import ip_address
 
-from component_base.hosts import has_address
-from component_base.listeners import ANY, sockets
-from kube_proxy.intervals import span
+from component_base.hosts import is_local_ip
+from component_base.listeners import WILDCARD_ADDRESSES, listening_sockets
+from kube_proxy.intervals import cidr_span
 from kube_proxy.rules.service_map import ServicePort
 
 
@@ -25,19 +25,19 @@ class ReservedAddresses:
     """
 
     #: The addresses that belong to Services and pods, as CIDRs.
-    ranges: tuple[str, ...]
+    cidrs: tuple[str, ...]
     #: The addresses of all other nodes.
-    elsewhere: frozenset[str]
+    other_node_ips: frozenset[str]
 
-    def usable(self, port: ServicePort) -> ServicePort:
+    def filter_port(self, port: ServicePort) -> ServicePort:
         """Returns the Service port without its reserved external and load balancer IPs."""
         if not (port.external_ips or port.load_balancer_ips):
             return port
-        free = (one for one in self._free(port.external_ips) if one not in self.elsewhere)
-        chosen = tuple(one for one in free if not self._is_used(port.protocol, one, port.port))
-        return replace(port, external_ips=chosen, load_balancer_ips=tuple(self._free(port.load_balancer_ips)))
+        unreserved = (ip for ip in self._outside_cidrs(port.external_ips) if ip not in self.other_node_ips)
+        allowed = tuple(ip for ip in unreserved if not self._has_local_listener(port.protocol, ip, port.port))
+        return replace(port, external_ips=allowed, load_balancer_ips=tuple(self._outside_cidrs(port.load_balancer_ips)))
 
-    def _free(self, addresses: Iterable[str]) -> Iterable[str]:
+    def _outside_cidrs(self, addresses: Iterable[str]) -> Iterable[str]:
         for address in addresses:
             number = int(ip_address(address))
             if not any(first <= number <= last for first, last in self._spans[":" in address]):
@@ -45,13 +45,15 @@ class ReservedAddresses:
 
     @cached_property
     def _spans(self) -> list[list[tuple[int, int]]]:
-        return [[found for one in self.ranges if (found := span(one, v6))] for v6 in (False, True)]
+        return [[bounds for cidr in self.cidrs if (bounds := cidr_span(cidr, v6))] for v6 in (False, True)]
 
-    def _is_used(self, protocol: str, address: str, port: int) -> bool:
+    def _has_local_listener(self, protocol: str, address: str, port: int) -> bool:
         """Returns whether a local process listens on this port, and the address belongs to this node."""
         listening = self._listening
-        return any((protocol, one, port) in listening for one in (address, *ANY)) and has_address(address)
+        return any((protocol, ip, port) in listening for ip in (address, *WILDCARD_ADDRESSES)) and is_local_ip(address)
 
     @cached_property
     def _listening(self) -> set[tuple[str, str, int]]:
-        return {(protocol, address, port) for protocol in ("tcp", "udp") for address, port, _ in sockets(protocol)}
+        return {
+            (protocol, address, port) for protocol in ("tcp", "udp") for address, port, _ in listening_sockets(protocol)
+        }

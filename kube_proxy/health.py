@@ -10,32 +10,32 @@ from apimachinery.timestamps import format_micro
 from component_base import metrics, sli_metrics
 from component_base.clock import Clock
 from kube_proxy.rules.service_map import ServicePort
-from serving.http_server import App, HttpServer, small_app
+from serving.http_server import App, HttpServer, simple_app
 
 log = logging.getLogger(__name__)
 
 
-def proxy_health(is_healthy: Callable[[], bool], node_is_leaving: Callable[[], bool], clock: Clock) -> App:
+def create_healthz_app(is_healthy: Callable[[], bool], is_node_terminating: Callable[[], bool], clock: Clock) -> App:
     """Returns the app for kube-proxy's `/healthz` and `/livez`. Only `/healthz` also fails while the node is being
     deleted (KEP-3836).
     """
     updated = clock.now()
 
-    def answer(path: str, _client: str) -> tuple[int, bytes, str]:
+    def handle(path: str, _client: str) -> tuple[int, bytes, str]:
         nonlocal updated
         if path not in ("/healthz", "/livez"):
             return 404, b"404 page not found\n", "text/plain"
-        now, healthy, eligible = clock.now(), is_healthy(), not node_is_leaving()
+        now, healthy, eligible = clock.now(), is_healthy(), not is_node_terminating()
         updated = now if healthy else updated
         times = {"lastUpdated": format_micro(updated), "currentTime": format_micro(now)}
         body = json.dumps({**times, "nodeEligible": eligible, "healthy": healthy}).encode()
         return (200 if healthy and (eligible or path == "/livez") else 503), body, "application/json"
 
-    return small_app(answer)
+    return simple_app(handle)
 
 
-def proxy_metrics() -> App:
-    def answer(path: str, _client: str) -> tuple[int, bytes, str]:
+def create_metrics_app() -> App:
+    def handle(path: str, _client: str) -> tuple[int, bytes, str]:
         if path == "/metrics":
             return 200, metrics.exposition(), metrics.CONTENT_TYPE
         if path == "/metrics/slis":
@@ -43,11 +43,11 @@ def proxy_metrics() -> App:
         if path == "/proxyMode":
             return 200, b"nftables", "text/plain"
         if path == "/healthz":
-            sli_metrics.note("healthz", "ping", True)
+            sli_metrics.record_health_check("healthz", "ping", True)
             return 200, b"ok", "text/plain"
         return 404, b"404 page not found\n", "text/plain"
 
-    return small_app(answer)
+    return simple_app(handle)
 
 
 class ServiceHealthServer:
@@ -57,38 +57,38 @@ class ServiceHealthServer:
         self._is_healthy = is_healthy
         self._address = address
         self._servers: dict[int, HttpServer] = {}
-        self._turn = asyncio.Lock()
-        self._refused: set[int] = set()
+        self._lock = asyncio.Lock()
+        self._failed_ports: set[int] = set()
         #: By IP family: port -> namespace, name, addresses of local endpoints that are ready.
-        self._local: dict[bool, dict[int, tuple[str, str, set[str]]]] = {}
+        self._local_endpoints: dict[bool, dict[int, tuple[str, str, set[str]]]] = {}
 
     async def update(self, services: Iterable[ServicePort], v6: bool = False) -> None:
         """Starts and stops health check listeners to match `services`, the full list for one IP family."""
-        own: dict[int, tuple[str, str, set[str]]] = {}
+        by_port: dict[int, tuple[str, str, set[str]]] = {}
         for service in services:
             if port := service.health_check_node_port:
-                of_all_ports = own.setdefault(port, (service.namespace, service.name, set()))[2]
-                of_all_ports.update(e.ip for e in service.endpoints if e.is_local and e.ready)
-        self._local[v6] = own
-        async with self._turn:  # both IP families update the listeners
-            wanted = self._local.get(False, {}) | self._local.get(True, {})
-            for port in self._servers.keys() - wanted.keys():
+                ready_ips = by_port.setdefault(port, (service.namespace, service.name, set()))[2]
+                ready_ips.update(e.ip for e in service.endpoints if e.is_local and e.ready)
+        self._local_endpoints[v6] = by_port
+        async with self._lock:  # both IP families update the listeners
+            desired = self._local_endpoints.get(False, {}) | self._local_endpoints.get(True, {})
+            for port in self._servers.keys() - desired.keys():
                 await self._servers.pop(port).stop(0)
-            for port in wanted.keys() - self._servers.keys():
-                server = HttpServer(small_app(partial(self._answer, port)), self._address, port)
+            for port in desired.keys() - self._servers.keys():
+                server = HttpServer(simple_app(partial(self._handle, port)), self._address, port)
                 try:
                     await server.start()
                 except OSError as error:
-                    if port not in self._refused:
-                        log.warning("cannot serve healthCheckNodePort of %s/%s: %s", *wanted[port][:2], error.strerror)
-                    self._refused.add(port)
+                    if port not in self._failed_ports:
+                        log.warning("cannot serve healthCheckNodePort of %s/%s: %s", *desired[port][:2], error.strerror)
+                    self._failed_ports.add(port)
                     continue
-                self._refused.discard(port)
+                self._failed_ports.discard(port)
                 self._servers[port] = server
 
-    def _answer(self, port: int, _path: str, _client: str) -> tuple[int, bytes, str, tuple[bytes, bytes]]:
-        found = [own[port] for own in self._local.values() if port in own]
-        namespace, name, local = max(found, key=lambda one: len(one[2]), default=("", "", ()))
+    def _handle(self, port: int, _path: str, _client: str) -> tuple[int, bytes, str, tuple[bytes, bytes]]:
+        entries = [by_port[port] for by_port in self._local_endpoints.values() if port in by_port]
+        namespace, name, local = max(entries, key=lambda entry: len(entry[2]), default=("", "", ()))
         healthy = self._is_healthy()
         service = {"namespace": namespace, "name": name}
         body = {"service": service, "localEndpoints": len(local), "serviceProxyHealthy": healthy}

@@ -6,27 +6,28 @@ from collections.abc import Iterable
 Span = tuple[int, int]
 
 
-def joined(spans: Iterable[Span]) -> list[Span]:
+def merge_intervals(spans: Iterable[Span]) -> list[Span]:
     """Sorts intervals and merges those that overlap or touch."""
-    found: list[Span] = []
+    merged: list[Span] = []
     for first, last in sorted(spans):
-        if found and first <= found[-1][1] + 1:
-            found[-1] = (found[-1][0], max(found[-1][1], last))
+        if merged and first <= merged[-1][1] + 1:
+            merged[-1] = (merged[-1][0], max(merged[-1][1], last))
         else:
-            found.append((first, last))
-    return found
+            merged.append((first, last))
+    return merged
 
 
-def without(span: Span, exceptions: Iterable[Span]) -> list[Span]:
-    left, (start, end) = [], span
-    for first, last in joined(exceptions):
+def subtract_intervals(span: Span, exceptions: Iterable[Span]) -> list[Span]:
+    remaining = []
+    (start, end) = span
+    for first, last in merge_intervals(exceptions):
         if start < first and start <= end:
-            left.append((start, min(end, first - 1)))
+            remaining.append((start, min(end, first - 1)))
         start = max(start, last + 1)
-    return [*left, (start, end)] if start <= end else left
+    return [*remaining, (start, end)] if start <= end else remaining
 
 
-def span(cidr: str, v6: bool) -> Span | None:
+def cidr_span(cidr: str, v6: bool) -> Span | None:
     """Returns a CIDR's first and last IP as integers. None for the other IP family, or an invalid CIDR that only older
     apiservers accepted.
     """

@@ -13,14 +13,14 @@ from collections.abc import Collection, Iterable, Iterator
 from ipaddress import ip_address, ip_network
 from typing import Any
 
-from component_base.arp import ETHERNET, announcement
-from kube_proxy.entry import PROTOCOL
+from component_base.arp import ETHERNET, build_gratuitous_arp
+from kube_proxy.entry import ROUTE_PROTOCOL
 from kube_proxy.views import Service
 
 log = logging.getLogger(__name__)
 
 #: Marks our IPv4 addresses.
-HELD_LABEL = "lo:skiff"
+ADDRESS_LABEL = "lo:skiff"
 _IFF_UP = 0x1
 #: From linux/if_addr.h.
 _IFA_F_NODAD, _FOREVER = 0x02, 0xFFFFFFFF
@@ -28,9 +28,11 @@ _IFA_F_NODAD, _FOREVER = 0x02, 0xFFFFFFFF
 
 def desired_ips(services: Iterable[Service], node: str, v6: bool) -> frozenset[str]:
     """Returns the load balancer IPs of one family that are assigned to this node."""
-    ours = (service for service in services if service.metadata.annotations.home == node)
-    mark = ":" if v6 else "."  # some have a host name instead
-    return frozenset(one.ip for service in ours for one in service.status.loadBalancer.ingress if mark in one.ip)
+    assigned = (service for service in services if service.metadata.annotations.announcing_node == node)
+    separator = ":" if v6 else "."  # some have a host name instead
+    return frozenset(
+        entry.ip for service in assigned for entry in service.status.loadBalancer.ingress if separator in entry.ip
+    )
 
 
 class LoadBalancerIPs:
@@ -53,49 +55,49 @@ class LoadBalancerIPs:
 
         self._announced.intersection_update(addresses)
         try:
-            with IPRoute() as kernel:
-                present = {
-                    str(one.get_attr("IFA_ADDRESS")): one["index"]
-                    for one in kernel.get_addr(family=self._family)
-                    if one.get_attr("IFA_LABEL") == HELD_LABEL or one.get_attr("IFA_PROTO") == PROTOCOL
+            with IPRoute() as iproute:
+                current = {
+                    str(addr.get_attr("IFA_ADDRESS")): addr["index"]
+                    for addr in iproute.get_addr(family=self._family)
+                    if addr.get_attr("IFA_LABEL") == ADDRESS_LABEL or addr.get_attr("IFA_PROTO") == ROUTE_PROTOCOL
                 }
-                for address in present.keys() - set(addresses):
-                    kernel.addr("delete", index=present[address], address=address, prefixlen=self._length)
-                for address in sorted(set(addresses) - present.keys()):
-                    index = kernel.link_lookup(ifname="lo")[0]
-                    more: dict[str, Any] = {"label": HELD_LABEL}
+                for address in current.keys() - set(addresses):
+                    iproute.addr("delete", index=current[address], address=address, prefixlen=self._length)
+                for address in sorted(set(addresses) - current.keys()):
+                    index = iproute.link_lookup(ifname="lo")[0]
+                    options: dict[str, Any] = {"label": ADDRESS_LABEL}
                     if self._family == socket.AF_INET6:
-                        index = next((link["index"] for link in self._links(kernel, address)), index)
-                        more = {"proto": PROTOCOL, "flags": _IFA_F_NODAD, "preferred": 0, "valid": _FOREVER}
+                        index = next((link["index"] for link in self._links_for_ip(iproute, address)), index)
+                        options = {"proto": ROUTE_PROTOCOL, "flags": _IFA_F_NODAD, "preferred": 0, "valid": _FOREVER}
                     try:
-                        kernel.addr("add", index=index, address=address, prefixlen=self._length, **more)
+                        iproute.addr("add", index=index, address=address, prefixlen=self._length, **options)
                         log.info("added load balancer IP %s to this node", address)
                     except NetlinkError as error:  # such as an address that the host has already
                         log.warning("failed to add load balancer IP %s: %s", address, error)
                         addresses = set(addresses) - {address}
                 # Includes IPs that an earlier process added: it may have exited before announcing them.
                 for address in sorted(set(addresses) - self._announced):
-                    if self._announce(kernel, address):
+                    if self._announce(iproute, address):
                         self._announced.add(address)
         except (NetlinkError, OSError) as error:
             log.warning("failed to sync load balancer IPs %s: %s", sorted(addresses), error)
 
-    def _links(self, kernel: Any, address: str) -> Iterator[Any]:
+    def _links_for_ip(self, iproute: Any, address: str) -> Iterator[Any]:
         """The devices whose network contains the address."""
-        for link in kernel.get_links():
+        for link in iproute.get_links():
             # Skip interfaces that are down, and tunnels, which have no ARP and mostly no MAC address.
             if link["ifi_type"] != ETHERNET or not link["flags"] & _IFF_UP:
                 continue
-            found = kernel.get_addr(family=self._family, index=link["index"])
-            found = (one for one in found if one["prefixlen"] < self._length)
-            networks = [f"{one.get_attr('IFA_ADDRESS')}/{one['prefixlen']}" for one in found]
-            if any(ip_address(address) in ip_network(one, strict=False) for one in networks):
+            addrs = iproute.get_addr(family=self._family, index=link["index"])
+            addrs = (addr for addr in addrs if addr["prefixlen"] < self._length)
+            networks = [f"{addr.get_attr('IFA_ADDRESS')}/{addr['prefixlen']}" for addr in addrs]
+            if any(ip_address(address) in ip_network(cidr, strict=False) for cidr in networks):
                 yield link
 
-    def _announce(self, kernel: Any, address: str) -> bool:
+    def _announce(self, iproute: Any, address: str) -> bool:
         """Announces the IP on each interface whose subnet contains it. Returns whether all succeeded."""
         all_announced = True
-        for link in self._links(kernel, address):
+        for link in self._links_for_ip(iproute, address):
             name = link.get_attr("IFLA_IFNAME")
             try:
                 _send_announcement(name, bytes.fromhex(link.get_attr("IFLA_ADDRESS").replace(":", "")), address)
@@ -105,15 +107,15 @@ class LoadBalancerIPs:
         return all_announced
 
 
-def _send_announcement(device: str, hardware: bytes, address: str) -> None:
+def _send_announcement(device: str, mac: bytes, address: str) -> None:
     if ":" not in address:
-        with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as wire:
-            wire.bind((device, 0))
-            wire.send(announcement(hardware, address))
+        with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as sock:
+            sock.bind((device, 0))
+            sock.send(build_gratuitous_arp(mac, address))
         return
     # An unsolicited neighbour advertisement with the override flag (RFC 4861, 4.4 and 7.2.6).
     message = struct.pack("!BBHI", 136, 0, 0, 0x20000000) + socket.inet_pton(socket.AF_INET6, address)
-    with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as wire:
-        wire.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device.encode())
-        wire.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
-        wire.sendto(message + b"\x02\x01" + hardware, ("ff02::1", 0))
+    with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as sock:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, device.encode())
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+        sock.sendto(message + b"\x02\x01" + mac, ("ff02::1", 0))

@@ -15,43 +15,46 @@ Attributes = Mapping[int, bytes]
 
 def connect(protocol: int) -> socket.socket:
     """Opens a netlink socket for a protocol such as NETLINK_ROUTE."""
-    found = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
-    found.settimeout(30)
-    return found
+    sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
+    sock.settimeout(30)
+    return sock
 
 
-def message(kind: int, flags: int, body: bytes) -> bytes:
-    return struct.pack("=IHHII", len(body) + 16, kind, flags, 0, 0) + body
+def encode_message(message_type: int, flags: int, body: bytes) -> bytes:
+    return struct.pack("=IHHII", len(body) + 16, message_type, flags, 0, 0) + body
 
 
-def dump(kernel: socket.socket, kind: int, head: bytes, wanted: bytes = b"") -> Iterator[tuple[bytes, Attributes]]:
+def dump(
+    sock: socket.socket, message_type: int, header: bytes, attrs: bytes = b""
+) -> Iterator[tuple[bytes, Attributes]]:
     """Sends a netlink dump request and yields the fixed header and attributes of each entry.
 
     `header` and `attrs` form the request. Exhaust the iterator before reusing the socket. Raises OSError.
     """
-    kernel.send(message(kind, REQUEST | _DUMP, head + wanted))
-    for answer, _, body in read_responses(kernel):
-        if answer in (ERROR, _DONE):
+    sock.send(encode_message(message_type, REQUEST | _DUMP, header + attrs))
+    for response_type, _, body in read_responses(sock):
+        if response_type in (ERROR, _DONE):
             return
-        yield body[: len(head)], parts(body[len(head) :])
+        yield body[: len(header)], parse_attributes(body[len(header) :])
 
 
-def read_responses(kernel: socket.socket) -> Iterator[tuple[int, int, bytes]]:
+def read_responses(sock: socket.socket) -> Iterator[tuple[int, int, bytes]]:
     """Yields type, sequence number and body of each netlink response. Raises OSError for an error; ERROR with code 0 is
     an ACK.
     """
     while True:
-        data, offset = kernel.recv(1 << 16), 0
+        data = sock.recv(1 << 16)
+        offset = 0
         while offset < len(data):
-            size, kind, _, number = struct.unpack_from("=IHHI", data, offset)
+            size, message_type, _, sequence = struct.unpack_from("=IHHI", data, offset)
             body = data[offset + 16 : offset + size]
-            if kind in (ERROR, _DONE) and (code := -struct.unpack_from("=i", body)[0]):
+            if message_type in (ERROR, _DONE) and (code := -struct.unpack_from("=i", body)[0]):
                 raise OSError(code, os.strerror(code))
-            yield kind, number, body
+            yield message_type, sequence, body
             offset += (size + 3) & ~3
 
 
-def attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
+def iter_attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
     offset = 0
     while offset < len(data):
         size, kind = struct.unpack_from("=HH", data, offset)
@@ -59,9 +62,9 @@ def attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
         offset += (size + 3) & ~3
 
 
-def parts(data: bytes) -> dict[int, bytes]:
+def parse_attributes(data: bytes) -> dict[int, bytes]:
     """Parses netlink attributes into a dict by attribute type."""
-    return dict(attributes(data))
+    return dict(iter_attributes(data))
 
 
 _NESTED = 0x8000
@@ -72,7 +75,7 @@ def attribute(kind: int, data: bytes) -> bytes:
     return struct.pack("=HH", size, kind) + data + bytes(-size % 4)
 
 
-def text(kind: int, value: str) -> bytes:
+def string_attr(kind: int, value: str) -> bytes:
     return attribute(kind, value.encode() + b"\0")
 
 

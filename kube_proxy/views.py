@@ -5,7 +5,7 @@ from msgspec import Struct, field
 from kinds.podspec.node_matching import Taint
 from kubeclient import views
 from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
-from kubeclient.contracts.routes import SHARES
+from kubeclient.contracts.routes import WEIGHT_ANNOTATION
 from kubeclient.views import TRIGGER_TIME, BriefMeta
 
 #: A Service with this label belongs to another proxy, and this one ignores it.
@@ -25,7 +25,7 @@ class ServiceSpec(views.ServiceSpec, frozen=True):
 class ServiceAnnotations(Struct, frozen=True):
     """The only Service annotation that the proxy decodes; others can be large."""
 
-    home: str = field(default="", name=ANNOUNCING_NODE_ANNOTATION)
+    announcing_node: str = field(default="", name=ANNOUNCING_NODE_ANNOTATION)
 
 
 class ServiceMeta(BriefMeta, frozen=True):
@@ -51,7 +51,7 @@ class SliceEndpoint(views.SliceEndpoint, frozen=True):
 
 class SliceAnnotations(Struct, frozen=True):
     changed_at: str = field(default="", name=TRIGGER_TIME)
-    shares: str = field(default="1", name=SHARES)
+    weight: str = field(default="1", name=WEIGHT_ANNOTATION)
 
 
 class SliceMeta(BriefMeta, frozen=True):
@@ -63,8 +63,8 @@ class EndpointSlice(views.EndpointSlice, frozen=True):
     endpoints: tuple[SliceEndpoint, ...] | None = None
 
 
-def service_of(one: EndpointSlice) -> list[str]:
-    return [one.service] if one.service else []
+def service_of(endpoint_slice: EndpointSlice) -> list[str]:
+    return [endpoint_slice.service] if endpoint_slice.service else []
 
 
 class NodeSpec(views.NodeSpec, frozen=True):
@@ -81,5 +81,5 @@ class Node(Struct, frozen=True):
     status: views.NodeStatus = views.NodeStatus()
 
     def internal_ip(self, want_v6: bool) -> str | None:
-        found = (one.address for one in self.status.addresses if one.type == "InternalIP")
-        return next((address for address in found if (":" in address) == want_v6), None)
+        addresses = (entry.address for entry in self.status.addresses if entry.type == "InternalIP")
+        return next((address for address in addresses if (":" in address) == want_v6), None)

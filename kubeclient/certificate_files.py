@@ -13,21 +13,21 @@ from cryptography import x509
 from component_base.clock import Clock
 from component_base.pki import CertificateAuthority, KeyPair, Usage, alternative_names, write_file, write_private
 from component_base.rng import Rng
-from kubeclient.kubeconfig import KubeConfig, document
+from kubeclient.kubeconfig import KubeConfig, build_kubeconfig
 
-CLIENT = "kubelet-client-current.pem"
-SERVER = "kubelet-server-current.pem"
+CLIENT_CERT_FILE = "kubelet-client-current.pem"
+SERVER_CERT_FILE = "kubelet-server-current.pem"
 
 
 def read(path: Path, now: float) -> KeyPair | None:
     """Loads a certificate and key from a PEM file. Returns None if it is missing, invalid or expired."""
     try:
         content = path.read_bytes()
-        until = end(content)
+        expires_at = expiry_time(content)
     except (OSError, ValueError):
         return None
     marker = content.find(b"-----BEGIN PRIVATE KEY-----")
-    if marker < 0 or until <= now:
+    if marker < 0 or expires_at <= now:
         return None
     return KeyPair(content[:marker], content[marker:])
 
@@ -36,7 +36,7 @@ def write(path: Path, pair: KeyPair) -> None:
     write_private(path, pair.certificate.rstrip() + b"\n" + pair.key)
 
 
-def end(certificate: bytes) -> float:
+def expiry_time(certificate: bytes) -> float:
     return x509.load_pem_x509_certificate(certificate).not_valid_after_utc.timestamp()
 
 
@@ -45,11 +45,12 @@ def renewal_time(pair: KeyPair, rng: Rng) -> float:
     once.
     """
     certificate = x509.load_pem_x509_certificate(pair.certificate)
-    begin, end = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
-    return begin + (end - begin) * (0.7 + 0.2 * rng.random())
+    not_before = certificate.not_valid_before_utc.timestamp()
+    not_after = certificate.not_valid_after_utc.timestamp()
+    return not_before + (not_after - not_before) * (0.7 + 0.2 * rng.random())
 
 
-def serves(pair: KeyPair, ips: Sequence[str]) -> bool:
+def covers_ips(pair: KeyPair, ips: Sequence[str]) -> bool:
     """Whether a serving certificate names all addresses of the node."""
     names = alternative_names(x509.load_pem_x509_certificate(pair.certificate))
     return {str(ip_address(ip)) for ip in ips} <= names
@@ -59,19 +60,19 @@ def write_kubeconfig(path: Path, bootstrap: KubeConfig, pem: Path, cert_dir: Pat
     """Writes the node's own kubeconfig. It names the certificate's file, so a renewal need not change it."""
     cluster: dict[str, object] = {"server": bootstrap.server}
     if bootstrap.ca is not None:
-        authority = cert_dir / "ca.crt"
-        write_file(authority, bootstrap.ca, 0o644)
-        cluster["certificate-authority"] = str(authority)
+        ca_path = cert_dir / "ca.crt"
+        write_file(ca_path, bootstrap.ca, 0o644)
+        cluster["certificate-authority"] = str(ca_path)
     if bootstrap.insecure:
         cluster["insecure-skip-tls-verify"] = True
     user = {"client-certificate": str(pem), "client-key": str(pem)}
-    written = document(cluster, user, "default")
-    write_private(path, yaml.safe_dump(written, sort_keys=False).encode())
+    kubeconfig = build_kubeconfig(cluster, user, "default")
+    write_private(path, yaml.safe_dump(kubeconfig, sort_keys=False).encode())
 
 
-def self_signed(node: str, ips: Sequence[str], clock: Clock) -> KeyPair:
+def generate_self_signed(node: str, ips: Sequence[str], clock: Clock) -> KeyPair:
     """Generates a fallback serving certificate for the kubelet. As upstream, clients cannot verify it."""
-    stamp = int(clock.now())
-    authority = CertificateAuthority.create(f"{node}-ca@{stamp}", days=365, clock=clock)
-    pair = authority.issue(f"{node}@{stamp}", dns=[node], ips=list(ips), usages=Usage.SERVER, days=365)
-    return KeyPair(pair.certificate + authority.certificate_pem, pair.key)
+    timestamp = int(clock.now())
+    ca = CertificateAuthority.create(f"{node}-ca@{timestamp}", days=365, clock=clock)
+    pair = ca.issue(f"{node}@{timestamp}", dns=[node], ips=list(ips), usages=Usage.SERVER, days=365)
+    return KeyPair(pair.certificate + ca.certificate_pem, pair.key)

@@ -49,19 +49,17 @@ def serving_subject(node: str, ips: Sequence[str]) -> CertificateSubject:
     return CertificateSubject(SERVING_SIGNER, f"system:node:{node}", dns=(node,), ips=tuple(ips))
 
 
-def signing_request(wish: CertificateSubject, key: ec.EllipticCurvePrivateKey) -> bytes:
-    subject = subject_name(wish.common_name, [wish.organization] if wish.organization else [])
-    builder, names = (
-        x509.CertificateSigningRequestBuilder().subject_name(subject),
-        subject_alt_names(wish.dns, wish.ips),
-    )
+def build_csr(csr_subject: CertificateSubject, key: ec.EllipticCurvePrivateKey) -> bytes:
+    subject = subject_name(csr_subject.common_name, [csr_subject.organization] if csr_subject.organization else [])
+    builder = x509.CertificateSigningRequestBuilder().subject_name(subject)
+    names = subject_alt_names(csr_subject.dns, csr_subject.ips)
     if names:
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
 async def request_certificate(
-    api: CSRClient, clock: Clock, wish: CertificateSubject, patience: float = WAIT_SECONDS
+    api: CSRClient, clock: Clock, csr_subject: CertificateSubject, timeout: float = WAIT_SECONDS
 ) -> KeyPair:
     """Generates a key, submits a CSR and waits for the certificate. Raises `CertificateRequestError`, StatusError or a
     transport error.
@@ -72,22 +70,22 @@ async def request_certificate(
         "kind": "CertificateSigningRequest",
         "metadata": {"generateName": "csr-"},
         "spec": {
-            "request": base64.b64encode(signing_request(wish, key)).decode(),
-            "signerName": wish.signer,
-            "usages": ["digital signature", "server auth" if wish.signer == SERVING_SIGNER else "client auth"],
+            "request": base64.b64encode(build_csr(csr_subject, key)).decode(),
+            "signerName": csr_subject.signer,
+            "usages": ["digital signature", "server auth" if csr_subject.signer == SERVING_SIGNER else "client auth"],
         },
     }
     created = await api.create(COLLECTION, body)
     name = created["metadata"]["name"]
-    log.info("requested a certificate from %s: CSR %s", wish.signer, name)
-    certificate = await _wait(api, clock, name, patience)
+    log.info("requested a certificate from %s: CSR %s", csr_subject.signer, name)
+    certificate = await _wait_for_certificate(api, clock, name, timeout)
     return KeyPair(certificate, private_pem(key))
 
 
-async def _wait(api: CSRClient, clock: Clock, name: str, patience: float) -> bytes:
-    until = clock.monotonic() + patience
+async def _wait_for_certificate(api: CSRClient, clock: Clock, name: str, timeout: float) -> bytes:
+    deadline = clock.monotonic() + timeout
     delay = 0.1
-    while clock.monotonic() < until:
+    while clock.monotonic() < deadline:
         status = (await api.get(f"{COLLECTION}/{name}")).get("status") or {}
         for condition in status.get("conditions") or ():
             if condition["type"] in ("Denied", "Failed"):
@@ -96,6 +94,4 @@ async def _wait(api: CSRClient, clock: Clock, name: str, patience: float) -> byt
             return base64.b64decode(status["certificate"])
         await clock.sleep(delay)
         delay = min(delay * 1.5, 5.0)
-    raise CertificateRequestError(
-        f"CSR {name} is still pending; approve it with: kubectl certificate approve {name}"
-    )
+    raise CertificateRequestError(f"CSR {name} is still pending; approve it with: kubectl certificate approve {name}")

@@ -12,7 +12,7 @@ from typing import cast
 
 import httptools
 
-from component_base.late_httpx import httpx
+from component_base.lazy_httpx import httpx
 
 #: Reading pauses above HIGH_WATER buffered response bytes, and resumes below LOW_WATER.
 HIGH_WATER = 1 << 20
@@ -37,14 +37,14 @@ class HttpConnection(asyncio.Protocol):
     """
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, lost: "Callable[[HttpConnection], None]", idle_seconds: float
+        self, loop: asyncio.AbstractEventLoop, on_closed: "Callable[[HttpConnection], None]", idle_seconds: float
     ) -> None:
         """The connection closes after `idle_seconds` without a request.
 
         `on_closed` is called when either side closes it.
         """
         self._loop = loop
-        self._lost = lost
+        self._on_closed = on_closed
         self._idle_seconds = idle_seconds
         self._transport: asyncio.Transport | None = None
         self._parser = httptools.HttpResponseParser(self)
@@ -53,51 +53,51 @@ class HttpConnection(asyncio.Protocol):
         #: A string becomes an httpx.RemoteProtocolError only if a response is still expected. That is rare, and
         #: creating the error imports httpx, which takes 3 MB.
         self._failure: Exception | str | None = None
-        self._rest(loop.time())
-        self._clear()
+        self._mark_idle(loop.time())
+        self._reset_response()
 
-    def _rest(self, now: float) -> None:
+    def _mark_idle(self, now: float) -> None:
         self.busy = False
-        self._heard, self._patience = now, self._idle_seconds
+        self._last_activity, self._timeout = now, self._idle_seconds
 
-    def _clear(self) -> None:
+    def _reset_response(self) -> None:
         self.status = 0
         self.headers: list[tuple[bytes, bytes]] = []
-        self._size = 0
+        self._header_bytes = 0
         #: Bytes received since the last part of the body. The parser buffers an unfinished header without a limit.
-        self._framing = 0
-        self._read_head = self._complete = False
+        self._framing_bytes = 0
+        self._has_headers = self._complete = False
         self._until_closed = True
         self._chunks: deque[bytes] = deque()
-        self._held = 0
+        self._buffered_bytes = 0
         self._paused = False
 
     # -- Called by its user
 
-    def ask(self, request: bytes, patience: float | None) -> None:
+    def send_request(self, request: bytes, timeout: float | None) -> None:
         """Sends a complete request. `timeout` is the read timeout in seconds; None disables it."""
         assert self._transport is not None, "not connected"
-        self._clear()
+        self._reset_response()
         self.busy = True
-        self._heard, self._patience = self._loop.time(), float("inf") if patience is None else patience
-        self._look_in(self._patience)
+        self._last_activity, self._timeout = self._loop.time(), float("inf") if timeout is None else timeout
+        self._arm_timer(self._timeout)
         self._transport.write(request)
 
-    async def head(self) -> int:
+    async def read_status(self) -> int:
         """Returns the status when all headers have arrived. Raises httpx.TransportError."""
-        while not self._read_head:
-            await self._more()
+        while not self._has_headers:
+            await self._wait_for_data()
         return self.status
 
     async def chunk(self) -> bytes:
         """The next part of the body as it arrives; b"" at the end. Raises httpx.TransportError."""
         while not self._chunks and not self._complete:
-            await self._more()
+            await self._wait_for_data()
         if not self._chunks:
             return b""
         part = self._chunks.popleft()
-        self._held -= len(part)
-        if self._paused and self._held < LOW_WATER:
+        self._buffered_bytes -= len(part)
+        if self._paused and self._buffered_bytes < LOW_WATER:
             self._resume()
         return part
 
@@ -111,14 +111,14 @@ class HttpConnection(asyncio.Protocol):
     @property
     def reusable(self) -> bool:
         """Whether the response was fully read and the connection is still open."""
-        here = self._transport is not None and not self._transport.is_closing()
-        return here and self._complete and not self._chunks and self._failure is None
+        is_open = self._transport is not None and not self._transport.is_closing()
+        return is_open and self._complete and not self._chunks and self._failure is None
 
     def close(self) -> None:
         if self._transport is not None:
             self._transport.abort() if self.busy else self._transport.close()
 
-    async def rest(self, seconds: float) -> None:
+    async def delay_reading(self, seconds: float) -> None:
         """Pauses reading for `seconds` if nothing is buffered, so that incoming data is read in one batch."""
         if self._chunks or self._complete or self._transport is None or self._transport.is_closing():
             return
@@ -128,7 +128,7 @@ class HttpConnection(asyncio.Protocol):
         await asyncio.sleep(seconds)
         self._resume()
 
-    async def _more(self) -> None:
+    async def _wait_for_data(self) -> None:
         if isinstance(self._failure, str):
             raise httpx.RemoteProtocolError(self._failure)
         if self._failure is not None:
@@ -152,34 +152,34 @@ class HttpConnection(asyncio.Protocol):
             transport.get_extra_info("socket").setsockopt(*option)
 
     def data_received(self, data: bytes) -> None:
-        self._heard = self._loop.time()
-        self._framing += len(data)
+        self._last_activity = self._loop.time()
+        self._framing_bytes += len(data)
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserError as error:
             self._fail(httpx.RemoteProtocolError(f"malformed HTTP response: {error}"))
             return
-        if self._framing > MAX_HEAD_BYTES:
+        if self._framing_bytes > MAX_HEAD_BYTES:
             self._fail(httpx.RemoteProtocolError(f"the response's headers are larger than {MAX_HEAD_BYTES} bytes"))
             return
-        if self._held > HIGH_WATER and not self._paused and self._transport is not None:
+        if self._buffered_bytes > HIGH_WATER and not self._paused and self._transport is not None:
             self._paused = True
             self._transport.pause_reading()
         self._wake()
 
     def eof_received(self) -> None:
-        if self._read_head and self._until_closed and not self._complete:
+        if self._has_headers and self._until_closed and not self._complete:
             self._finish()  # a response without a length ends at EOF
 
     def connection_lost(self, error: Exception | None) -> None:
         if self._timer is not None:
             self._timer.cancel()
         if self._failure is None:
-            said = f": {error}" if error is not None else ""
-            self._failure = f"the server closed the connection without a response{said}"
+            detail = f": {error}" if error is not None else ""
+            self._failure = f"the server closed the connection without a response{detail}"
         self._transport = None
         self._wake()
-        self._lost(self)
+        self._on_closed(self)
 
     def _wake(self) -> None:
         if self._waiter is not None and not self._waiter.done():
@@ -191,7 +191,7 @@ class HttpConnection(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
-    def _look_in(self, seconds: float) -> None:
+    def _arm_timer(self, seconds: float) -> None:
         """Sets the timer unless an earlier one is set already."""
         if seconds == float("inf"):
             return
@@ -200,23 +200,23 @@ class HttpConnection(asyncio.Protocol):
             if self._timer.when() <= due:
                 return
             self._timer.cancel()
-        self._timer = self._loop.call_at(due, self._look)
+        self._timer = self._loop.call_at(due, self._check_timeout)
 
-    def _look(self) -> None:
+    def _check_timeout(self) -> None:
         self._timer = None
-        left = self._heard + self._patience - self._loop.time()
-        if left > 0.001:
-            self._look_in(left)
+        remaining = self._last_activity + self._timeout - self._loop.time()
+        if remaining > 0.001:
+            self._arm_timer(remaining)
         elif self.busy:
-            self._fail(httpx.ReadTimeout(f"read timed out after {self._patience:g} s"))
+            self._fail(httpx.ReadTimeout(f"read timed out after {self._timeout:g} s"))
         else:
             self.close()
 
     # -- Called by the parser
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        self._size += len(name) + len(value)
-        if self._size > MAX_HEAD_BYTES:
+        self._header_bytes += len(name) + len(value)
+        if self._header_bytes > MAX_HEAD_BYTES:
             raise ValueError(f"the response's headers are larger than {MAX_HEAD_BYTES} bytes")
         name = name.lower()
         if name in (b"content-length", b"transfer-encoding"):
@@ -226,15 +226,16 @@ class HttpConnection(asyncio.Protocol):
     def on_headers_complete(self) -> None:
         status = self._parser.get_status_code()
         if status >= 200:
-            self.status, self._read_head = status, True
+            self.status = status
+            self._has_headers = True
 
     def on_body(self, part: bytes) -> None:
-        self._framing = 0
+        self._framing_bytes = 0
         self._chunks.append(part)
-        self._held += len(part)
+        self._buffered_bytes += len(part)
 
     def on_message_complete(self) -> None:
-        if self._read_head:
+        if self._has_headers:
             self._finish()
         else:  # 1xx: the final response follows
             self.headers.clear()
@@ -242,7 +243,7 @@ class HttpConnection(asyncio.Protocol):
     def _finish(self) -> None:
         self._complete = True
         if self._parser.should_keep_alive():
-            self._rest(self._loop.time())
-            self._look_in(self._idle_seconds)
+            self._mark_idle(self._loop.time())
+            self._arm_timer(self._idle_seconds)
         else:
             self._failure = "the server closes the connection after this response"

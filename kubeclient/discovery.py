@@ -8,8 +8,10 @@ from typing import Any
 
 from kubeclient.rest import RestClient
 
-_FORMS = ("v2", "v2beta1")
-AGGREGATED = ",".join(f"application/json;g=apidiscovery.k8s.io;v={form};as=APIGroupDiscoveryList" for form in _FORMS)
+_DISCOVERY_VERSIONS = ("v2", "v2beta1")
+AGGREGATED_ACCEPT = ",".join(
+    f"application/json;g=apidiscovery.k8s.io;v={form};as=APIGroupDiscoveryList" for form in _DISCOVERY_VERSIONS
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,39 +60,42 @@ class Resource:
         return f"{self.base}{middle}/{self.plural}{tail}"
 
 
-async def documents(client: RestClient) -> list[dict[str, Any]]:
+async def fetch_documents(client: RestClient) -> list[dict[str, Any]]:
     """An APIGroupDiscoveryList of the core group, and one of all others. Raises StatusError."""
-    responses = await asyncio.gather(*(client.get_bytes(root, accept=AGGREGATED) for root in ("/api", "/apis")))
+    responses = await asyncio.gather(*(client.get_bytes(root, accept=AGGREGATED_ACCEPT) for root in ("/api", "/apis")))
     return [json.loads(response) for response in responses]
 
 
-async def resources(client: RestClient, stale: set[str] | None = None, all_versions: bool = False) -> list[Resource]:
+async def discover_resources(
+    client: RestClient, stale: set[str] | None = None, all_versions: bool = False
+) -> list[Resource]:
     """Returns the server's API resources in their preferred version, or with `all_versions` in all, preferred first.
 
     Raises StatusError if discovery fails entirely. If an aggregated apiserver is down, the list has what it last
     served, or nothing, and its path (such as /apis/metrics.k8s.io/v1beta1) is added to `stale`.
     """
-    found: list[Resource] = []
-    for document in await documents(client):
-        found += [one for one in listed(document) if one.preferred or all_versions]
-        for group, version in versions(document):
+    discovered: list[Resource] = []
+    for document in await fetch_documents(client):
+        discovered += [resource for resource in parse_resources(document) if resource.preferred or all_versions]
+        for group, version in group_versions(document):
             if stale is not None and version.get("freshness") == "Stale":
                 stale.add(f"/apis/{group}/{version['version']}")
-    return found
+    return discovered
 
 
-def versions(document: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
+def group_versions(document: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
     """Each group with each of its versions, the preferred one first."""
     for group in document.get("items") or ():
         for version in group.get("versions") or ():
             yield str((group.get("metadata") or {}).get("name") or ""), version
 
 
-def listed(document: dict[str, Any]) -> Iterator[Resource]:
+def parse_resources(document: dict[str, Any]) -> Iterator[Resource]:
     seen: set[tuple[str, str]] = set()
-    for group, version in versions(document):
+    for group, version in group_versions(document):
         for entry in version.get("resources") or ():  # none while the group's own server is down
-            kind, plural = (entry.get("responseKind") or {}).get("kind", ""), entry["resource"]
+            kind = (entry.get("responseKind") or {}).get("kind", "")
+            plural = entry["resource"]
             if kind:
                 yield Resource(
                     group,
@@ -102,7 +107,7 @@ def listed(document: dict[str, Any]) -> Iterator[Resource]:
                     entry.get("singularResource") or kind.lower(),
                     tuple(entry.get("shortNames") or ()),
                     tuple(entry.get("categories") or ()),
-                    frozenset(one["subresource"] for one in entry.get("subresources") or ()),
+                    frozenset(subresource["subresource"] for subresource in entry.get("subresources") or ()),
                     (group, plural) not in seen,
                 )
                 seen.add((group, plural))
@@ -113,18 +118,18 @@ class DiscoveryCache:
 
     def __init__(self, client: RestClient) -> None:
         self._client = client
-        self._known: dict[tuple[str, str], list[Resource]] = {}
+        self._by_group_kind: dict[tuple[str, str], list[Resource]] = {}
 
-    async def find(self, group: str, kind: str, anew: bool = False) -> list[Resource]:
+    async def find(self, group: str, kind: str, refresh: bool = False) -> list[Resource]:
         """Returns the resources of a group and kind, usually one.
 
         `refresh` reloads the cache. Raises LookupError or the client's errors.
         """
-        if anew or (group, kind) not in self._known:
-            self._known = {}
-            for one in await resources(self._client):
-                for spelled in {one.kind, one.kind.lower()}:  # as upstream's RESTMapper
-                    self._known.setdefault((one.group, spelled), []).append(one)
-        if (group, kind) not in self._known:
+        if refresh or (group, kind) not in self._by_group_kind:
+            self._by_group_kind = {}
+            for resource in await discover_resources(self._client):
+                for kind_name in {resource.kind, resource.kind.lower()}:  # as upstream's RESTMapper
+                    self._by_group_kind.setdefault((resource.group, kind_name), []).append(resource)
+        if (group, kind) not in self._by_group_kind:
             raise LookupError(f'no matches for kind "{kind}" in group "{group}"')
-        return self._known[group, kind]
+        return self._by_group_kind[group, kind]

@@ -15,11 +15,11 @@ from weakref import WeakSet
 import msgspec
 
 from component_base.clock import Clock, SystemClock
-from component_base.http2.channel import NOT_BEGUN, Http2Channel
+from component_base.http2.channel import SAFE_TO_RETRY_PREFIXES, Http2Channel
 from component_base.rpc import ClientTls, Code, RpcError
-from component_base.varints import number, sized, varint
+from component_base.varints import bytes_field, varint, varint_field
 from kubeclient.etcd3_endpoints import EtcdEndpoints
-from kubeclient.etcd3_watch import KeyValue, Watch, key_value, prefix_end
+from kubeclient.etcd3_watch import KeyValue, Watch, prefix_end, to_key_value
 from skiff_pb.etcd import rpc_pb2
 
 __all__ = ["EtcdClient", "KeyValue", "RangeResult", "prefix_end"]
@@ -32,12 +32,12 @@ _CLUSTER = _SERVICES["Cluster"]
 
 #: A single-member datastore may be restarting, so calls are retried for this long and at this interval. etcd's own
 #: client does so for reads, for 2.5 s or more.
-_START_SECONDS, _PAUSE_SECONDS = 5.0, 0.025
+_RESTART_WAIT_SECONDS, _RETRY_INTERVAL_SECONDS = 5.0, 0.025
 
 _BY_MOD_REVISION = rpc_pb2.Compare(target=rpc_pb2.Compare.MOD).SerializeToString()
 
 #: A request that reads no key: only the response header is needed.
-_NOTHING = rpc_pb2.RangeRequest(key=b"\0", count_only=True)
+_HEADER_ONLY_RANGE = rpc_pb2.RangeRequest(key=b"\0", count_only=True)
 
 T = TypeVar("T")
 
@@ -77,7 +77,7 @@ class EtcdClient:
         clock = clock or SystemClock()
         self._timeout = timeout
         self._clock = clock
-        self._endpoints = EtcdEndpoints(endpoints, tls, clock, self._moved)
+        self._endpoints = EtcdEndpoints(endpoints, tls, clock, self._on_failover)
         self._watches: WeakSet[Watch] = WeakSet()
 
     async def close(self) -> None:
@@ -92,8 +92,8 @@ class EtcdClient:
     # -- Keys
 
     async def get(self, key: bytes) -> KeyValue | None:
-        found = await self._call(_KV, "Range", rpc_pb2.RangeRequest(key=key), repeatable=True)
-        return key_value(found.kvs[0]) if found.kvs else None
+        response = await self._call(_KV, "Range", rpc_pb2.RangeRequest(key=key), idempotent=True)
+        return to_key_value(response.kvs[0]) if response.kvs else None
 
     async def range(self, key: bytes, range_end: bytes = b"", **options: Any) -> RangeResult:
         r"""Keys in [key, range_end), in order. The next page begins at the last key + b"\0", with this `revision`.
@@ -101,31 +101,35 @@ class EtcdClient:
         `options` are those of etcd's RangeRequest: limit, revision, keys_only, count_only and others.
         """
         request = rpc_pb2.RangeRequest(key=key, range_end=range_end, **options)
-        found = await self._call(_KV, "Range", request, repeatable=True)
-        return RangeResult([key_value(kv) for kv in found.kvs], found.count, found.more, found.header.revision)
+        response = await self._call(_KV, "Range", request, idempotent=True)
+        return RangeResult(
+            [to_key_value(kv) for kv in response.kvs], response.count, response.more, response.header.revision
+        )
 
     async def put(self, key: bytes, value: bytes, lease: int = 0) -> int:
         """Writes a key and returns the new revision."""
         response = await self._call(_KV, "Put", rpc_pb2.PutRequest(key=key, value=value, lease=lease))
         return int(response.header.revision)
 
-    async def swap(self, key: bytes, value: bytes | None, expected: int, lease: int = 0) -> int:
+    async def compare_and_swap(self, key: bytes, value: bytes | None, expected: int, lease: int = 0) -> int:
         """Writes `value` (None: deletes the key) if the key was last written at `expected`; 0: it must not exist.
 
         Returns the write's revision, 0 if there was none.
         """
         # A TxnRequest by hand, since every write of a cluster is one: protobuf's objects take three times as long.
-        compare = _BY_MOD_REVISION + sized(b"\x1a", key) + b"\x30" + varint(expected)
+        compare = _BY_MOD_REVISION + bytes_field(b"\x1a", key) + b"\x30" + varint(expected)
         if value is None:
-            operation = sized(b"\x1a", sized(b"\x0a", key))
+            operation = bytes_field(b"\x1a", bytes_field(b"\x0a", key))
         else:
-            operation = sized(b"\x12", sized(b"\x0a", key) + sized(b"\x12", value) + number(b"\x18", lease))
-        found = await self._call(_KV, "Txn", sized(b"\x0a", compare) + sized(b"\x12", operation))
-        return found.header.revision if found.succeeded else 0
+            operation = bytes_field(
+                b"\x12", bytes_field(b"\x0a", key) + bytes_field(b"\x12", value) + varint_field(b"\x18", lease)
+            )
+        response = await self._call(_KV, "Txn", bytes_field(b"\x0a", compare) + bytes_field(b"\x12", operation))
+        return response.header.revision if response.succeeded else 0
 
     async def revision(self) -> int:
         """The store's revision, linearizable: not older than the call."""
-        return int((await self._call(_KV, "Range", _NOTHING, repeatable=True)).header.revision)
+        return int((await self._call(_KV, "Range", _HEADER_ONLY_RANGE, idempotent=True)).header.revision)
 
     async def compact(self, revision: int, physical: bool = False) -> None:
         await self._call(_KV, "Compact", rpc_pb2.CompactionRequest(revision=revision, physical=physical))
@@ -145,9 +149,9 @@ class EtcdClient:
         self._watches.add(watch)
         return watch.changes(self.revision)
 
-    def _moved(self) -> None:
+    def _on_failover(self) -> None:
         for watch in self._watches:
-            watch.move()
+            watch.on_failover()
 
     # -- Leases
 
@@ -168,7 +172,7 @@ class EtcdClient:
                 ttl = response.TTL
             return ttl
 
-        return await self._attempt(renew, repeatable=True)
+        return await self._call_with_retries(renew, idempotent=True)
 
     async def lease_revoke(self, lease_id: int) -> None:
         await self._call(_LEASE, "LeaseRevoke", rpc_pb2.LeaseId(ID=lease_id))
@@ -177,23 +181,23 @@ class EtcdClient:
 
     async def status(self) -> rpc_pb2.StatusResponse:
         """The status of the member that is used at present."""
-        return await self._call(_MAINTENANCE, "Status", rpc_pb2.Empty(), repeatable=True)
+        return await self._call(_MAINTENANCE, "Status", rpc_pb2.Empty(), idempotent=True)
 
-    async def accept_writes(self) -> None:
+    async def disarm_nospace_alarm(self) -> None:
         """Disarms etcd's NOSPACE alarm. The next write over the quota raises it again."""
         request = rpc_pb2.AlarmRequest(action=rpc_pb2.AlarmRequest.GET, alarm=rpc_pb2.NOSPACE)
-        for alarm in (await self._call(_MAINTENANCE, "Alarm", request, repeatable=True)).alarms:
-            end = rpc_pb2.AlarmRequest(
+        for alarm in (await self._call(_MAINTENANCE, "Alarm", request, idempotent=True)).alarms:
+            deactivate = rpc_pb2.AlarmRequest(
                 action=rpc_pb2.AlarmRequest.DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm
             )
-            await self._call(_MAINTENANCE, "Alarm", end, repeatable=True)
+            await self._call(_MAINTENANCE, "Alarm", deactivate, idempotent=True)
 
     async def snapshot(self, timeout: float) -> AsyncGenerator[bytes, None]:
         """Yields the file that `etcdctl snapshot save` writes, in pieces, from the member that is used at present.
 
         `timeout` is for all of it, in seconds.
         """
-        channel = await self._endpoints.settled()
+        channel = await self._endpoints.active_channel()
         responses = channel.stream(_MAINTENANCE, "Snapshot", rpc_pb2.Empty(), timeout=timeout)
         async with contextlib.aclosing(responses):
             async for response in responses:
@@ -202,13 +206,15 @@ class EtcdClient:
     # Members
 
     async def members(self) -> list[Member]:
-        found = await self._call(_CLUSTER, "MemberList", rpc_pb2.MemberListRequest(linearizable=True), repeatable=True)
-        return [_member(one) for one in found.members]
+        response = await self._call(
+            _CLUSTER, "MemberList", rpc_pb2.MemberListRequest(linearizable=True), idempotent=True
+        )
+        return [_to_member(member) for member in response.members]
 
     async def add_learner(self, peer_urls: Sequence[str]) -> Member:
         """Adds a member that gets all data, but has no vote until `promote`."""
         request = rpc_pb2.MemberAddRequest(peerURLs=peer_urls, isLearner=True)
-        return _member((await self._call(_CLUSTER, "MemberAdd", request)).member)
+        return _to_member((await self._call(_CLUSTER, "MemberAdd", request)).member)
 
     async def promote(self, member_id: int) -> None:
         """Gives the learner a vote. Raises RpcError FAILED_PRECONDITION until it has caught up."""
@@ -221,50 +227,52 @@ class EtcdClient:
     async def remove_member(self, member_id: int) -> None:
         await self._call(_CLUSTER, "MemberRemove", rpc_pb2.MemberId(ID=member_id))
 
-    async def learn_members(self) -> None:
+    async def sync_endpoints(self) -> None:
         """Adds all voting members as failover endpoints. Use it only if the client can reach every member."""
-        await self._endpoints.learn([one.client_urls for one in await self.members() if not one.is_learner])
+        await self._endpoints.set_members(
+            [member.client_urls for member in await self.members() if not member.is_learner]
+        )
 
     # -- Endpoints
 
-    async def _call(self, service: Any, name: str, request: Any, repeatable: bool = False) -> Any:
+    async def _call(self, service: Any, name: str, request: Any, idempotent: bool = False) -> Any:
         endpoints = self._endpoints
-        channel = endpoints.present if endpoints.search is None else await endpoints.settled()
+        channel = endpoints.active if endpoints.failover_task is None else await endpoints.active_channel()
         try:
             return await channel.unary(service, name, request, timeout=self._timeout)
         except RpcError as error:
-            if not self._moves_on(error, channel, repeatable):
+            if not self._fail_over(error, channel, idempotent):
                 raise
-        return await self._attempt(
-            lambda channel: channel.unary(service, name, request, timeout=self._timeout), repeatable
+        return await self._call_with_retries(
+            lambda channel: channel.unary(service, name, request, timeout=self._timeout), idempotent
         )
 
-    async def _attempt(self, call: Callable[[Http2Channel], Awaitable[T]], repeatable: bool) -> T:
+    async def _call_with_retries(self, call: Callable[[Http2Channel], Awaitable[T]], idempotent: bool) -> T:
         """Tries once per endpoint, or retries a single endpoint for `_RESTART_WAIT_SECONDS`."""
-        left = len(self._endpoints.all)
-        until = self._clock.monotonic() + _START_SECONDS if left == 1 else 0.0
+        attempts_left = len(self._endpoints.channels)
+        deadline = self._clock.monotonic() + _RESTART_WAIT_SECONDS if attempts_left == 1 else 0.0
         while True:
-            channel = await self._endpoints.settled()
+            channel = await self._endpoints.active_channel()
             try:
                 return await call(channel)
             except RpcError as error:
-                left -= 1
-                is_over = left <= 0 and self._clock.monotonic() >= until
-                if not self._moves_on(error, channel, repeatable) or is_over:
+                attempts_left -= 1
+                is_exhausted = attempts_left <= 0 and self._clock.monotonic() >= deadline
+                if not self._fail_over(error, channel, idempotent) or is_exhausted:
                     raise
-            if until:
-                await self._clock.sleep(_PAUSE_SECONDS)
+            if deadline:
+                await self._clock.sleep(_RETRY_INTERVAL_SECONDS)
 
-    def _moves_on(self, error: RpcError, channel: Http2Channel, repeatable: bool) -> bool:
+    def _fail_over(self, error: RpcError, channel: Http2Channel, idempotent: bool) -> bool:
         """Starts a failover if the member is unavailable. Returns whether the call may be retried."""
         if error.code not in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED):
             return False
-        is_stuck = error.code is Code.DEADLINE_EXCEEDED
-        self._endpoints.leave(channel, is_stuck)
-        if self._endpoints.is_alone:
+        timed_out = error.code is Code.DEADLINE_EXCEEDED
+        self._endpoints.start_failover(channel, timed_out)
+        if self._endpoints.is_isolated:
             return False
-        return not is_stuck and (repeatable or error.message.startswith(NOT_BEGUN))
+        return not timed_out and (idempotent or error.message.startswith(SAFE_TO_RETRY_PREFIXES))
 
 
-def _member(found: Any) -> Member:
-    return Member(found.ID, found.name, tuple(found.peerURLs), tuple(found.clientURLs), found.isLearner)
+def _to_member(message: Any) -> Member:
+    return Member(message.ID, message.name, tuple(message.peerURLs), tuple(message.clientURLs), message.isLearner)

@@ -21,7 +21,7 @@ from skiff_pb.etcd import rpc_pb2
 _MAINTENANCE = rpc_pb2.DESCRIPTOR.services_by_name["Maintenance"]
 
 #: If a member's host acknowledges nothing for this long, the client changes to another member, if there is one.
-GONE_SECONDS = 1.0
+DEAD_PEER_SECONDS = 1.0
 #: How long a search may take. Calls wait for it.
 SEARCH_SECONDS = 1.0
 #: A member whose calls fail stays in use if it reports a leader, but only for SAME_FAILURE_SECONDS after the first
@@ -30,15 +30,15 @@ SEARCH_SECONDS = 1.0
 SAME_FAILURE_SECONDS, FAILURE_RESET_SECONDS = 3.0, 30.0
 #: If no other member responded, calls do not wait for another search for this long. This host is probably partitioned,
 #: so the local member rejects calls at once and the apiserver's clients can fail over.
-ALONE_SECONDS = 3.0
+ISOLATED_SECONDS = 3.0
 #: The delay before failing back to the local member. It doubles, up to the maximum, whenever that member fails again
 #: within MAX_FAILBACK_SECONDS.
 FAILBACK_SECONDS, MAX_FAILBACK_SECONDS = 10.0, 600.0
 
 
-def target_of(endpoint: str) -> str:
-    scheme, found, rest = endpoint.partition("://")
-    if not found or scheme in ("unix", "dns"):
+def grpc_target(endpoint: str) -> str:
+    scheme, separator, rest = endpoint.partition("://")
+    if not separator or scheme in ("unix", "dns"):
         return endpoint
     return rest.rstrip("/")
 
@@ -47,147 +47,163 @@ class EtcdEndpoints:
     """The known etcd endpoints and the `active` one. `on_switch` is called after each switch."""
 
     def __init__(
-        self, endpoints: Sequence[str], tls: ClientTls | None, clock: Clock, moved: Callable[[], None]
+        self, endpoints: Sequence[str], tls: ClientTls | None, clock: Clock, on_switch: Callable[[], None]
     ) -> None:
         self._tls = tls
         self._clock = clock
-        self._moved = moved
-        gone = GONE_SECONDS if len(endpoints) > 1 else None
-        self._named = {
-            target: Http2Channel(target, tls, gone_seconds=gone, max_message_bytes=DATASTORE_MESSAGE_BYTES)
-            for target in map(target_of, endpoints)
+        self._on_switch = on_switch
+        dead_peer_timeout = DEAD_PEER_SECONDS if len(endpoints) > 1 else None
+        self._configured = {
+            target: Http2Channel(
+                target, tls, dead_peer_timeout=dead_peer_timeout, max_message_bytes=DATASTORE_MESSAGE_BYTES
+            )
+            for target in map(grpc_target, endpoints)
         }
-        self._learned: dict[str, Http2Channel] = {}
-        self.all = list(self._named.values())
-        self.present = self.all[0]
-        here = (one for one in self._named if one.rpartition(":")[0] in ("unix", "127.0.0.1", "localhost", "[::1]"))
-        self._home = self._named.get(next(here, ""))
+        self._discovered: dict[str, Http2Channel] = {}
+        self.channels = list(self._configured.values())
+        self.active = self.channels[0]
+        local_targets = (
+            target
+            for target in self._configured
+            if target.rpartition(":")[0] in ("unix", "127.0.0.1", "localhost", "[::1]")
+        )
+        self._local = self._configured.get(next(local_targets, ""))
         #: Set while a failover is in progress; see `active_channel`.
-        self.search: asyncio.Task[None] | None = None
-        self._alone_until = float("-inf")
-        self._return: asyncio.Task[None] | None = None
-        self._returned_at = float("-inf")
-        self._away_seconds = FAILBACK_SECONDS
+        self.failover_task: asyncio.Task[None] | None = None
+        self._isolated_until = float("-inf")
+        self._failback_task: asyncio.Task[None] | None = None
+        self._failed_back_at = float("-inf")
+        self._failback_delay = FAILBACK_SECONDS
         self._first_failure = float("-inf")
 
     async def close(self) -> None:
-        channels, self.all = self.all, []
-        for task in (self.search, self._return):
+        channels = self.channels
+        self.channels = []
+        for task in (self.failover_task, self._failback_task):
             if task is not None:
                 task.cancel()
         for channel in channels:
             await channel.close()
 
-    async def learn(self, members: Sequence[Sequence[str]]) -> None:
+    async def set_members(self, members: Sequence[Sequence[str]]) -> None:
         """Replaces the discovered endpoints with these members' client URLs."""
-        is_single = len(members) == 1 and self.present is self._home  # no second URL is needed for it
+        is_single = len(members) == 1 and self.active is self._local  # no second URL is needed for it
         urls = () if is_single else itertools.chain.from_iterable(members)
-        earlier = self._learned
-        self._learned = {
-            target: earlier.pop(target)
-            if target in earlier
-            else Http2Channel(target, self._tls, gone_seconds=GONE_SECONDS, max_message_bytes=DATASTORE_MESSAGE_BYTES)
-            for target in map(target_of, urls)
-            if target not in self._named
+        previous = self._discovered
+        self._discovered = {
+            target: previous.pop(target)
+            if target in previous
+            else Http2Channel(
+                target, self._tls, dead_peer_timeout=DEAD_PEER_SECONDS, max_message_bytes=DATASTORE_MESSAGE_BYTES
+            )
+            for target in map(grpc_target, urls)
+            if target not in self._configured
         }
-        self.all = [*self._named.values(), *self._learned.values()]
-        if self.present not in self.all:
-            self._use(self.all[0])
-        for channel in earlier.values():
+        self.channels = [*self._configured.values(), *self._discovered.values()]
+        if self.active not in self.channels:
+            self._switch_to(self.channels[0])
+        for channel in previous.values():
             await channel.close()
 
     @property
-    def is_alone(self) -> bool:
+    def is_isolated(self) -> bool:
         """Whether retrying is pointless: no other member responded recently, or the client is closed."""
-        return not self.all or self._clock.monotonic() < self._alone_until
+        return not self.channels or self._clock.monotonic() < self._isolated_until
 
-    async def settled(self) -> Http2Channel:
+    async def active_channel(self) -> Http2Channel:
         """Returns the active member's channel. Waits for a failover in progress, unless a recent one
         found no member.
         """
-        if self.search is not None and not self.is_alone:
-            await asyncio.wait([self.search])
-        return self.present
+        if self.failover_task is not None and not self.is_isolated:
+            await asyncio.wait([self.failover_task])
+        return self.active
 
-    def leave(self, failed: Http2Channel, is_stuck: bool = False) -> None:
+    def start_failover(self, failed: Http2Channel, timed_out: bool = False) -> None:
         """Starts a search for another member, unless one is in progress.
 
         With `timed_out`, the failed member is not a candidate, even if it has a leader.
         """
-        if failed is not self.present or self.search is not None or len(self.all) < 2:
+        if failed is not self.active or self.failover_task is not None or len(self.channels) < 2:
             return
         now = self._clock.monotonic()
         if now - self._first_failure > FAILURE_RESET_SECONDS:
             self._first_failure = now
         may_stay = now - self._first_failure < SAME_FAILURE_SECONDS
-        at = self.all.index(failed)
-        others = [*self.all[at + 1 :], *self.all[:at]]
-        self.search = spawn(self._search(failed, others, may_stay, is_stuck), "etcd endpoint failover")
+        index = self.channels.index(failed)
+        others = [*self.channels[index + 1 :], *self.channels[:index]]
+        self.failover_task = spawn(self._select_member(failed, others, may_stay, timed_out), "etcd endpoint failover")
 
-    async def _search(
-        self, failed: Http2Channel, others: Sequence[Http2Channel], may_stay: bool, is_stuck: bool
+    async def _select_member(
+        self, failed: Http2Channel, others: Sequence[Http2Channel], may_stay: bool, timed_out: bool
     ) -> None:
         """Probes the members and switches to the best one.
 
         In order of preference: a member with a leader, another member that responds, `failed` if it responds, the next
         member.
         """
-        candidates = others if is_stuck else [failed, *others]
-        asked = {spawn(_has_leader(one), "etcd member probe"): one for one in candidates}
-        waiting, best, rank = set(asked), others[0], _Rank.SILENT
+        candidates = others if timed_out else [failed, *others]
+        probes = {spawn(_has_leader(channel), "etcd member probe"): channel for channel in candidates}
+        pending = set(probes)
+        best = others[0]
+        rank = _Rank.UNREACHABLE
         try:
-            while waiting and rank < _Rank.LED:
-                answered, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
-                for task in filter(answered.__contains__, asked):
-                    found = _rank(task.result(), asked[task] is failed, may_stay)
-                    if found > rank:
-                        best, rank = asked[task], found
+            while pending and rank < _Rank.HAS_LEADER:
+                done, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+                for task in filter(done.__contains__, probes):
+                    probe_rank = _rank(task.result(), probes[task] is failed, may_stay)
+                    if probe_rank > rank:
+                        best = probes[task]
+                        rank = probe_rank
         finally:
-            for task in waiting:
+            for task in pending:
                 task.cancel()
-            self.search = None
-            self._alone_until = self._clock.monotonic() + ALONE_SECONDS if rank < _Rank.ANSWERS else float("-inf")
-            if best in self.all:
-                self._use(best)
+            self.failover_task = None
+            self._isolated_until = (
+                self._clock.monotonic() + ISOLATED_SECONDS if rank < _Rank.REACHABLE else float("-inf")
+            )
+            if best in self.channels:
+                self._switch_to(best)
 
-    def _use(self, channel: Http2Channel) -> None:
-        if channel is self.present:
+    def _switch_to(self, channel: Http2Channel) -> None:
+        if channel is self.active:
             return
         now = self._clock.monotonic()
-        if channel is self._home:
-            self._returned_at = now
-        elif self.present is self._home:
-            was_short = now - self._returned_at < MAX_FAILBACK_SECONDS
-            self._away_seconds = min(2 * self._away_seconds, MAX_FAILBACK_SECONDS) if was_short else FAILBACK_SECONDS
-        self.present = channel
-        self._moved()
-        if self._home not in (None, channel) and (self._return is None or self._return.done()):
-            self._return = spawn(self._return_home(), "failback to the local etcd member")
+        if channel is self._local:
+            self._failed_back_at = now
+        elif self.active is self._local:
+            was_short = now - self._failed_back_at < MAX_FAILBACK_SECONDS
+            self._failback_delay = (
+                min(2 * self._failback_delay, MAX_FAILBACK_SECONDS) if was_short else FAILBACK_SECONDS
+            )
+        self.active = channel
+        self._on_switch()
+        if self._local not in (None, channel) and (self._failback_task is None or self._failback_task.done()):
+            self._failback_task = spawn(self._fail_back(), "failback to the local etcd member")
 
-    async def _return_home(self) -> None:
-        home = self._home
-        assert home is not None
-        while self.present is not home:
-            await self._clock.sleep(self._away_seconds)
-            if self.search is None and await _has_leader(home):
-                self._use(home)
+    async def _fail_back(self) -> None:
+        local = self._local
+        assert local is not None
+        while self.active is not local:
+            await self._clock.sleep(self._failback_delay)
+            if self.failover_task is None and await _has_leader(local):
+                self._switch_to(local)
 
 
 class _Rank(IntEnum):
     """How good it is to use a member after a failure."""
 
-    SILENT = 0
-    FAILED_BUT_ANSWERS = 1
-    ANSWERS = 2
-    LED = 3
+    UNREACHABLE = 0
+    FAILED_BUT_REACHABLE = 1
+    REACHABLE = 2
+    HAS_LEADER = 3
 
 
 def _rank(has_leader: bool | None, has_failed: bool, may_stay: bool) -> _Rank:
     if has_leader is None:
-        return _Rank.SILENT
+        return _Rank.UNREACHABLE
     if has_failed and not (has_leader and may_stay):
-        return _Rank.FAILED_BUT_ANSWERS
-    return _Rank.LED if has_leader else _Rank.ANSWERS
+        return _Rank.FAILED_BUT_REACHABLE
+    return _Rank.HAS_LEADER if has_leader else _Rank.REACHABLE
 
 
 async def _has_leader(channel: Http2Channel) -> bool | None:

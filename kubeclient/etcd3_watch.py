@@ -24,7 +24,7 @@ _COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 #: Tells a member to end the stream when it has no leader; otherwise the watch would be silent without notice.
 _REQUIRE_LEADER = {"hasleader": "true"}
 #: Errors that a new stream would get as well.
-_FINAL = (
+_NON_RETRYABLE_CODES = (
     *(Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.UNIMPLEMENTED, Code.INVALID_ARGUMENT),
     *(Code.OUT_OF_RANGE, Code.ABORTED),
 )
@@ -43,7 +43,7 @@ class KeyValue(msgspec.Struct, frozen=True, gc=False):
     is_deleted: bool = False
 
 
-def key_value(message: Any, is_deleted: bool = False) -> KeyValue:
+def to_key_value(message: Any, is_deleted: bool = False) -> KeyValue:
     return KeyValue(message.key, message.value, message.mod_revision, message.lease, is_deleted)
 
 
@@ -53,7 +53,7 @@ def prefix_end(prefix: bytes) -> bytes:
     return stripped[:-1] + bytes([stripped[-1] + 1]) if stripped else b"\0"
 
 
-def _after(last: KeyValue, events: list[KeyValue]) -> list[KeyValue]:
+def _events_after(last: KeyValue, events: list[KeyValue]) -> list[KeyValue]:
     if last not in events:
         raise RpcError(Code.OUT_OF_RANGE, f"the store no longer has revision {last.mod_revision} as it was")
     return events[events.index(last) + 1 :]
@@ -67,67 +67,78 @@ class Watch:
     ) -> None:
         self._endpoints = endpoints
         self._clock = clock
-        self._key, self._range_end = key, range_end
-        self._needs = start_revision
-        self._channel = endpoints.present
+        self._key = key
+        self._range_end = range_end
+        self._resume_revision = start_revision
+        self._channel = endpoints.active
         self._stream: RequestStream | None = None
 
-    async def changes(self, newest: Callable[[], Awaitable[int]]) -> AsyncGenerator[list[KeyValue], None]:
+    async def changes(self, current_revision: Callable[[], Awaitable[int]]) -> AsyncGenerator[list[KeyValue], None]:
         """See `EtcdClient.watch`. `current_revision` does a linearizable read of the datastore's revision."""
-        failures, seen = 0, self._needs - 1
+        failures = 0
+        seen_revision = self._resume_revision - 1
         last: KeyValue | None = None
-        while self._endpoints.all:
-            self._stream, self._channel = None, await self._endpoints.settled()
+        while self._endpoints.channels:
+            self._stream, self._channel = None, await self._endpoints.active_channel()
             events: list[KeyValue] = []
-            repeated = last
+            expected_replay = last
             try:
-                async with aclosing(self._channel.stream(_WATCH, "Watch", self._ask, None, _REQUIRE_LEADER)) as stream:
+                async with aclosing(
+                    self._channel.stream(_WATCH, "Watch", self._send_create_request, None, _REQUIRE_LEADER)
+                ) as stream:
                     async for response in stream:
                         # A member may only lag behind. If all do, the watch would wait and then skip changes.
-                        if response.created and response.header.revision < seen and await newest() < seen:
-                            raise RpcError(Code.OUT_OF_RANGE, f"the store no longer has revision {seen}")
-                        failures, seen = 0, max(seen, response.header.revision)
+                        if (
+                            response.created
+                            and response.header.revision < seen_revision
+                            and await current_revision() < seen_revision
+                        ):
+                            raise RpcError(Code.OUT_OF_RANGE, f"the store no longer has revision {seen_revision}")
+                        failures, seen_revision = 0, max(seen_revision, response.header.revision)
                         for event in response.events:
-                            events.append(key_value(event.kv, event.type == _DELETE))
+                            events.append(to_key_value(event.kv, event.type == _DELETE))
                         if not events:
-                            self._note(response)
+                            self._handle_control_response(response)
                         elif not response.fragment:
-                            if repeated is not None:
-                                events, repeated = _after(repeated, events), None
+                            if expected_replay is not None:
+                                events = _events_after(expected_replay, events)
+                                expected_replay = None
                             if events:
-                                last, self._needs = events[-1], events[-1].mod_revision
+                                last, self._resume_revision = events[-1], events[-1].mod_revision
                                 yield events
                                 events = []
                 raise RpcError(Code.UNAVAILABLE, "the server ended the watch stream")
             except RpcError as error:
-                if error.code in _FINAL:
+                if error.code in _NON_RETRYABLE_CODES:
                     raise
                 log.info("watch stream to etcd ended, connecting again: %s", error.message)
-                self._endpoints.leave(self._channel)
+                self._endpoints.start_failover(self._channel)
             await self._clock.sleep(_RETRY_SECONDS[min(failures, len(_RETRY_SECONDS) - 1)])
             failures += 1
         raise RpcError(Code.CANCELLED, "the client is closed")
 
-    def move(self) -> None:
+    def on_failover(self) -> None:
         """Cancels the stream after a failover: the old member may hang and never close it."""
-        if self._channel is not self._endpoints.present:
+        if self._channel is not self._endpoints.active:
             self._channel.stop_connecting()
             if self._stream is not None:
                 self._stream.cancel()
 
-    def _ask(self, stream: RequestStream) -> None:
+    def _send_create_request(self, stream: RequestStream) -> None:
         self._stream = stream
         request = rpc_pb2.WatchRequest()
-        wanted = request.create_request
-        wanted.key, wanted.range_end = self._key, self._range_end
-        wanted.start_revision, wanted.fragment = self._needs, True
+        create = request.create_request
+        create.key = self._key
+        create.range_end = self._range_end
+        create.start_revision = self._resume_revision
+        create.fragment = True
         stream.send(request.SerializeToString())
-        self.move()  # the client may have failed over while connecting
+        self.on_failover()  # the client may have failed over while connecting
 
-    def _note(self, response: rpc_pb2.WatchResponse) -> None:
+    def _handle_control_response(self, response: rpc_pb2.WatchResponse) -> None:
         """Takes a response without events. Raises RpcError if the store has ended the watch."""
         if response.compact_revision:
             raise RpcError(Code.OUT_OF_RANGE, _COMPACTED)
         if response.canceled:
             raise RpcError(Code.ABORTED, response.cancel_reason or "etcdserver: the watch was canceled")
-        self._needs = self._needs or response.header.revision + 1
+        self._resume_revision = self._resume_revision or response.header.revision + 1

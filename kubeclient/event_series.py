@@ -20,9 +20,9 @@ FINISH_SECONDS, REFRESH_SECONDS = 360.0, 1800.0
 class _Series:
     """`body` is None while there was only one event."""
 
-    seen: events.ObservedEvent
-    last: float
-    written: float
+    observed: events.ObservedEvent
+    last_seen_at: float
+    written_at: float
     body: Obj | None = None
 
 
@@ -35,44 +35,46 @@ class SeriesRecorder(events.EventRecorder):
         self, reference: Obj, type: str, reason: str, message: str, action: str = "", related: Obj | None = None
     ) -> None:
         """Records an event or extends its series. `action` is what was attempted; `related` is a secondary object."""
-        now, action = self._clock.now(), action or reason
+        now = self._clock.now()
+        action = action or reason
         key = events.digest((type, action, reason, *map(str, reference.values()), str(related)))
-        found = self._series.get(key)
-        if found is None or now - found.last > FINISH_SECONDS:
-            name, namespace = events.event_name(reference["name"], now), reference.get("namespace") or "default"
-            seen = events.ObservedEvent(name, namespace, now, 0)
-            found = self._series[key] = _Series(seen, now, now)
-            if len(self._series) > events.MAX_REMEMBERED:
+        series = self._series.get(key)
+        if series is None or now - series.last_seen_at > FINISH_SECONDS:
+            name = events.event_name(reference["name"], now)
+            namespace = reference.get("namespace") or "default"
+            observed = events.ObservedEvent(name, namespace, now, 0)
+            series = self._series[key] = _Series(observed, now, now)
+            if len(self._series) > events.MAX_CACHE_ENTRIES:
                 self._series.popitem(last=False)
-        found.seen.count += 1
-        found.last = now
-        if found.seen.count > 2 and found.body is not None:
-            found.body["series"] = self._count(found)
+        series.observed.count += 1
+        series.last_seen_at = now
+        if series.observed.count > 2 and series.body is not None:
+            series.body["series"] = self._series_field(series)
             return
         message = message[: events.MAX_MESSAGE]
-        body = events.event_body(found.seen, reference, type, reason, message, self._component, self._host)
-        body |= {"action": action, "eventTime": timestamps.format_micro(found.seen.first)}
+        body = events.event_body(series.observed, reference, type, reason, message, self._component, self._host)
+        body |= {"action": action, "eventTime": timestamps.format_micro(series.observed.first)}
         body |= {"related": related} if related else {}
-        if found.seen.count == 2:
-            found.body = body = {**body, "series": self._count(found)}
-        self._put(dict(body), found.seen)
+        if series.observed.count == 2:
+            series.body = body = {**body, "series": self._series_field(series)}
+        self._enqueue(dict(body), series.observed)
 
     @staticmethod
-    def _count(found: _Series) -> Obj:
-        return {"count": found.seen.count, "lastObservedTime": timestamps.format_micro(found.last)}
+    def _series_field(series: _Series) -> Obj:
+        return {"count": series.observed.count, "lastObservedTime": timestamps.format_micro(series.last_seen_at)}
 
     @staticmethod
-    def _change(body: Obj) -> Obj:
+    def _repeat_patch(body: Obj) -> Obj:
         return {"series": body["series"]} if "series" in body else {}  # the first event has none
 
-    async def _forget(self) -> None:
+    async def _prune_loop(self) -> None:
         while True:
-            await self._clock.sleep(events.FORGET_SECONDS if self._series else events.REST_SECONDS)
+            await self._clock.sleep(events.PRUNE_SECONDS if self._series else events.IDLE_PRUNE_SECONDS)
             now = self._clock.now()
-            for key, one in list(self._series.items()):
-                is_over = now - one.last > FINISH_SECONDS
-                if one.body is not None and (is_over or now - one.written > REFRESH_SECONDS):
-                    one.written = now
-                    self._put(dict(one.body), one.seen)
-                if is_over:
+            for key, series in list(self._series.items()):
+                is_finished = now - series.last_seen_at > FINISH_SECONDS
+                if series.body is not None and (is_finished or now - series.written_at > REFRESH_SECONDS):
+                    series.written_at = now
+                    self._enqueue(dict(series.body), series.observed)
+                if is_finished:
                     del self._series[key]

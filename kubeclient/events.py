@@ -21,24 +21,24 @@ from component_base.error_isolation import ErrorIsolator
 from component_base.rng import uuid4
 from component_base.token_buckets import TokenBuckets
 from kubeclient.failures import failures
-from kubeclient.rest import STRATEGIC, RestClient
+from kubeclient.rest import STRATEGIC_MERGE_PATCH, RestClient
 
 log = logging.getLogger(__name__)
 
 MAX_QUEUED = 1000
 #: How many events are written at the same time.
-WRITERS = 16
+MAX_CONCURRENT_WRITES = 16
 #: How often an event is tried, with pauses of at most ten seconds: for two minutes, as upstream.
-TRIES, MAX_PAUSE = 15, 10.0
-MAX_REMEMBERED = 4096
+MAX_ATTEMPTS, MAX_RETRY_DELAY = 15, 10.0
+MAX_CACHE_ENTRIES = 4096
 BURST = 25
 REFILL_SECONDS = 300.0
 SIMILAR_LIMIT = 10
 SIMILAR_SECONDS = 600.0
 #: The cache cleanup interval while there are entries, and while idle.
-FORGET_SECONDS, REST_SECONDS = 60.0, 300.0
+PRUNE_SECONDS, IDLE_PRUNE_SECONDS = 60.0, 300.0
 MAX_MESSAGE = 1024
-COMBINED = "(combined from similar events): "
+COMBINED_PREFIX = "(combined from similar events): "
 
 
 class ObservedEvent(msgspec.Struct, array_like=True):
@@ -49,11 +49,11 @@ class ObservedEvent(msgspec.Struct, array_like=True):
     stored: bool = False
 
 
-_unpacked = msgspec.msgpack.Decoder(dict[bytes, ObservedEvent]).decode
+_decode_observed = msgspec.msgpack.Decoder(dict[bytes, ObservedEvent]).decode
 
 
 @dataclass(slots=True)
-class _Similar:
+class _AggregateRecord:
     last: float
     messages: set[str] = field(default_factory=set)
 
@@ -68,59 +68,63 @@ class EventCorrelator:
         self._component = component
         self._host = host
         #: By a digest of everything that makes two events equal, which itself would take ten times the memory.
-        self._seen: OrderedDict[bytes, ObservedEvent] = OrderedDict()
+        self._observed: OrderedDict[bytes, ObservedEvent] = OrderedDict()
         self._packed = b""
-        self._told_at = 0.0
-        self._similar: OrderedDict[tuple[str, ...], _Similar] = OrderedDict()
-        self._buckets = TokenBuckets(1 / REFILL_SECONDS, BURST, MAX_REMEMBERED)
+        self._last_event_at = 0.0
+        self._similar: OrderedDict[tuple[str, ...], _AggregateRecord] = OrderedDict()
+        self._buckets = TokenBuckets(1 / REFILL_SECONDS, BURST, MAX_CACHE_ENTRIES)
 
     def correlate(
-        self, reference: Obj, kind: str, reason: str, message: str, now: float
+        self, reference: Obj, event_type: str, reason: str, message: str, now: float
     ) -> tuple[Obj, ObservedEvent] | None:
         """The event to create, or the earlier one with a higher count; None if there are too many."""
-        who = tuple(str(reference.get(k, "")) for k in ("apiVersion", "kind", "namespace", "name", "uid", "fieldPath"))
-        if not self._buckets.take((*who[:5], kind), now):
+        object_key = tuple(
+            str(reference.get(k, "")) for k in ("apiVersion", "kind", "namespace", "name", "uid", "fieldPath")
+        )
+        if not self._buckets.take((*object_key[:5], event_type), now):
             return None
-        alike, message = (*who, kind, reason), message[:MAX_MESSAGE]
-        combined = self._is_one_too_many(alike, message, now)
-        key = digest(alike if combined else (*alike, message))
-        self._told_at = now
+        aggregate_key = (*object_key, event_type, reason)
+        message = message[:MAX_MESSAGE]
+        combined = self._should_aggregate(aggregate_key, message, now)
+        key = digest(aggregate_key if combined else (*aggregate_key, message))
+        self._last_event_at = now
         if self._packed:
-            self._seen, self._packed = OrderedDict(_unpacked(self._packed)), b""
-        message = COMBINED + message if combined else message
-        seen = self._seen.get(key)
-        if seen is None:
-            namespace = sys.intern(who[2] or "default")
-            seen = self._seen[key] = ObservedEvent(event_name(who[3], now), namespace, now, 0)
-            if len(self._seen) > MAX_REMEMBERED:
-                self._seen.popitem(last=False)
-        self._seen.move_to_end(key)
-        seen.count += 1
+            self._observed = OrderedDict(_decode_observed(self._packed))
+            self._packed = b""
+        message = COMBINED_PREFIX + message if combined else message
+        observed = self._observed.get(key)
+        if observed is None:
+            namespace = sys.intern(object_key[2] or "default")
+            observed = self._observed[key] = ObservedEvent(event_name(object_key[3], now), namespace, now, 0)
+            if len(self._observed) > MAX_CACHE_ENTRIES:
+                self._observed.popitem(last=False)
+        self._observed.move_to_end(key)
+        observed.count += 1
         reporter = ("", "") if combined else (self._component, self._host)  # combined events may have several
-        body = event_body(seen, reference, kind, reason, message, *reporter)
+        body = event_body(observed, reference, event_type, reason, message, *reporter)
         body |= {"source": {"component": self._component, **({"host": self._host} if self._host else {})}}
-        body |= {"firstTimestamp": timestamps.format(seen.first), "lastTimestamp": timestamps.format(now)}
-        return body | {"count": seen.count, "eventTime": None}, seen
+        body |= {"firstTimestamp": timestamps.format(observed.first), "lastTimestamp": timestamps.format(now)}
+        return body | {"count": observed.count, "eventTime": None}, observed
 
-    def forget(self, now: float) -> bool:
+    def prune(self, now: float) -> bool:
         """Evicts expired cache entries and returns whether more remain to clean up. Event counts stay, as upstream, but
         are packed after a minute without events.
         """
         while self._similar and now - next(iter(self._similar.values())).last > SIMILAR_SECONDS:
             self._similar.popitem(last=False)
-        if self._seen and now - self._told_at >= FORGET_SECONDS:
+        if self._observed and now - self._last_event_at >= PRUNE_SECONDS:
             # Thousands of small objects would fragment the heap and pin megabytes.
-            self._packed = msgspec.msgpack.encode(self._seen)
-            self._seen = OrderedDict()
-        return self._buckets.forget(now) or bool(self._similar or self._seen)
+            self._packed = msgspec.msgpack.encode(self._observed)
+            self._observed = OrderedDict()
+        return self._buckets.prune(now) or bool(self._similar or self._observed)
 
-    def _is_one_too_many(self, alike: tuple[str, ...], message: str, now: float) -> bool:
-        similar = self._similar.get(alike)
+    def _should_aggregate(self, aggregate_key: tuple[str, ...], message: str, now: float) -> bool:
+        similar = self._similar.get(aggregate_key)
         if similar is None or now - similar.last > SIMILAR_SECONDS:
-            similar = self._similar[alike] = _Similar(now)
-            if len(self._similar) > MAX_REMEMBERED:
+            similar = self._similar[aggregate_key] = _AggregateRecord(now)
+            if len(self._similar) > MAX_CACHE_ENTRIES:
                 self._similar.popitem(last=False)
-        self._similar.move_to_end(alike)
+        self._similar.move_to_end(aggregate_key)
         similar.last = now
         similar.messages.add(message)
         if len(similar.messages) < SIMILAR_LIMIT:
@@ -136,71 +140,74 @@ class EventRecorder:
 
     def __init__(self, client: RestClient, component: str, host: str, clock: Clock) -> None:
         self._client = client
-        self._component, self._host = component, host
+        self._component = component
+        self._host = host
         self._clock = clock
         self._correlator = EventCorrelator(component, host)
         self._queue: asyncio.Queue[tuple[Obj, ObservedEvent]] = asyncio.Queue(MAX_QUEUED)
-        self._troubles = ErrorIsolator(f"events of {component}")
+        self._errors = ErrorIsolator(f"events of {component}")
 
     def event(self, reference: Obj, type: str, reason: str, message: str) -> None:
         """Queues an Event about `reference`, an ObjectReference (kind, namespace, name, uid, apiVersion, fieldPath)."""
-        found = self._correlator.correlate(reference, type, reason, message, self._clock.now())
-        if found is not None:
-            self._put(*found)
+        correlated = self._correlator.correlate(reference, type, reason, message, self._clock.now())
+        if correlated is not None:
+            self._enqueue(*correlated)
 
-    def _put(self, body: Obj, seen: ObservedEvent) -> None:
+    def _enqueue(self, body: Obj, observed: ObservedEvent) -> None:
         try:
-            self._queue.put_nowait((body, seen))
+            self._queue.put_nowait((body, observed))
         except asyncio.QueueFull:
-            about = body["involvedObject"].get("name")
-            log.warning("dropping event %s of %s: queue is full (%d)", body["reason"], about, MAX_QUEUED)
+            object_name = body["involvedObject"].get("name")
+            log.warning("dropping event %s of %s: queue is full (%d)", body["reason"], object_name, MAX_QUEUED)
 
     async def run(self) -> None:
         """Writes queued Events until cancelled; run it as a background task."""
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._write_all())
-            group.create_task(self._forget())
+            group.create_task(self._write_loop())
+            group.create_task(self._prune_loop())
 
-    async def _forget(self) -> None:
-        seconds = REST_SECONDS
+    async def _prune_loop(self) -> None:
+        interval = IDLE_PRUNE_SECONDS
         while True:
-            await self._clock.sleep(seconds)
-            seconds = FORGET_SECONDS if self._correlator.forget(self._clock.now()) else REST_SECONDS
+            await self._clock.sleep(interval)
+            interval = PRUNE_SECONDS if self._correlator.prune(self._clock.now()) else IDLE_PRUNE_SECONDS
 
-    async def _write_all(self) -> None:
+    async def _write_loop(self) -> None:
         """Writes events concurrently, but those about the same object in order."""
-        held: tuple[Obj, ObservedEvent] | None = None
+        deferred: tuple[Obj, ObservedEvent] | None = None
         while True:
-            event, held = held or await self._queue.get(), None
-            batch = {_about(event[0]): event}
-            while held is None and len(batch) < WRITERS and not self._queue.empty():
+            event, deferred = deferred or await self._queue.get(), None
+            batch = {_involved_object_key(event[0]): event}
+            while deferred is None and len(batch) < MAX_CONCURRENT_WRITES and not self._queue.empty():
                 event = self._queue.get_nowait()
-                if _about(event[0]) in batch:
-                    held = event
+                if _involved_object_key(event[0]) in batch:
+                    deferred = event
                 else:
-                    batch[_about(event[0])] = event
-            await asyncio.gather(*(self._deliver(body, seen) for body, seen in batch.values()))
+                    batch[_involved_object_key(event[0])] = event
+            await asyncio.gather(*(self._write_with_retries(body, observed) for body, observed in batch.values()))
 
-    async def _deliver(self, body: Obj, seen: ObservedEvent) -> None:
-        for attempt in range(TRIES):
+    async def _write_with_retries(self, body: Obj, observed: ObservedEvent) -> None:
+        for attempt in range(MAX_ATTEMPTS):
             try:
-                await self._write(body, seen)
+                await self._write(body, observed)
                 return
             except StatusError as error:
                 log.debug("event %s was rejected: %s", body["reason"], error)
                 return
             except failures() as error:
                 log.debug("event %s, try %d: %s", body["reason"], attempt, error)
-                await self._clock.sleep(min(2.0**attempt, MAX_PAUSE))
+                await self._clock.sleep(min(2.0**attempt, MAX_RETRY_DELAY))
             except Exception:  # noqa: BLE001 - one odd event must not stop those about others
-                self._troubles.note(body["involvedObject"].get("name", ""))
+                self._errors.record_error(body["involvedObject"].get("name", ""))
                 return
 
-    async def _write(self, body: Obj, seen: ObservedEvent) -> None:
-        collection = f"/api/v1/namespaces/{seen.namespace}/events"
-        if seen.stored:
+    async def _write(self, body: Obj, observed: ObservedEvent) -> None:
+        collection = f"/api/v1/namespaces/{observed.namespace}/events"
+        if observed.stored:
             with tolerate(404):  # the Event has expired after its hour: create a new one
-                await self._client.patch(f"{collection}/{seen.name}", self._change(body), STRATEGIC)
+                await self._client.patch(
+                    f"{collection}/{observed.name}", self._repeat_patch(body), STRATEGIC_MERGE_PATCH
+                )
                 return
         try:
             await self._client.create(collection, body)
@@ -208,23 +215,23 @@ class EventRecorder:
             if error.reason != "AlreadyExists":
                 raise
             # An earlier attempt succeeded, but its response was lost.
-            await self._client.patch(f"{collection}/{seen.name}", self._change(body), STRATEGIC)
-        seen.stored = True
+            await self._client.patch(f"{collection}/{observed.name}", self._repeat_patch(body), STRATEGIC_MERGE_PATCH)
+        observed.stored = True
 
     @staticmethod
-    def _change(body: Obj) -> Obj:
+    def _repeat_patch(body: Obj) -> Obj:
         """The part of an event that repetitions change."""
         return {k: body[k] for k in ("count", "lastTimestamp", "message")}
 
 
 def event_body(
-    seen: ObservedEvent, reference: Obj, type: str, reason: str, message: str, component: str, instance: str
+    observed: ObservedEvent, reference: Obj, type: str, reason: str, message: str, component: str, instance: str
 ) -> Obj:
     """Returns the Event fields common to both recorders. `component` and `instance` identify the reporter."""
     return {
         "apiVersion": "v1",
         "kind": "Event",
-        "metadata": {"name": seen.name, "namespace": seen.namespace},
+        "metadata": {"name": observed.name, "namespace": observed.namespace},
         "involvedObject": {key: value for key, value in reference.items() if value},
         "reason": reason,
         "message": message,
@@ -234,25 +241,25 @@ def event_body(
     }
 
 
-def digest(words: tuple[str, ...]) -> bytes:
-    return hashlib.blake2b(repr(words).encode("utf-8", "surrogatepass"), digest_size=16).digest()
+def digest(parts: tuple[str, ...]) -> bytes:
+    return hashlib.blake2b(repr(parts).encode("utf-8", "surrogatepass"), digest_size=16).digest()
 
 
-def _about(event: Obj) -> tuple[str, str]:
+def _involved_object_key(event: Obj) -> tuple[str, str]:
     """Identifies the object of an event."""
-    about = event["involvedObject"]
-    return about.get("uid", ""), about.get("name", "")
+    involved = event["involvedObject"]
+    return involved.get("uid", ""), involved.get("name", "")
 
 
 def reference_to(api_version: str, kind: str, metadata: object) -> Obj:
     """An ObjectReference from a typed view's metadata; not all views have all of its fields."""
-    known = {name: getattr(metadata, name, "") for name in ("namespace", "name", "uid", "resourceVersion")}
-    return {"apiVersion": api_version, "kind": kind, **known}
+    fields = {name: getattr(metadata, name, "") for name in ("namespace", "name", "uid", "resourceVersion")}
+    return {"apiVersion": api_version, "kind": kind, **fields}
 
 
-def event_name(about: str, now: float) -> str:
+def event_name(object_name: str, now: float) -> str:
     """Generates an Event name from the involved object's name and the time. As upstream, falls back to a UUID if that
     is too long or has invalid characters, such as IPv6 colons.
     """
-    name = f"{about}.{int(now * 1e9):x}"
+    name = f"{object_name}.{int(now * 1e9):x}"
     return uuid4() if names.dns1123_subdomain(name) else name

@@ -32,7 +32,7 @@ EXPECTATIONS_TIMEOUT_SECONDS = 30.0
 #: How long a create without a response may still be in flight; upstream's Jobs wait as long.
 UNCONFIRMED_CREATE_SECONDS = 1.0
 #: The maximum number of concurrent actions, per batch and over all plans. Each needs a connection.
-MAX_SLICE, MAX_ACTIONS = 32, 160
+MAX_BATCH_CONCURRENCY, MAX_ACTIONS = 32, 160
 
 
 class PlanExecutor:
@@ -41,33 +41,39 @@ class PlanExecutor:
         self.informers = informers
         self._recorder = recorder
         self._clock = clock
-        self._places = asyncio.Semaphore(MAX_ACTIONS)
-        self._unseen: dict[Hashable, list[tuple[Informer[Any], Callable[[], bool]]]] = {}
+        self._action_slots = asyncio.Semaphore(MAX_ACTIONS)
+        self._expectations: dict[Hashable, list[tuple[Informer[Any], Callable[[], bool]]]] = {}
         #: By key: when to check creates whose response was lost, and the (path, label selector) pairs to list.
-        self._doubts: dict[Hashable, tuple[float, set[tuple[str, str]]]] = {}
+        self._unconfirmed_creates: dict[Hashable, tuple[float, set[tuple[str, str]]]] = {}
 
-    def too_early(self, key: Hashable) -> float:
+    def unconfirmed_create_delay(self, key: Hashable) -> float:
         """Returns the seconds until `wait_for_caches` can tell whether a create with a lost response succeeded."""
-        return max(self._doubts[key][0] - self._clock.monotonic(), 0.0) if key in self._doubts else 0.0
+        return (
+            max(self._unconfirmed_creates[key][0] - self._clock.monotonic(), 0.0)
+            if key in self._unconfirmed_creates
+            else 0.0
+        )
 
-    async def caught_up(self, key: Hashable) -> None:
+    async def wait_for_caches(self, key: Hashable) -> None:
         """Waits until the informer caches show all writes for this key, at most `EXPECTATIONS_TIMEOUT_SECONDS`. Raises
         `failures()`.
         """
-        if key in self._doubts:
-            for path, labels in self._doubts[key][1]:
+        if key in self._unconfirmed_creates:
+            for path, labels in self._unconfirmed_creates[key][1]:
                 with tolerate(400, 403, 404):  # retrying would block this key forever
-                    listed = await self._client.get_bytes(path, {"labelSelector": labels}, METADATA_LIST)
-                    for one in msgspec.json.decode(listed)["items"] or ():
-                        self._expect_version(key, path, one)
-            del self._doubts[key]
-        waits = [(informer, seen) for informer, seen in self._unseen.pop(key, ()) if not seen()]
-        if not waits:
+                    response = await self._client.get_bytes(path, {"labelSelector": labels}, METADATA_LIST)
+                    for item in msgspec.json.decode(response)["items"] or ():
+                        self._expect_version(key, path, item)
+            del self._unconfirmed_creates[key]
+        expectations = [
+            (informer, is_observed) for informer, is_observed in self._expectations.pop(key, ()) if not is_observed()
+        ]
+        if not expectations:
             return
-        everything = asyncio.gather(*(informer.wait_for(seen) for informer, seen in waits))
-        await first_of(everything, self._clock.sleep(EXPECTATIONS_TIMEOUT_SECONDS))
-        if behind := [informer.path for informer, seen in waits if not seen()]:
-            log.warning("timed out waiting for informer caches %s to observe the writes of %s", behind, key)
+        all_observed = asyncio.gather(*(informer.wait_for(is_observed) for informer, is_observed in expectations))
+        await first_of(all_observed, self._clock.sleep(EXPECTATIONS_TIMEOUT_SECONDS))
+        if stale_paths := [informer.path for informer, is_observed in expectations if not is_observed()]:
+            log.warning("timed out waiting for informer caches %s to observe the writes of %s", stale_paths, key)
 
     async def execute(self, key: Hashable, plan: Plan) -> None:
         """Sends the API writes of a reconcile plan.
@@ -76,70 +82,72 @@ class PlanExecutor:
         stay, and the next reconcile waits until the caches show them.
         """
         # Prune keys that are never reconciled again. Each plan adds at most one, so checking two is enough.
-        for other in list(islice(self._unseen, 2)):
-            waits = self._unseen.pop(other)
-            if not all(seen() for _, seen in waits):
-                self._unseen[other] = waits
-        await self._in_order(key, plan.batches)
+        for other in list(islice(self._expectations, 2)):
+            expectations = self._expectations.pop(other)
+            if not all(is_observed() for _, is_observed in expectations):
+                self._expectations[other] = expectations
+        await self._execute_batches(key, plan.batches)
         rejections: list[StatusError] = []
-        for part in _slow_start_batches(plan.apart):
-            results = await asyncio.gather(*(self._in_order(key, one) for one in part), return_exceptions=True)
+        for part in _slow_start_batches(plan.independent):
+            results = await asyncio.gather(
+                *(self._execute_batches(key, batches) for batches in part), return_exceptions=True
+            )
             for result in results:
                 if isinstance(result, StatusError):
                     rejections.append(result)
                 elif result is not None:  # the connection has failed, so the others would fail, too
                     raise result
-            if rejections and plan.stops:
+            if rejections and plan.stop_on_error:
                 break
         if rejections:
             # The runner gives up a key whose namespace is being deleted, but here that is only one object of many.
-            raise next((one for one in rejections if not is_namespace_terminating(one)), rejections[0])
+            raise next((error for error in rejections if not is_namespace_terminating(error)), rejections[0])
 
-    async def _in_order(self, key: Hashable, batches: Batches) -> None:
+    async def _execute_batches(self, key: Hashable, batches: Batches) -> None:
         for batch in batches:
             # Quotas only deny creations. For other actions, the first one shows whether they are allowed.
             creates = any(isinstance(action, Create) for action in batch)
             for part in _slow_start_batches(batch) if creates else (batch[:1], batch[1:]):
-                await for_each(part, partial(self._act, key), MAX_SLICE)
+                await for_each(part, partial(self._execute_action, key), MAX_BATCH_CONCURRENCY)
 
-    async def _act(self, key: Hashable, action: Action) -> None:
-        announce = action.announce if isinstance(action, Create | Delete) else None
+    async def _execute_action(self, key: Hashable, action: Action) -> None:
+        announce = action.events if isinstance(action, Create | Delete) else None
         try:
-            async with self._places:
-                name = await self._perform(key, action)
+            async with self._action_slots:
+                name = await self._send_action(key, action)
         except StatusError as error:
             # Expected, so not reported: the namespace is being deleted, or an earlier object of the name is.
             if announce is not None and not is_namespace_terminating(error) and error.reason != "AlreadyExists":
                 for reason, message in filter(None, (announce.failed, announce.prevented)):
                     self._recorder.event(announce.reference, "Warning", reason, message.format(error=error))
             raise
-        if name and announce is not None and announce.done is not None:  # no name: it was there already
-            reason, message = announce.done
+        if name and announce is not None and announce.succeeded is not None:  # no name: it was there already
+            reason, message = announce.succeeded
             self._recorder.event(announce.reference, "Normal", reason, message.format(name=name))
 
-    async def _perform(self, key: Hashable, action: Action) -> str:
+    async def _send_action(self, key: Hashable, action: Action) -> str:
         """Returns the name of the written object."""
         match action:
             case Event():
                 self._recorder.event(action.reference, action.type, action.reason, action.message)
             case Create():
-                with tolerate(*(["AlreadyExists"] if action.exists_is_fine else [])):
+                with tolerate(*(["AlreadyExists"] if action.ignore_exists else [])):
                     return await self._create(key, action)
             case Replace():
                 self._expect_version(key, action.path, await self._client.replace(action.path, action.body))
             case Patch():
-                if action.under is not None:
-                    above = (await self._client.find(action.under[0]) or {}).get("metadata") or {}
-                    if above.get("uid") != action.under[1] or above.get("deletionTimestamp"):
+                if action.required_owner is not None:
+                    owner_metadata = (await self._client.find(action.required_owner[0]) or {}).get("metadata") or {}
+                    if owner_metadata.get("uid") != action.required_owner[1] or owner_metadata.get("deletionTimestamp"):
                         return ""
-                with tolerate(*(["NotFound"] if action.gone_is_fine else [])):
+                with tolerate(*(["NotFound"] if action.ignore_not_found else [])):
                     response = await self._client.patch(action.path, action.body, action.content_type)
                     self._expect_version(key, action.path, response)
             case Delete():
                 options: Obj = {"kind": "DeleteOptions", "apiVersion": "v1", "propagationPolicy": action.propagation}
-                conditions = {"uid": action.uid, "resourceVersion": action.resource_version}
-                if any(conditions.values()):
-                    options["preconditions"] = {name: value for name, value in conditions.items() if value}
+                preconditions = {"uid": action.uid, "resourceVersion": action.resource_version}
+                if any(preconditions.values()):
+                    options["preconditions"] = {name: value for name, value in preconditions.items() if value}
                 if action.grace_seconds is not None:
                     options["gracePeriodSeconds"] = action.grace_seconds
                 with tolerate("NotFound"):
@@ -155,42 +163,44 @@ class PlanExecutor:
             metadata = action.body["metadata"]
             if not metadata.get("name") and not (isinstance(error, StatusError) and error.code < 500):
                 labels = ",".join(f"{name}={value}" for name, value in (metadata.get("labels") or {}).items())
-                _, places = self._doubts.get(key, (0.0, set()))
-                self._doubts[key] = (
+                _, queries = self._unconfirmed_creates.get(key, (0.0, set()))
+                self._unconfirmed_creates[key] = (
                     self._clock.monotonic() + UNCONFIRMED_CREATE_SECONDS,
-                    places | {(action.path, labels)},
+                    queries | {(action.path, labels)},
                 )
             raise
         self._expect_version(key, action.path, created)
         return str(created["metadata"]["name"])
 
-    def _expect_version(self, key: Hashable, path: str, answer: dict[str, Any]) -> None:
-        metadata = answer.get("metadata") or {}
+    def _expect_version(self, key: Hashable, path: str, response: dict[str, Any]) -> None:
+        metadata = response.get("metadata") or {}
         name = metadata.get("name", "")
-        informer = self.informers.at(collection_and_key(path, name)[0], name)
+        informer = self.informers.find(collection_and_key(path, name)[0], name)
         version = str(metadata.get("resourceVersion") or "")
         if informer is not None and version.isdigit():
-            self._unseen.setdefault(key, []).append((informer, lambda: informer.revision >= int(version)))
+            self._expectations.setdefault(key, []).append((informer, lambda: informer.revision >= int(version)))
 
     def _expect_deletion(self, key: Hashable, path: str, uid: str) -> None:
         collection, name = collection_and_key(path)
-        if (informer := self.informers.at(collection, name.rpartition("/")[2])) is None:
+        if (informer := self.informers.find(collection, name.rpartition("/")[2])) is None:
             return
 
-        def seen() -> bool:
-            if (found := informer.get(name)) is None or getattr(found.metadata, "deletionTimestamp", None):
+        def is_observed() -> bool:
+            if (cached := informer.get(name)) is None or getattr(cached.metadata, "deletionTimestamp", None):
                 return True
-            return uid not in ("", getattr(found.metadata, "uid", uid))  # a StatefulSet's next pod has the same name
+            return uid not in ("", getattr(cached.metadata, "uid", uid))  # a StatefulSet's next pod has the same name
 
-        self._unseen.setdefault(key, []).append((informer, seen))
+        self._expectations.setdefault(key, []).append((informer, is_observed))
 
 
 def _slow_start_batches(items: Sequence[T]) -> Iterator[Sequence[T]]:
     """Yields batches of 1, 2, 4, ... items, so that few requests fail on an exceeded quota."""
-    size, start = 1, 0
+    size = 1
+    start = 0
     while start < len(items):
         yield items[start : start + size]
-        start, size = start + size, min(size * 2, MAX_SLICE)
+        start = start + size
+        size = min(size * 2, MAX_BATCH_CONCURRENCY)
 
 
 def is_namespace_terminating(error: StatusError) -> bool:

@@ -12,7 +12,7 @@ from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 _LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=IDLE_CONNECTIONS, keepalive_expiry=IDLE_SECONDS)
 
 
-def through_proxy(config: KubeConfig, tls: ssl.SSLContext | None) -> "HttpxRoundTripper":
+def proxy_round_tripper(config: KubeConfig, tls: ssl.SSLContext | None) -> "HttpxRoundTripper":
     """Returns a transport that uses the kubeconfig's HTTP proxy. Raises KubeConfigError if the proxy cannot be used."""
     if config.tls_server_name:  # behind a proxy, httpx expects the URL's name in the certificate
         raise KubeConfigError(f"{config.server}: tls-server-name does not work together with a proxy")
@@ -26,21 +26,21 @@ def through_proxy(config: KubeConfig, tls: ssl.SSLContext | None) -> "HttpxRound
 class HttpxRoundTripper:
     def __init__(self, server: str, transport: httpx.AsyncBaseTransport) -> None:
         # Kubernetes 1.37 compresses a watch in many parts, and httpx decodes only the first of them.
-        plain = {"Accept-Encoding": "identity"}
-        self._client = httpx.AsyncClient(base_url=server, headers=plain, transport=transport, trust_env=False)
+        headers = {"Accept-Encoding": "identity"}
+        self._client = httpx.AsyncClient(base_url=server, headers=headers, transport=transport, trust_env=False)
 
     async def send(
-        self, method: str, target: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
+        self, method: str, target: str, headers: Mapping[str, str], content: bytes | None, timeout: float | None
     ) -> StreamedResponse:
-        timeout = httpx.Timeout(patience, connect=CONNECT_SECONDS)
-        request = self._client.build_request(method, target, headers=headers, content=content, timeout=timeout)
-        return _Reply(await self._client.send(request, stream=True))
+        httpx_timeout = httpx.Timeout(timeout, connect=CONNECT_SECONDS)
+        request = self._client.build_request(method, target, headers=headers, content=content, timeout=httpx_timeout)
+        return _HttpxResponse(await self._client.send(request, stream=True))
 
     async def close(self) -> None:
         await self._client.aclose()
 
 
-class _Reply:
+class _HttpxResponse:
     def __init__(self, response: httpx.Response) -> None:
         self.status = response.status_code
         self._response = response
@@ -58,7 +58,7 @@ class _Reply:
     async def body(self) -> bytes:
         return await self._response.aread()
 
-    async def rest(self, seconds: float) -> None:
+    async def delay_reading(self, seconds: float) -> None:
         """Does nothing, as there is no connection whose wake-ups cost anything."""
 
     async def close(self) -> None:

@@ -21,7 +21,7 @@ import msgspec
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
-from component_base.late_httpx import httpx
+from component_base.lazy_httpx import httpx
 from component_base.rng import Rng, system_rng
 from component_base.tasks import spawn, wait_at_most
 from kubeclient.events import EventRecorder, reference_to
@@ -38,14 +38,14 @@ Index = Callable[[V], Iterable[str]]
 ExactLabels = Callable[[Any], Mapping[str, str] | None]
 
 #: The query of a watch that begins with the present objects; the first bookmark follows them.
-_FROM_PRESENT = {"resourceVersion": "0", "resourceVersionMatch": "NotOlderThan", "sendInitialEvents": "true"}
+_WATCH_LIST_PARAMS = {"resourceVersion": "0", "resourceVersionMatch": "NotOlderThan", "sendInitialEvents": "true"}
 METADATA = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
 METADATA_LIST = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 _NAMESPACE, _LABELS, _SELECTOR = "namespace", "labels", "selector"
 FIRST_DELAY = 0.5
 MAX_DELAY = 30.0
 #: Yield to the event loop after this many list items: processing all pods of a large cluster outlasts a Lease.
-SLICE = 200
+YIELD_EVERY = 200
 #: The maximum backoff before a failed handler call is retried.
 MAX_RETRY_DELAY = 300.0
 
@@ -56,7 +56,7 @@ class _Meta(msgspec.Struct):
     resourceVersion: str = ""
 
 
-class _Head(msgspec.Struct):
+class _MetadataOnly(msgspec.Struct):
     metadata: _Meta
 
 
@@ -65,8 +65,8 @@ class _List(msgspec.Struct):
     items: list[msgspec.Raw] | None = None
 
 
-_head = msgspec.json.Decoder(_Head).decode
-_list = msgspec.json.Decoder(_List).decode
+_decode_metadata = msgspec.json.Decoder(_MetadataOnly).decode
+_decode_list = msgspec.json.Decoder(_List).decode
 
 
 class WatchExpiredError(Exception):
@@ -77,13 +77,13 @@ class ListerWatcher(Protocol):
     """What an informer needs of a client. `RestClient` has it."""
 
     #: Set while the server is reachable.
-    answers: asyncio.Event
+    reachable: asyncio.Event
     #: A watch can begin with the present objects, which saves the list before it (KEP-3157).
-    streams_lists: bool
+    use_watch_list: bool
 
     async def get_bytes(self, path: str, params: Mapping[str, str], accept: str) -> bytes: ...
     def watch(
-        self, path: str, params: Mapping[str, str], accept: str, rest_seconds: float
+        self, path: str, params: Mapping[str, str], accept: str, batch_seconds: float
     ) -> AsyncIterator[WatchEvent]: ...
 
 
@@ -99,8 +99,8 @@ class Informer(Generic[V]):
         params: Mapping[str, str] | None = None,
         rng: Rng | None = None,
         metadata_only: bool = False,
-        last_words: bool = False,
-        rest_seconds: float = 0.0,
+        deliver_final_state: bool = False,
+        batch_seconds: float = 0.0,
         recorder: EventRecorder | None = None,
     ) -> None:
         """`path` names the collection (`/api/v1/pods`); `params` may contain selectors.
@@ -115,22 +115,22 @@ class Informer(Generic[V]):
         self.revision = 0
         #: The cache's resourceVersion: the next list, maybe from another apiserver, must not be older. If empty, the
         #: next list is a consistent read.
-        self._since = "0"
+        self._resource_version = "0"
         self._client = client
         self._clock = clock
         self._rng = rng or system_rng()
         self._params = dict(params or {})
-        self._last_words = last_words
-        self._rest_seconds = rest_seconds
+        self._deliver_final_state = deliver_final_state
+        self._batch_seconds = batch_seconds
         self._list_type = METADATA_LIST if metadata_only else "application/json"
         self._watch_type = METADATA if metadata_only else "application/json"
         self._decode: Callable[[Any], V] = msgspec.json.Decoder(view).decode
         self._objects: dict[str, V] = {}
         self._handlers: list[Handler[V]] = []
         self._recorder = recorder
-        self._troubles = ErrorIsolator(f"watching {path}", self.complain)
+        self._errors = ErrorIsolator(f"watching {path}", self.record_error_event)
         #: By (key, handler index), for failed handler calls: the last state handled, or None for a new object.
-        self._behind: dict[tuple[str, int], V | None] = {}
+        self._failed_calls: dict[tuple[str, int], V | None] = {}
         #: By the key that they wait for, None for all.
         self._waiters: dict[str | None, dict[asyncio.Future[None], Callable[[], bool]]] = {}
         self.key_handlers: list[Callable[[str], None]] = []
@@ -164,35 +164,45 @@ class Informer(Generic[V]):
         """
         if _NAMESPACE not in self._indexes:
             self.add_index(_NAMESPACE, lambda value: (value.metadata.namespace,))  # type: ignore[attr-defined]
-        return self.indexed(_NAMESPACE, namespace)
+        return self.by_index(_NAMESPACE, namespace)
 
-    def labelled(self, namespace: str, labels: Mapping[str, str]) -> list[V]:
+    def with_labels(self, namespace: str, labels: Mapping[str, str]) -> list[V]:
         """The objects of a namespace that have all these labels. Only looks at those with the rarest of them."""
         if not labels:
             return self.in_namespace(namespace)
-        self.add_index(_LABELS, lambda one: _pairs(one.metadata.namespace, one.metadata.labels))  # type: ignore[attr-defined]
-        fewest = min((self._indexes[_LABELS].get(pair, {}) for pair in _pairs(namespace, labels)), key=len)
-        return [one for one in fewest.values() if labels.items() <= one.metadata.labels.items()]  # type: ignore[attr-defined]
+        self.add_index(_LABELS, lambda obj: _label_index_values(obj.metadata.namespace, obj.metadata.labels))  # type: ignore[attr-defined]
+        candidates = min(
+            (self._indexes[_LABELS].get(pair, {}) for pair in _label_index_values(namespace, labels)), key=len
+        )
+        return [obj for obj in candidates.values() if labels.items() <= obj.metadata.labels.items()]  # type: ignore[attr-defined]
 
     def selecting(
-        self, namespace: str, labels: Mapping[str, str], exact: ExactLabels = lambda one: one.spec.selector or None
+        self,
+        namespace: str,
+        labels: Mapping[str, str],
+        required_labels: ExactLabels = lambda obj: obj.spec.selector or None,
     ) -> list[V]:
         """Returns the objects in a namespace whose selector matches `labels`.
 
         `required_labels` extracts an object's selector; by default a Service's.
         """
 
-        def place(one: Any) -> list[str]:  # a match has all required labels, so indexing one is enough
-            own, home = exact(one), one.metadata.namespace
-            return [] if own is None else _pairs(home, own)[-1:] or [home]
+        def index_values(obj: Any) -> list[str]:  # a match has all required labels, so indexing one is enough
+            required = required_labels(obj)
+            obj_namespace = obj.metadata.namespace
+            return [] if required is None else _label_index_values(obj_namespace, required)[-1:] or [obj_namespace]
 
-        self.add_index(_SELECTOR, place)
-        found = [one for pair in (namespace, *_pairs(namespace, labels)) for one in self.indexed(_SELECTOR, pair)]
-        return [one for one in found if (exact(one) or {}).items() <= labels.items()]
+        self.add_index(_SELECTOR, index_values)
+        candidates = [
+            obj
+            for pair in (namespace, *_label_index_values(namespace, labels))
+            for obj in self.by_index(_SELECTOR, pair)
+        ]
+        return [obj for obj in candidates if (required_labels(obj) or {}).items() <= labels.items()]
 
-    def indexed(self, index: str, value: str) -> list[V]:
-        found = self._indexes[index].get(value)
-        return list(found.values()) if found else []
+    def by_index(self, index: str, value: str) -> list[V]:
+        entries = self._indexes[index].get(value)
+        return list(entries.values()) if entries else []
 
     def add_index(self, name: str, function: Index[V]) -> None:
         """Adds an index. A duplicate name is ignored, since several consumers share an informer."""
@@ -201,17 +211,20 @@ class Informer(Generic[V]):
         self._index_functions[name] = function
         self._indexes[name] = {}
         for key, value in self._objects.items():
-            for at in self._places(function, key, value):
-                self._indexes[name].setdefault(at, {})[key] = value
+            for index_value in self._index_values(function, key, value):
+                self._indexes[name].setdefault(index_value, {})[key] = value
 
     def add_handler(self, handler: Handler[V]) -> None:
         """Registers an event handler and immediately replays all cached objects to it as adds."""
         self._handlers.append(handler)
         for key, value in self.items():
-            self._call(len(self._handlers) - 1, key, None, value)
+            self._call_handler(len(self._handlers) - 1, key, None, value)
 
     def add_key_handler(
-        self, callback: Callable[[str], None], keys: Index[V] | None = None, shown: Callable[[V], Any] | None = None
+        self,
+        callback: Callable[[str], None],
+        keys: Index[V] | None = None,
+        change_key: Callable[[V], Any] | None = None,
     ) -> None:
         """Calls `callback` with the key of every added, updated or deleted object.
 
@@ -222,10 +235,10 @@ class Informer(Generic[V]):
             self.key_handlers.append(callback)
 
         def on_change(old: V | None, new: V | None) -> None:
-            if shown is not None and old is not None and new is not None and shown(old) == shown(new):
+            if change_key is not None and old is not None and new is not None and change_key(old) == change_key(new):
                 return
             if keys is None:
-                callback(_key((new if new is not None else old).metadata))  # type: ignore[union-attr]
+                callback(_object_key((new if new is not None else old).metadata))  # type: ignore[union-attr]
                 return
             for key in dict.fromkeys((*(() if old is None else keys(old)), *(() if new is None else keys(new)))):
                 callback(key)
@@ -247,7 +260,7 @@ class Informer(Generic[V]):
                 if not self._waiters[key]:
                     del self._waiters[key]
 
-    def complain(self, key: str) -> None:
+    def record_error_event(self, key: str) -> None:
         """Records an UnexpectedError Event on a cached object. Does nothing for unknown objects and kinds.
 
         The error itself is only logged, since it may quote Secrets.
@@ -266,24 +279,30 @@ class Informer(Generic[V]):
 
     async def run(self) -> None:
         """Lists and watches until cancelled, retrying with backoff."""
-        delay, is_short = FIRST_DELAY, True
+        delay = FIRST_DELAY
+        can_resume = True
         while True:
             try:
-                if self._client.streams_lists and self._since == "0":
-                    await self._follow(_FROM_PRESENT)
+                if self._client.use_watch_list and self._resource_version == "0":
+                    await self._watch(_WATCH_LIST_PARAMS)
                 else:
-                    await self._take_list(is_short and self.synced.is_set() and self._since not in ("", "0"))
-                delay, is_short = FIRST_DELAY, True
-                fruitless = 0
+                    await self._relist(can_resume and self.synced.is_set() and self._resource_version not in ("", "0"))
+                delay = FIRST_DELAY
+                can_resume = True
+                empty_watches = 0
                 while self.synced.is_set():
-                    since, soon = self._since, self._clock.monotonic() + FIRST_DELAY
-                    await self._follow()
+                    start_version, short_watch_end = self._resource_version, self._clock.monotonic() + FIRST_DELAY
+                    await self._watch()
                     delay = FIRST_DELAY
-                    fruitless = fruitless + 1 if self._since == since and self._clock.monotonic() < soon else 0
-                    if fruitless > 1:  # a tunnel without a server behind it closes each connection at once
+                    empty_watches = (
+                        empty_watches + 1
+                        if self._resource_version == start_version and self._clock.monotonic() < short_watch_end
+                        else 0
+                    )
+                    if empty_watches > 1:  # a tunnel without a server behind it closes each connection at once
                         await self._clock.sleep(FIRST_DELAY * (1 + self._rng.random()))
             except WatchExpiredError:
-                self._since = ""
+                self._resource_version = ""
                 continue
             except Exception as error:  # a component cannot work without its cache, so always retry
                 level = logging.INFO if isinstance(error, httpx.TransportError) else logging.WARNING
@@ -294,83 +313,95 @@ class Informer(Generic[V]):
                 )
                 # After a long outage, any successful request ends the backoff: a partitioned node must soon learn which
                 # pods it may no longer run.
-                if getattr(error, "code", 0) == 404 and not self.synced.is_set() and await self._is_switched_off():
+                if getattr(error, "code", 0) == 404 and not self.synced.is_set() and await self._is_resource_disabled():
                     log.warning("the apiserver does not serve %s, so there are no such objects here", self.path)
                     self.synced.set()
-                seconds = delay * (1 + self._rng.random())
+                backoff = delay * (1 + self._rng.random())
                 if isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
                     await self._clock.sleep(FIRST_DELAY)
-                    await wait_at_most(seconds - FIRST_DELAY, self._client.answers, self._clock)
+                    await wait_at_most(backoff - FIRST_DELAY, self._client.reachable, self._clock)
                 else:
-                    await self._clock.sleep(seconds)
+                    await self._clock.sleep(backoff)
                 delay = min(delay * 2, MAX_DELAY)
                 # Thousands of nodes must not list everything after an apiserver's restart. But after a long silence or
                 # many attempts, a restored store may have come to this revision again, with other objects.
-                is_away = isinstance(error, httpx.TransportError) and not isinstance(error, httpx.ReadTimeout)
-                is_short = is_short and (is_away or getattr(error, "code", 0) == 429) and delay < MAX_DELAY
+                is_unreachable = isinstance(error, httpx.TransportError) and not isinstance(error, httpx.ReadTimeout)
+                can_resume = can_resume and (is_unreachable or getattr(error, "code", 0) == 429) and delay < MAX_DELAY
 
-    async def _is_switched_off(self) -> bool:
+    async def _is_resource_disabled(self) -> bool:
         """Whether discovery works and does not name the kind, as after `--runtime-config=autoscaling/v2=false`.
 
         A 404 alone may come from a proxy on the way, or from a server that still starts.
         """
-        words = self.path.split("/")  # "", apis, GROUP, VERSION, …, PLURAL
-        if words[1] != "apis":
+        segments = self.path.split("/")  # "", apis, GROUP, VERSION, …, PLURAL
+        if segments[1] != "apis":
             return False
-        place = "/".join(words[:4])
+        group_version_path = "/".join(segments[:4])
         try:
             groups = msgspec.json.decode(await self._client.get_bytes("/apis", {}, "application/json"))["groups"]
-            if all(f"/apis/{one['groupVersion']}" != place for group in groups for one in group["versions"]):
+            if all(
+                f"/apis/{entry['groupVersion']}" != group_version_path
+                for group in groups
+                for entry in group["versions"]
+            ):
                 return True
-            kinds = msgspec.json.decode(await self._client.get_bytes(place, {}, "application/json"))["resources"]
-            return all(one["name"] != words[-1] for one in kinds)
+            kinds = msgspec.json.decode(await self._client.get_bytes(group_version_path, {}, "application/json"))[
+                "resources"
+            ]
+            return all(entry["name"] != segments[-1] for entry in kinds)
         except (StatusError, httpx.HTTPError, OSError, msgspec.DecodeError, LookupError):
             return False
 
-    async def _take_list(self, resumes: bool) -> None:
+    async def _relist(self, check_only: bool) -> None:
         """Replaces the cache with a fresh list.
 
         With `check_only`, only verifies that the server has the cache's resourceVersion, which a watch would wait for.
         """
-        params = {**self._params, "resourceVersion": self._since} if self._since else self._params
-        if resumes:
+        params = {**self._params, "resourceVersion": self._resource_version} if self._resource_version else self._params
+        if check_only:
             params |= {"resourceVersionMatch": "NotOlderThan", "limit": "1"}
         try:
-            response = _list(await self._client.get_bytes(self.path, params, self._list_type))
+            response = _decode_list(await self._client.get_bytes(self.path, params, self._list_type))
         except StatusError as error:
             if any(cause.get("reason") == "ResourceVersionTooLarge" for cause in error.causes):
                 # The datastore was restored from a backup and is now older than the cache.
                 raise WatchExpiredError from error
             raise
-        if resumes:
+        if check_only:
             return
-        present, changed = set(), []
+        listed_keys = set()
+        changed = []
         # Copy each item, or a view with a raw field, such as a template, would keep the whole response alive.
-        for number, raw in enumerate(map(bytes, response.items or ()), 1):
-            present.add(key := _key(_head(raw).metadata if self.synced.is_set() else self._put(raw)))
-            if self.synced.is_set() and not self._has(key, raw):
+        for count, raw in enumerate(map(bytes, response.items or ()), 1):
+            listed_keys.add(
+                key := _object_key(_decode_metadata(raw).metadata if self.synced.is_set() else self._put(raw))
+            )
+            if self.synced.is_set() and not self._is_unchanged(key, raw):
                 changed.append(raw)
-            if number % SLICE == 0 and "fieldSelector" not in params:  # kubelet admission needs all pods at once
+            if count % YIELD_EVERY == 0 and "fieldSelector" not in params:  # kubelet admission needs all pods at once
                 await asyncio.sleep(0)
         for raw in changed:  # in one step: readers would act on a mixture of two states
             self._put(raw)
-        for key in [key for key in self._objects if key not in present]:
+        for key in [key for key in self._objects if key not in listed_keys]:
             self._remove(key)
-        self._since, self.revision = response.metadata.resourceVersion, 0  # that of a restored store may be lower
-        self._advance(self._since)
+        self._resource_version, self.revision = (
+            response.metadata.resourceVersion,
+            0,
+        )  # that of a restored store may be lower
+        self._advance_revision(self._resource_version)
         self.synced.set()
 
-    async def _follow(self, start: Mapping[str, str] | None = None) -> None:
+    async def _watch(self, start: Mapping[str, str] | None = None) -> None:
         params = {
             **self._params,
-            **(start or {"resourceVersion": self._since}),
+            **(start or {"resourceVersion": self._resource_version}),
             "allowWatchBookmarks": "true",
             "timeoutSeconds": str(WATCH_SECONDS - self._rng.randrange(0, 120)),
         }
-        stream = self._client.watch(self.path, params, self._watch_type, self._rest_seconds)
+        stream = self._client.watch(self.path, params, self._watch_type, self._batch_seconds)
         try:
             async for event in stream:
-                self._since = self.apply(event) or self._since
+                self._resource_version = self.apply(event) or self._resource_version
         except StatusError as error:
             if error.code == 410:
                 raise WatchExpiredError from error
@@ -382,16 +413,16 @@ class Informer(Generic[V]):
         """Applies one event; returns its resourceVersion. Raises StatusError for an ERROR event."""
         if event.type == "ERROR":
             raise error_from_response(500, event.object)
-        is_state = event.type in ("ADDED", "MODIFIED") or (event.type == "DELETED" and self._last_words)
-        meta = self._put(event.object) if is_state else _head(event.object).metadata
+        is_state = event.type in ("ADDED", "MODIFIED") or (event.type == "DELETED" and self._deliver_final_state)
+        meta = self._put(event.object) if is_state else _decode_metadata(event.object).metadata
         if event.type == "BOOKMARK":
             self.synced.set()
         if event.type == "DELETED":
-            self._remove(_key(meta))
-        self._advance(meta.resourceVersion, _key(meta))
+            self._remove(_object_key(meta))
+        self._advance_revision(meta.resourceVersion, _object_key(meta))
         return meta.resourceVersion
 
-    def _has(self, key: str, raw: Any) -> bool:
+    def _is_unchanged(self, key: str, raw: Any) -> bool:
         """Returns whether exactly this state is cached. Always False for views without a resourceVersion."""
         with suppress(Exception):  # `_put` reports what does not fit the view
             old: Any = self._objects[key]
@@ -402,16 +433,16 @@ class Informer(Generic[V]):
         try:
             value = self._decode(raw)
         except Exception:  # noqa: BLE001 - one undecodable object must not stop the informer
-            self._troubles.note(_key(_head(raw).metadata))
-            return _head(raw).metadata
+            self._errors.record_error(_object_key(_decode_metadata(raw).metadata))
+            return _decode_metadata(raw).metadata
         meta: Any = getattr(value, "metadata", None)
         if not (isinstance(meta, BriefMeta) and hasattr(meta, "resourceVersion")):  # most views save this second pass
-            meta = _head(raw).metadata
-        old = self._objects.get(key := _key(meta))
+            meta = _decode_metadata(raw).metadata
+        old = self._objects.get(key := _object_key(meta))
         self._objects[key] = value
         self._reindex(key, old, value)
-        for number in range(len(self._handlers)):
-            self._call(number, key, old, value)
+        for handler_index in range(len(self._handlers)):
+            self._call_handler(handler_index, key, old, value)
         return meta
 
     def _remove(self, key: str) -> None:
@@ -419,60 +450,64 @@ class Informer(Generic[V]):
         if old is None:
             return
         self._reindex(key, old, None)
-        self._troubles.over(key)
-        for number in range(len(self._handlers)):
-            self._call(number, key, old, None)
+        self._errors.clear_error(key)
+        for handler_index in range(len(self._handlers)):
+            self._call_handler(handler_index, key, old, None)
 
-    def _call(self, number: int, key: str, old: V | None, new: V | None) -> None:
+    def _call_handler(self, handler_index: int, key: str, old: V | None, new: V | None) -> None:
         """Calls a handler, merging in an earlier change that it failed to handle."""
-        if self._behind and ((taken := self._behind.get((key, number), old)) is not None or new is not None):
-            old = taken
+        if self._failed_calls and (
+            (last_handled := self._failed_calls.get((key, handler_index), old)) is not None or new is not None
+        ):
+            old = last_handled
         try:
-            self._handlers[number](old, new)
+            self._handlers[handler_index](old, new)
         except Exception:  # noqa: BLE001 - one bad object must not stop the informer or other handlers
-            self._troubles.note(key)
-            if not self._behind:
-                spawn(self._retry(), f"handler retries for {self.path}")
-            self._behind[key, number] = old
+            self._errors.record_error(key)
+            if not self._failed_calls:
+                spawn(self._retry_failed_calls(), f"handler retries for {self.path}")
+            self._failed_calls[key, handler_index] = old
         else:
-            if self._behind and self._behind.pop((key, number), self) is not self:
-                self._troubles.over(key)
+            if self._failed_calls and self._failed_calls.pop((key, handler_index), self) is not self:
+                self._errors.clear_error(key)
 
-    async def _retry(self) -> None:
+    async def _retry_failed_calls(self) -> None:
         delay = FIRST_DELAY
-        while self._behind:
+        while self._failed_calls:
             await self._clock.sleep(delay)
             delay = min(delay * 2, MAX_RETRY_DELAY)
-            for key, number in list(self._behind):
-                self._call(number, key, None, self._objects.get(key))
+            for key, handler_index in list(self._failed_calls):
+                self._call_handler(handler_index, key, None, self._objects.get(key))
 
-    def _places(self, function: Index[V], key: str, value: V | None) -> Sequence[str]:
+    def _index_values(self, function: Index[V], key: str, value: V | None) -> Sequence[str]:
         try:
             return () if value is None else tuple(function(value))
         except Exception:  # noqa: BLE001 - one failing index must not affect the others or the informer
-            self._troubles.note(key)
+            self._errors.record_error(key)
             return ()
 
     def _reindex(self, key: str, old: V | None, new: V | None) -> None:
         for name, function in self._index_functions.items():
             index = self._indexes[name]
-            for at in () if old is None else self._places(function, key, old):
-                entries = index.get(at)
+            for index_value in () if old is None else self._index_values(function, key, old):
+                entries = index.get(index_value)
                 if entries is not None:
                     entries.pop(key, None)
                     if not entries:
-                        del index[at]
-            for at in self._places(function, key, new):
-                index.setdefault(at, {})[key] = new  # type: ignore[assignment]
+                        del index[index_value]
+            for index_value in self._index_values(function, key, new):
+                index.setdefault(index_value, {})[key] = new  # type: ignore[assignment]
 
-    def _advance(self, revision: str, key: str | None = None) -> None:
+    def _advance_revision(self, revision: str, key: str | None = None) -> None:
         """Without a `key`, all objects may have changed."""
         if revision.isdigit():
             self.revision = max(self.revision, int(revision))
         if not self._waiters:
             return
         keys = self._waiters if key is None else (None, key)
-        for future, condition in (one for at in keys for one in self._waiters.get(at, {}).items()):
+        for future, condition in (
+            waiter for waiter_key in keys for waiter in self._waiters.get(waiter_key, {}).items()
+        ):
             try:
                 if not future.done() and condition():
                     future.set_result(None)
@@ -480,11 +515,11 @@ class Informer(Generic[V]):
                 future.set_exception(error)
 
 
-def _pairs(namespace: str, labels: Mapping[str, str]) -> list[str]:
+def _label_index_values(namespace: str, labels: Mapping[str, str]) -> list[str]:
     return [f"{namespace}/{name}={value}" for name, value in labels.items()]
 
 
-def _key(meta: _Meta) -> str:
+def _object_key(meta: _Meta) -> str:
     return f"{meta.namespace}/{meta.name}" if meta.namespace else meta.name
 
 
@@ -497,42 +532,44 @@ class InformerFactory:
         self._clock = clock
         self._recorder = recorder
         #: By collection and `name`.
-        self._known: dict[tuple[str, str], Informer[Any]] = {}
+        self._informers: dict[tuple[str, str], Informer[Any]] = {}
         #: By collection, those that the garbage collector follows: nearly all, some of them by their metadata alone.
-        self.collected: dict[str, Informer[Any]] = {}
+        self.gc_informers: dict[str, Informer[Any]] = {}
 
-    def of(self, path: str, view: type[V], name: str = "", params: Mapping[str, str] | None = None) -> Informer[V]:
+    def informer_for(
+        self, path: str, view: type[V], name: str = "", params: Mapping[str, str] | None = None
+    ) -> Informer[V]:
         """Returns the shared informer for a collection, creating it if needed. All callers must pass the same view and
         query for a path. `name` restricts it to objects of that name.
         """
-        found = self._known.get((path, name))
-        if found is None:
+        informer = self._informers.get((path, name))
+        if informer is None:
             params = {"fieldSelector": f"metadata.name={name}"} if name else params
-            found = self._known[path, name] = Informer(
+            informer = self._informers[path, name] = Informer(
                 self._client, path, view, self._clock, params, recorder=self._recorder
             )
-        return found
+        return informer
 
-    def at(self, path: str, name: str = "") -> Informer[Any] | None:
+    def find(self, path: str, name: str = "") -> Informer[Any] | None:
         """Returns the existing informer that covers the collection or its object `name`, or None."""
-        return self._known.get((path, ""), self._known.get((path, name)))  # an empty informer is falsy
+        return self._informers.get((path, ""), self._informers.get((path, name)))  # an empty informer is falsy
 
-    def complain(self, callback: Callable[[str], None], key: str) -> None:
+    def record_error_event(self, callback: Callable[[str], None], key: str) -> None:
         """Records an UnexpectedError event on the object `key` of each informer that has `callback` as a
         key handler.
         """
-        for informer in self._known.values():
+        for informer in self._informers.values():
             if callback in informer.key_handlers:
-                informer.complain(key)
+                informer.record_error_event(key)
 
     async def run(self) -> None:
         """Runs all informers until cancelled. Create them with `informer_for` first."""
         async with asyncio.TaskGroup() as group:
-            for informer in self._known.values():
+            for informer in self._informers.values():
                 group.create_task(informer.run(), name=f"informer {informer.path}")
 
     async def synced(self) -> None:
-        await wait_synced(list(self._known.values()))
+        await wait_synced(list(self._informers.values()))
 
 
 async def wait_synced(informers: Sequence[Informer[Any]]) -> None:

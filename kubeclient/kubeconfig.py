@@ -19,16 +19,16 @@ from typing import TYPE_CHECKING, Any
 
 from apimachinery import Obj
 from component_base import server_trust
-from component_base.hosts import authority
-from component_base.lazy import lazily
+from component_base.hosts import join_host_port
+from component_base.lazy import lazy_import
 
 if TYPE_CHECKING:
     import yaml
 else:
-    yaml = lazily("yaml")
+    yaml = lazy_import("yaml")
 
 #: The file next to a kubeconfig that lists the cluster's other apiservers.
-APISERVERS = "apiservers"
+APISERVERS_FILE = "apiservers"
 _CERTIFICATE = "client-certificate", "client-certificate-data"
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 
@@ -37,7 +37,7 @@ class KubeConfigError(Exception):
     """A kubeconfig is unusable. The message is one sentence naming the file and the problem."""
 
 
-def document(cluster: Mapping[str, Any], user: Mapping[str, Any], name: str) -> dict[str, Any]:
+def build_kubeconfig(cluster: Mapping[str, Any], user: Mapping[str, Any], name: str) -> dict[str, Any]:
     """The contents of a kubeconfig with one cluster and one user."""
     return {
         "apiVersion": "v1",
@@ -80,11 +80,15 @@ class KubeConfig:
             raise KubeConfigError(f"kubeconfig {path} does not exist") from None
         except (OSError, UnicodeDecodeError, yaml.YAMLError) as error:
             raise KubeConfigError(f"kubeconfig {path} cannot be read: {getattr(error, 'strerror', error)}") from error
-        return cls.of(document, path, context)
+        return cls.from_document(document, path, context)
 
     @classmethod
-    def of(
-        cls, document: Any, path: Path, context: str | None = None, ask: Callable[[Obj, Obj], Obj] | None = None
+    def from_document(
+        cls,
+        document: Any,
+        path: Path,
+        context: str | None = None,
+        run_exec_plugin: Callable[[Obj, Obj], Obj] | None = None,
     ) -> KubeConfig:
         """Builds the configuration from a parsed kubeconfig.
 
@@ -96,72 +100,76 @@ class KubeConfig:
         name = context or document.get("current-context") or ""
         if not name:
             raise KubeConfigError(f"kubeconfig {path} names no current-context; choose one with --context")
-        chosen = _entry(document, "contexts", "context", name, path)
-        cluster = _entry(document, "clusters", "cluster", str(chosen.get("cluster", "")), path)
-        user = _entry(document, "users", "user", str(chosen["user"]), path) if chosen.get("user") else {}
-        has_program = user.get("exec") and not any(user.get(one) for one in ("token", "tokenFile", *_CERTIFICATE))
-        if has_program and ask is None:
+        context_entry = _named_entry(document, "contexts", "context", name, path)
+        cluster = _named_entry(document, "clusters", "cluster", str(context_entry.get("cluster", "")), path)
+        user = (
+            _named_entry(document, "users", "user", str(context_entry["user"]), path)
+            if context_entry.get("user")
+            else {}
+        )
+        uses_exec = user.get("exec") and not any(user.get(key) for key in ("token", "tokenFile", *_CERTIFICATE))
+        if uses_exec and run_exec_plugin is None:
             raise KubeConfigError(f"kubeconfig {path}: components do not support exec credential plugins")
         server = str(cluster.get("server") or "")
         if not server.startswith(("https://", "http://")):
             raise KubeConfigError(f"kubeconfig {path}: the server {server!r} is not an http(s) URL")
         return cls(
             server=server.rstrip("/"),
-            ca=_data(cluster, "certificate-authority", path),
-            client_certificate=_data(user, "client-certificate", path),
-            client_key=_data(user, "client-key", path),
+            ca=_read_inline_or_file(cluster, "certificate-authority", path),
+            client_certificate=_read_inline_or_file(user, "client-certificate", path),
+            client_key=_read_inline_or_file(user, "client-key", path),
             token=str(user["token"]) if user.get("token") else None,
-            token_file=_file(user, "tokenFile", path),
-            namespace=str(chosen.get("namespace") or "default"),
+            token_file=_resolve_path(user, "tokenFile", path),
+            namespace=str(context_entry.get("namespace") or "default"),
             tls_server_name=cluster.get("tls-server-name"),
             insecure=bool(cluster.get("insecure-skip-tls-verify", False)),
             proxy=cluster.get("proxy-url"),
-            others=path.parent / APISERVERS,
-            login=partial(ask, user["exec"], cluster) if has_program and ask else None,
+            others=path.parent / APISERVERS_FILE,
+            login=partial(run_exec_plugin, user["exec"], cluster) if uses_exec and run_exec_plugin else None,
         )
 
     @classmethod
-    def in_cluster(cls, folder: Path = SERVICE_ACCOUNT, environ: Mapping[str, str] = os.environ) -> KubeConfig:
+    def in_cluster(cls, directory: Path = SERVICE_ACCOUNT, environ: Mapping[str, str] = os.environ) -> KubeConfig:
         """Returns the in-cluster configuration from the pod's ServiceAccount. Raises KubeConfigError outside a pod."""
-        host, port = environ.get("KUBERNETES_SERVICE_HOST"), environ.get("KUBERNETES_SERVICE_PORT", "443")
-        if not host or not (folder / "token").exists():
+        host = environ.get("KUBERNETES_SERVICE_HOST")
+        port = environ.get("KUBERNETES_SERVICE_PORT", "443")
+        if not host or not (directory / "token").exists():
             raise KubeConfigError("this process is not in a pod: there is no service account token; use --kubeconfig")
-        namespace = (folder / "namespace").read_text().strip() if (folder / "namespace").exists() else "default"
-        server, ca = f"https://{authority(host, port)}", (folder / "ca.crt").read_bytes()
-        return cls(server, ca, token_file=folder / "token", namespace=namespace)
+        namespace = (directory / "namespace").read_text().strip() if (directory / "namespace").exists() else "default"
+        server = f"https://{join_host_port(host, port)}"
+        ca = (directory / "ca.crt").read_bytes()
+        return cls(server, ca, token_file=directory / "token", namespace=namespace)
 
     def ssl_context(self, *protocols: str) -> ssl.SSLContext:
         """A new TLS context, which offers `protocols`. Raises KubeConfigError if certificate and key do not match."""
         try:
-            context = server_trust.unverified() if self.insecure else server_trust.context(self.ca)
+            context = server_trust.insecure_context() if self.insecure else server_trust.client_context(self.ca)
         except ValueError as error:
             raise KubeConfigError(f"the certificate authority of {self.server} is not PEM: {error}") from error
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.set_alpn_protocols(protocols)
         if self.client_certificate is not None and self.client_key is not None:
             try:
-                server_trust.load_pair(context, self.client_key + b"\n" + self.client_certificate)
+                server_trust.load_key_pair(context, self.client_key + b"\n" + self.client_certificate)
             except ssl.SSLError as error:
-                raise KubeConfigError(
-                    f"the client certificate and its key do not match: {error.reason}"
-                ) from error
+                raise KubeConfigError(f"the client certificate and its key do not match: {error.reason}") from error
         return context
 
 
-def _entry(document: Mapping[str, Any], plural: str, singular: str, name: str, path: Path) -> dict[str, Any]:
+def _named_entry(document: Mapping[str, Any], plural: str, singular: str, name: str, path: Path) -> dict[str, Any]:
     for entry in document.get(plural) or ():
         if entry.get("name") == name:
             return entry.get(singular) or {}
     raise KubeConfigError(f"kubeconfig {path} has no {singular} named {name!r}")
 
 
-def _data(entry: Mapping[str, Any], key: str, path: Path) -> bytes | None:
+def _read_inline_or_file(entry: Mapping[str, Any], key: str, path: Path) -> bytes | None:
     if inline := entry.get(f"{key}-data"):
         try:
             return base64.b64decode("".join(str(inline).splitlines()), validate=True)  # `base64` breaks its lines
         except ValueError as error:
             raise KubeConfigError(f"kubeconfig {path}: {key}-data is not base64") from error
-    file = _file(entry, key, path)
+    file = _resolve_path(entry, key, path)
     if file is None:
         return None
     try:
@@ -170,7 +178,7 @@ def _data(entry: Mapping[str, Any], key: str, path: Path) -> bytes | None:
         raise KubeConfigError(f"kubeconfig {path}: {key} {file} cannot be read: {error.strerror}") from error
 
 
-def _file(entry: Mapping[str, Any], key: str, path: Path) -> Path | None:
+def _resolve_path(entry: Mapping[str, Any], key: str, path: Path) -> Path | None:
     name = entry.get(key)
     return path.parent / str(name) if name else None
 
@@ -181,16 +189,16 @@ class TokenSource:
     PERIOD = 10.0
 
     def __init__(self, config: KubeConfig) -> None:
-        self._fixed = config.token
+        self._static_token = config.token
         self._file = config.token_file
-        self._read = ""
-        self._next = float("-inf")
+        self._file_token = ""
+        self._next_read_at = float("-inf")
 
     def token(self, now: float) -> str | None:
-        if self._fixed or self._file is None:
-            return self._fixed
-        if now >= self._next:
-            self._next = now + self.PERIOD
+        if self._static_token or self._file is None:
+            return self._static_token
+        if now >= self._next_read_at:
+            self._next_read_at = now + self.PERIOD
             with contextlib.suppress(OSError):  # being replaced: the previous token is used until the next check
-                self._read = self._file.read_text().strip()
-        return self._read or None
+                self._file_token = self._file.read_text().strip()
+        return self._file_token or None

@@ -35,7 +35,7 @@ class LeaderElectionTiming:
     renew: float = 10.0
     retry: float = 2.0
 
-    def times(self, factor: int) -> "LeaderElectionTiming":
+    def scaled(self, factor: int) -> "LeaderElectionTiming":
         return LeaderElectionTiming(factor * self.lease, factor * self.renew, factor * self.retry)
 
 
@@ -49,7 +49,7 @@ class LeaderElector:
         clock: Clock,
         timing: LeaderElectionTiming | None = None,
         rng: Rng | None = None,
-        is_alone: Callable[[], bool] = lambda: False,
+        is_sole_candidate: Callable[[], bool] = lambda: False,
     ) -> None:
         """`is_sole_candidate` returns whether no other host could acquire the Lease.
 
@@ -64,95 +64,97 @@ class LeaderElector:
         self._identity = identity
         self._clock = clock
         self._timing = timing or LeaderElectionTiming()
-        self._is_alone = is_alone
+        self._is_sole_candidate = is_sole_candidate
         #: The timing with which the Lease was last written.
-        self._present = self._timing
+        self._current_timing = self._timing
         self._rng = rng or system_rng()
-        self._seen: dict[str, Any] = {}
-        self._seen_at = float("-inf")
+        self._observed: dict[str, Any] = {}
+        self._observed_at = float("-inf")
 
     async def run(self, lead: Callable[[], Awaitable[None]]) -> None:
         """Waits until this process leads, then runs `lead` while the lease is renewed. Raises LeadershipLostError."""
-        while not await self._try():
+        while not await self._try_acquire_or_renew():
             await self._clock.sleep(self._timing.retry * (1 + 0.2 * self._rng.random()))
         log.info("%s successfully acquired lease %s/%s", self._identity, self._namespace, self._name)
-        await first_of(lead(), self._renew())
+        await first_of(lead(), self._renew_loop())
 
     async def release(self) -> None:
         """Gives up the lease, so that the next leader need not wait until it expires. Errors are ignored, and an
         apiserver that does not respond is not waited for: often the whole cluster is being stopped.
         """
-        spec = self._seen.get("spec") or {}
+        spec = self._observed.get("spec") or {}
         if spec.get("holderIdentity") != self._identity:
             return
         now = timestamps.format_micro(self._clock.now())
         spec = {**spec, "holderIdentity": "", "leaseDurationSeconds": 1, "renewTime": now, "acquireTime": now}
         try:
             async with asyncio.timeout(RELEASE_SECONDS):
-                await self._client.replace(self._path, {**self._seen, "spec": spec})
+                await self._client.replace(self._path, {**self._observed, "spec": spec})
         except failures() as error:  # also TimeoutError
             log.debug("failed to release lease %s: %s", self._name, error)
 
-    async def _renew(self) -> None:
+    async def _renew_loop(self) -> None:
         """Counts the time from the first attempt, so that after a pause at least one attempt is made."""
         clock = self._clock
         while True:
-            timing = self._present
+            timing = self._current_timing
             # All components of a host renew at the same instants, so that their Leases share an fsync.
             await clock.sleep(timing.retry - clock.monotonic() % timing.retry)
-            until = clock.monotonic() + timing.renew
+            deadline = clock.monotonic() + timing.renew
             # An attempt that takes longer has failed, since another process may take the lease meanwhile.
-            while not await first_of(self._try(), clock.sleep(until - clock.monotonic())):
+            while not await first_of(self._try_acquire_or_renew(), clock.sleep(deadline - clock.monotonic())):
                 # Whether another process has the lease; unknown after a conflict, as somebody may have annotated it.
-                late = clock.monotonic() + self._timing.retry >= until
-                if (bool(self._seen) and not self._holds()) or (late and not self._is_alone()):
+                is_overdue = clock.monotonic() + self._timing.retry >= deadline
+                if (bool(self._observed) and not self._is_leader()) or (is_overdue and not self._is_sole_candidate()):
                     raise LeadershipLostError(f"lease {self._namespace}/{self._name} could not be renewed")
-                until = clock.monotonic() + timing.renew if late else until
+                deadline = clock.monotonic() + timing.renew if is_overdue else deadline
                 await clock.sleep(self._timing.retry)
 
-    def _holds(self) -> bool:
-        return (self._seen.get("spec") or {}).get("holderIdentity") == self._identity
+    def _is_leader(self) -> bool:
+        return (self._observed.get("spec") or {}).get("holderIdentity") == self._identity
 
-    async def _try(self) -> bool:
+    async def _try_acquire_or_renew(self) -> bool:
         """Makes one attempt. Returns False if another process holds the Lease or the request fails."""
         try:
             with tolerate(404):
-                if not self._holds():
+                if not self._is_leader():
                     self._observe(await self._client.get(self._path))
                 return await self._update()
             await self._create()
             return True
         except failures() as error:
             if isinstance(error, StatusError) and error.code == 409:
-                self._seen = {}
+                self._observed = {}
             log.debug("lease %s: %s", self._name, str(error) or type(error).__name__)
         return False
 
     def _observe(self, lease: dict[str, Any]) -> None:
-        if lease.get("spec") != self._seen.get("spec"):
-            self._seen_at = self._clock.monotonic()
-        self._seen = lease
+        if lease.get("spec") != self._observed.get("spec"):
+            self._observed_at = self._clock.monotonic()
+        self._observed = lease
 
     async def _update(self) -> bool:
-        spec = self._seen.get("spec") or {}
+        spec = self._observed.get("spec") or {}
         holder = spec.get("holderIdentity") or ""
         duration = float(spec.get("leaseDurationSeconds") or self._timing.lease)
-        if holder not in ("", self._identity) and self._clock.monotonic() < self._seen_at + duration:
+        if holder not in ("", self._identity) and self._clock.monotonic() < self._observed_at + duration:
             return False
-        timing = self._timing.times(4) if self._is_alone() else self._timing
-        self._observe(await self._client.replace(self._path, {**self._seen, "spec": self._renewed(spec, timing)}))
-        self._present = timing
+        timing = self._timing.scaled(4) if self._is_sole_candidate() else self._timing
+        self._observe(
+            await self._client.replace(self._path, {**self._observed, "spec": self._renewed_spec(spec, timing)})
+        )
+        self._current_timing = timing
         return True
 
-    def _renewed(self, spec: dict[str, Any], timing: LeaderElectionTiming) -> dict[str, Any]:
+    def _renewed_spec(self, spec: dict[str, Any], timing: LeaderElectionTiming) -> dict[str, Any]:
         now = timestamps.format_micro(self._clock.now())
-        taken = spec.get("holderIdentity") != self._identity
+        is_transition = spec.get("holderIdentity") != self._identity
         return {
             "holderIdentity": self._identity,
             "leaseDurationSeconds": int(timing.lease),
-            "acquireTime": now if taken else spec.get("acquireTime", now),
+            "acquireTime": now if is_transition else spec.get("acquireTime", now),
             "renewTime": now,
-            "leaseTransitions": int(spec.get("leaseTransitions") or 0) + (1 if taken else 0),
+            "leaseTransitions": int(spec.get("leaseTransitions") or 0) + (1 if is_transition else 0),
         }
 
     async def _create(self) -> None:
@@ -160,6 +162,6 @@ class LeaderElector:
             "apiVersion": "coordination.k8s.io/v1",
             "kind": "Lease",
             "metadata": {"name": self._name, "namespace": self._namespace},
-            "spec": self._renewed({"holderIdentity": self._identity}, self._timing),
+            "spec": self._renewed_spec({"holderIdentity": self._identity}, self._timing),
         }
         self._observe(await self._client.create(self._collection, lease))

@@ -7,9 +7,9 @@ from contextlib import suppress
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.schema.json_body import BodySyntaxError
-from kubeclient.discovery import Resource, documents
-from kubeclient.rest import APPLY, MERGE, RestClient
-from kubeclient.rest_mapper import RESTMapper, UnknownResourceError, catalog
+from kubeclient.discovery import Resource, fetch_documents
+from kubeclient.rest import APPLY_PATCH, MERGE_PATCH, RestClient
+from kubeclient.rest_mapper import RESTMapper, UnknownResourceError, build_rest_mapper
 
 #: How long the apiserver may take to serve a new CustomResourceDefinition.
 ESTABLISH_SECONDS = 10.0
@@ -28,47 +28,49 @@ class ObjectClient:
     def __init__(self, client: RestClient, owner: str) -> None:
         """`owner` is the field manager of all writes."""
         self._client = client
-        self._owner = owner
-        self._catalog = RESTMapper((), ())
+        self._field_manager = owner
+        self._mapper = RESTMapper((), ())
 
     async def learn(self) -> None:
-        self._catalog = catalog(await documents(self._client))
+        self._mapper = build_rest_mapper(await fetch_documents(self._client))
 
     async def apply(self, objects: list[tuple[str, Obj | str]], namespace: str) -> list[Obj]:
         """Server-side apply that takes over fields from other owners. Text is YAML or JSON, and has its file's name."""
-        found = [document for file, obj in objects for document in _documents(obj, file)]
-        return [await self._apply(place, obj, namespace) for place, obj in found]
+        manifests = [document for file, obj in objects for document in _parse_manifests(obj, file)]
+        return [await self._apply(location, obj, namespace) for location, obj in manifests]
 
-    async def _apply(self, place: str, obj: Obj, namespace: str) -> Obj:
+    async def _apply(self, location: str, obj: Obj, namespace: str) -> Obj:
         """Errors begin with `location` and the namespace."""
-        places = [place] if place else []
+        locations = [location] if location else []
         try:
-            resource = await self._of_object(obj)
+            resource = await self._resource_for(obj)
             if resource.namespaced:
-                places.append(f"namespace {_namespace(obj, namespace)}")
+                locations.append(f"namespace {_namespace(obj, namespace)}")
             name = (obj.get("metadata") or {}).get("name")
             if not name:
                 raise ObjectRefused(
                     f"a {resource.kind} without metadata.name cannot be applied; use create for generateName"
                 )
             path = resource.path(_namespace(obj, namespace), name)
-            stored = await self._client.patch(path, obj, APPLY, {"fieldManager": self._owner, "force": "true"})
-            await self._until_it_works(resource, stored)
+            stored = await self._client.patch(
+                path, obj, APPLY_PATCH, {"fieldManager": self._field_manager, "force": "true"}
+            )
+            await self._wait_until_usable(resource, stored)
             return stored
         except (StatusError, ObjectRefused) as error:
-            text = ": ".join(filter(None, (", ".join(places), str(error))))
+            text = ": ".join(filter(None, (", ".join(locations), str(error))))
             if isinstance(error, StatusError):
                 raise StatusError(error.code, error.reason, text, error.details) from None
             raise ObjectRefused(text) from None
 
     async def create(self, obj: Obj | str, namespace: str) -> Obj:
-        found = [document for _, document in _documents(obj)]
-        if len(found) != 1:
-            raise ObjectRefused(f"create takes one object, not {len(found)}; use apply for several")
-        resource = await self._of_object(found[0])
-        path = resource.path(_namespace(found[0], namespace))
-        stored = await self._client.create(path, found[0], {"fieldManager": self._owner})
-        await self._until_it_works(resource, stored)
+        manifests = [document for _, document in _parse_manifests(obj)]
+        if len(manifests) != 1:
+            raise ObjectRefused(f"create takes one object, not {len(manifests)}; use apply for several")
+        resource = await self._resource_for(manifests[0])
+        path = resource.path(_namespace(manifests[0], namespace))
+        stored = await self._client.create(path, manifests[0], {"fieldManager": self._field_manager})
+        await self._wait_until_usable(resource, stored)
         return stored
 
     async def get(self, what: str, namespace: str) -> Obj | None:
@@ -87,15 +89,15 @@ class ObjectClient:
 
     async def find_all(self, what: str, namespace: str, labels: str) -> list[Obj]:
         """Lists a resource such as `pods`. An empty `namespace` means all namespaces."""
-        resource = await self._named(what)
-        found = await self._client.get(resource.path(namespace), {"labelSelector": labels} if labels else None)
-        head = {"apiVersion": resource.api_version, "kind": resource.kind}
-        return [{**head, **item} for item in found.get("items") or ()]
+        resource = await self._resolve_resource(what)
+        listing = await self._client.get(resource.path(namespace), {"labelSelector": labels} if labels else None)
+        type_meta = {"apiVersion": resource.api_version, "kind": resource.kind}
+        return [{**type_meta, **item} for item in listing.get("items") or ()]
 
     async def patch(self, what: str, change: Obj, namespace: str, subresource: str) -> Obj:
         """A JSON merge patch (RFC 7396)."""
         path = await self._path(what, namespace)
-        return await self._client.patch(f"{path}/{subresource}" if subresource else path, change, MERGE)
+        return await self._client.patch(f"{path}/{subresource}" if subresource else path, change, MERGE_PATCH)
 
     async def delete(self, what: str, namespace: str) -> None:
         await self._client.delete(await self._path(what, namespace))
@@ -107,9 +109,9 @@ class ObjectClient:
         path = await self._path(what, namespace)
         collection, _, name = path.rpartition("/")
         listing = await self._client.get(collection, {"fieldSelector": f"metadata.name={name}"})
-        found = await self.get(what, namespace)
-        if (found["metadata"]["resourceVersion"] if found else "") != since:
-            return found
+        current = await self.get(what, namespace)
+        if (current["metadata"]["resourceVersion"] if current else "") != since:
+            return current
         query = {"fieldSelector": f"metadata.name={name}", "resourceVersion": listing["metadata"]["resourceVersion"]}
         try:
             async with asyncio.timeout(seconds):
@@ -119,68 +121,74 @@ class ObjectClient:
                     return None if event.type == "DELETED" else json.loads(event.object)
         except TimeoutError:
             pass
-        return found
+        return current
 
     # Names
 
-    async def _path(self, what: str, namespace: str) -> str:
-        kind, slash, name = what.partition("/")
+    async def _path(self, reference: str, namespace: str) -> str:
+        kind, slash, name = reference.partition("/")
         if not slash or not name:
-            raise ObjectRefused(f"{what!r} is not of the form kind/name, such as deployment/web")
-        return (await self._named(kind)).path(namespace, name)
+            raise ObjectRefused(f"{reference!r} is not of the form kind/name, such as deployment/web")
+        return (await self._resolve_resource(kind)).path(namespace, name)
 
-    async def _named(self, word: str, api_version: str = "") -> Resource:
+    async def _resolve_resource(self, resource_name: str, api_version: str = "") -> Resource:
         """Resolves a kubectl resource name (`deploy`, `deployments.v1.apps`), or a kind if `api_version` is given."""
         for _ in range(2):  # retry once after refreshing discovery
             with suppress(UnknownResourceError):
-                return self._catalog.of_kind(api_version, word) if api_version else self._catalog.find(word)
+                return (
+                    self._mapper.for_kind(api_version, resource_name)
+                    if api_version
+                    else self._mapper.find(resource_name)
+                )
             await self.learn()
-        raise ObjectRefused(f"the cluster has no resource {word!r}; is its CustomResourceDefinition applied?")
+        raise ObjectRefused(f"the cluster has no resource {resource_name!r}; is its CustomResourceDefinition applied?")
 
-    async def _of_object(self, obj: Obj) -> Resource:
+    async def _resource_for(self, obj: Obj) -> Resource:
         if not obj.get("apiVersion") or not obj.get("kind"):
             raise ObjectRefused(f"an object needs apiVersion and kind; this one has {', '.join(obj) or 'nothing'}")
-        return await self._named(obj["kind"], obj["apiVersion"])
+        return await self._resolve_resource(obj["kind"], obj["apiVersion"])
 
-    async def _until_it_works(self, resource: Resource, made: Obj) -> None:
+    async def _wait_until_usable(self, resource: Resource, created: Obj) -> None:
         """Waits until the object can be used: until a new kind is served, or a namespace has its ServiceAccount."""
         async with asyncio.timeout(ESTABLISH_SECONDS):
             if resource.kind == "CustomResourceDefinition":
-                wanted = made["spec"]["group"], made["spec"]["names"]["plural"]
-                while not any((one.group, one.plural) == wanted for one in self._catalog.types):
-                    await self._rest()
+                group_resource = created["spec"]["group"], created["spec"]["names"]["plural"]
+                while not any((served.group, served.plural) == group_resource for served in self._mapper.types):
+                    await self._poll_delay()
                     await self.learn()
             elif resource.kind == "Namespace":
-                while await self.get("serviceaccount/default", made["metadata"]["name"]) is None:
-                    await self._rest()
+                while await self.get("serviceaccount/default", created["metadata"]["name"]) is None:
+                    await self._poll_delay()
 
-    async def _rest(self) -> None:
+    async def _poll_delay(self) -> None:
         """Gives the controllers time."""
         await asyncio.sleep(POLL_SECONDS)
 
 
-def _documents(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
+def _parse_manifests(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
     """Returns (location for error messages, object) for each object, with Lists flattened."""
     from apimachinery.schema import yaml_body
 
-    found: list[tuple[str, Obj]] = []
+    manifests: list[tuple[str, Obj]] = []
     if not isinstance(obj, str):
-        found.append((file, obj))
+        manifests.append((file, obj))
     else:
         for number, part in enumerate(yaml_body.split(obj), 1):
-            place = f"{file}, document {number}" if file else f"document {number}"
+            location = f"{file}, document {number}" if file else f"document {number}"
             try:
                 document = yaml_body.parse(part.encode())[0]
             except BodySyntaxError as error:
-                raise ObjectRefused(f"{place}: invalid YAML: {error}") from None
+                raise ObjectRefused(f"{location}: invalid YAML: {error}") from None
             if document and not isinstance(document, dict):
-                raise ObjectRefused(f"{place}: not an object with apiVersion and kind")
+                raise ObjectRefused(f"{location}: not an object with apiVersion and kind")
             if document:
-                found.append((place, document))
+                manifests.append((location, document))
     return [
-        (place, item)
-        for place, one in found
-        for item in (one["items"] if str(one.get("kind", "")).endswith("List") and "items" in one else [one])
+        (location, item)
+        for location, manifest in manifests
+        for item in (
+            manifest["items"] if str(manifest.get("kind", "")).endswith("List") and "items" in manifest else [manifest]
+        )
     ]
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from apimachinery import Obj
-from kubeclient.rest import MERGE, STRATEGIC
+from kubeclient.rest import MERGE_PATCH, STRATEGIC_MERGE_PATCH
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +20,7 @@ class OutcomeEvents:
     """Events to record when the result of an action is known; `{name}` and `{error}` are filled in."""
 
     reference: Obj
-    done: tuple[str, str] | None = None  # (reason, message) of a Normal event
+    succeeded: tuple[str, str] | None = None  # (reason, message) of a Normal event
     failed: tuple[str, str] | None = None  # (reason, message) of a Warning event
     prevented: tuple[str, str] | None = None  # a second Warning event, about the consequence of the failure
 
@@ -31,8 +31,8 @@ class Create:
 
     path: str
     body: Obj
-    exists_is_fine: bool = False
-    announce: OutcomeEvents | None = None
+    ignore_exists: bool = False
+    events: OutcomeEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,10 +49,10 @@ class Patch:
 
     path: str
     body: Any
-    content_type: str = STRATEGIC
-    gone_is_fine: bool = True
+    content_type: str = STRATEGIC_MERGE_PATCH
+    ignore_not_found: bool = True
     #: Path and uid of an object. If it is gone or being deleted, which a cache may not show yet, nothing is changed.
-    under: tuple[str, str] | None = None
+    required_owner: tuple[str, str] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Delete:
     resource_version: str = ""
     propagation: str = "Background"
     grace_seconds: int | None = None
-    announce: OutcomeEvents | None = None
+    events: OutcomeEvents | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,20 +89,20 @@ class Plan:
 
     batches: Batches = field(default_factory=tuple)
     requeue_after: float | None = None
-    apart: Sequence[Batches] = field(default_factory=tuple)
-    stops: bool = False
+    independent: Sequence[Batches] = field(default_factory=tuple)
+    stop_on_error: bool = False
 
     @property
     def is_empty(self) -> bool:
-        return not any(self.batches) and not any(any(batches) for batches in self.apart)
+        return not any(self.batches) and not any(any(batches) for batches in self.independent)
 
 
-NOTHING = Plan()
+EMPTY_PLAN = Plan()
 
 
-def soonest(*waits: float | None) -> float | None:
+def min_delay(*delays: float | None) -> float | None:
     """Returns the shortest requeue delay; None means no requeue."""
-    return min((wait for wait in waits if wait is not None), default=None)
+    return min((delay for delay in delays if delay is not None), default=None)
 
 
 def merge_status(path: str, status: Obj, resource_version: str = "") -> Patch:
@@ -110,7 +110,7 @@ def merge_status(path: str, status: Obj, resource_version: str = "") -> Patch:
     body: Obj = {"status": status}
     if resource_version:
         body["metadata"] = {"resourceVersion": resource_version}
-    return Patch(f"{path}/status", body, MERGE)
+    return Patch(f"{path}/status", body, MERGE_PATCH)
 
 
 def collection_and_key(path: str, name: str = "") -> tuple[str, str]:
@@ -119,7 +119,8 @@ def collection_and_key(path: str, name: str = "") -> tuple[str, str]:
     head, rest = (parts[:2], parts[2:]) if parts[0] == "api" else (parts[:3], parts[3:])
     namespace = ""
     if rest[0] == "namespaces" and len(rest) > 2 and rest[2] not in ("status", "finalize"):
-        namespace, rest = rest[1], rest[2:]
+        namespace = rest[1]
+        rest = rest[2:]
     name = name or (rest[1] if len(rest) > 1 else "")
     collection = "/" + "/".join([*head, rest[0]])
     return collection, f"{namespace}/{name}" if namespace else name

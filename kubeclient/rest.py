@@ -19,19 +19,19 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.errors import StatusError, from_body, tolerate
 from component_base.clock import Clock, SystemClock
-from component_base.late_httpx import httpx
+from component_base.lazy_httpx import httpx
 from component_base.metric_types import Counter, DurationHistogram
-from component_base.size_limits import chunks_of, read_limited
-from kubeclient.connection_pool import CONNECT_SECONDS, ConnectionPool, RoundTripper, StreamedResponse, target
+from component_base.size_limits import iter_chunks, read_limited
+from kubeclient.connection_pool import CONNECT_SECONDS, ConnectionPool, RoundTripper, StreamedResponse, request_target
 from kubeclient.failover import FailoverRoundTripper, read_server_urls
 from kubeclient.kubeconfig import KubeConfig, TokenSource
 
 Params = Mapping[str, str] | Sequence[tuple[str, str]]
 
-MERGE = "application/merge-patch+json"
-STRATEGIC = "application/strategic-merge-patch+json"
+MERGE_PATCH = "application/merge-patch+json"
+STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
 JSON_PATCH = "application/json-patch+json"
-APPLY = "application/apply-patch+yaml"
+APPLY_PATCH = "application/apply-patch+yaml"
 
 #: Seconds for a request other than a watch. The apiserver gives up after 60.
 REQUEST_SECONDS = 65.0
@@ -80,13 +80,13 @@ class TokenProvider(Protocol):
 
     async def token(self) -> str: ...
 
-    def refused(self, token: str) -> None:
+    def invalidate(self, token: str) -> None:
         """Discards a token that the apiserver rejected. The client then retries once with a new one."""
 
 
 class RestClient:
     #: Whether GETs share a connection with HTTP/2.
-    shares = True
+    use_http2 = True
 
     def __init__(
         self,
@@ -98,60 +98,60 @@ class RestClient:
         """`transport` replaces the network, for tests and for apiservers in the same process."""
         self.config = config
         #: In seconds; does not apply to watches.
-        self.request_seconds = REQUEST_SECONDS
+        self.read_timeout = REQUEST_SECONDS
         #: Set while the server is reachable.
-        self.answers = asyncio.Event()
+        self.reachable = asyncio.Event()
         #: Whether informers may use streaming lists (KEP-3157), which only newer apiservers support.
-        self.streams_lists = False
+        self.use_watch_list = False
         #: Whether watches honor `batch_seconds`.
-        self.rests = True
+        self.batch_watch_events = True
         self._clock = clock or SystemClock()
         self._tokens = TokenSource(config)
-        self._issued: TokenProvider | None = None
+        self._token_provider: TokenProvider | None = None
         self._user_agent = user_agent
         self._transport = transport
-        self._wire = self._connections(config)
+        self._round_tripper = self._new_round_tripper(config)
         self._host = urlsplit(config.server).netloc
 
     def with_tokens(self, tokens: TokenProvider) -> RestClient:
         """A client with other credentials that shares this one's connections, and is closed together with it."""
         other = copy.copy(self)
-        other._issued = tokens
+        other._token_provider = tokens
         return other
 
-    def _connections(self, config: KubeConfig) -> RoundTripper:
+    def _new_round_tripper(self, config: KubeConfig) -> RoundTripper:
         if self._transport is not None:
             from kubeclient.httpx_transport import HttpxRoundTripper
 
             return HttpxRoundTripper(config.server, self._transport)
         tls = config.ssl_context() if config.server.startswith("https") else None
         if config.proxy:
-            from kubeclient.httpx_transport import through_proxy
+            from kubeclient.httpx_transport import proxy_round_tripper
 
-            return through_proxy(config, tls)
+            return proxy_round_tripper(config, tls)
 
-        shared = cache(partial(config.ssl_context, "h2", "http/1.1")) if tls is not None and self.shares else None
+        http2_tls = cache(partial(config.ssl_context, "h2", "http/1.1")) if tls is not None and self.use_http2 else None
 
-        def reach(server: str, connect_seconds: Callable[[], float]) -> ConnectionPool:
+        def create_pool(server: str, connect_seconds: Callable[[], float]) -> ConnectionPool:
             return ConnectionPool(
-                server, tls, config.tls_server_name, connect_seconds=connect_seconds, shared_tls=shared
+                server, tls, config.tls_server_name, connect_seconds=connect_seconds, http2_tls=http2_tls
             )
 
         if tls is None or config.others is None:
-            return reach(config.server, lambda: CONNECT_SECONDS)
-        return FailoverRoundTripper(config.server, partial(read_server_urls, config.others), reach)
+            return create_pool(config.server, lambda: CONNECT_SECONDS)
+        return FailoverRoundTripper(config.server, partial(read_server_urls, config.others), create_pool)
 
-    async def use(self, config: KubeConfig) -> None:
+    async def set_config(self, config: KubeConfig) -> None:
         """Changes the credentials. With another certificate, open watches break and are reopened."""
-        old = self._wire
+        old = self._round_tripper
         if config.client_certificate != self.config.client_certificate:
-            self._wire = self._connections(config)
+            self._round_tripper = self._new_round_tripper(config)
         self.config, self._tokens = config, TokenSource(config)
-        if old is not self._wire:
+        if old is not self._round_tripper:
             await old.close()
 
     async def close(self) -> None:
-        await self._wire.close()
+        await self._round_tripper.close()
 
     async def __aenter__(self) -> Self:
         return self
@@ -160,7 +160,7 @@ class RestClient:
         await self.close()
 
     async def get(self, path: str, params: Params | None = None, max_bytes: int | None = None) -> Obj:
-        return await self._json("GET", path, params=params, max_bytes=max_bytes)
+        return await self._request_json("GET", path, params=params, max_bytes=max_bytes)
 
     async def find(self, path: str) -> Obj | None:
         """Gets an object, or returns None on 404."""
@@ -172,50 +172,52 @@ class RestClient:
         return (await self.request("GET", path, params=params, headers={"Accept": accept})).content
 
     async def create(self, path: str, body: Obj | bytes, params: Params | None = None) -> Obj:
-        return await self._json("POST", path, body, params)
+        return await self._request_json("POST", path, body, params)
 
     async def replace(self, path: str, body: Obj | bytes, params: Params | None = None) -> Obj:
-        return await self._json("PUT", path, body, params)
+        return await self._request_json("PUT", path, body, params)
 
-    async def patch(self, path: str, body: Any, content_type: str = STRATEGIC, params: Params | None = None) -> Obj:
-        return await self._json("PATCH", path, body, params, content_type)
+    async def patch(
+        self, path: str, body: Any, content_type: str = STRATEGIC_MERGE_PATCH, params: Params | None = None
+    ) -> Obj:
+        return await self._request_json("PATCH", path, body, params, content_type)
 
     async def delete(self, path: str, body: Obj | None = None, params: Params | None = None) -> Obj:
         """Deletes an object and returns the response: the object or a Status."""
-        return await self._json("DELETE", path, body, params)
+        return await self._request_json("DELETE", path, body, params)
 
     async def watch(
-        self, path: str, params: Params | None = None, accept: str = "application/json", rest_seconds: float = 0.0
+        self, path: str, params: Params | None = None, accept: str = "application/json", batch_seconds: float = 0.0
     ) -> AsyncIterator[WatchEvent]:
         """Yields events until the server ends the stream. Raises StatusError if the server rejects the watch.
 
         Events are delayed by up to `batch_seconds` and read in batches, which costs much less CPU.
         """
-        query = _pairs(params)
+        query = _query_pairs(params)
         if not any(key == "timeoutSeconds" for key, _ in query):
             query.append(("timeoutSeconds", str(WATCH_SECONDS)))
-        seconds = next(int(value) for key, value in query if key == "timeoutSeconds")
+        timeout = next(int(value) for key, value in query if key == "timeoutSeconds")
         query.append(("watch", "true"))
-        reply = await self._send("GET", target(path, query), {"Accept": accept}, None, seconds + 30.0)
+        response = await self._send("GET", request_target(path, query), {"Accept": accept}, None, timeout + 30.0)
         try:
-            await _raise_for_status(reply)
-            async for line in _lines(reply, rest_seconds if self.rests else 0.0):
+            await _raise_for_status(response)
+            async for line in _iter_lines(response, batch_seconds if self.batch_watch_events else 0.0):
                 event = decode_event(line)
                 yield WatchEvent(event.type, bytes(event.object))
         finally:
-            await reply.close()
+            await response.close()
 
     async def stream(
-        self, path: str, params: Params | None = None, patience: float | None = None
+        self, path: str, params: Params | None = None, timeout: float | None = None
     ) -> AsyncIterator[bytes]:
         """Yields a body as it arrives, such as a followed log. `timeout` is the read timeout in seconds."""
-        reply = await self._send("GET", target(path, _pairs(params)), {"Accept": "*/*"}, None, patience)
+        response = await self._send("GET", request_target(path, _query_pairs(params)), {"Accept": "*/*"}, None, timeout)
         try:
-            await _raise_for_status(reply)
-            while chunk := await reply.chunk():
+            await _raise_for_status(response)
+            while chunk := await response.chunk():
                 yield chunk
         finally:
-            await reply.close()
+            await response.close()
 
     async def request(
         self,
@@ -231,49 +233,55 @@ class RestClient:
 
         Set that limit if the response is written by anything but the apiserver itself.
         """
-        where = target(path, _pairs(params))
-        reply = await self._send(method, where, headers or {}, content, self.request_seconds)
+        url_path = request_target(path, _query_pairs(params))
+        response = await self._send(method, url_path, headers or {}, content, self.read_timeout)
         try:
-            await _raise_for_status(reply)
-            body = await (reply.body() if max_bytes is None else read_limited(chunks_of(reply.chunk), max_bytes))
-            return RestResponse(reply.status, body, reply.header("warning"))
+            await _raise_for_status(response)
+            body = await (
+                response.body() if max_bytes is None else read_limited(iter_chunks(response.chunk), max_bytes)
+            )
+            return RestResponse(response.status, body, response.header("warning"))
         finally:
-            await reply.close()
+            await response.close()
 
     async def _send(
-        self, method: str, where: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
+        self, method: str, url_path: str, headers: Mapping[str, str], content: bytes | None, timeout: float | None
     ) -> StreamedResponse:
         """Sends an authenticated request, and returns when the response headers have arrived."""
-        sent = {"User-Agent": self._user_agent, "Accept": "application/json", **self._headers(), **headers}
-        if self._issued is None:
-            return await self._exchange(method, where, sent, content, patience)
-        token = await self._issued.token()
-        reply = await self._exchange(method, where, sent | {"Authorization": f"Bearer {token}"}, content, patience)
-        if reply.status != 401:  # 401: the account was created anew, or the signing key has changed
-            return reply
-        await reply.close()
-        self._issued.refused(token)
-        sent["Authorization"] = f"Bearer {await self._issued.token()}"
-        return await self._exchange(method, where, sent, content, patience)
+        all_headers = {"User-Agent": self._user_agent, "Accept": "application/json", **self._headers(), **headers}
+        if self._token_provider is None:
+            return await self._round_trip(method, url_path, all_headers, content, timeout)
+        token = await self._token_provider.token()
+        response = await self._round_trip(
+            method, url_path, all_headers | {"Authorization": f"Bearer {token}"}, content, timeout
+        )
+        if response.status != 401:  # 401: the account was created anew, or the signing key has changed
+            return response
+        await response.close()
+        self._token_provider.invalidate(token)
+        all_headers["Authorization"] = f"Bearer {await self._token_provider.token()}"
+        return await self._round_trip(method, url_path, all_headers, content, timeout)
 
-    async def _exchange(
-        self, method: str, where: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
+    async def _round_trip(
+        self, method: str, url_path: str, headers: Mapping[str, str], content: bytes | None, timeout: float | None
     ) -> StreamedResponse:
-        host, began, code = self._host, self._clock.monotonic(), "<error>"
+        host = self._host
+        started_at = self._clock.monotonic()
+        code = "<error>"
         try:
-            reply = await self._wire.send(method, where, headers, content, patience)
-            code = str(reply.status)
-            self.answers.set()
-            return reply
+            response = await self._round_tripper.send(method, url_path, headers, content, timeout)
+            code = str(response.status)
+            self.reachable.set()
+            return response
         except httpx.TransportError as error:
-            self.answers.clear()
-            error.request = httpx.Request(method, f"{self.config.server}{where}")  # for messages, as httpx does it
+            self.reachable.clear()
+            error.request = httpx.Request(method, f"{self.config.server}{url_path}")  # for messages, as httpx does it
             raise
         finally:
             REQUESTS.add(code, method, host)
-            REQUEST_LATENCY.observe(self._clock.monotonic() - began, method, host)
+            REQUEST_LATENCY.observe(self._clock.monotonic() - started_at, method, host)
 
-    async def _json(
+    async def _request_json(
         self,
         method: str,
         path: str,
@@ -298,22 +306,22 @@ class RestClient:
         return {"Authorization": f"Bearer {token}"} if token else {}
 
 
-async def _raise_for_status(reply: StreamedResponse) -> None:
-    if reply.status >= 400:
-        raise error_from_response(reply.status, await read_limited(chunks_of(reply.chunk), MAX_EVENT_BYTES))
+async def _raise_for_status(response: StreamedResponse) -> None:
+    if response.status >= 400:
+        raise error_from_response(response.status, await read_limited(iter_chunks(response.chunk), MAX_EVENT_BYTES))
 
 
-def _pairs(params: Params | None) -> list[tuple[str, str]]:
+def _query_pairs(params: Params | None) -> list[tuple[str, str]]:
     if params is None:
         return []
     return list(params.items()) if isinstance(params, Mapping) else list(params)
 
 
-async def _lines(reply: StreamedResponse, rest_seconds: float) -> AsyncIterator[bytes]:
+async def _iter_lines(response: StreamedResponse, batch_seconds: float) -> AsyncIterator[bytes]:
     """Yields lines as bytes; joins chunks without copying the remaining data for each line."""
     parts: list[bytes] = []
     size = 0
-    while chunk := await reply.chunk():
+    while chunk := await response.chunk():
         pieces = chunk.split(b"\n")
         parts.append(pieces[0])
         size += len(pieces[0])
@@ -323,9 +331,10 @@ async def _lines(reply: StreamedResponse, rest_seconds: float) -> AsyncIterator[
             line = b"".join(parts)
             if line.strip():
                 yield line
-            parts, size = [piece], len(piece)
-        if rest_seconds:
-            await reply.rest(rest_seconds)
+            parts = [piece]
+            size = len(piece)
+        if batch_seconds:
+            await response.delay_reading(batch_seconds)
 
 
 def error_from_response(code: int, content: bytes) -> StatusError:

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from kubeclient.discovery import Resource, listed, versions
+from kubeclient.discovery import Resource, group_versions, parse_resources
 
 
 class UnknownResourceError(Exception):
@@ -16,39 +16,44 @@ class RESTMapper:
     types: tuple[Resource, ...]
     versions: tuple[str, ...]
 
-    def find(self, word: str) -> Resource:
+    def find(self, argument: str) -> Resource:
         """The resource type for a word on the command line. Raises UnknownResourceError."""
-        name, _, rest = word.lower().partition(".")
+        name, _, rest = argument.lower().partition(".")
         version, _, group = rest.partition(".")
-        in_group = [one for one in self.types if one.preferred and one.group.startswith(rest)]  # `roles.rbac`
-        in_group.sort(key=lambda one: rest not in ("", one.group))
-        in_version = [one for one in self.types if (one.version, one.group) == (version, group)]
+        in_group = [
+            resource for resource in self.types if resource.preferred and resource.group.startswith(rest)
+        ]  # `roles.rbac`
+        in_group.sort(key=lambda resource: rest not in ("", resource.group))
+        in_version = [resource for resource in self.types if (resource.version, resource.group) == (version, group)]
         for types in (in_group, in_version):
-            for one in types:
-                if name in (one.plural, one.singular, one.kind.lower()):
-                    return one
-            for one in types:
-                if name in one.short_names:
-                    return one
-        where = f'"{name}" in group "{rest}"' if rest else f'"{word}"'
-        raise UnknownResourceError(f"the server doesn't have a resource type {where}")
+            for resource in types:
+                if name in (resource.plural, resource.singular, resource.kind.lower()):
+                    return resource
+            for resource in types:
+                if name in resource.short_names:
+                    return resource
+        description = f'"{name}" in group "{rest}"' if rest else f'"{argument}"'
+        raise UnknownResourceError(f"the server doesn't have a resource type {description}")
 
-    def category(self, word: str) -> list[Resource]:
-        return [one for one in self.types if one.preferred and word in one.categories]
+    def in_category(self, category: str) -> list[Resource]:
+        return [resource for resource in self.types if resource.preferred and category in resource.categories]
 
-    def of_kind(self, api_version: str, kind: str) -> Resource:
-        for one in self.types:
-            if one.kind == kind and one.api_version == api_version:
-                return one
+    def for_kind(self, api_version: str, kind: str) -> Resource:
+        for resource in self.types:
+            if resource.kind == kind and resource.api_version == api_version:
+                return resource
         hint = "ensure CRDs are installed first"
         raise UnknownResourceError(f'no matches for kind "{kind}" in version "{api_version}"\n{hint}')
 
 
-def catalog(found: Iterable[dict[str, Any]]) -> RESTMapper:
+def build_rest_mapper(discovery_documents: Iterable[dict[str, Any]]) -> RESTMapper:
     """Builds a REST mapper from discovery documents, omitting groups whose aggregated apiserver is down."""
     types: list[Resource] = []
     served: list[str] = []
-    for document in found:
-        types += listed(document)
-        served += [f"{group}/{one['version']}" if group else one["version"] for group, one in versions(document)]
+    for document in discovery_documents:
+        types += parse_resources(document)
+        served += [
+            f"{group}/{version['version']}" if group else version["version"]
+            for group, version in group_versions(document)
+        ]
     return RESTMapper(tuple(types), tuple(served))

@@ -19,7 +19,7 @@ from component_base.error_isolation import ErrorIsolator
 from component_base.metric_types import Counter
 from kubeclient.executor import PlanExecutor, is_namespace_terminating
 from kubeclient.failures import failures
-from kubeclient.informer import SLICE, Informer
+from kubeclient.informer import YIELD_EVERY, Informer
 from kubeclient.plan import Plan
 from kubeclient.workqueue import MAX_DELAY, WorkQueue
 
@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 RECONCILES = Counter("skiff_controller_reconciles_total", "Reconciles, by result.", ("controller", "result"))
 #: If a key's last two reconciles each took longer than SLOW_SECONDS, it is delayed by COOLDOWN_FACTOR times that
 #: duration. Otherwise a Service with thousands of pods would be reconciled for each pod change and starve other keys.
-SLOW_SECONDS, REST_FACTOR = 0.005, 9
+SLOW_SECONDS, COOLDOWN_FACTOR = 0.005, 9
 
 
 class BaseController:
@@ -38,13 +38,13 @@ class BaseController:
     #: The longest wait after failures, in seconds.
     max_delay = MAX_DELAY
     #: The objects whose keys are enqueued.
-    followed: Informer[Any]
+    primary_informer: Informer[Any]
     #: Watches that the controller started itself. They are cancelled when its runner stops.
-    running: Mapping[str, asyncio.Task[None]] = MappingProxyType({})
+    watch_tasks: Mapping[str, asyncio.Task[None]] = MappingProxyType({})
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         """Registers the event handlers that enqueue keys. Called once, before the informers run."""
-        self.followed.add_key_handler(enqueue)
+        self.primary_informer.add_key_handler(enqueue)
 
 
 class Controller(BaseController, ABC):
@@ -59,7 +59,7 @@ class Controller(BaseController, ABC):
         time in seconds.
         """
 
-    def failed(self, key: str, error: StatusError) -> None:
+    def on_write_error(self, key: str, error: StatusError) -> None:
         """Called when the apiserver rejects a planned write; the key is then requeued."""
 
 
@@ -80,13 +80,15 @@ class ControllerRunner:
         self._controller = controller
         self._executor = executor
         self._clock = clock
-        self._places = asyncio.Semaphore(workers)
+        self._worker_slots = asyncio.Semaphore(workers)
         #: Seconds; see `SLOW_SECONDS`.
-        self.longest_rest = 2.0
+        self.max_cooldown = 2.0
         #: For keys whose last reconcile was slow: (its duration, end of the cooldown).
-        self._slow: dict[str, tuple[float, float]] = {}
+        self._slow_keys: dict[str, tuple[float, float]] = {}
         self.queue: WorkQueue[str] = WorkQueue(controller.name, clock, controller.max_delay)
-        self._troubles = ErrorIsolator(controller.name, lambda key: executor.informers.complain(self.queue.add, key))
+        self._errors = ErrorIsolator(
+            controller.name, lambda key: executor.informers.record_error_event(self.queue.add, key)
+        )
         controller.watch(self.queue.add)
 
     async def run(self) -> None:
@@ -96,50 +98,50 @@ class ControllerRunner:
         try:
             async with asyncio.TaskGroup() as group:
                 while True:  # a worker only exists while there are keys, so a high limit costs nothing
-                    await self._places.acquire()
-                    await self.queue.filled()
-                    group.create_task(self._work(), name=f"{self._controller.name} worker")
+                    await self._worker_slots.acquire()
+                    await self.queue.wait_not_empty()
+                    group.create_task(self._worker(), name=f"{self._controller.name} worker")
                     await asyncio.sleep(0)  # it may finish all keys alone
         finally:
             self.queue.shut_down()
-            for task in self._controller.running.values():
+            for task in self._controller.watch_tasks.values():
                 task.cancel()
 
-    async def _work(self) -> None:
+    async def _worker(self) -> None:
         while len(self.queue):
             key = await self.queue.get()
             try:
                 await self.process(key)
             finally:
                 self.queue.done(key)
-            if len(self.queue) > SLICE:  # reconciles without a request never yield
+            if len(self.queue) > YIELD_EVERY:  # reconciles without a request never yield
                 await asyncio.sleep(0)
-        self._places.release()
+        self._worker_slots.release()
 
     async def process(self, key: str) -> None:
         """Processes one key: waits until the caches show our own writes, plans, executes, and schedules the next."""
         name = self._controller.name
-        rest = self._slow[key][1] - self._clock.monotonic() if key in self._slow else 0.0
-        if wait := max(rest, 0.0) or self._executor.too_early((name, key)):
-            self.queue.add_after(key, wait)
+        cooldown = self._slow_keys[key][1] - self._clock.monotonic() if key in self._slow_keys else 0.0
+        if delay := max(cooldown, 0.0) or self._executor.unconfirmed_create_delay((name, key)):
+            self.queue.add_after(key, delay)
             return
         try:
-            again = await self._round(key)
+            requeue_after = await self._reconcile(key)
         except failures() as error:
-            self._failed(key, error)
+            self._handle_error(key, error)
             return
         except Exception:  # noqa: BLE001 - one bad object must not end the controller for all others
             RECONCILES.add(name, "bug")
-            self._troubles.note(key)
+            self._errors.record_error(key)
             self.queue.add_rate_limited(key)
             return
-        self._troubles.over(key)
+        self._errors.clear_error(key)
         RECONCILES.add(name, "ok")
         self.queue.forget(key)
-        if again is not None:
-            self.queue.add_after(key, again)
+        if requeue_after is not None:
+            self.queue.add_after(key, requeue_after)
 
-    def _failed(self, key: str, error: Exception) -> None:
+    def _handle_error(self, key: str, error: Exception) -> None:
         name = self._controller.name
         if isinstance(error, StatusError) and is_namespace_terminating(error):
             # The namespace is being deleted, so there is nothing left to do for its objects.
@@ -150,23 +152,28 @@ class ControllerRunner:
         level = logging.DEBUG if expected else logging.WARNING
         log.log(level, "%s: error syncing %s, requeuing: %s", name, key, str(error) or type(error).__name__)
         if isinstance(error, StatusError) and isinstance(self._controller, Controller):
-            with self._troubles.of(key):
-                self._controller.failed(key, error)
+            with self._errors.isolate(key):
+                self._controller.on_write_error(key, error)
         self.queue.add_rate_limited(key)
 
-    async def _round(self, key: str) -> float | None:
+    async def _reconcile(self, key: str) -> float | None:
         controller = self._controller
         identity = (controller.name, key)
-        await self._executor.caught_up(identity)
+        await self._executor.wait_for_caches(identity)
         if isinstance(controller, ImperativeController):
             return await controller.sync(key, self._clock.now())
         await controller.prepare(key)
-        began, (before, _) = self._clock.monotonic(), self._slow.pop(key, (0.0, 0.0))
+        started_at, (previous_duration, _) = self._clock.monotonic(), self._slow_keys.pop(key, (0.0, 0.0))
         plan = controller.reconcile(key, self._clock.now())
-        if (took := self._clock.monotonic() - began) > SLOW_SECONDS:
-            self._slow = {other: one for other, one in self._slow.items() if one[1] > began - self.longest_rest}
-            self._slow[key] = took, began + took + min(REST_FACTOR * min(took, before), self.longest_rest)
-        if plan.apart and plan.requeue_after:  # also if one rejected object puts the key into backoff
+        if (duration := self._clock.monotonic() - started_at) > SLOW_SECONDS:
+            self._slow_keys = {
+                other: entry for other, entry in self._slow_keys.items() if entry[1] > started_at - self.max_cooldown
+            }
+            self._slow_keys[key] = (
+                duration,
+                started_at + duration + min(COOLDOWN_FACTOR * min(duration, previous_duration), self.max_cooldown),
+            )
+        if plan.independent and plan.requeue_after:  # also if one rejected object puts the key into backoff
             self.queue.add_after(key, plan.requeue_after)
         await self._executor.execute(identity, plan)
         return plan.requeue_after

@@ -13,22 +13,22 @@ class SelectorIndex(Generic[T]):
     """
 
     def __init__(self) -> None:
-        self._places: dict[tuple[str, T], tuple[str, ...]] = {}
-        self._at: dict[tuple[str, ...], dict[T, Matches]] = {}
+        self._bucket_of: dict[tuple[str, T], tuple[str, ...]] = {}
+        self._buckets: dict[tuple[str, ...], dict[T, Matches]] = {}
 
-    def put(self, namespace: str, owner: T, demanded: Iterable[tuple[str, ...]], matches: Matches) -> None:
+    def put(self, namespace: str, owner: T, required_labels: Iterable[tuple[str, ...]], matches: Matches) -> None:
         self.remove(namespace, owner)
-        places = ((namespace, *label) for label in demanded)
-        place = min(places, key=lambda one: len(self._at.get(one, ())), default=(namespace,))
-        self._places[namespace, owner] = place
-        self._at.setdefault(place, {})[owner] = matches
+        buckets = ((namespace, *label) for label in required_labels)
+        bucket = min(buckets, key=lambda candidate: len(self._buckets.get(candidate, ())), default=(namespace,))
+        self._bucket_of[namespace, owner] = bucket
+        self._buckets.setdefault(bucket, {})[owner] = matches
 
     def remove(self, namespace: str, owner: T) -> None:
-        if (place := self._places.pop((namespace, owner), None)) is not None:
-            del self._at[place][owner]
-            if not self._at[place]:
-                del self._at[place]
+        if (bucket := self._bucket_of.pop((namespace, owner), None)) is not None:
+            del self._buckets[bucket][owner]
+            if not self._buckets[bucket]:
+                del self._buckets[bucket]
 
     def matching(self, namespace: str, labels: dict[str, str]) -> list[T]:
-        near = (self._at.get((namespace, *label), {}) for label in ((), *labels.items()))
-        return [owner for some in near for owner, matches in some.items() if matches(labels)]
+        buckets = (self._buckets.get((namespace, *label), {}) for label in ((), *labels.items()))
+        return [owner for bucket in buckets for owner, matches in bucket.items() if matches(labels)]

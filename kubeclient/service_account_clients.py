@@ -30,24 +30,24 @@ class ServiceAccountTokenSource:
         self._client = client
         self._name = name
         self._clock = clock
-        self._asking = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._token = ""
-        self._until = 0.0
+        self._refresh_at = 0.0
 
-    def refused(self, token: str) -> None:
+    def invalidate(self, token: str) -> None:
         if token == self._token:
             self._token = ""
 
     async def token(self) -> str:
-        async with self._asking:
-            if not self._token or self._clock.now() >= self._until:
-                status = (await self._ask())["status"]
+        async with self._lock:
+            if not self._token or self._clock.now() >= self._refresh_at:
+                status = (await self._request_token())["status"]
                 now = self._clock.now()
                 self._token = status["token"]
-                self._until = now + REFRESH_FRACTION * (timestamps.parse(status["expirationTimestamp"]) - now)
+                self._refresh_at = now + REFRESH_FRACTION * (timestamps.parse(status["expirationTimestamp"]) - now)
             return self._token
 
-    async def _ask(self) -> Obj:
+    async def _request_token(self) -> Obj:
         spec = {"expirationSeconds": TOKEN_SECONDS}
         body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec}
         with tolerate("NotFound"):
@@ -64,8 +64,8 @@ class ServiceAccountClients:
     def __init__(self, client: RestClient, user_agent: str, clock: Clock) -> None:
         self._client = client
         self._clock = clock
-        nobody = replace(client.config, client_certificate=None, client_key=None, token=None, token_file=None)
-        self._shared = RestClient(nobody, user_agent, clock)
+        anonymous_config = replace(client.config, client_certificate=None, client_key=None, token=None, token_file=None)
+        self._shared = RestClient(anonymous_config, user_agent, clock)
         self._clients: dict[str, RestClient] = {}
 
     def client(self, name: str) -> RestClient:

@@ -12,9 +12,9 @@ from typing import Any
 from msgspec import Struct, json, structs
 
 from apimachinery import timestamps
-from component_base.free_memory import empty_at_rest
-from component_base.hosts import authority
-from kinds.podspec.node_matching import Requirement, holds
+from component_base.free_memory import clear_when_idle
+from component_base.hosts import join_host_port
+from kinds.podspec.node_matching import Requirement, requirement_matches
 
 #: The label of an EndpointSlice with the name of its Service.
 LABEL_SERVICE_NAME = "kubernetes.io/service-name"
@@ -24,18 +24,18 @@ LABEL_HEADLESS = "service.kubernetes.io/headless"
 TRIGGER_TIME = "endpoints.kubernetes.io/last-change-trigger-time"
 _is_controller = attrgetter("controller")
 #: Limits of the `intern_fields` cache: entries, and bytes per value.
-MOST_SHARED, SHARED_BYTES = 4096, 4096
-_shared: dict[tuple[type, str, bytes], object] = {}
-empty_at_rest(_shared.clear)
+MAX_INTERNED, MAX_INTERNED_BYTES = 4096, 4096
+_interned: dict[tuple[type, str, bytes], object] = {}
+clear_when_idle(_interned.clear)
 
 
-def share(view: Struct, *fields: str) -> None:
+def intern_fields(view: Struct, *fields: str) -> None:
     """Interns the values of these fields to save memory, since replicas differ little."""
-    if len(_shared) >= MOST_SHARED:
-        _shared.clear()
+    if len(_interned) >= MAX_INTERNED:
+        _interned.clear()
     for name in fields:
-        if len(text := json.encode(value := getattr(view, name))) <= SHARED_BYTES:
-            structs.force_setattr(view, name, _shared.setdefault((type(view), name, text), value))
+        if len(text := json.encode(value := getattr(view, name))) <= MAX_INTERNED_BYTES:
+            structs.force_setattr(view, name, _interned.setdefault((type(view), name, text), value))
 
 
 class OwnerReference(Struct, frozen=True, omit_defaults=True, gc=False):
@@ -90,8 +90,11 @@ class LabelSelector(Struct, frozen=True):
 
     def matches(self, labels: dict[str, str]) -> bool:
         """Returns whether the labels match. An empty selector matches everything."""
-        has_labels, expressions = self.matchLabels.items() <= labels.items(), self.matchExpressions
-        return has_labels and (not expressions or all(holds(one, labels) for one in expressions))
+        has_labels = self.matchLabels.items() <= labels.items()
+        expressions = self.matchExpressions
+        return has_labels and (
+            not expressions or all(requirement_matches(requirement, labels) for requirement in expressions)
+        )
 
     @property
     def is_empty(self) -> bool:
@@ -105,7 +108,9 @@ class Condition(Struct, frozen=True, gc=False):
     message: str = ""
 
 
-def disruption(shown: Sequence[Condition], generation: int, reason: str, message: str, now: float) -> dict[str, Any]:
+def disruption_target_patch(
+    conditions: Sequence[Condition], generation: int, reason: str, message: str, now: float
+) -> dict[str, Any]:
     """Returns the strategic merge patch of a pod's status that sets DisruptionTarget.
 
     `conditions` are the current ones; without them the new condition would come first.
@@ -118,7 +123,7 @@ def disruption(shown: Sequence[Condition], generation: int, reason: str, message
         "lastTransitionTime": timestamps.format(now),
         "observedGeneration": generation,
     }
-    order = [*(one.type for one in shown if one.type != new["type"]), new["type"]]
+    order = [*(condition.type for condition in conditions if condition.type != new["type"]), new["type"]]
     return {"$setElementOrder/conditions": [{"type": kind} for kind in order], "conditions": [new]}
 
 
@@ -255,12 +260,12 @@ class NodeWithKubelet(Struct, frozen=True):
     status: _StatusWithKubelet = _StatusWithKubelet()
 
     @property
-    def server(self) -> str:
+    def kubelet_url(self) -> str:
         """The URL of the node's kubelet; empty if the node has no address or its Ready condition is Unknown."""
-        if any(one.type == "Ready" and one.status == "Unknown" for one in self.status.conditions):
+        if any(condition.type == "Ready" and condition.status == "Unknown" for condition in self.status.conditions):
             return ""
-        found = {one.type: one.address for one in reversed(self.status.addresses)}
+        by_type = {address.type: address.address for address in reversed(self.status.addresses)}
         # In the order in which the apiserver chooses a kubelet's address, too.
-        host = next((found[kind] for kind in ("InternalIP", "ExternalIP", "Hostname") if found.get(kind)), "")
+        host = next((by_type[kind] for kind in ("InternalIP", "ExternalIP", "Hostname") if by_type.get(kind)), "")
         port = (self.status.daemonEndpoints or {}).get("kubeletEndpoint", {}).get("Port") or 10250
-        return f"https://{authority(host, port)}" if host else ""
+        return f"https://{join_host_port(host, port)}" if host else ""

@@ -36,12 +36,12 @@ class WorkQueue(Generic[K]):
         """`name` is that of its metrics."""
         self._name = name
         self._clock = clock
-        self._max = max_delay
-        self._order: deque[K] = deque()
+        self._max_delay = max_delay
+        self._queue: deque[K] = deque()
         self._dirty: dict[K, float] = {}  # keys to process, with the time they were added
         self._processing: dict[K, float] = {}
         self._failures: dict[K, int] = {}
-        self._later: list[tuple[float, int, K]] = []
+        self._delayed: list[tuple[float, int, K]] = []
         self._due: dict[K, float] = {}  # the earliest time for a key in _delayed; other entries are stale
         self._sequence = 0
         self._ready = asyncio.Event()
@@ -50,7 +50,7 @@ class WorkQueue(Generic[K]):
         self._closed = False
 
     def __len__(self) -> int:
-        return len(self._order)
+        return len(self._queue)
 
     def add(self, key: K) -> None:
         if self._closed or key in self._dirty:
@@ -60,45 +60,45 @@ class WorkQueue(Generic[K]):
         if key not in self._processing:
             self._append(key)
 
-    def add_after(self, key: K, seconds: float) -> None:
+    def add_after(self, key: K, delay: float) -> None:
         """Enqueues a key after a delay. If it is added several times, the earliest time wins."""
-        if seconds <= 0:
+        if delay <= 0:
             self.add(key)
             return
-        due = self._clock.monotonic() + seconds
+        due = self._clock.monotonic() + delay
         if self._closed or self._due.get(key, float("inf")) <= due:
             return
         self._due[key] = due
         self._sequence += 1
-        heapq.heappush(self._later, (due, self._sequence, key))
+        heapq.heappush(self._delayed, (due, self._sequence, key))
         if due < self._timer_due:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer = spawn(self._wake(), "workqueue timer")
+            self._timer = spawn(self._run_timer(), "workqueue timer")
             self._timer_due = due
 
     def add_rate_limited(self, key: K) -> None:
         failures = self._failures.get(key, 0)
         self._failures[key] = failures + 1
         RETRIES.add(self._name)
-        self.add_after(key, min(BASE_DELAY * 2.0 ** min(failures, 60), self._max))
+        self.add_after(key, min(BASE_DELAY * 2.0 ** min(failures, 60), self._max_delay))
 
     def forget(self, key: K) -> None:
         """Resets the delay: the key's next failure counts as its first."""
         self._failures.pop(key, None)
 
-    async def filled(self) -> None:
-        while not self._order:
+    async def wait_not_empty(self) -> None:
+        while not self._queue:
             self._ready.clear()
             await self._ready.wait()
 
     async def get(self) -> K:
         """The key that has waited longest; call `done` after processing it."""
-        await self.filled()
-        key = self._order.popleft()
+        await self.wait_not_empty()
+        key = self._queue.popleft()
         now = self._processing[key] = self._clock.monotonic()
         QUEUE_SECONDS.observe(now - self._dirty.pop(key), self._name)
-        DEPTH.set(len(self._order), self._name)
+        DEPTH.set(len(self._queue), self._name)
         return key
 
     def done(self, key: K) -> None:
@@ -107,8 +107,8 @@ class WorkQueue(Generic[K]):
             self._append(key)
 
     def _append(self, key: K) -> None:
-        self._order.append(key)
-        DEPTH.set(len(self._order), self._name)
+        self._queue.append(key)
+        DEPTH.set(len(self._queue), self._name)
         self._ready.set()
 
     def shut_down(self) -> None:
@@ -117,11 +117,11 @@ class WorkQueue(Generic[K]):
         if self._timer is not None:
             self._timer.cancel()
 
-    async def _wake(self) -> None:
-        while self._later:
-            due, _, key = self._later[0]
+    async def _run_timer(self) -> None:
+        while self._delayed:
+            due, _, key = self._delayed[0]
             if self._due.get(key) != due:
-                heapq.heappop(self._later)
+                heapq.heappop(self._delayed)
             elif (wait := due - self._clock.monotonic()) > 0:
                 self._timer_due = due
                 await self._clock.sleep(wait)

@@ -13,20 +13,20 @@ from kubelet.settings import from_flags
 
 
 def main() -> int:
-    values = known_flags().parse(check=lambda given: given["kubeconfig"] and from_flags(given, ""))
-    logs.setup("kubelet", values["v"], values["logging-format"])
+    flag_values = known_flags().parse(check=lambda parsed: parsed["kubeconfig"] and from_flags(parsed, ""))
+    logs.setup("kubelet", flag_values["v"], flag_values["logging-format"])
     try:
-        settings = from_flags(values, socket.gethostname())
+        settings = from_flags(flag_values, socket.gethostname())
     except ValueError as error:
         flags.fail("kubelet", str(error))
 
-    async def service(stop: asyncio.Event) -> None:
+    async def run_kubelet(stop: asyncio.Event) -> None:
         try:
             await run(settings, stop)
         except (KubeConfigError, OSError) as error:
             flags.fail("kubelet", str(error))
 
-    return run_service(service)
+    return run_service(run_kubelet)
 
 
 if __name__ == "__main__":

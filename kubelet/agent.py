@@ -26,7 +26,7 @@ from kubelet.images.pull_manager import ImagePullManager
 from kubelet.images.pull_records import PullRecords
 from kubelet.machine import MachineInfo
 from kubelet.pod import Pod
-from kubelet.prober.probes import check
+from kubelet.prober.probes import run_probe
 from kubelet.prober.workers import ProbeManager
 from kubelet.settings import KubeletSettings
 from kubelet.sync.admit import PREEMPTED, NodeAdmissionInfo, PodFailure, admit, preemption_victims
@@ -58,64 +58,94 @@ class Agent:
         clock: Clock,
         machine: MachineInfo,
     ) -> None:
-        self.settings, self.api, self.runtime = settings, api, runtime
-        self.events, self.clock, self.machine = events, clock, machine
+        self.settings = settings
+        self.api = api
+        self.runtime = runtime
+        self.events = events
+        self.clock = clock
+        self.machine = machine
         labels = machine.labels(settings.hostname, settings.node_labels)  # static pods start before there is a Node
         self.state = NodeState(ips=settings.node_ip, labels=labels)
-        here = {"fieldSelector": f"spec.nodeName={settings.hostname}"}
+        node_selector = {"fieldSelector": f"spec.nodeName={settings.hostname}"}
         # The final state of a force-deleted pod carries the grace period for its containers.
-        self.pods = Informer(api, "/api/v1/pods", Pod, clock, here, last_words=True)
-        self.fleet = PodWorkers(self, self.pods.synced)
-        self.pods.add_handler(self.fleet.on_api_change)
+        self.pods = Informer(api, "/api/v1/pods", Pod, clock, node_selector, deliver_final_state=True)
+        self.pod_workers = PodWorkers(self, self.pods.synced)
+        self.pods.add_handler(self.pod_workers.on_api_change)
         self.services = Informer(api, "/api/v1/services", Service, clock)
-        refresh = partial(self.fleet.changed, refresh=True)
-        self.objects = ConfigObjectCache(api, clock, refresh)
-        self.device_drivers = DraDriverRegistry(api, settings.hostname, clock, self._device_health_changed)
-        self.claims = DraManager(settings.root, api, self.device_drivers)
-        self.devices = DeviceManager(settings.root, clock, self._devices_changed, settings.topology, settings.cpus)
-        self.pod_resources = PodResources(settings.root, self.fleet.counted, self.devices, self.claims)
-        info = CsiNodeInfoManager(api, settings.hostname)
-        others = self.device_drivers, self.devices.plugins
-        self.drivers = PluginManager(settings.root, info, clock, self._driver_arrived, *others)
-        self.limits = VolumeLimitUpdater(self.drivers, api, clock)
-        self.csi = CsiMounter(settings.root, settings.hostname, api, self.drivers, mounts, clock, self.state.news.set)
-        grants = ProjectedCredentials(api, clock, settings.hostname, events, refresh)
-        standard = StandardVolumes(settings.volumes_dir or settings.root / DEFAULT_DIRECTORY)
-        self.volumes = VolumeManager(settings.root, api, self.objects, grants, self.facts, mounts, self.csi, standard)
-        self.meter = VolumeStatsCollector(self.volumes, self.csi, clock)
-        self.folders = LocalProvisioner(standard, settings.hostname, api, clock, mounts, self.volumes.in_use)
-        self.image_access = ImagePullManager(PullRecords(settings.root), settings.image_verification, clock)
-        own = NodeCredentials(settings.root, settings.credential_providers, api, clock)
-        self.puller = ImagePuller(runtime, self.image_access, events, clock, own=own, parallel=settings.parallel_pulls)
-        self.prober = ProbeManager(partial(check, runtime=runtime), events, clock, self.fleet.probed)
+        refresh = partial(self.pod_workers.wake_pod, refresh=True)
+        self.config_objects = ConfigObjectCache(api, clock, refresh)
+        self.dra_drivers = DraDriverRegistry(api, settings.hostname, clock, self._device_health_changed)
+        self.dra_manager = DraManager(settings.root, api, self.dra_drivers)
+        self.device_manager = DeviceManager(
+            settings.root, clock, self._devices_changed, settings.topology, settings.cpus
+        )
+        self.pod_resources = PodResources(
+            settings.root, self.pod_workers.active_pods, self.device_manager, self.dra_manager
+        )
+        csi_node_info = CsiNodeInfoManager(api, settings.hostname)
+        other_plugin_handlers = self.dra_drivers, self.device_manager.plugins
+        self.plugin_manager = PluginManager(
+            settings.root, csi_node_info, clock, self._on_driver_registered, *other_plugin_handlers
+        )
+        self.volume_limits = VolumeLimitUpdater(self.plugin_manager, api, clock)
+        self.csi = CsiMounter(
+            settings.root, settings.hostname, api, self.plugin_manager, mounts, clock, self.state.status_changed.set
+        )
+        projected_credentials = ProjectedCredentials(api, clock, settings.hostname, events, refresh)
+        standard_volumes = StandardVolumes(settings.volumes_dir or settings.root / DEFAULT_DIRECTORY)
+        self.volumes = VolumeManager(
+            settings.root,
+            api,
+            self.config_objects,
+            projected_credentials,
+            self.node_properties,
+            mounts,
+            self.csi,
+            standard_volumes,
+        )
+        self.volume_stats = VolumeStatsCollector(self.volumes, self.csi, clock)
+        self.local_provisioner = LocalProvisioner(
+            standard_volumes, settings.hostname, api, clock, mounts, self.volumes.in_use
+        )
+        self.image_pull_manager = ImagePullManager(PullRecords(settings.root), settings.image_verification, clock)
+        node_credentials = NodeCredentials(settings.root, settings.credential_providers, api, clock)
+        self.puller = ImagePuller(
+            runtime,
+            self.image_pull_manager,
+            events,
+            clock,
+            node_credentials=node_credentials,
+            max_parallel_pulls=settings.parallel_pulls,
+        )
+        self.prober = ProbeManager(partial(run_probe, runtime=runtime), events, clock, self.pod_workers.on_probe_result)
         self.stopper = PodStopper(runtime, events, clock)
-        self.pleg = Pleg(runtime, clock, self.fleet.changed)
+        self.pleg = Pleg(runtime, clock, self.pod_workers.wake_pod)
         self.cgroups = CgroupManager()
         self.swap_bytes = machine.swap_bytes if settings.memory_swap_behavior == "LimitedSwap" else 0
         self.sysctls = allowed_sysctls(machine.kernel, settings.allowed_unsafe_sysctls)
-        self.announcer = NetworkPolicyGate(settings.network_policy_socket, settings.hostname, clock)
+        self.network_policy_gate = NetworkPolicyGate(settings.network_policy_socket, settings.hostname, clock)
 
-    def event(self, kind: str, reason: str, message: str) -> None:
+    def event(self, event_type: str, reason: str, message: str) -> None:
         """Records an event about the Node. Before registration, the node name serves as its UID, as in upstream."""
         name = self.settings.hostname
-        about = {"kind": "Node", "name": name, "uid": self.state.uid or name, "namespace": "", "apiVersion": "v1"}
-        self.events.event(about, kind, reason, message)
+        node_ref = {"kind": "Node", "name": name, "uid": self.state.uid or name, "namespace": "", "apiVersion": "v1"}
+        self.events.event(node_ref, event_type, reason, message)
 
-    def _driver_arrived(self) -> None:
-        self.fleet.wake_all()
-        self.limits.drivers_changed()
+    def _on_driver_registered(self) -> None:
+        self.pod_workers.wake_all()
+        self.volume_limits.drivers_changed()
 
-    def _devices_changed(self, pods: set[str] | None) -> None:
-        self.state.news.set()
-        for uid in self.fleet.workers if pods is None else pods:
-            self.fleet.changed(uid)
+    def _devices_changed(self, pod_uids: set[str] | None) -> None:
+        self.state.status_changed.set()
+        for uid in self.pod_workers.workers if pod_uids is None else pod_uids:
+            self.pod_workers.wake_pod(uid)
 
     def _device_health_changed(self) -> None:
-        for pod in self.fleet.counted():
+        for pod in self.pod_workers.active_pods():
             if pod.spec.resourceClaims:
-                self.fleet.changed(pod.uid)
+                self.pod_workers.wake_pod(pod.uid)
 
-    def facts(self) -> NodeProperties:
+    def node_properties(self) -> NodeProperties:
         return NodeProperties(
             name=self.settings.hostname,
             ips=self.state.ips,
@@ -124,46 +154,51 @@ class Agent:
             memory_bytes=self.machine.memory_bytes,
             page_sizes=tuple(size for size, _ in self.machine.huge_pages),
             cgroup_version=self.cgroups.version,
-            swap_bytes=self.swap_bytes if self.cgroups.limits_swap(self.settings.cgroup_root) else None,
+            swap_bytes=self.swap_bytes if self.cgroups.supports_swap_limit(self.settings.cgroup_root) else None,
             seccomp_root=str(self.settings.root / "seccomp"),
             seccomp_default=self.settings.seccomp_default,
             allocatable=self.state.allocatable,
         )
 
-    def _offer(self) -> NodeAdmissionInfo:
+    def _admission_info(self) -> NodeAdmissionInfo:
         allocatable = self.state.allocatable or {"pods": self.settings.max_pods}
-        plugged = self.devices.plugins.by_resource  # `DeviceManager.allocate` counts these
+        device_plugin_resources = self.device_manager.plugins.by_resource  # `DeviceManager.allocate` counts these
         return NodeAdmissionInfo(
             self.settings.hostname,
             self.state.labels,
-            {name: amount for name, amount in allocatable.items() if name not in plugged},
+            {name: amount for name, amount in allocatable.items() if name not in device_plugin_resources},
             self.state.taints,
             self.state.pressures,
             self.sysctls,
             self.machine.apparmor,
-            self.state.strict_groups,
-            bool(self.settings.cpus.by_number),
+            self.state.supports_groups_policy,
+            bool(self.settings.cpus.locations),
         )
 
     def admit(self, pod: Pod) -> PodFailure | None:
         """Runs the kubelet's admission checks. Returns the rejection, or None if the pod is admitted."""
         if self.state.is_shutting_down:
             return PodFailure("NodeShutdown", "Pod was rejected as the node is shutting down.")
-        return admit(pod, self.fleet.counted(pod.uid), self._offer())
+        return admit(pod, self.pod_workers.active_pods(pod.uid), self._admission_info())
 
     def preempt(self, pod: Pod) -> Awaitable[object] | None:
         """Preempts less important pods if that makes room for a critical pod.
 
         Returns an awaitable for their termination, or None if no pod was preempted.
         """
-        victim_pods = preemption_victims(pod, self.fleet.counted(pod.uid), self._offer()) if is_critical(pod) else []
+        victim_pods = (
+            preemption_victims(pod, self.pod_workers.active_pods(pod.uid), self._admission_info())
+            if is_critical(pod)
+            else []
+        )
         terminations = []
         for victim in victim_pods:
             metrics.PREEMPTIONS.add()
             self.events.event(pod_reference(victim), WARNING, PREEMPTED.reason, PREEMPTED.message)
-            worker, grace = self.fleet.workers[victim.uid], victim.spec.terminationGracePeriodSeconds
-            worker.end(PREEMPTED)
-            terminations.append(wait_at_most(max(10, 1.5 * grace), worker.cleared, self.clock))
+            worker = self.pod_workers.workers[victim.uid]
+            grace = victim.spec.terminationGracePeriodSeconds
+            worker.kill(PREEMPTED)
+            terminations.append(wait_at_most(max(10, 1.5 * grace), worker.cleaned_up, self.clock))
         return asyncio.gather(*terminations) if terminations else None
 
     async def allocate(self, pod: Pod) -> None:
@@ -172,16 +207,21 @@ class Agent:
         Devices of pods deleted from the API count as free, as they do for the scheduler.
         """
         if self.pods.synced.is_set():
-            await self.devices.release_unknown([uid for uid, one in self.fleet.workers.items() if not one.is_gone])
-        await self.devices.allocate(pod)
+            await self.device_manager.release_orphaned(
+                [uid for uid, worker in self.pod_workers.workers.items() if not worker.is_gone]
+            )
+        await self.device_manager.allocate(pod)
 
-    def room(self) -> NodeResourcePool:
-        return NodeResourcePool((one.pod for one in self.fleet.workers.values() if one.needs_room), self._offer())
+    def resource_pool(self) -> NodeResourcePool:
+        return NodeResourcePool(
+            (worker.pod for worker in self.pod_workers.workers.values() if worker.reserves_resources),
+            self._admission_info(),
+        )
 
-    def grant_resizes(self) -> None:
-        self.fleet.grant_resizes()
+    def admit_pending_resizes(self) -> None:
+        self.pod_workers.admit_pending_resizes()
 
-    async def follow_pods(self) -> None:
+    async def watch_pods(self) -> None:
         """Watches the pods bound to this node until cancelled."""
         await self.services.synced.wait()
         await self.pods.run()

@@ -9,7 +9,7 @@ from typing import Any, ParamSpec, Protocol, TypeVar
 
 from apimachinery import Obj
 from kubeclient.informer import ListerWatcher
-from kubeclient.rest import STRATEGIC
+from kubeclient.rest import STRATEGIC_MERGE_PATCH
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -19,7 +19,7 @@ class Api(ListerWatcher, Protocol):
     async def get(self, path: str, params: Mapping[str, str] | None = None) -> Obj: ...
     async def create(self, path: str, body: Obj) -> Obj: ...
     async def replace(self, path: str, body: Obj) -> Obj: ...
-    async def patch(self, path: str, body: Obj, content_type: str = STRATEGIC) -> Obj: ...
+    async def patch(self, path: str, body: Obj, content_type: str = STRATEGIC_MERGE_PATCH) -> Obj: ...
     async def delete(self, path: str, body: Obj | None = None) -> Any: ...
 
 
@@ -37,17 +37,19 @@ class ConcurrencyLimitedApi:
     Without a limit, a hundred new pods spend more time on TLS than on their requests.
     """
 
-    def __init__(self, api: Api, most: int) -> None:
-        self._places = asyncio.Semaphore(most)
-        self.answers, self.streams_lists = api.answers, api.streams_lists
-        self.get_bytes, self.watch = api.get_bytes, api.watch
-        self.get, self.create = self._limited(api.get), self._limited(api.create)
-        self.replace, self.patch = self._limited(api.replace), self._limited(api.patch)
-        self.delete = self._limited(api.delete)
+    def __init__(self, api: Api, max_concurrent: int) -> None:
+        self._semaphore = asyncio.Semaphore(max_concurrent)
+        self.reachable = api.reachable
+        self.use_watch_list = api.use_watch_list
+        self.get_bytes = api.get_bytes
+        self.watch = api.watch
+        self.get, self.create = self._with_limit(api.get), self._with_limit(api.create)
+        self.replace, self.patch = self._with_limit(api.replace), self._with_limit(api.patch)
+        self.delete = self._with_limit(api.delete)
 
-    def _limited(self, call: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
-        async def in_turn(*args: P.args, **kwargs: P.kwargs) -> T:
-            async with self._places:
+    def _with_limit(self, call: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+        async def limited_call(*args: P.args, **kwargs: P.kwargs) -> T:
+            async with self._semaphore:
                 return await call(*args, **kwargs)
 
-        return in_turn
+        return limited_call

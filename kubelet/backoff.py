@@ -3,34 +3,36 @@
 Pure: the caller passes the clock. An entry expires after ten minutes without another failure.
 """
 
-INITIAL, MAXIMUM = 10.0, 300.0
+INITIAL_BACKOFF, MAX_BACKOFF = 10.0, 300.0
 
 
 class Backoff:
     """Exponential back-off by key, for container restarts and image pulls."""
 
-    def __init__(self, initial: float = INITIAL, maximum: float = MAXIMUM) -> None:
-        self._initial, self._maximum = initial, maximum
+    def __init__(self, initial: float = INITIAL_BACKOFF, maximum: float = MAX_BACKOFF) -> None:
+        self._initial = initial
+        self._maximum = maximum
         #: (delay in seconds, time of the last attempt) by key.
-        self._known: dict[str, tuple[float, float]] = {}
+        self._entries: dict[str, tuple[float, float]] = {}
 
     def delay(self, key: str, event_at: float) -> float:
         """Returns the back-off in seconds from `event_at` (the container exit or failed pull); 0 if there is none."""
-        delay, since = self._known.get(key, (0.0, event_at))
-        return 0.0 if event_at - since > 2 * MAXIMUM else delay
+        delay, since = self._entries.get(key, (0.0, event_at))
+        return 0.0 if event_at - since > 2 * MAX_BACKOFF else delay
 
-    def until(self, key: str, event_at: float, now: float) -> float:
+    def expires_at(self, key: str, event_at: float, now: float) -> float:
         """Returns the time at which the back-off expires.
 
         If the runtime's clock is ahead of ours, it counts from the last attempt. If that is in the future too, the
         clock was set back, and the back-off has expired.
         """
-        delay, since = self.delay(key, min(event_at, now)), self._known.get(key, (0.0, now))[1]
-        return next((begin + delay for begin in (event_at, since) if begin <= now), now)
+        delay = self.delay(key, min(event_at, now))
+        last_attempt = self._entries.get(key, (0.0, now))[1]
+        return next((start + delay for start in (event_at, last_attempt) if start <= now), now)
 
     def next(self, key: str, event_at: float, now: float) -> None:
         """Increases the back-off for the next failure. Call it on each retry."""
-        self._known[key] = (min(2 * self.delay(key, min(event_at, now)), self._maximum) or self._initial, now)
+        self._entries[key] = (min(2 * self.delay(key, min(event_at, now)), self._maximum) or self._initial, now)
 
     def forget(self, key: str) -> None:
-        self._known.pop(key, None)
+        self._entries.pop(key, None)

@@ -20,10 +20,10 @@ from kubelet.pod import View
 
 V = TypeVar("V")
 #: Called with the UID of a pod whose referenced objects have changed.
-Wake = Callable[[str], None]
+PodSyncCallback = Callable[[str], None]
 
 
-class _Data(View, frozen=True):
+class _ObjectData(View, frozen=True):
     """The data of a ConfigMap or Secret; nothing else of them is kept."""
 
     data: dict[str, str | None] | None = None
@@ -35,7 +35,7 @@ class LazyInformer(Informer[V]):
 
     _task: asyncio.Task[None] | None = None
 
-    async def ready(self) -> None:
+    async def ensure_synced(self) -> None:
         """Starts the informer if necessary and waits for its cache to sync. Raises TimeoutError after 30 seconds."""
         self._task = self._task or spawn(self.run(), f"watch {self.path}")
         try:
@@ -46,81 +46,84 @@ class LazyInformer(Informer[V]):
 
 
 @dataclass(slots=True)
-class _Watched:
+class _CacheEntry:
     #: Watches only this object.
-    informer: Informer[_Data]
+    informer: Informer[_ObjectData]
     task: asyncio.Task[None]
-    holders: set[str] = field(default_factory=set)
+    pod_uids: set[str] = field(default_factory=set)
 
 
 class ConfigObjectCache:
     """A reference-counted, watch-based cache of ConfigMaps and Secrets."""
 
-    def __init__(self, api: Api, clock: Clock, changed: Wake) -> None:
-        self._api, self._clock, self._changed = api, clock, changed
-        self._watched: dict[ObjectKey, _Watched] = {}
+    def __init__(self, api: Api, clock: Clock, on_change: PodSyncCallback) -> None:
+        self._api = api
+        self._clock = clock
+        self._on_change = on_change
+        self._entries: dict[ObjectKey, _CacheEntry] = {}
 
-    async def acquire(self, uid: str, wanted: Collection[ObjectKey]) -> ConfigObjects:
+    async def acquire(self, uid: str, keys: Collection[ObjectKey]) -> ConfigObjects:
         """Replaces the set of objects that the pod uses, and returns their data once all watches have synced."""
-        for key in wanted:
-            entry = self._watched.get(key) or self._start(key)
-            entry.holders.add(uid)
-        self.release(uid, kept=wanted)
-        for key in wanted:
+        for key in keys:
+            entry = self._entries.get(key) or self._start_watch(key)
+            entry.pod_uids.add(uid)
+        self.release(uid, keep=keys)
+        for key in keys:
             async with asyncio.timeout(30):
-                await self._watched[key].informer.synced.wait()
-        return self.current(wanted)
+                await self._entries[key].informer.synced.wait()
+        return self.get_cached(keys)
 
-    def current(self, keys: Iterable[ObjectKey], *, binary: bool = True) -> ConfigObjects:
+    def get_cached(self, keys: Iterable[ObjectKey], *, binary: bool = True) -> ConfigObjects:
         """Returns the cached data of ConfigMaps and Secrets.
 
         `binary` includes the `binaryData` of ConfigMaps, which applies to volumes but not to environment variables.
         """
-        maps: dict[str, Mapping[str, bytes] | None] = {}
+        config_maps: dict[str, Mapping[str, bytes] | None] = {}
         secrets: dict[str, Mapping[str, bytes] | None] = {}
         for key in keys:
             kind, _, name = key
-            found = next(iter(self._watched[key].informer.values()), None)
-            if found is None:
-                (maps if kind == "configmaps" else secrets)[name] = None
+            obj = next(iter(self._entries[key].informer.values()), None)
+            if obj is None:
+                (config_maps if kind == "configmaps" else secrets)[name] = None
             elif kind == "configmaps":
-                texts = {file: (text or "").encode() for file, text in (found.data or {}).items()}
-                maps[name] = texts | _decoded(found.binaryData if binary else None)
+                text_data = {file: (text or "").encode() for file, text in (obj.data or {}).items()}
+                config_maps[name] = text_data | _decode_base64(obj.binaryData if binary else None)
             else:
-                secrets[name] = _decoded(found.data)
-        return ConfigObjects(maps, secrets)
+                secrets[name] = _decode_base64(obj.data)
+        return ConfigObjects(config_maps, secrets)
 
-    def release(self, uid: str, kept: Collection[ObjectKey] = ()) -> None:
-        for key, entry in list(self._watched.items()):
-            if key not in kept:
-                entry.holders.discard(uid)
-            if not entry.holders:
+    def release(self, uid: str, keep: Collection[ObjectKey] = ()) -> None:
+        for key, entry in list(self._entries.items()):
+            if key not in keep:
+                entry.pod_uids.discard(uid)
+            if not entry.pod_uids:
                 entry.task.cancel()
-                del self._watched[key]
+                del self._entries[key]
 
     def close(self) -> None:
         """Stops all watches on kubelet shutdown."""
-        for entry in self._watched.values():
+        for entry in self._entries.values():
             entry.task.cancel()
-        self._watched.clear()
+        self._entries.clear()
 
-    def _start(self, key: ObjectKey) -> _Watched:
+    def _start_watch(self, key: ObjectKey) -> _CacheEntry:
         kind, namespace, name = key
-        path, only = f"/api/v1/namespaces/{namespace}/{kind}", {"fieldSelector": f"metadata.name={name}"}
-        informer = Informer(self._api, path, _Data, self._clock, only)
-        entry = _Watched(informer, spawn(informer.run(), f"watch {kind}/{namespace}/{name}"))
+        path = f"/api/v1/namespaces/{namespace}/{kind}"
+        name_selector = {"fieldSelector": f"metadata.name={name}"}
+        informer = Informer(self._api, path, _ObjectData, self._clock, name_selector)
+        entry = _CacheEntry(informer, spawn(informer.run(), f"watch {kind}/{namespace}/{name}"))
 
-        def on_change(old: _Data | None, new: _Data | None) -> None:
+        def on_change(old: _ObjectData | None, new: _ObjectData | None) -> None:
             # Skip the initial list: `acquire` already waits for it.
-            for uid in list(entry.holders) if informer.synced.is_set() and new != old else ():
-                self._changed(uid)
+            for uid in list(entry.pod_uids) if informer.synced.is_set() and new != old else ():
+                self._on_change(uid)
 
         informer.add_handler(on_change)
-        self._watched[key] = entry
+        self._entries[key] = entry
         return entry
 
 
-def _decoded(data: Mapping[str, str | None] | None) -> dict[str, bytes]:
+def _decode_base64(data: Mapping[str, str | None] | None) -> dict[str, bytes]:
     return {key: base64.b64decode(value or "") for key, value in (data or {}).items()}
 
 
@@ -138,5 +141,5 @@ async def fetch_secret(api: Api, namespace: str, name: str) -> FetchedSecret | N
     with tolerate(403, 404):
         body = await api.get(f"/api/v1/namespaces/{namespace}/secrets/{name}")
         uid = (body.get("metadata") or {}).get("uid", "")
-        return FetchedSecret(body.get("type", ""), _decoded(body.get("data")), uid, namespace, name)
+        return FetchedSecret(body.get("type", ""), _decode_base64(body.get("data")), uid, namespace, name)
     return None

@@ -11,18 +11,18 @@ from pathlib import Path
 from component_base.safe_paths import open_no_symlinks
 from kubelet import metrics
 from kubelet.agent import Agent
-from kubelet.containers.config import OWN_PARTS, VOLUME_IMAGES
+from kubelet.containers.config import LOG_PATH_DEPTH, VOLUME_IMAGES
 from kubelet.cri.client import CriError
 from kubelet.events import WARNING
-from kubelet.images.pull import LOCAL_IMAGES
-from kubelet.machine import other_disk, read_disk
-from kubelet.runtime_state import State
+from kubelet.images.pull import LOCAL_IMAGE_PREFIX
+from kubelet.machine import find_separate_filesystem, read_filesystem_stats
+from kubelet.runtime_state import ContainerState
 from skiff_pb.cri import runtime_pb2 as cri
 
 log = logging.getLogger(__name__)
-LOG_PERIOD = 10.0
-IMAGE_PERIOD = 300.0
-COMPRESSED = ".gz"
+LOG_ROTATION_PERIOD = 10.0
+IMAGE_GC_PERIOD = 300.0
+GZIP_SUFFIX = ".gz"
 
 
 class DiskCleaner:
@@ -31,21 +31,21 @@ class DiskCleaner:
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
         self._clock = agent.clock
-        self._images: dict[str, tuple[float, float]] = {}
+        self._image_records: dict[str, tuple[float, float]] = {}
 
     async def rotate_logs(self) -> None:
         while True:
-            await self._clock.sleep(LOG_PERIOD)
-            for worker in list(self._agent.fleet.workers.values()):
-                for seen in worker.seen.containers:
-                    if seen.state is State.RUNNING and seen.log_path:
-                        await self._rotate(seen.id, Path(seen.log_path))
+            await self._clock.sleep(LOG_ROTATION_PERIOD)
+            for worker in list(self._agent.pod_workers.workers.values()):
+                for container in worker.runtime_pod.containers:
+                    if container.state is ContainerState.RUNNING and container.log_path:
+                        await self._rotate(container.id, Path(container.log_path))
 
     async def _rotate(self, container_id: str, path: Path) -> None:
         settings = self._agent.settings
-        stamp = int(self._clock.now() * 1000)
+        timestamp_ms = int(self._clock.now() * 1000)
         try:
-            rotated = await asyncio.to_thread(rename_large, path, settings.container_log_max_size, stamp)
+            rotated = await asyncio.to_thread(rotate_if_too_large, path, settings.container_log_max_size, timestamp_ms)
             if rotated is None:
                 return
             try:
@@ -57,32 +57,35 @@ class DiskCleaner:
         except (OSError, CriError) as error:
             log.warning("cannot rotate %s: %s", path, error)
 
-    async def collect_images(self) -> None:
+    async def run_image_gc(self) -> None:
         settings = self._agent.settings
         warning = ""
         while True:
-            await self._clock.sleep(IMAGE_PERIOD)
-            before, warning = warning, ""
+            await self._clock.sleep(IMAGE_GC_PERIOD)
+            previous_warning = warning
+            warning = ""
             try:
-                warning = await self._collect(settings.image_gc_high_threshold, settings.image_gc_low_threshold)
+                warning = await self._garbage_collect_images(
+                    settings.image_gc_high_threshold, settings.image_gc_low_threshold
+                )
                 if warning:
                     self._agent.event(WARNING, "FreeDiskSpaceFailed", warning)
             except (OSError, CriError) as error:
                 warning = str(error)
                 log.warning("image garbage collection failed: %s", error)
-            if before and warning:
+            if previous_warning and warning:
                 self._agent.event(WARNING, "ImageGCFailed", warning)
 
-    async def tidy(self) -> None:
+    async def reclaim_disk_space(self) -> None:
         """Reclaims space under disk pressure: removes the containers of terminated pods and all unused images."""
-        ended = (worker.forget_containers() for worker in self._agent.fleet.workers.values())
-        await asyncio.gather(*ended, return_exceptions=True)  # one failure must not stop the others
+        removals = (worker.remove_containers() for worker in self._agent.pod_workers.workers.values())
+        await asyncio.gather(*removals, return_exceptions=True)  # one failure must not stop the others
         try:
-            await self._collect(0, 0)
+            await self._garbage_collect_images(0, 0)
         except (OSError, CriError) as error:
             log.warning("cannot free disk space: %s", error)
 
-    async def _collect(self, high: int, low: int) -> str:
+    async def _garbage_collect_images(self, high: int, low: int) -> str:
         """Runs one pass of image garbage collection.
 
         `high` and `low` are percentages of the image filesystem. If usage has reached `high`, deletes unused images,
@@ -91,25 +94,35 @@ class DiskCleaner:
 
         Returns a warning if too little was freed, otherwise "". Upstream: pkg/kubelet/images/image_gc_manager.go.
         """
-        settings, runtime, now = self._agent.settings, self._agent.runtime, self._clock.now()
+        settings = self._agent.settings
+        runtime = self._agent.runtime
+        now = self._clock.now()
         images = await runtime.list_images()
-        await self._agent.image_access.prune({image.id for image in images}, now)
-        busy = await self._in_use(images)
-        known = {image.id: self._images.get(image.id, (now, 0.0)) for image in images}
+        await self._agent.image_pull_manager.prune({image.id for image in images}, now)
+        in_use = await self._images_in_use(images)
+        records = {image.id: self._image_records.get(image.id, (now, 0.0)) for image in images}
         # Only `times` is used below: another collection may replace the attribute meanwhile.
-        self._images = times = {key: (first, now if key in busy else last) for key, (first, last) in known.items()}
-        places = [Path(one.fs_id.mountpoint) for one in await runtime.filesystem()]
-        disk = await asyncio.to_thread(lambda: read_disk(other_disk(settings.root, places) or settings.root))
-        taken, freed = disk.total - disk.free, 0
-        wanted = taken - disk.total * low // 100 if taken * 100 >= high * disk.total else 0
-        for image in sorted(images, key=lambda one: times[one.id][::-1]):
+        self._image_records = times = {
+            key: (first_detected, now if key in in_use else last_used)
+            for key, (first_detected, last_used) in records.items()
+        }
+        mountpoints = [Path(usage.fs_id.mountpoint) for usage in await runtime.image_fs_info()]
+        disk = await asyncio.to_thread(
+            lambda: read_filesystem_stats(find_separate_filesystem(settings.root, mountpoints) or settings.root)
+        )
+        used = disk.total - disk.free
+        freed = 0
+        bytes_to_free = used - disk.total * low // 100 if used * 100 >= high * disk.total else 0
+        for image in sorted(images, key=lambda candidate: times[candidate.id][::-1]):
             # An image loaded into this node under a name without a registry cannot be pulled again.
-            only_here = any(name.startswith(LOCAL_IMAGES) for name in (*image.repo_tags, *image.repo_digests))
+            is_local_only = any(name.startswith(LOCAL_IMAGE_PREFIX) for name in (*image.repo_tags, *image.repo_digests))
             is_old = 0 < settings.image_maximum_gc_age < now - max(times[image.id])
             is_new = now - times[image.id][0] < settings.minimum_image_ttl_duration
-            is_due = is_old or (freed < wanted and not is_new)
+            should_remove = is_old or (freed < bytes_to_free and not is_new)
             # Check again: a pod may have started using it while other images were removed.
-            if is_due and not (image.id in busy or image.pinned or only_here or await self._in_use([image])):
+            if should_remove and not (
+                image.id in in_use or image.pinned or is_local_only or await self._images_in_use([image])
+            ):
                 log.info("removing unused image %s", image.id)
                 try:
                     await runtime.remove_image(image.id)
@@ -118,29 +131,31 @@ class DiskCleaner:
                     continue
                 metrics.IMAGES_COLLECTED.add("age" if is_old else "space")
                 freed += image.size
-        if freed >= wanted:
+        if freed >= bytes_to_free:
             return ""
-        share, size = taken * 100 // disk.total, disk.total / (1 << 30)
+        used_percent = used * 100 // disk.total
+        size_gib = disk.total / (1 << 30)
         return (
-            f"Insufficient free disk space on the node's image filesystem ({share}% of {size:.1f} GiB used). "
+            f"Insufficient free disk space on the node's image filesystem "
+            f"({used_percent}% of {size_gib:.1f} GiB used). "
             f"Failed to free sufficient space by deleting unused images (freed {freed} bytes). "
             "Investigate disk usage, as it could be used by active images, logs, volumes, or other data."
         )
 
-    async def _in_use(self, images: list[cri.Image]) -> set[str]:
+    async def _images_in_use(self, images: list[cri.Image]) -> set[str]:
         """Returns the IDs of the images that containers use, including as image volumes."""
         containers = await self._agent.runtime.list_containers()
-        used = {name for c in containers for name in (c.image_ref, c.image.image)}
-        used.update(*(json.loads(c.annotations.get(VOLUME_IMAGES, "{}")).values() for c in containers))
-        return {i.id for i in images if used & {i.id, *i.repo_tags, *i.repo_digests}}
+        used = {name for container in containers for name in (container.image_ref, container.image.image)}
+        used.update(*(json.loads(container.annotations.get(VOLUME_IMAGES, "{}")).values() for container in containers))
+        return {image.id for image in images if used & {image.id, *image.repo_tags, *image.repo_digests}}
 
 
-def rename_large(path: Path, limit: int, stamp: int) -> Path | None:
+def rotate_if_too_large(path: Path, limit: int, timestamp_ms: int) -> Path | None:
     """Renames a log that has reached `limit` bytes. Returns the new path, or None if no rotation is due.
 
     The path is also returned if the log was deleted: in both cases the runtime must reopen it.
     """
-    rotated = path.with_name(f"{path.name}.{stamp}")
+    rotated = path.with_name(f"{path.name}.{timestamp_ms}")
     try:
         if 0 <= limit <= path.stat().st_size:  # a negative limit means unlimited
             return path.rename(rotated)
@@ -166,14 +181,16 @@ def prune_rotated_logs(path: Path, keep: int) -> None:
     for old in rotated[: max(0, len(rotated) - (keep - 1))]:
         old.unlink()
     for file in rotated[-(keep - 1) : -1] if keep > 1 else ():
-        if file.suffix == COMPRESSED or not file.exists():
+        if file.suffix == GZIP_SUFFIX or not file.exists():
             continue
-        part = file.with_name(f".{file.name}.part")
+        temp_path = file.with_name(f".{file.name}.part")
         with (
-            os.fdopen(open_no_symlinks(file, OWN_PARTS, os.O_RDONLY), "rb") as source,
-            os.fdopen(open_no_symlinks(part, OWN_PARTS, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o640), "wb") as target,
-            gzip.open(target, "wb") as packed,
+            os.fdopen(open_no_symlinks(file, LOG_PATH_DEPTH, os.O_RDONLY), "rb") as source,
+            os.fdopen(
+                open_no_symlinks(temp_path, LOG_PATH_DEPTH, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o640), "wb"
+            ) as target,
+            gzip.open(target, "wb") as compressed,
         ):
-            shutil.copyfileobj(source, packed)
-        os.replace(part, file.with_name(file.name + COMPRESSED))
+            shutil.copyfileobj(source, compressed)
+        os.replace(temp_path, file.with_name(file.name + GZIP_SUFFIX))
         file.unlink()

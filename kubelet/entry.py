@@ -10,13 +10,18 @@ NETWORK = "skiff"
 BRIDGE = "cbr0"
 
 #: The comment of our firewall rules; `skiff down --purge` searches for it.
-COMMENT = "skiff: traffic of pods"
+FIREWALL_RULE_COMMENT = "skiff: traffic of pods"
 
 
 async def stop_all_pods(
-    endpoint: str, kubeconfig: Path, node: str, max_grace: int | None, clock: Clock, say: Callable[[str], None]
+    endpoint: str,
+    kubeconfig: Path,
+    node: str,
+    max_grace: int | None,
+    clock: Clock,
+    report_progress: Callable[[str], None],
 ) -> bool:
     """Stops all pods of this node; see `stop_all.run`."""
     from kubelet import stop_all  # lazy: most commands need only the names above
 
-    return await stop_all.run(endpoint, kubeconfig, node, max_grace, clock, say)
+    return await stop_all.run(endpoint, kubeconfig, node, max_grace, clock, report_progress)

@@ -10,14 +10,14 @@ WARNING = "Warning"
 
 
 class Events(Protocol):
-    def event(self, reference: dict[str, Any], kind: str, reason: str, message: str) -> None:
+    def event(self, reference: dict[str, Any], event_type: str, reason: str, message: str) -> None:
         """Records an event without waiting; a repeated one increases the count of the first."""
 
 
 def pod_reference(pod: Pod, container: Container | None = None) -> dict[str, Any]:
     reference = reference_to("v1", "Pod", pod.metadata)
     if container is not None:
-        lists = {c.name: "initContainers" for c in pod.spec.initContainers or ()}
-        lists |= {c.name: "ephemeralContainers" for c in pod.spec.ephemeralContainers or ()}
-        reference["fieldPath"] = f"spec.{lists.get(container.name, 'containers')}{{{container.name}}}"
+        spec_fields = {c.name: "initContainers" for c in pod.spec.initContainers or ()}
+        spec_fields |= {c.name: "ephemeralContainers" for c in pod.spec.ephemeralContainers or ()}
+        reference["fieldPath"] = f"spec.{spec_fields.get(container.name, 'containers')}{{{container.name}}}"
     return reference

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from apimachinery.quantity import BINARY_SI, DECIMAL_SI, Quantity
 from component_base.durations import parse_duration
 
-MEMORY, DISK, PIDS = "MemoryPressure", "DiskPressure", "PIDPressure"
+MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE = "MemoryPressure", "DiskPressure", "PIDPressure"
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,20 +16,20 @@ class EvictionSignal:
     resource: str
     #: The Node condition that is set while a threshold is met.
     condition: str
-    notation: str = BINARY_SI
+    quantity_format: str = BINARY_SI
 
 
 #: The memory still available to all pods together: less than the node's if some is reserved for the system.
-ALLOCATABLE = "allocatableMemory.available"
+ALLOCATABLE_MEMORY_SIGNAL = "allocatableMemory.available"
 
 SIGNALS = {
-    "memory.available": EvictionSignal("memory", MEMORY),
-    ALLOCATABLE: EvictionSignal("memory", MEMORY),
-    "nodefs.available": EvictionSignal("ephemeral-storage", DISK),
-    "nodefs.inodesFree": EvictionSignal("inodes", DISK, DECIMAL_SI),
-    "imagefs.available": EvictionSignal("ephemeral-storage", DISK),
-    "imagefs.inodesFree": EvictionSignal("inodes", DISK, DECIMAL_SI),
-    "pid.available": EvictionSignal("pids", PIDS, DECIMAL_SI),
+    "memory.available": EvictionSignal("memory", MEMORY_PRESSURE),
+    ALLOCATABLE_MEMORY_SIGNAL: EvictionSignal("memory", MEMORY_PRESSURE),
+    "nodefs.available": EvictionSignal("ephemeral-storage", DISK_PRESSURE),
+    "nodefs.inodesFree": EvictionSignal("inodes", DISK_PRESSURE, DECIMAL_SI),
+    "imagefs.available": EvictionSignal("ephemeral-storage", DISK_PRESSURE),
+    "imagefs.inodesFree": EvictionSignal("inodes", DISK_PRESSURE, DECIMAL_SI),
+    "pid.available": EvictionSignal("pids", PID_PRESSURE, DECIMAL_SI),
 }
 
 
@@ -45,9 +45,9 @@ class Threshold:
     #: A quantity, or a percentage of the capacity.
     amount: str
     #: Seconds for which the threshold must be met before pods are evicted.
-    grace: float = 0.0
+    grace_period: float = 0.0
     #: How much more than `amount` must be free before the resource counts as sufficient again.
-    reclaim: str = ""
+    min_reclaim: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,10 +61,10 @@ class EvictionSettings:
     #: The maximum termination grace period for soft evictions, in seconds.
     max_grace: int = 0
     #: Seconds for which a pressure condition stays true after the pressure ends, to prevent flapping.
-    lasting: float = 300.0
+    pressure_transition_period: float = 300.0
 
 
-def amount_of(text: str, capacity: int) -> int:
+def resolve_threshold_value(text: str, capacity: int) -> int:
     """Resolves a quantity or a percentage of `capacity`. Percentages use float32, to match upstream to the byte."""
     if not text.endswith("%"):
         return Quantity.parse(text).value()
@@ -73,35 +73,44 @@ def amount_of(text: str, capacity: int) -> int:
 
 def parse_hard(text: str) -> dict[str, str]:
     """Parses `memory.available<100Mi,…`. Raises ValueError."""
-    return _parse(text, "eviction-hard")
+    return _parse_signal_values(text, "eviction-hard")
 
 
-def thresholds(
-    hard: Mapping[str, str], soft: str = "", graces: Mapping[str, str] | None = None, reclaims: str = ""
+def parse_thresholds(
+    hard: Mapping[str, str],
+    soft: str = "",
+    soft_grace_periods: Mapping[str, str] | None = None,
+    minimum_reclaim: str = "",
 ) -> tuple[Threshold, ...]:
     """Returns the thresholds from all --eviction-* flags. Raises ValueError that names the flag."""
-    minimum = _parse(reclaims, "eviction-minimum-reclaim", "=")
-    waits = dict(graces or {})
-    found = [Threshold(signal, amount, 0.0, minimum.get(signal, "")) for signal, amount in hard.items()]
-    for signal, amount in _parse(soft, "eviction-soft").items():
-        if signal not in waits:
+    min_reclaims = _parse_signal_values(minimum_reclaim, "eviction-minimum-reclaim", "=")
+    grace_periods = dict(soft_grace_periods or {})
+    parsed = [Threshold(signal, amount, 0.0, min_reclaims.get(signal, "")) for signal, amount in hard.items()]
+    for signal, amount in _parse_signal_values(soft, "eviction-soft").items():
+        if signal not in grace_periods:
             raise ValueError(f"--eviction-soft: {signal} requires a grace period in --eviction-soft-grace-period")
         try:
-            grace = parse_duration(waits[signal])
+            grace = parse_duration(grace_periods[signal])
         except ValueError as error:
             raise ValueError(f"--eviction-soft-grace-period: {signal}: {error}") from None
-        found.append(Threshold(signal, amount, grace, minimum.get(signal, "")))
+        parsed.append(Threshold(signal, amount, grace, min_reclaims.get(signal, "")))
     if "memory.available" in hard:
-        found.append(Threshold(ALLOCATABLE, hard["memory.available"], 0.0, minimum.get("memory.available", "")))
-    return tuple(one for one in found if one.amount not in ("0%", "100%"))  # upstream's way to turn a threshold off
+        parsed.append(
+            Threshold(
+                ALLOCATABLE_MEMORY_SIGNAL, hard["memory.available"], 0.0, min_reclaims.get("memory.available", "")
+            )
+        )
+    return tuple(
+        threshold for threshold in parsed if threshold.amount not in ("0%", "100%")
+    )  # upstream's way to turn a threshold off
 
 
-def _parse(text: str, flag: str, sign: str = "<") -> dict[str, str]:
-    out = {}
+def _parse_signal_values(text: str, flag: str, operator: str = "<") -> dict[str, str]:
+    values = {}
     for part in filter(None, text.split(",")):
-        signal, found, amount = (word.strip() for word in part.partition(sign))
-        if not found:
-            raise ValueError(f"--{flag}: {part!r} is not of the form signal{sign}amount")
+        signal, separator, amount = (token.strip() for token in part.partition(operator))
+        if not separator:
+            raise ValueError(f"--{flag}: {part!r} is not of the form signal{operator}amount")
         if signal not in SIGNALS:
             raise ValueError(f"--{flag}: {signal!r} is not a valid eviction signal; supported: {', '.join(SIGNALS)}")
         try:
@@ -110,5 +119,5 @@ def _parse(text: str, flag: str, sign: str = "<") -> dict[str, str]:
             number = -1
         if number < 0 or (amount.endswith("%") and number > 100):
             raise ValueError(f"--{flag}: {signal}: {amount!r} is neither a quantity nor a percentage")
-        out[signal] = amount
-    return out
+        values[signal] = amount
+    return values

@@ -5,9 +5,9 @@ Without the flag, upstream's kubelet overwrites these sysctls. This kubelet neve
 
 from pathlib import Path
 
-from component_base.processes import text_of
+from component_base.processes import read_text_or_empty
 
-EXPECTED = {
+EXPECTED_SYSCTLS = {
     "vm/overcommit_memory": 1,
     "vm/panic_on_oom": 0,
     "kernel/panic": 10,
@@ -19,8 +19,10 @@ EXPECTED = {
 
 def check(sysctls: Path = Path("/proc/sys")) -> None:
     """Raises ValueError with the command that sets all sysctls that differ."""
-    settings = [
-        f"{name.replace('/', '.')}={value}" for name, value in EXPECTED.items() if text_of(sysctls / name) != str(value)
+    mismatches = [
+        f"{name.replace('/', '.')}={value}"
+        for name, value in EXPECTED_SYSCTLS.items()
+        if read_text_or_empty(sysctls / name) != str(value)
     ]
-    if settings:
-        raise ValueError(f"--protect-kernel-defaults: invalid kernel flags; run `sysctl -w {' '.join(settings)}`")
+    if mismatches:
+        raise ValueError(f"--protect-kernel-defaults: invalid kernel flags; run `sysctl -w {' '.join(mismatches)}`")

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from component_base.processes import text_of
+from component_base.processes import read_text_or_empty
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,52 +27,52 @@ class MachineInfo:
     #: Whether the kubelet runs in a user namespace, as in a rootless container.
     in_user_namespace: bool = False
 
-    def labels(self, hostname: str, given: Mapping[str, str]) -> dict[str, str]:
+    def labels(self, hostname: str, extra_labels: Mapping[str, str]) -> dict[str, str]:
         return {
             "beta.kubernetes.io/arch": self.architecture,
             "beta.kubernetes.io/os": "linux",
             "kubernetes.io/arch": self.architecture,
             "kubernetes.io/hostname": hostname,
             "kubernetes.io/os": "linux",
-            **given,
+            **extra_labels,
         }
 
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686": "386"}
 
 
-def read_machine(proc: Path = Path("/proc"), etc: Path = Path("/etc"), sys: Path = Path("/sys")) -> MachineInfo:
-    release = _fields(text_of(etc / "os-release"), "=")
-    memory = _fields(text_of(proc / "meminfo"), ":")
+def read_machine_info(proc: Path = Path("/proc"), etc: Path = Path("/etc"), sys: Path = Path("/sys")) -> MachineInfo:
+    release = _parse_fields(read_text_or_empty(etc / "os-release"), "=")
+    memory = _parse_fields(read_text_or_empty(proc / "meminfo"), ":")
     return MachineInfo(
         cpus=len(os.sched_getaffinity(0)) if proc == Path("/proc") else 1,
-        memory_bytes=_kib(memory.get("MemTotal", "0")),
+        memory_bytes=_kib_to_bytes(memory.get("MemTotal", "0")),
         kernel=platform.release(),
         os_image=release.get("PRETTY_NAME", "Linux").strip('"'),
-        machine_id=text_of(etc / "machine-id"),
-        system_uuid=text_of(sys / "class/dmi/id/product_uuid") or text_of(etc / "machine-id"),
-        boot_id=text_of(proc / "sys/kernel/random/boot_id"),
+        machine_id=read_text_or_empty(etc / "machine-id"),
+        system_uuid=read_text_or_empty(sys / "class/dmi/id/product_uuid") or read_text_or_empty(etc / "machine-id"),
+        boot_id=read_text_or_empty(proc / "sys/kernel/random/boot_id"),
         architecture=_ARCHITECTURES.get(platform.machine(), platform.machine()),
-        swap_bytes=_kib(memory.get("SwapTotal", "0")),
+        swap_bytes=_kib_to_bytes(memory.get("SwapTotal", "0")),
         huge_pages=_huge_pages(sys / "kernel/mm/hugepages"),
-        apparmor=text_of(sys / "module/apparmor/parameters/enabled").startswith("Y"),
-        in_user_namespace=text_of(proc / "self/uid_map").split() not in ([], ["0", "0", str(2**32 - 1)]),
+        apparmor=read_text_or_empty(sys / "module/apparmor/parameters/enabled").startswith("Y"),
+        in_user_namespace=read_text_or_empty(proc / "self/uid_map").split() not in ([], ["0", "0", str(2**32 - 1)]),
     )
 
 
-def _fields(text: str, separator: str) -> dict[str, str]:
+def _parse_fields(text: str, separator: str) -> dict[str, str]:
     pairs = (line.partition(separator) for line in text.splitlines())
     return {key.strip(): value.strip() for key, _, value in pairs}
 
 
-def _kib(text: str) -> int:
+def _kib_to_bytes(text: str) -> int:
     number = text.split()[0] if text else "0"
     return int(number) * 1024
 
 
-def _huge_pages(folder: Path) -> tuple[tuple[str, int], ...]:
-    found = []
-    for entry in sorted(folder.iterdir()) if folder.is_dir() else ():
+def _huge_pages(directory: Path) -> tuple[tuple[str, int], ...]:
+    pages = []
+    for entry in sorted(directory.iterdir()) if directory.is_dir() else ():
         kib = int(entry.name.removeprefix("hugepages-").removesuffix("kB"))
         if kib >= 1 << 20:
             name = f"{kib // (1 << 20)}Gi"
@@ -80,8 +80,8 @@ def _huge_pages(folder: Path) -> tuple[tuple[str, int], ...]:
             name = f"{kib // 1024}Mi"
         else:
             name = f"{kib}Ki"
-        found.append((name, int(text_of(entry / "nr_hugepages") or 0) * kib * 1024))
-    return tuple(found)
+        pages.append((name, int(read_text_or_empty(entry / "nr_hugepages") or 0) * kib * 1024))
+    return tuple(pages)
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,9 +91,9 @@ class MemoryUsage:
     anonymous: int
 
 
-def memory_use() -> MemoryUsage:
-    fields = _fields(text_of(Path("/proc/meminfo")), ":")
-    return MemoryUsage(_kib(fields.get("MemAvailable", "0")), _kib(fields.get("AnonPages", "0")))
+def read_memory_usage() -> MemoryUsage:
+    fields = _parse_fields(read_text_or_empty(Path("/proc/meminfo")), ":")
+    return MemoryUsage(_kib_to_bytes(fields.get("MemAvailable", "0")), _kib_to_bytes(fields.get("AnonPages", "0")))
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,15 +103,21 @@ class ProcessUsage:
     rss: int
 
 
-def process_use(pid: int) -> ProcessUsage | None:
+def read_process_usage(pid: int) -> ProcessUsage | None:
     """Returns a process's start time, CPU time and RSS; None if it does not exist."""
-    own = text_of(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
-    boot = next((line for line in text_of(Path("/proc/stat")).splitlines() if line.startswith("btime ")), "")
-    if not own or not boot:
+    stat_fields = read_text_or_empty(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
+    btime_line = next(
+        (line for line in read_text_or_empty(Path("/proc/stat")).splitlines() if line.startswith("btime ")), ""
+    )
+    if not stat_fields or not btime_line:
         return None
-    tick = os.sysconf("SC_CLK_TCK")
-    started = int(boot.split()[1]) + int(own[19]) / tick
-    return ProcessUsage(started, (int(own[11]) + int(own[12])) / tick, int(own[21]) * os.sysconf("SC_PAGE_SIZE"))
+    ticks_per_second = os.sysconf("SC_CLK_TCK")
+    started = int(btime_line.split()[1]) + int(stat_fields[19]) / ticks_per_second
+    return ProcessUsage(
+        started,
+        (int(stat_fields[11]) + int(stat_fields[12])) / ticks_per_second,
+        int(stat_fields[21]) * os.sysconf("SC_PAGE_SIZE"),
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,26 +128,26 @@ class FilesystemStats:
     inodes_free: int
 
 
-def read_disk(folder: Path) -> FilesystemStats:
+def read_filesystem_stats(directory: Path) -> FilesystemStats:
     """Reads the filesystem that contains the directory, or its nearest existing parent."""
-    facts = os.statvfs(_existing(folder))
+    stats = os.statvfs(_nearest_existing(directory))
     return FilesystemStats(
-        facts.f_blocks * facts.f_frsize, facts.f_bavail * facts.f_frsize, facts.f_files, facts.f_favail
+        stats.f_blocks * stats.f_frsize, stats.f_bavail * stats.f_frsize, stats.f_files, stats.f_favail
     )
 
 
-def other_disk(root: Path, places: Iterable[Path]) -> Path | None:
+def find_separate_filesystem(root: Path, paths: Iterable[Path]) -> Path | None:
     """Returns the first path that is on another disk than `root`."""
-    own = _existing(root).stat().st_dev
-    return next((one for one in places if one.exists() and one.stat().st_dev != own), None)
+    root_device = _nearest_existing(root).stat().st_dev
+    return next((path for path in paths if path.exists() and path.stat().st_dev != root_device), None)
 
 
-def _existing(folder: Path) -> Path:
-    return folder if folder.exists() else _existing(folder.parent)
+def _nearest_existing(directory: Path) -> Path:
+    return directory if directory.exists() else _nearest_existing(directory.parent)
 
 
 def process_count() -> tuple[int, int]:
     """Returns the number of tasks on the host and the kernel's maximum."""
-    running = int(text_of(Path("/proc/loadavg")).split()[3].partition("/")[2] or 0)
-    limits = [int(text_of(Path("/proc/sys/kernel", name)) or 0) for name in ("pid_max", "threads-max")]
+    running = int(read_text_or_empty(Path("/proc/loadavg")).split()[3].partition("/")[2] or 0)
+    limits = [int(read_text_or_empty(Path("/proc/sys/kernel", name)) or 0) for name in ("pid_max", "threads-max")]
     return running, min(limits)

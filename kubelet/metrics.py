@@ -5,19 +5,21 @@ from collections.abc import Iterator
 from apimachinery import Obj
 from component_base.metric_types import Counter, DurationHistogram
 
-KIND, HANDLER = ("operation_type",), ("runtime_handler",)
-OPERATIONS = Counter("kubelet_runtime_operations_total", "Runtime operations by operation type", KIND)
-OPERATION_ERRORS = Counter("kubelet_runtime_operations_errors_total", "Runtime operation errors by type", KIND)
+OPERATION_LABELS, HANDLER_LABELS = ("operation_type",), ("runtime_handler",)
+OPERATIONS = Counter("kubelet_runtime_operations_total", "Runtime operations by operation type", OPERATION_LABELS)
+OPERATION_ERRORS = Counter(
+    "kubelet_runtime_operations_errors_total", "Runtime operation errors by type", OPERATION_LABELS
+)
 OPERATION_SECONDS = DurationHistogram(
     "kubelet_runtime_operations_duration_seconds",
     "Duration of runtime operations in seconds",
-    KIND,
+    OPERATION_LABELS,
     tuple(0.005 * 2.5**power for power in range(14)),
 )
 SANDBOX_SECONDS = DurationHistogram(
-    "kubelet_run_podsandbox_duration_seconds", "How long sandboxes take to start", HANDLER
+    "kubelet_run_podsandbox_duration_seconds", "How long sandboxes take to start", HANDLER_LABELS
 )
-SANDBOX_ERRORS = Counter("kubelet_run_podsandbox_errors_total", "Sandboxes that could not be started", HANDLER)
+SANDBOX_ERRORS = Counter("kubelet_run_podsandbox_errors_total", "Sandboxes that could not be started", HANDLER_LABELS)
 RELIST_SECONDS = DurationHistogram("kubelet_pleg_relist_duration_seconds", "Duration of a PLEG relist in seconds")
 RELIST_INTERVAL = DurationHistogram("kubelet_pleg_relist_interval_seconds", "Seconds between PLEG relists")
 
@@ -40,10 +42,10 @@ POD_START_SECONDS = DurationHistogram(
     ),
 )  # fmt: skip
 WORKER_SECONDS = DurationHistogram(
-    "kubelet_pod_worker_duration_seconds", "Duration of one pod sync in seconds", KIND
+    "kubelet_pod_worker_duration_seconds", "Duration of one pod sync in seconds", OPERATION_LABELS
 )
 CGROUP_SECONDS = DurationHistogram(
-    "kubelet_cgroup_manager_duration_seconds", "Duration of cgroup manager operations in seconds", KIND
+    "kubelet_cgroup_manager_duration_seconds", "Duration of cgroup manager operations in seconds", OPERATION_LABELS
 )
 REJECTIONS = Counter("kubelet_admission_rejections_total", "Pods rejected by kubelet admission", ("reason",))
 EVICTIONS = Counter("kubelet_evictions", "Pod evictions by eviction signal", ("eviction_signal",))
@@ -87,7 +89,7 @@ IMAGE_SIZES = (
     (0, "0-10MB"),
 )
 
-KINDS = {
+CONTAINER_TYPES = {
     "containerStatuses": "container",
     "initContainerStatuses": "init_container",
     "ephemeralContainerStatuses": "ephemeral_container",
@@ -101,15 +103,15 @@ def record_status_change(before: Obj, after: Obj, waited: float) -> None:
     """
     if after.get("phase") == "Running" and before.get("phase") in (None, "", "Pending"):
         POD_START_SECONDS.observe(waited)
-    known = {ended["containerID"] for _, ended in _terminations(before)}
-    for kind, ended in _terminations(after):
-        if ended["containerID"] not in known:
-            TERMINATED_CONTAINERS.add(kind, str(ended["exitCode"]), ended.get("reason", ""))
+    counted_ids = {terminated["containerID"] for _, terminated in _terminations(before)}
+    for container_type, terminated in _terminations(after):
+        if terminated["containerID"] not in counted_ids:
+            TERMINATED_CONTAINERS.add(container_type, str(terminated["exitCode"]), terminated.get("reason", ""))
 
 
 def _terminations(status: Obj) -> Iterator[tuple[str, Obj]]:
-    for key, kind in KINDS.items():
+    for key, container_type in CONTAINER_TYPES.items():
         for container in status.get(key) or ():
             for state in (container.get("state"), container.get("lastState")):
-                if (ended := (state or {}).get("terminated")) and ended.get("containerID"):
-                    yield kind, ended
+                if (terminated := (state or {}).get("terminated")) and terminated.get("containerID"):
+                    yield container_type, terminated

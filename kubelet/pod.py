@@ -442,7 +442,7 @@ class Pod(View, frozen=True):
         return f"{self.metadata.name}_{self.metadata.namespace}({self.metadata.uid})"
 
     @property
-    def has_ended(self) -> bool:
+    def is_terminal(self) -> bool:
         """Whether the pod is in a terminal phase: Succeeded or Failed."""
         return self.status.get("phase") in ("Succeeded", "Failed")
 
@@ -451,10 +451,10 @@ class Pod(View, frozen=True):
         return (self.metadata.annotations or {}).get(SOURCE_ANNOTATION, "api") != "api"
 
     @property
-    def claimed(self) -> set[tuple[str, str]]:
+    def dra_extended_resources(self) -> set[tuple[str, str]]:
         """The (container, extended resource) pairs that a ResourceClaim provides instead of a device plugin."""
         mappings = (self.status.get("extendedResourceClaimStatus") or {}).get("requestMappings") or ()
-        return {(one["containerName"], one["resourceName"]) for one in mappings}
+        return {(mapping["containerName"], mapping["resourceName"]) for mapping in mappings}
 
     @property
     def is_mirror(self) -> bool:
@@ -462,31 +462,35 @@ class Pod(View, frozen=True):
 
     def is_mirror_of(self, static: "Pod") -> bool:
         """Returns whether this is the mirror pod of `static`. Also compares names, as users can set the annotation."""
-        mine, its = self.metadata, static.metadata
-        uid = (mine.annotations or {}).get(MIRROR_ANNOTATION)
-        return (mine.namespace, mine.name, uid) == (its.namespace, its.name, its.uid)
+        meta = self.metadata
+        static_meta = static.metadata
+        uid = (meta.annotations or {}).get(MIRROR_ANNOTATION)
+        return (meta.namespace, meta.name, uid) == (static_meta.namespace, static_meta.name, static_meta.uid)
 
     def container(self, name: str) -> Container | None:
         return next((c for c in self.all_containers() if c.name == name), None)
 
     def all_containers(self) -> list[Container]:
-        return [*self.members, *(self.spec.ephemeralContainers or [])]
+        return [*self.init_and_app_containers, *(self.spec.ephemeralContainers or [])]
 
     @property
-    def members(self) -> list[Container]:
+    def init_and_app_containers(self) -> list[Container]:
         """The init containers, then the regular containers; no ephemeral containers."""
         return [*(self.spec.initContainers or []), *self.spec.containers]
 
     @property
-    def lasting(self) -> list[Container]:
+    def long_running_containers(self) -> list[Container]:
         """The long-running containers: sidecars, then regular containers."""
-        return [*(one for one in self.spec.initContainers or () if one.is_sidecar), *self.spec.containers]
+        return [
+            *(container for container in self.spec.initContainers or () if container.is_sidecar),
+            *self.spec.containers,
+        ]
 
     def used_volumes(self) -> list[Volume]:
         """Returns the volumes that a container uses. Other volumes are never set up, so they cannot fail."""
         containers = self.all_containers()
-        names = {mount.name for one in containers for mount in one.volumeMounts or ()}
-        names |= {device.name for one in containers for device in one.volumeDevices or ()}
+        names = {mount.name for container in containers for mount in container.volumeMounts or ()}
+        names |= {device.name for container in containers for device in container.volumeDevices or ()}
         return [volume for volume in self.spec.volumes or () if volume.name in names]
 
 

@@ -8,20 +8,20 @@ from typing import Any
 
 from apimachinery import Obj
 from component_base.clock import SystemClock
-from component_base.hosts import outward_address
+from component_base.hosts import default_route_ip
 from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
 from component_base.rng import system_rng
-from component_base.tasks import all_of, clock_changed, restart_on_failure, run_until
+from component_base.tasks import all_of, restart_on_failure, run_until, wait_for_clock_jump
 from kubeclient.events import EventRecorder
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from kubelet.agent import Agent
 from kubelet.api import ConcurrencyLimitedApi
 from kubelet.containers.resources import node_cgroup
-from kubelet.credentials.bootstrap import ServingCertificate, ensure_identity, rotate_client
+from kubelet.credentials.bootstrap import ServingCertificate, load_or_bootstrap_kubeconfig, rotate_client_certificate
 from kubelet.cri.client import CriClient, CriError
 from kubelet.disk_cleanup import DiskCleaner
-from kubelet.machine import read_machine
+from kubelet.machine import read_machine_info
 from kubelet.node.eviction_manager import EvictionManager
 from kubelet.node.host_ports import HostPortChecker
 from kubelet.node.lease import NodeLease
@@ -38,31 +38,31 @@ from serving.http_server import HttpServer, HttpsServer
 
 log = logging.getLogger(__name__)
 #: The limit on concurrent API requests for pods. Node lease and status updates bypass it.
-REQUESTS_FOR_PODS = 16
+MAX_CONCURRENT_POD_REQUESTS = 16
 
 
 async def run(settings: KubeletSettings, stop: asyncio.Event) -> None:
     """Runs the kubelet until `stop` is set. Raises KubeConfigError or OSError for startup errors meant for the user."""
     clock = SystemClock()
-    client = RestClient(await ensure_identity(settings, clock), "kubelet", clock)
-    images = (
+    client = RestClient(await load_or_bootstrap_kubeconfig(settings, clock), "kubelet", clock)
+    image_channel = (
         Http2Channel(settings.image_service_endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES)
         if settings.image_service_endpoint
         else None
     )
     runtime = CriClient(
-        Http2Channel(settings.container_runtime_endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES), images
+        Http2Channel(settings.container_runtime_endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES), image_channel
     )
     events = EventRecorder(client, "kubelet", settings.hostname, clock)
-    api = ConcurrencyLimitedApi(client, REQUESTS_FOR_PODS)
-    agent = Agent(settings, api, runtime, events, clock, await asyncio.to_thread(read_machine))
-    agent.state.ips = settings.node_ip or (outward_address(4) or outward_address(6) or "127.0.0.1",)
+    api = ConcurrencyLimitedApi(client, MAX_CONCURRENT_POD_REQUESTS)
+    agent = Agent(settings, api, runtime, events, clock, await asyncio.to_thread(read_machine_info))
+    agent.state.ips = settings.node_ip or (default_route_ip(4) or default_route_ip(6) or "127.0.0.1",)
     service = KubeletService(client, events, agent)
     try:
         await service.run(stop)
     finally:
-        await agent.fleet.stop()
-        agent.objects.close()
+        await agent.pod_workers.stop()
+        agent.config_objects.close()
         await runtime.close()
         await client.close()
 
@@ -83,33 +83,38 @@ class KubeletService:
 
     def __init__(self, client: RestClient, events: EventRecorder, agent: Agent) -> None:
         self._settings = settings = agent.settings
-        self._client, self._events, self._agent = client, events, agent
+        self._client = client
+        self._events = events
+        self._agent = agent
         self._clock = clock = agent.clock
         self._certificate = ServingCertificate(settings, clock)
         self._stats = StatsProvider(agent)
-        self._storekeeper = DiskCleaner(agent)
-        self._guard = EvictionManager(agent, self._stats, self._storekeeper.tidy)
-        self._ports = HostPortChecker(settings.hostname, client, clock, lambda: agent.state.ips, agent.fleet.counted)
+        self._disk_cleaner = DiskCleaner(agent)
+        self._eviction_manager = EvictionManager(agent, self._stats, self._disk_cleaner.reclaim_disk_space)
+        self._host_port_checker = HostPortChecker(
+            settings.hostname, client, clock, lambda: agent.state.ips, agent.pod_workers.active_pods
+        )
         self._https: HttpsServer | None = None
-        self._keeper = NodeStatusManager(agent, client, self._port, self._on_node)
+        self._node_status = NodeStatusManager(agent, client, self._port, self._on_node)
 
     def _port(self) -> int:
         return self._https.port if self._https is not None else self._settings.port
 
     def _on_node(self, node: Obj | None) -> None:
-        self._agent.folders.told(node)
-        self._ports.told(node)
+        self._agent.local_provisioner.on_node_update(node)
+        self._host_port_checker.on_node_update(node)
 
     async def run(self, stop: asyncio.Event) -> None:
-        settings, agent = self._settings, self._agent
+        settings = self._settings
+        agent = self._agent
         await asyncio.to_thread(restrict_volume_dirs, settings.root)
         if settings.cgroups_per_qos:
             limits = node_cgroup(agent.machine.cpus, agent.machine.memory_bytes, settings.reserved)
             await asyncio.to_thread(agent.cgroups.ensure, settings.cgroup_root, limits)
-            await asyncio.to_thread(agent.cgroups.recall, settings.cgroup_root)
+            await asyncio.to_thread(agent.cgroups.restore_burstable_shares, settings.cgroup_root)
         await asyncio.to_thread(self._certificate.prepare, agent.state.ips)
         client_ca = settings.client_ca_file
-        authenticate = ClientCertAuthenticator(client_ca, self._clock).user if client_ca is not None else None
+        authenticate = ClientCertAuthenticator(client_ca, self._clock).authenticate if client_ca is not None else None
         auth = DelegatedAuth(
             self._client, self._clock, settings.anonymous_auth, settings.authentication_token_webhook, authenticate
         )
@@ -121,7 +126,7 @@ class KubeletService:
             self._certificate.key,
             client_ca_files=(client_ca,) if client_ca is not None else (),
             any_certificate=True,
-            handshakes=settings.handshakes,
+            tls_options=settings.tls_options,
         )
         servers: list[HttpServer | HttpsServer] = [self._https]
         if settings.healthz_port:
@@ -130,91 +135,100 @@ class KubeletService:
             await server.start()
         log.info("kubelet of node %s is ready on %s:%d", settings.hostname, settings.address, servers[0].port)
         try:
-            parts = (
-                restart_on_failure(work, getattr(work, "__qualname__", "task"), self._clock) for work in self._work()
+            tasks = (
+                restart_on_failure(work, getattr(work, "__qualname__", "task"), self._clock)
+                for work in self._background_tasks()
             )
-            await run_until(stop, all_of(*parts))
+            await run_until(stop, all_of(*tasks))
         finally:
             for server in servers:
                 await server.stop()
 
-    def _work(self) -> list[Callable[[], Coroutine[Any, Any, None]]]:
+    def _background_tasks(self) -> list[Callable[[], Coroutine[Any, Any, None]]]:
         agent, settings, clock = self._agent, self._settings, self._clock
         rng = system_rng()
         lease = NodeLease(self._client, clock, settings.hostname, settings.node_lease_duration_seconds)
 
         def once_registered(work: Callable[[], Awaitable[None]]) -> Callable[[], Coroutine[Any, Any, None]]:
             async def run() -> None:
-                await self._keeper.registered.wait()
+                await self._node_status.registered.wait()
                 await work()
 
             return run
 
-        static = self._static_pods()
+        static_pods = self._static_pods()
 
-        async def follow_pods() -> None:
+        async def watch_pods() -> None:
             # Otherwise the clean-up would remove containers of static pods that are not loaded yet.
-            await static.loaded.wait()
+            await static_pods.loaded.wait()
             try:
-                await agent.image_access.recover(await agent.runtime.list_images())
+                await agent.image_pull_manager.recover(await agent.runtime.list_images())
             except (CriError, OSError) as error:
                 log.warning("cannot recover image pull records after the kubelet restart: %s", error)
-            await agent.follow_pods()
+            await agent.watch_pods()
 
-        async def renewed(config: KubeConfig) -> None:
-            await self._client.use(config)
+        async def on_certificate_renewed(config: KubeConfig) -> None:
+            await self._client.set_config(config)
             log.info("the client certificate was renewed")
 
-        async def follow_clock() -> None:
+        async def watch_clock_jumps() -> None:
             while True:
-                await clock_changed(clock)
-                agent.fleet.wake_all(refresh=True)  # tokens and deadlines expire by the wall clock
+                await wait_for_clock_jump(clock)
+                agent.pod_workers.wake_all(refresh=True)  # tokens and deadlines expire by the wall clock
 
-        works: list[Callable[[], Coroutine[Any, Any, None]]] = [
+        tasks: list[Callable[[], Coroutine[Any, Any, None]]] = [
             self._events.run,
-            self._keeper.run,
-            self._keeper.follow_node,
-            self._keeper.reconcile_network,
+            self._node_status.run,
+            self._node_status.watch_node,
+            self._node_status.reconcile_network,
             once_registered(lambda: lease.run(lambda: agent.state.uid)),
             agent.services.run,
-            once_registered(follow_pods),
+            once_registered(watch_pods),
             agent.pleg.run,
-            agent.fleet.housekeep,
-            agent.folders.run,
-            lambda: agent.folders.expire_trash(settings.deleted_volume_retention),
-            self._ports.run,
+            agent.pod_workers.run_housekeeping,
+            agent.local_provisioner.run,
+            lambda: agent.local_provisioner.expire_trash(settings.deleted_volume_retention),
+            self._host_port_checker.run,
             agent.csi.unstager.run,
-            agent.limits.run,
-            agent.device_drivers.run,
-            agent.devices.plugins.run,
+            agent.volume_limits.run,
+            agent.dra_drivers.run,
+            agent.device_manager.plugins.run,
             agent.pod_resources.run,
-            VolumeExpander(self._client, agent.csi, self._events, clock, agent.volumes.local, agent.volumes.news).run,
-            once_registered(agent.drivers.run),
-            self._guard.run,
-            self._guard.watch_storage,
-            self._storekeeper.collect_images,
-            self._storekeeper.rotate_logs,
-            static.run,
+            VolumeExpander(
+                self._client,
+                agent.csi,
+                self._events,
+                clock,
+                agent.volumes.writable_local_volumes,
+                agent.volumes.volumes_changed,
+            ).run,
+            once_registered(agent.plugin_manager.run),
+            self._eviction_manager.run,
+            self._eviction_manager.enforce_storage_limits,
+            self._disk_cleaner.run_image_gc,
+            self._disk_cleaner.rotate_logs,
+            static_pods.run,
             # The approver compares the requested names with the Node's addresses.
             once_registered(lambda: self._certificate.rotate(self._client, rng, lambda: agent.state.ips)),
-            follow_clock,
+            watch_clock_jumps,
         ]
         if settings.shutdown_periods:
-            works.append(ShutdownManager(agent).run)
+            tasks.append(ShutdownManager(agent).run)
         if settings.bootstrap_kubeconfig is not None and settings.rotate_certificates:
-            works.append(lambda: rotate_client(settings, self._client, clock, rng, renewed))
-        return works
+            tasks.append(lambda: rotate_client_certificate(settings, self._client, clock, rng, on_certificate_renewed))
+        return tasks
 
     def _static_pods(self) -> StaticPods:
-        settings, fleet = self._settings, self._agent.fleet
-        static = StaticPods(
-            folder=settings.pod_manifest_path,
+        settings = self._settings
+        pod_workers = self._agent.pod_workers
+        static_pods = StaticPods(
+            manifest_path=settings.pod_manifest_path,
             node=settings.hostname,
             api=self._client,
             clock=self._clock,
-            changed=fleet.on_change,
-            mirrors=lambda: list(fleet.mirrors.values()),
+            on_change=pod_workers.on_change,
+            mirrors=lambda: list(pod_workers.mirrors.values()),
             node_uid=lambda: self._agent.state.uid,
         )
-        fleet.mirrors_changed = static.mirrors_changed
-        return static
+        pod_workers.mirrors_changed = static_pods.mirrors_changed
+        return static_pods

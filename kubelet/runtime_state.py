@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 
-class State(StrEnum):
+class ContainerState(StrEnum):
     CREATED = "created"
     RUNNING = "running"
     EXITED = "exited"
@@ -17,7 +17,7 @@ class RuntimeContainer:
 
     id: str
     name: str
-    state: State
+    state: ContainerState
     sandbox_id: str = ""
     attempt: int = 0
     spec_hash: str = ""
@@ -38,7 +38,7 @@ class RuntimeContainer:
     #: The resources it was created with, as `serialize_resources` formats them.
     resources: str = ""
     #: The pod-level limits at creation, as JSON.
-    shared_limits: str = ""
+    pod_level_limits: str = ""
     #: The images of its volumes, by volume, in JSON.
     volume_images: str = ""
     #: (UID, GID, supplemental groups) of its first process; None if the runtime does not report them.
@@ -65,14 +65,14 @@ class RuntimePod:
     sandboxes: tuple[RuntimeSandbox, ...] = ()
     containers: tuple[RuntimeContainer, ...] = ()
     #: When the runtime was queried.
-    asked_at: float = 0.0
+    observed_at: float = 0.0
 
     def latest(self, name: str) -> RuntimeContainer | None:
         return next((c for c in self.containers if c.name == name), None)
 
-    def exited(self, name: str) -> RuntimeContainer | None:
+    def last_exited(self, name: str) -> RuntimeContainer | None:
         """Returns the newest exited instance of a container, or None."""
-        return next((c for c in self.containers if c.name == name and c.state is State.EXITED), None)
+        return next((c for c in self.containers if c.name == name and c.state is ContainerState.EXITED), None)
 
     def attempts(self, name: str) -> list[RuntimeContainer]:
         return [c for c in self.containers if c.name == name]
@@ -83,7 +83,7 @@ class RuntimePod:
 
     @property
     def running(self) -> list[RuntimeContainer]:
-        return [c for c in self.containers if c.state in (State.RUNNING, State.UNKNOWN)]
+        return [c for c in self.containers if c.state in (ContainerState.RUNNING, ContainerState.UNKNOWN)]
 
 
 @dataclass(frozen=True, slots=True)

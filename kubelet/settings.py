@@ -8,14 +8,14 @@ from typing import Any
 from apimachinery.quantity import Quantity
 from component_base.flags import Flag, FlagSet, Values
 from component_base.tls_options import DEFAULT_TLS_OPTIONS, TlsOptions
-from kinds.podspec.resources import add, amounts
+from kinds.podspec.resources import add_resources, parse_resource_list
 from kubelet import kernel_defaults, shutdown_order
-from kubelet.backoff import INITIAL, MAXIMUM
-from kubelet.containers.quantities import whole
+from kubelet.backoff import INITIAL_BACKOFF, MAX_BACKOFF
+from kubelet.containers.quantities import int_value
 from kubelet.containers.sysctls import allowed_sysctls
 from kubelet.devices import cpu_manager
 from kubelet.devices import topology as numa
-from kubelet.eviction_thresholds import EvictionSettings, parse_hard, thresholds
+from kubelet.eviction_thresholds import EvictionSettings, parse_hard, parse_thresholds
 from kubelet.images import credential_providers as providers
 from kubelet.images.pull_records import NEVER_PRELOADED, POLICIES, VerificationPolicy
 from kubelet.machine import process_count
@@ -27,7 +27,7 @@ EVICTION_HARD = (
 #: The default PID limit of a pod, threads included. Upstream has none, so one pod can exhaust the host's PIDs.
 POD_MAX_PIDS = 16_384
 #: The schema of the KubeletConfiguration file for --config.
-CONFIGURATION = Path(__file__).with_name("config.yaml")
+CONFIG_SCHEMA = Path(__file__).with_name("config.yaml")
 
 
 def flag(default: Any, help: str, *limits: int) -> Any:
@@ -67,7 +67,7 @@ class KubeletSettings:
     read_only_port: int = flag(0, "must be 0: there is no unauthenticated read-only API", 0, 0)
     tls_cert_file: Path | None = flag(None, "the HTTPS API's certificate (default: self-signed in --cert-dir)")
     tls_private_key_file: Path | None = flag(None, "private key for --tls-cert-file")
-    handshakes: TlsOptions = DEFAULT_TLS_OPTIONS
+    tls_options: TlsOptions = DEFAULT_TLS_OPTIONS
     client_ca_file: Path | None = flag(None, "CA bundle for authenticating client certificates")
     anonymous_auth: bool = flag(False, "let requests without credentials reach authorization as system:anonymous")
     authentication_token_webhook: bool = flag(True, "authenticate bearer tokens with the TokenReview API")
@@ -101,7 +101,7 @@ class KubeletSettings:
     seccomp_default: bool = flag(False, "use the seccomp profile RuntimeDefault for containers that specify none")
     protect_kernel_defaults: bool = flag(False, "exit if kernel tunables differ from those that Kubernetes expects")
     #: The initial and maximum CrashLoopBackOff delay, in seconds.
-    restart_delays: tuple[float, float] = INITIAL, MAXIMUM
+    restart_delays: tuple[float, float] = INITIAL_BACKOFF, MAX_BACKOFF
     container_log_max_size: int = 10 << 20
     container_log_max_files: int = flag(5, "log files kept for each container", 2)
     allowed_unsafe_sysctls: tuple[str, ...] = flag(
@@ -115,73 +115,73 @@ class KubeletSettings:
     evictions: EvictionSettings = field(default_factory=EvictionSettings)
     topology: numa.TopologyManager = field(default_factory=numa.TopologyManager)
     cpus: cpu_manager.CpuTopology = field(default_factory=lambda: cpu_manager.CpuTopology({}))
-    shutdown_periods: shutdown_order.Periods = ()
+    shutdown_periods: shutdown_order.ShutdownPeriods = ()
 
 
 def flags() -> FlagSet:
-    known = FlagSet("kubelet", "the node agent: runs the pods that are bound to this node")
-    kinds: dict[Any, Callable[[str, Any, str], None]]
-    kinds = {bool: known.boolean, float: known.duration, tuple[str, ...]: known.strings}
-    for one in fields(KubeletSettings):
-        name, about = one.name.replace("_", "-"), one.metadata.get("help", "")
-        default: Any = one.default
-        if about and one.type is int:
-            known.integer(name, default, about, *one.metadata["limits"])
-        elif about and one.type in kinds:
-            kinds[one.type](name, default, about)
-        elif about:
-            known.string(name, str(default or ""), about)
-    known.string("kubeconfig", "", "kubeconfig for the apiserver; written after TLS bootstrapping")
-    known.string("hostname-override", "", "the node's name (default: the host's name)")
-    known.mapping("node-labels", {}, "labels to register the node with")
-    known.strings("register-with-taints", (), "key=value:effect taints to register the node with")
-    known.boolean("register-schedulable", True, "register the node as schedulable")
-    known.choice("authorization-mode", "Webhook", ("Webhook",), "authorize with SubjectAccessReview")
+    flag_set = FlagSet("kubelet", "the node agent: runs the pods that are bound to this node")
+    declarers: dict[Any, Callable[[str, Any, str], None]]
+    declarers = {bool: flag_set.boolean, float: flag_set.duration, tuple[str, ...]: flag_set.strings}
+    for setting in fields(KubeletSettings):
+        name, help_text = setting.name.replace("_", "-"), setting.metadata.get("help", "")
+        default: Any = setting.default
+        if help_text and setting.type is int:
+            flag_set.integer(name, default, help_text, *setting.metadata["limits"])
+        elif help_text and setting.type in declarers:
+            declarers[setting.type](name, default, help_text)
+        elif help_text:
+            flag_set.string(name, str(default or ""), help_text)
+    flag_set.string("kubeconfig", "", "kubeconfig for the apiserver; written after TLS bootstrapping")
+    flag_set.string("hostname-override", "", "the node's name (default: the host's name)")
+    flag_set.mapping("node-labels", {}, "labels to register the node with")
+    flag_set.strings("register-with-taints", (), "key=value:effect taints to register the node with")
+    flag_set.boolean("register-schedulable", True, "register the node as schedulable")
+    flag_set.choice("authorization-mode", "Webhook", ("Webhook",), "authorize with SubjectAccessReview")
     # Hosts may have swap, both versions of cgroups work, and the kubelet manages them itself.
-    component_flags.declare(known, "fail-swap-on fail-cgroupv1", "cgroup-driver")
-    config_file.declare(known, CONFIGURATION)
-    known.string("root-dir", "/var/lib/kubelet", "directory for kubelet files: volumes, plugins, pods")
-    which = "whether containers may use the host's swap, in proportion to the memory that they request"
-    known.choice("memory-swap-behavior", "NoSwap", ("NoSwap", "LimitedSwap"), which)
-    known.string("cgroup-root", "", "parent of the kubepods cgroup")
-    known.boolean("serialize-image-pulls", True, "pull one image at a time")
-    which = "when to verify a pod's pull credentials for images that are already on the node"
+    component_flags.add_flags(flag_set, "fail-swap-on fail-cgroupv1", "cgroup-driver")
+    config_file.add_flags(flag_set, CONFIG_SCHEMA)
+    flag_set.string("root-dir", "/var/lib/kubelet", "directory for kubelet files: volumes, plugins, pods")
+    choice_help = "whether containers may use the host's swap, in proportion to the memory that they request"
+    flag_set.choice("memory-swap-behavior", "NoSwap", ("NoSwap", "LimitedSwap"), choice_help)
+    flag_set.string("cgroup-root", "", "parent of the kubepods cgroup")
+    flag_set.boolean("serialize-image-pulls", True, "pull one image at a time")
+    choice_help = "when to verify a pod's pull credentials for images that are already on the node"
     policy = NEVER_PRELOADED, POLICIES
-    known.choice("image-pull-credentials-verification-policy", *policy, which)
-    about = "CredentialProviderConfig file for image credential provider plugins, or a directory of them"
-    known.string("image-credential-provider-config", "", about)
-    known.string("image-credential-provider-bin-dir", "", "directory of credential provider plugin binaries")
-    allowed = "images (NAME or PREFIX/*) exempt from verification under NeverVerifyAllowlistedImages"
-    known.strings("preloaded-images-verification-allowlist", (), allowed)
-    about = "how strictly the CPUs and devices of a container are aligned to NUMA nodes"
-    known.choice("topology-manager-policy", "none", numa.POLICIES, about)
-    known.choice("cpu-manager-policy", "none", ("none", "static"), "`static` gives containers exclusive CPUs")
-    about = "CPUs reserved for the system; overrides cpu in --system-reserved"
-    known.add(Flag("reserved-cpus", (), about, "0-1,8", cpu_manager.parse_cpuset))
-    known.choice("topology-manager-scope", "container", ("container", "pod"), "granularity of NUMA alignment")
-    known.mapping("topology-manager-policy-options", {}, f"{numa.CLOSEST}=true, {numa.MAX_NODES_OPTION}=N")
-    _limits(known)
-    about = "total time for pods to terminate in a graceful node shutdown, 0s to disable"
-    known.duration("shutdown-grace-period", 0.0, about)
-    known.duration("shutdown-grace-period-critical-pods", 0.0, "part of that period reserved for critical pods")
-    about = "shutdown grace seconds by minimum pod priority, instead of the two periods: 0=60,100000=10"
-    known.mapping("shutdown-grace-period-by-pod-priority", {}, about)
-    return known
+    flag_set.choice("image-pull-credentials-verification-policy", *policy, choice_help)
+    help_text = "CredentialProviderConfig file for image credential provider plugins, or a directory of them"
+    flag_set.string("image-credential-provider-config", "", help_text)
+    flag_set.string("image-credential-provider-bin-dir", "", "directory of credential provider plugin binaries")
+    allowlist_help = "images (NAME or PREFIX/*) exempt from verification under NeverVerifyAllowlistedImages"
+    flag_set.strings("preloaded-images-verification-allowlist", (), allowlist_help)
+    help_text = "how strictly the CPUs and devices of a container are aligned to NUMA nodes"
+    flag_set.choice("topology-manager-policy", "none", numa.POLICIES, help_text)
+    flag_set.choice("cpu-manager-policy", "none", ("none", "static"), "`static` gives containers exclusive CPUs")
+    help_text = "CPUs reserved for the system; overrides cpu in --system-reserved"
+    flag_set.add(Flag("reserved-cpus", (), help_text, "0-1,8", cpu_manager.parse_cpuset))
+    flag_set.choice("topology-manager-scope", "container", ("container", "pod"), "granularity of NUMA alignment")
+    flag_set.mapping("topology-manager-policy-options", {}, f"{numa.CLOSEST_OPTION}=true, {numa.MAX_NODES_OPTION}=N")
+    _declare_resource_flags(flag_set)
+    help_text = "total time for pods to terminate in a graceful node shutdown, 0s to disable"
+    flag_set.duration("shutdown-grace-period", 0.0, help_text)
+    flag_set.duration("shutdown-grace-period-critical-pods", 0.0, "part of that period reserved for critical pods")
+    help_text = "shutdown grace seconds by minimum pod priority, instead of the two periods: 0=60,100000=10"
+    flag_set.mapping("shutdown-grace-period-by-pod-priority", {}, help_text)
+    return flag_set
 
 
-def _limits(known: FlagSet) -> None:
+def _declare_resource_flags(flag_set: FlagSet) -> None:
     _, host_pids = process_count()
-    known.integer("pod-max-pids", min(POD_MAX_PIDS, host_pids // 2), "PID limit of a pod, -1 for none")
-    known.add(Flag("container-log-max-size", 10 << 20, "size at which a log file is rotated", "10Mi", whole))
-    known.mapping("system-reserved", {}, "resources reserved for the system, e.g. cpu=200m,memory=150M")
-    known.mapping("kube-reserved", {}, "resources reserved for Kubernetes components")
-    known.string("eviction-hard", EVICTION_HARD, "thresholds that trigger immediate pod eviction")
-    known.string("eviction-soft", "", "eviction thresholds with a grace period, e.g. nodefs.available<15%")
-    known.mapping("eviction-soft-grace-period", {}, "grace periods of soft thresholds, e.g. nodefs.available=2m")
-    known.integer("eviction-max-pod-grace-period", 0, "maximum pod grace period for soft eviction, in seconds", 0)
-    beyond = "minimum amount to reclaim beyond an eviction threshold, e.g. nodefs.available=1Gi"
-    known.string("eviction-minimum-reclaim", "", beyond)
-    known.duration("eviction-pressure-transition-period", 300.0, "delay before a pressure condition is cleared")
+    flag_set.integer("pod-max-pids", min(POD_MAX_PIDS, host_pids // 2), "PID limit of a pod, -1 for none")
+    flag_set.add(Flag("container-log-max-size", 10 << 20, "size at which a log file is rotated", "10Mi", int_value))
+    flag_set.mapping("system-reserved", {}, "resources reserved for the system, e.g. cpu=200m,memory=150M")
+    flag_set.mapping("kube-reserved", {}, "resources reserved for Kubernetes components")
+    flag_set.string("eviction-hard", EVICTION_HARD, "thresholds that trigger immediate pod eviction")
+    flag_set.string("eviction-soft", "", "eviction thresholds with a grace period, e.g. nodefs.available<15%")
+    flag_set.mapping("eviction-soft-grace-period", {}, "grace periods of soft thresholds, e.g. nodefs.available=2m")
+    flag_set.integer("eviction-max-pod-grace-period", 0, "maximum pod grace period for soft eviction, in seconds", 0)
+    reclaim_help = "minimum amount to reclaim beyond an eviction threshold, e.g. nodefs.available=1Gi"
+    flag_set.string("eviction-minimum-reclaim", "", reclaim_help)
+    flag_set.duration("eviction-pressure-transition-period", 300.0, "delay before a pressure condition is cleared")
 
 
 def from_flags(values: Values, hostname: str) -> KubeletSettings:
@@ -194,29 +194,32 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
     if values["protect-kernel-defaults"]:
         kernel_defaults.check()
     parent = values["cgroup-root"].strip("/")
-    chosen = {**values, "cgroup-root": f"{parent}/kubepods" if parent else "kubepods"}
-    if not values.given("cert-dir"):
-        chosen["cert-dir"] = f"{values['root-dir']}/pki"
-    same: dict[str, Any] = {}
-    for one in fields(KubeletSettings):
-        value = chosen.get(one.name.replace("_", "-"))
-        if value is None or (value == "" and one.type == Path | None):
+    effective = {**values, "cgroup-root": f"{parent}/kubepods" if parent else "kubepods"}
+    if not values.is_set("cert-dir"):
+        effective["cert-dir"] = f"{values['root-dir']}/pki"
+    direct_settings: dict[str, Any] = {}
+    for setting in fields(KubeletSettings):
+        value = effective.get(setting.name.replace("_", "-"))
+        if value is None or (value == "" and setting.type == Path | None):
             continue
-        same[one.name] = Path(value) if one.type in (Path, Path | None) else value
-    hard, gates = parse_hard(values["eviction-hard"]), values["feature-gates"]
-    soft, graces = values["eviction-soft"], values["eviction-soft-grace-period"]
-    reserved = _sum(values["system-reserved"], values["kube-reserved"])
+        direct_settings[setting.name] = Path(value) if setting.type in (Path, Path | None) else value
+    hard = parse_hard(values["eviction-hard"])
+    gates = values["feature-gates"]
+    soft, soft_grace_periods = values["eviction-soft"], values["eviction-soft-grace-period"]
+    reserved = _sum_reserved(values["system-reserved"], values["kube-reserved"])
     if values["reserved-cpus"]:
         reserved["cpu"] = str(len(set(values["reserved-cpus"])))
     return KubeletSettings(
-        **same,
+        **direct_settings,
         hostname=(values["hostname-override"] or hostname).strip().lower(),
         taints=parse_taints(values["register-with-taints"]),
         unschedulable=not values["register-schedulable"],
         root=Path(values["root-dir"]),
-        handshakes=component_flags.handshakes(values),
+        tls_options=component_flags.tls_options(values),
         pod_pids_limit=values["pod-max-pids"] if values["pod-max-pids"] > 0 else None,
-        restart_delays=(1.0, 60.0) if gates.get("ReduceDefaultCrashLoopBackOffDecay") else (INITIAL, MAXIMUM),
+        restart_delays=(1.0, 60.0)
+        if gates.get("ReduceDefaultCrashLoopBackOffDecay")
+        else (INITIAL_BACKOFF, MAX_BACKOFF),
         image_verification=VerificationPolicy(
             values["image-pull-credentials-verification-policy"],
             tuple(values["preloaded-images-verification-allowlist"]),
@@ -228,9 +231,9 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
         reserved=reserved,
         evictions=EvictionSettings(
             hard=hard,
-            thresholds=thresholds(hard, soft, graces, values["eviction-minimum-reclaim"]),
+            thresholds=parse_thresholds(hard, soft, soft_grace_periods, values["eviction-minimum-reclaim"]),
             max_grace=values["eviction-max-pod-grace-period"],
-            lasting=values["eviction-pressure-transition-period"],
+            pressure_transition_period=values["eviction-pressure-transition-period"],
         ),
         topology=numa.from_flags(
             values["topology-manager-policy"],
@@ -246,11 +249,11 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
     )
 
 
-def _sum(*tables: Mapping[str, Any]) -> dict[str, str]:
+def _sum_reserved(*resource_lists: Mapping[str, Any]) -> dict[str, str]:
     total: dict[str, Quantity] = {}
-    for table in tables:
+    for resource_list in resource_lists:
         try:
-            add(total, amounts(table))
+            add_resources(total, parse_resource_list(resource_list))
         except ValueError as error:
             raise ValueError(f"--system-reserved, --kube-reserved: {error}") from None
     return {name: str(amount) for name, amount in total.items()}
@@ -258,7 +261,7 @@ def _sum(*tables: Mapping[str, Any]) -> dict[str, str]:
 
 def parse_taints(texts: Sequence[str]) -> tuple[dict[str, str], ...]:
     """Parses `key=value:effect`, the form of kubectl taint."""
-    out = []
+    taints = []
     for text in texts:
         pair, colon, effect = text.rpartition(":")
         key, _, value = pair.partition("=")
@@ -267,5 +270,5 @@ def parse_taints(texts: Sequence[str]) -> tuple[dict[str, str], ...]:
         taint = {"key": key, "effect": effect}
         if value:
             taint["value"] = value
-        out.append(taint)
-    return tuple(out)
+        taints.append(taint)
+    return tuple(taints)

@@ -19,10 +19,10 @@ from kubeclient.rest import RestClient
 from kubelet.containers.config import recover_pod
 from kubelet.containers.resources import SYSTEM_CRITICAL_PRIORITY
 from kubelet.cri.client import CriClient, CriError
-from kubelet.cri.runtime_status import observe_pod
+from kubelet.cri.runtime_status import get_runtime_pod
 from kubelet.events import WARNING
 from kubelet.pod import Pod, from_object
-from kubelet.runtime_state import State
+from kubelet.runtime_state import ContainerState
 from kubelet.sync.plan import should_restart
 from kubelet.sync.stop import PodStopper, grace_period
 
@@ -31,14 +31,19 @@ PROGRESS_SECONDS = 10.0
 
 
 async def run(
-    endpoint: str, kubeconfig: Path, node: str, max_grace: int | None, clock: Clock, say: Callable[[str], None]
+    endpoint: str,
+    kubeconfig: Path,
+    node: str,
+    max_grace: int | None,
+    clock: Clock,
+    report_progress: Callable[[str], None],
 ) -> bool:
     """Returns whether all pods were stopped. `max_grace` caps each pod's grace period, in seconds."""
     runtime = CriClient(Http2Channel(endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES))
     try:
-        return await NodeStopper(runtime, max_grace, clock, say).stop(await _pods_in_api(kubeconfig, node))
+        return await NodeStopper(runtime, max_grace, clock, report_progress).stop(await _pods_in_api(kubeconfig, node))
     except CriError as failure:
-        say(f"cannot list pods from the container runtime: {failure}")
+        report_progress(f"cannot list pods from the container runtime: {failure}")
         return False
     finally:
         await runtime.close()
@@ -48,32 +53,37 @@ async def _pods_in_api(kubeconfig: Path, node: str) -> list[Pod]:
     """Returns the node's pods if the API responds. Containers of earlier versions do not carry their preStop hooks."""
     with suppress(*failures(KubeConfigError, TimeoutError)):
         async with RestClient(KubeConfig.load(kubeconfig), "kubelet") as client, asyncio.timeout(API_TIMEOUT_SECONDS):
-            listed = await client.get(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}&resourceVersion=0")
-            return [from_object(pod) for pod in listed["items"]]
+            pod_list = await client.get(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}&resourceVersion=0")
+            return [from_object(pod) for pod in pod_list["items"]]
     return []
 
 
 class NodeStopper:
-    def __init__(self, runtime: CriClient, max_grace: int | None, clock: Clock, say: Callable[[str], None]) -> None:
-        self._runtime, self._max_grace, self._clock, self._say = runtime, max_grace, clock, say
+    def __init__(
+        self, runtime: CriClient, max_grace: int | None, clock: Clock, report_progress: Callable[[str], None]
+    ) -> None:
+        self._runtime = runtime
+        self._max_grace = max_grace
+        self._clock = clock
+        self._report_progress = report_progress
         self._stopper = PodStopper(runtime, self, clock)
         #: The pods being stopped: a description by UID.
         self._pending: dict[str, str] = {}
         self._all_stopped = True
 
-    def event(self, reference: dict[str, Any], kind: str, reason: str, message: str) -> None:
+    def event(self, reference: dict[str, Any], event_type: str, reason: str, message: str) -> None:
         """Prints the PodStopper's warnings, which a running kubelet would record as Events."""
-        if kind == WARNING:
-            self._say(f"pod {reference['namespace']}/{reference['name']}: {reason}: {message}")
+        if event_type == WARNING:
+            self._report_progress(f"pod {reference['namespace']}/{reference['name']}: {reason}: {message}")
 
-    async def stop(self, known: list[Pod]) -> bool:
+    async def stop(self, api_pods: list[Pod]) -> bool:
         """Stops regular pods, then critical ones, such as storage drivers. Raises `CriError` if listing fails."""
-        found = [recover_pod(sandbox.labels, {}) for sandbox in await self._runtime.list_sandboxes()]
-        found += [recover_pod(item.labels, item.annotations) for item in await self._runtime.list_containers()]
-        pods = {pod.uid: pod for pod in found if pod.uid}
-        pods |= {pod.uid: pod for pod in known if pod.uid in pods}
+        recovered = [recover_pod(sandbox.labels, {}) for sandbox in await self._runtime.list_sandboxes()]
+        recovered += [recover_pod(item.labels, item.annotations) for item in await self._runtime.list_containers()]
+        pods = {pod.uid: pod for pod in recovered if pod.uid}
+        pods |= {pod.uid: pod for pod in api_pods if pod.uid in pods}
         if pods:
-            self._say("stopping 1 pod" if len(pods) == 1 else f"stopping {len(pods)} pods")
+            self._report_progress("stopping 1 pod" if len(pods) == 1 else f"stopping {len(pods)} pods")
         for critical in (False, True):
             group = [pod for pod in pods.values() if ((pod.spec.priority or 0) >= SYSTEM_CRITICAL_PRIORITY) == critical]
             await first_of(asyncio.gather(*map(self._stop_pod, group)), self._show_progress())
@@ -83,27 +93,34 @@ class NodeStopper:
         while True:
             await self._clock.sleep(PROGRESS_SECONDS)
             names = list(self._pending.values())
-            self._say(f"waiting for {', '.join(names[:3])}" + (f" and {len(names) - 3} more" if names[3:] else ""))
+            self._report_progress(
+                f"waiting for {', '.join(names[:3])}" + (f" and {len(names) - 3} more" if names[3:] else "")
+            )
 
     async def _stop_pod(self, pod: Pod) -> None:
-        name, grace = f"{pod.metadata.namespace}/{pod.metadata.name}", grace_period(pod, None)
+        name = f"{pod.metadata.namespace}/{pod.metadata.name}"
+        grace = grace_period(pod, None)
         if self._max_grace is not None:
             grace = min(grace, self._max_grace)
         self._pending[pod.uid] = f"{name} (grace period {grace} s)"
         try:
-            seen = await observe_pod(self._runtime, pod.uid)
-            await self._stopper.stop_pod(pod, seen, grace)
-            await self._discard_false_successes(pod, {container.id for container in seen.running})
+            runtime_pod = await get_runtime_pod(self._runtime, pod.uid)
+            await self._stopper.stop_pod(pod, runtime_pod, grace)
+            await self._discard_false_successes(pod, {container.id for container in runtime_pod.running})
         except CriError as failure:
-            self._say(f"pod {name} could not be stopped: {failure}")
+            self._report_progress(f"pod {name} could not be stopped: {failure}")
             self._all_stopped = False
         finally:
             del self._pending[pod.uid]
 
     async def _discard_false_successes(self, pod: Pod, interrupted: set[str]) -> None:
         """Removes interrupted containers whose exit code 0 would complete a Job. They then count as failed."""
-        for seen in (await observe_pod(self._runtime, pod.uid)).containers:
-            container = pod.container(seen.name)
-            succeeded = seen.id in interrupted and seen.state is State.EXITED and seen.exit_code == 0
+        for runtime_container in (await get_runtime_pod(self._runtime, pod.uid)).containers:
+            container = pod.container(runtime_container.name)
+            succeeded = (
+                runtime_container.id in interrupted
+                and runtime_container.state is ContainerState.EXITED
+                and runtime_container.exit_code == 0
+            )
             if succeeded and container is not None and not should_restart(pod, container, 0):
-                await self._runtime.remove_container(seen.id)
+                await self._runtime.remove_container(runtime_container.id)

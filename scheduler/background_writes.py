@@ -16,9 +16,9 @@ from scheduler.views import Pod
 log = logging.getLogger(__name__)
 
 #: The most concurrent condition writes, each on its own connection. Bindings matter more and have a higher limit.
-MAX_REPORTING = 8
+MAX_CONCURRENT_WRITES = 8
 #: The most concurrent preemptions, and the most concurrent victim deletions of each.
-MAX_PREEMPTING, MAX_VICTIMS = 32, 4
+MAX_CONCURRENT_PREEMPTIONS, MAX_CONCURRENT_DELETIONS = 32, 4
 
 
 class PodConditionWriter:
@@ -26,38 +26,38 @@ class PodConditionWriter:
     backlog.
     """
 
-    def __init__(self, cluster: SchedulerClient, clock: Clock) -> None:
-        self._cluster = cluster
+    def __init__(self, client: SchedulerClient, clock: Clock) -> None:
+        self._client = client
         self._clock = clock
-        self._waiting: dict[str, tuple[Pod, str, str]] = {}
+        self._pending: dict[str, tuple[Pod, str, str]] = {}
         #: UIDs of the pods whose conditions are being written.
-        self._writing: set[str] = set()
+        self._in_flight: set[str] = set()
 
     def put(self, pod: Pod, message: str, reason: str = "Unschedulable") -> None:
-        self._waiting[pod.metadata.uid] = pod, message, reason
-        self._start()
+        self._pending[pod.metadata.uid] = pod, message, reason
+        self._dispatch()
 
     def drop(self, uid: str) -> None:
         """Discards the queued update of a pod that no longer needs scheduling."""
-        self._waiting.pop(uid, None)
+        self._pending.pop(uid, None)
 
-    def _start(self) -> None:
-        while len(self._writing) < MAX_REPORTING:
-            uid = next((uid for uid in self._waiting if uid not in self._writing), None)
+    def _dispatch(self) -> None:
+        while len(self._in_flight) < MAX_CONCURRENT_WRITES:
+            uid = next((uid for uid in self._pending if uid not in self._in_flight), None)
             if uid is None:
                 return
-            pod, message, reason = self._waiting.pop(uid)
-            self._writing.add(uid)
+            pod, message, reason = self._pending.pop(uid)
+            self._in_flight.add(uid)
             spawn(self._write(pod, message, reason), f"report {pod.key}")
 
     async def _write(self, pod: Pod, message: str, reason: str) -> None:
         try:
-            await self._cluster.mark_unschedulable(pod, message, self._clock.now(), reason)
+            await self._client.mark_unschedulable(pod, message, self._clock.now(), reason)
         except failures() as error:
             log.debug("failed to update the PodScheduled condition of %s: %s", pod.key, error)
         finally:
-            self._writing.discard(pod.metadata.uid)
-            self._start()
+            self._in_flight.discard(pod.metadata.uid)
+            self._dispatch()
 
 
 class PreemptionExecutor:
@@ -68,41 +68,47 @@ class PreemptionExecutor:
     """
 
     def __init__(
-        self, cluster: SchedulerClient, clock: Clock, nominated: dict[str, Nomination], failed: Callable[[], None]
+        self, client: SchedulerClient, clock: Clock, nominated: dict[str, Nomination], on_failure: Callable[[], None]
     ) -> None:
-        self._cluster = cluster
+        self._client = client
         self._clock = clock
         self._nominated = nominated
-        self._failed = failed
-        self._slots = asyncio.Semaphore(MAX_PREEMPTING)
+        self._on_failure = on_failure
+        self._semaphore = asyncio.Semaphore(MAX_CONCURRENT_PREEMPTIONS)
 
-    def put(self, pod: Pod, chosen: Preemption | None, losers: Sequence[Pod]) -> None:
+    def submit(self, pod: Pod, preemption: Preemption | None, displaced: Sequence[Pod]) -> None:
         """In the background, clears the nominations of `displaced`, and deletes the victims if `pod` is still
         nominated.
         """
         nomination = self._nominated.get(pod.metadata.uid)
-        spawn(self._make_room(pod, nomination, chosen, losers), f"preempt for {pod.key}")
+        spawn(self._preempt(pod, nomination, preemption, displaced), f"preempt for {pod.key}")
 
-    async def _make_room(
-        self, pod: Pod, nomination: Nomination | None, chosen: Preemption | None, losers: Sequence[Pod]
+    async def _preempt(
+        self, pod: Pod, nomination: Nomination | None, preemption: Preemption | None, displaced: Sequence[Pod]
     ) -> None:
         uid = pod.metadata.uid
-        async with self._slots:
+        async with self._semaphore:
             try:
-                for other in losers:
+                for other in displaced:
                     if other.metadata.uid not in self._nominated:  # it may have found another node since
                         with tolerate(404, 409):  # it is gone, or another pod has its name
-                            await self._cluster.nominate(other, "")
-                if chosen is not None and self._nominated.get(uid) is nomination:
-                    await self._cluster.nominate(pod, chosen.node)
-                    await for_each(chosen.victims, lambda one: self._evict(one.pod, pod, chosen.node), MAX_VICTIMS)
+                            await self._client.nominate(other, "")
+                if preemption is not None and self._nominated.get(uid) is nomination:
+                    await self._client.nominate(pod, preemption.node)
+                    await for_each(
+                        preemption.victims,
+                        lambda victim: self._evict(victim.pod, pod, preemption.node),
+                        MAX_CONCURRENT_DELETIONS,
+                    )
             except failures() as error:
                 log.debug("preemption failed for %s: %s", pod.key, error)
                 if nomination is not None and self._nominated.get(uid) is nomination:
                     del self._nominated[uid]  # perhaps no victim was deleted: start anew
-                    self._failed()
+                    self._on_failure()
 
-    async def _evict(self, victim: Pod, by: Pod, node: str) -> None:
+    async def _evict(self, victim: Pod, preemptor: Pod, node: str) -> None:
         with tolerate(404):  # already deleted
-            await self._cluster.evict(victim, by, self._clock.now())
-            self._cluster.event(victim, "Normal", "Preempted", f"Preempted by pod {by.metadata.uid} on node {node}", by)
+            await self._client.evict(victim, preemptor, self._clock.now())
+            self._client.event(
+                victim, "Normal", "Preempted", f"Preempted by pod {preemptor.metadata.uid} on node {node}", preemptor
+            )

@@ -32,37 +32,38 @@ class Cache:
     table: NodeTable = field(default_factory=NodeTable)
     placed: dict[str, tuple[str, PodInfo]] = field(default_factory=dict)  # pod uid -> (node name, pod)
     assumed: set[str] = field(default_factory=set)  # uids whose binding the watch has not shown yet
-    on_node: dict[str, dict[str, PodInfo]] = field(default_factory=dict)  # node -> uid -> pod; also unknown nodes
+    pods_by_node: dict[str, dict[str, PodInfo]] = field(default_factory=dict)  # node -> uid -> pod; also unknown nodes
     nominated: dict[str, Nomination] = field(default_factory=dict)  # by the uid of a pod that has no node yet
-    users: Counter[str] = field(default_factory=Counter)  # claim key -> how many placed pods use it
-    claims_on: Counter[str] = field(default_factory=Counter)  # node name -> how many claims its pods name
-    tallies: PodCounts = field(init=False)
-    _labelled: dict[tuple[str, str], set[str]] = field(default_factory=dict)  # label -> uids of placed pods
-    _expected: list[Nomination] = field(default_factory=list)  # added by `with_nominated_pods`
+    pvc_ref_counts: Counter[str] = field(default_factory=Counter)  # claim key -> how many placed pods use it
+    pvcs_by_node: Counter[str] = field(default_factory=Counter)  # node name -> how many claims its pods name
+    pod_counts: PodCounts = field(init=False)
+    _uids_by_label: dict[tuple[str, str], set[str]] = field(default_factory=dict)  # label -> uids of placed pods
+    _active_nominations: list[Nomination] = field(default_factory=list)  # added by `with_nominated_pods`
 
     def __post_init__(self) -> None:
-        self.tallies = PodCounts(self.table, self._candidates)
+        self.pod_counts = PodCounts(self.table, self._candidates)
 
-    def _candidates(self, question: PodQuery) -> Iterator[tuple[str, PodInfo]]:
+    def _candidates(self, query: PodQuery) -> Iterator[tuple[str, PodInfo]]:
         """Returns only the pods with the query's rarest label, since each new ReplicaSet brings a new query."""
-        fewest = min([self.placed, *(self._labelled.get(label, ()) for label in question.labels.items())], key=len)
-        return map(self.placed.__getitem__, fewest)
+        uids = min([self.placed, *(self._uids_by_label.get(label, ()) for label in query.labels.items())], key=len)
+        return map(self.placed.__getitem__, uids)
 
     def set_node(self, node: Node) -> None:
         name = node.metadata.name
-        known, size = name in self.table.rows, self.table.size
+        known = name in self.table.rows
+        size = self.table.size
         self.table.set_node(node)
         if self.table.size > size:
-            self.tallies.grow(self.table.size - size)
+            self.pod_counts.grow(self.table.size - size)
         if not known:
             # The watches are independent, so pods may arrive before their node.
-            for pod in self.on_node.get(name, {}).values():
-                self._count(name, pod, 1)
+            for pod in self.pods_by_node.get(name, {}).values():
+                self._update_usage(name, pod, 1)
 
     def remove_node(self, name: str) -> None:
         if name in self.table.rows:
-            for pod in self.on_node.get(name, {}).values():
-                self._count(name, pod, -1)
+            for pod in self.pods_by_node.get(name, {}).values():
+                self._update_usage(name, pod, -1)
             self.table.remove_node(name)
 
     def set_pod(self, pod: PodInfo) -> bool:
@@ -70,57 +71,62 @@ class Cache:
         node = pod.pod.spec.nodeName
         assert node, f"{pod.key} is not bound"
         self.assumed.discard(pod.uid)
-        before = self.placed.get(pod.uid)
+        previous = self.placed.get(pod.uid)
         if pod.pod.is_terminal:
             self.remove_pod(pod.uid)
-            return before is not None
-        if before is not None and before[0] == node and _counted(before[1]) == _counted(pod):
+            return previous is not None
+        if previous is not None and previous[0] == node and _accounted_fields(previous[1]) == _accounted_fields(pod):
             self.placed[pod.uid] = node, pod  # most changes only concern its status
-            self.on_node[node][pod.uid] = pod
+            self.pods_by_node[node][pod.uid] = pod
             return False
         self.remove_pod(pod.uid)
-        self._place(node, pod)
+        self._add_pod(node, pod)
         return True
 
     def assume(self, pod: PodInfo, node: str) -> None:
         assert pod.uid not in self.placed, f"{pod.key} is placed already"
-        self._place(node, pod)
+        self._add_pod(node, pod)
         self.assumed.add(pod.uid)
 
     @contextmanager
-    def nominated_counted(self, pod: PodInfo) -> Iterator[None]:
+    def with_nominated_pods(self, pod: PodInfo) -> Iterator[None]:
         """While `pod` is decided, counts other nominated pods of at least its priority on their nodes."""
-        others = (one for uid, one in self.nominated.items() if uid != pod.uid and uid not in self.placed)
-        self._expected = [one for one in others if one.pod.priority >= pod.priority]
-        for one in self._expected:
-            self._place(one.node, one.pod)
+        others = (nomination for uid, nomination in self.nominated.items() if uid != pod.uid and uid not in self.placed)
+        self._active_nominations = [nomination for nomination in others if nomination.pod.priority >= pod.priority]
+        for nomination in self._active_nominations:
+            self._add_pod(nomination.node, nomination.pod)
         try:
             yield
         finally:
-            while self._expected:
-                self.remove_pod(self._expected.pop().pod.uid)
+            while self._active_nominations:
+                self.remove_pod(self._active_nominations.pop().pod.uid)
 
-    def counts(self, question: PodQuery) -> list[Ints]:
+    def count_matching(self, query: PodQuery) -> list[Ints]:
         """Returns per-node counts of matching pods.
 
         If nominated pods match, a second array excludes them, since they may never be bound.
         """
-        counts, rows = self.tallies.ask(question), self.table.rows
-        expected = [rows[one.node] for one in self._expected if one.node in rows and question.matches(one.pod)]
-        if not expected:
+        counts = self.pod_counts.get_counts(query)
+        rows = self.table.rows
+        nominated_rows = [
+            rows[nomination.node]
+            for nomination in self._active_nominations
+            if nomination.node in rows and query.matches(nomination.pod)
+        ]
+        if not nominated_rows:
             return [counts]
-        certain = counts.copy()
-        for row in expected:
-            certain[row] -= 1
-        return [counts, certain]
+        without_nominated = counts.copy()
+        for row in nominated_rows:
+            without_nominated[row] -= 1
+        return [counts, without_nominated]
 
-    def used_below(self, priority: int, resource: str) -> Ints:
+    def requested_below_priority(self, priority: int, resource: str) -> Ints:
         """Returns per node the total request of pods below `priority`; for the resource "pods", their number."""
 
         def amount(pod: PodInfo) -> int:
             return pod.priority < priority and (resource == "pods" or pod.requests.get(resource, 0))
 
-        return self.tallies.ask(PodQuery(("below", priority, resource), {}, amount))
+        return self.pod_counts.get_counts(PodQuery(("below", priority, resource), {}, amount))
 
     def forget(self, uid: str) -> None:
         """Removes an assumed pod; does nothing if the watch has confirmed it meanwhile."""
@@ -129,47 +135,53 @@ class Cache:
 
     def remove_pod(self, uid: str) -> None:
         self.assumed.discard(uid)
-        gone = self.placed.pop(uid, None)
-        if gone is None:
+        entry = self.placed.pop(uid, None)
+        if entry is None:
             return
-        node, pod = gone
+        node, pod = entry
         for label in pod.pod.metadata.labels.items():
-            self._labelled[label].remove(uid)
-            if not self._labelled[label]:
-                del self._labelled[label]
-        group = self.on_node[node]
-        del group[uid]
-        if not group:
-            del self.on_node[node]
-        self._count(node, pod, -1)
+            self._uids_by_label[label].remove(uid)
+            if not self._uids_by_label[label]:
+                del self._uids_by_label[label]
+        node_pods = self.pods_by_node[node]
+        del node_pods[uid]
+        if not node_pods:
+            del self.pods_by_node[node]
+        self._update_usage(node, pod, -1)
         self._count_claims(node, pod, -1)
 
-    def _place(self, node: str, pod: PodInfo) -> None:
+    def _add_pod(self, node: str, pod: PodInfo) -> None:
         for label in pod.pod.metadata.labels.items():
-            self._labelled.setdefault(label, set()).add(pod.uid)
+            self._uids_by_label.setdefault(label, set()).add(pod.uid)
         self.placed[pod.uid] = (node, pod)
-        self.on_node.setdefault(node, {})[pod.uid] = pod
-        self._count(node, pod, 1)
+        self.pods_by_node.setdefault(node, {})[pod.uid] = pod
+        self._update_usage(node, pod, 1)
         self._count_claims(node, pod, 1)
 
     def _count_claims(self, node: str, pod: PodInfo, sign: int) -> None:
-        for claim in pod.claims:
-            for counts, key in ((self.users, claim), (self.claims_on, node)):
+        for claim in pod.pvc_keys:
+            for counts, key in ((self.pvc_ref_counts, claim), (self.pvcs_by_node, node)):
                 counts[key] += sign
                 if not counts[key]:
                     del counts[key]
 
-    def _count(self, node: str, pod: PodInfo, sign: int) -> None:
+    def _update_usage(self, node: str, pod: PodInfo, sign: int) -> None:
         row = self.table.rows.get(node)
         if row is not None:
-            self.table.use(row, pod.requests, pod.weighed, pod.host_ports, sign)
-            self.tallies.count(row, pod, sign)
+            self.table.add_usage(row, pod.requests, pod.non_zero_requests, pod.host_ports, sign)
+            self.pod_counts.update(row, pod, sign)
 
 
-def _counted(pod: PodInfo) -> tuple[object, ...]:
+def _accounted_fields(pod: PodInfo) -> tuple[object, ...]:
     """Returns the mutable fields of a placed pod that the node table and the pod counts depend on."""
-    meta, spec = pod.pod.metadata, pod.pod.spec
+    meta = pod.pod.metadata
+    spec = pod.pod.spec
     # During an in-place resize, the resources in the status count too. Other pods skip summing their requests.
     is_resized = spec.resources is not None or pod.pod.status.containerStatuses
-    room = spec.containers, spec.initContainers, spec.resources, spec.overhead
-    return room, (pod.requests, pod.weighed) if is_resized else None, meta.labels, meta.deletionTimestamp is None
+    resource_fields = spec.containers, spec.initContainers, spec.resources, spec.overhead
+    return (
+        resource_fields,
+        (pod.requests, pod.non_zero_requests) if is_resized else None,
+        meta.labels,
+        meta.deletionTimestamp is None,
+    )

@@ -29,21 +29,24 @@ class SelectorOwner(Struct, frozen=True):
 
 class DefaultSelectors:
     def __init__(self, informers: InformerFactory) -> None:
-        self._services = informers.of("/api/v1/services", SelectorOwner)
-        self._replication = informers.of("/api/v1/replicationcontrollers", SelectorOwner)
-        self._sets = [
-            informers.of(f"/apis/apps/v1/{plural}", SelectorOwner) for plural in ("replicasets", "statefulsets")
+        self._services = informers.informer_for("/api/v1/services", SelectorOwner)
+        self._replication_controllers = informers.informer_for("/api/v1/replicationcontrollers", SelectorOwner)
+        self._workloads = [
+            informers.informer_for(f"/apis/apps/v1/{plural}", SelectorOwner)
+            for plural in ("replicasets", "statefulsets")
         ]
-        for informer in (self._replication, *self._sets):
-            informer.add_index("uid", lambda one: [one.metadata.uid])
+        for informer in (self._replication_controllers, *self._workloads):
+            informer.add_index("uid", lambda obj: [obj.metadata.uid])
 
-    def of_pod(self, pod: PodInfo) -> LabelSelector:
+    def for_pod(self, pod: PodInfo) -> LabelSelector:
         """Returns the merged selector of the pod's Services and controller; empty if there are none."""
         meta = pod.pod.metadata
-        owner = next((one.uid for one in meta.ownerReferences if one.controller), "")
+        owner_uid = next((ref.uid for ref in meta.ownerReferences if ref.controller), "")
         labels: dict[str, str] = {}
-        for one in self._services.selecting(meta.namespace, meta.labels) + self._replication.indexed("uid", owner):
-            labels |= one.spec.selector
-        found = (one.spec.selector for informer in self._sets for one in informer.indexed("uid", owner))
-        own = convert(next(found, {}), LabelSelector)
-        return LabelSelector({**labels, **own.matchLabels}, own.matchExpressions)
+        for obj in self._services.selecting(meta.namespace, meta.labels) + self._replication_controllers.by_index(
+            "uid", owner_uid
+        ):
+            labels |= obj.spec.selector
+        selectors = (obj.spec.selector for informer in self._workloads for obj in informer.by_index("uid", owner_uid))
+        owner_selector = convert(next(selectors, {}), LabelSelector)
+        return LabelSelector({**labels, **owner_selector.matchLabels}, owner_selector.matchExpressions)

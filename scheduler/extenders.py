@@ -47,54 +47,60 @@ class ExtenderResult:
 
     name = "Extender"
 
-    def __init__(self, refused: Mapping[str, str], scores: Mapping[str, float]) -> None:
-        self._refused, self._scores = refused, scores
+    def __init__(self, rejected: Mapping[str, str], scores: Mapping[str, float]) -> None:
+        self._rejected = rejected
+        self._scores = scores
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         reasons: dict[str, Mask] = {}
-        for node in table.rows.keys() & self._refused:  # a node may have been deleted during the call
-            reasons.setdefault(self._refused[node], np.zeros(table.size, dtype=np.bool_))[table.rows[node]] = True
+        for node in table.rows.keys() & self._rejected:  # a node may have been deleted during the call
+            reasons.setdefault(self._rejected[node], np.zeros(table.size, dtype=np.bool_))[table.rows[node]] = True
         return FilterResult(reasons)
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores:
-        found = np.zeros(table.size)
+        scores = np.zeros(table.size)
         for node in table.rows.keys() & self._scores:
-            found[table.rows[node]] = self._scores[node]
-        return found
+            scores[table.rows[node]] = self._scores[node]
+        return scores
 
 
 class Extender:
     """The HTTP client for one configured extender. The constructor raises ValueError and KubeConfigError."""
 
     def __init__(self, config: Obj) -> None:
-        self.said = config
-        self._managed = {one["name"] for one in config["managedResources"]}
-        self._seconds = durations.parse_duration(config["httpTimeout"]) or 5.0
+        self.config = config
+        self._managed_resources = {resource["name"] for resource in config["managedResources"]}
+        self._timeout = durations.parse_duration(config["httpTimeout"]) or 5.0
         tls = config["tlsConfig"]
-        ca, certificate, key = (_pem(tls, name) for name in ("ca", "cert", "key"))
-        trusts_all = tls["insecure"] or (config["enableHTTPS"] and ca is None)
-        server = KubeConfig(config["urlPrefix"], ca, certificate, key, insecure=trusts_all)
+        ca, certificate, key = (_load_pem(tls, name) for name in ("ca", "cert", "key"))
+        insecure = tls["insecure"] or (config["enableHTTPS"] and ca is None)
+        server = KubeConfig(config["urlPrefix"], ca, certificate, key, insecure=insecure)
         self._client = RestClient(replace(server, tls_server_name=tls["serverName"]))
 
-    def is_for(self, pod: Pod, verb: str) -> bool:
-        amounts = [one.resources for one in (*pod.spec.containers, *pod.spec.initContainers)]
-        requested = {name for one in amounts for name in (*one.requests, *one.limits)}
-        return bool(self.said[verb]) and (not self._managed or not self._managed.isdisjoint(requested))
+    def is_interested(self, pod: Pod, verb: str) -> bool:
+        resources = [container.resources for container in (*pod.spec.containers, *pod.spec.initContainers)]
+        requested = {name for r in resources for name in (*r.requests, *r.limits)}
+        return bool(self.config[verb]) and (
+            not self._managed_resources or not self._managed_resources.isdisjoint(requested)
+        )
 
-    async def ask(self, verb: str, body: Obj, read: Callable[[Any], T]) -> T:
+    async def send(self, verb: str, body: Obj, parse: Callable[[Any], T]) -> T:
         """Calls the extender and passes its response, with lower-cased keys, to `parse`. Raises ExtenderError."""
-        action, head = self.said[verb], {"Content-Type": "application/json"}
-        url = f"{self.said['urlPrefix'].rstrip('/')}/{action}"
+        action = self.config[verb]
+        headers = {"Content-Type": "application/json"}
+        url = f"{self.config['urlPrefix'].rstrip('/')}/{action}"
         try:
-            async with asyncio.timeout(self._seconds):
+            async with asyncio.timeout(self._timeout):
                 content = msgspec.json.encode(body)
                 limit = MAX_RESPONSE_BYTES + 4 * len(content)
-                reply = await self._client.request("POST", f"/{action}", content=content, headers=head, max_bytes=limit)
+                reply = await self._client.request(
+                    "POST", f"/{action}", content=content, headers=headers, max_bytes=limit
+                )
             if (code := reply.status) == 200:
-                response = _lowered(json.loads(reply.content))
+                response = _lowercase_keys(json.loads(reply.content))
                 if isinstance(response, dict) and response.get("error"):
                     raise ExtenderError(response["error"])
-                return read(response)
+                return parse(response)
         except StatusError as error:
             code = error.code
         except ExtenderError:
@@ -113,7 +119,7 @@ class Extender:
         try:
             yield
         except ExtenderError as error:
-            if not self.said["ignorable"]:
+            if not self.config["ignorable"]:
                 raise
             log.info("skipping ignorable extender: %s", error)
 
@@ -121,101 +127,111 @@ class Extender:
 class Extenders:
     """All configured extenders, called in order."""
 
-    def __init__(self, cluster: SchedulerClient, every: Sequence[Extender]) -> None:
-        self._cluster, self._every = cluster, every
+    def __init__(self, client: SchedulerClient, extenders: Sequence[Extender]) -> None:
+        self._client = client
+        self._extenders = extenders
 
-    def concern(self, pod: PodInfo) -> bool:
-        return any(one.is_for(pod.pod, verb) for one in self._every for verb in ("filterVerb", "prioritizeVerb"))
+    def is_interested(self, pod: PodInfo) -> bool:
+        return any(
+            extender.is_interested(pod.pod, verb)
+            for extender in self._extenders
+            for verb in ("filterVerb", "prioritizeVerb")
+        )
 
-    async def judge(
+    async def filter_and_prioritize(
         self, pod: PodInfo, table: NodeTable, nodes: Sequence[str]
     ) -> tuple[ExtenderResult, ExtenderResult]:
         """Calls the filter and prioritize verbs. Returns the full result, and the part that preemption
         cannot change.
         """
-        whole, shown = await self._cluster.read(pod.pod.path), dict[str, Obj]()
-        if not all(one.said["nodeCacheCapable"] for one in self._every):
-            listed = await self._cluster.read("/api/v1/nodes?resourceVersion=0")
-            shown = {one["metadata"]["name"]: one for one in listed["items"]}
-        kept, failed, unresolvable = list(nodes), dict[str, str](), dict[str, str]()
+        full_pod, full_nodes = await self._client.read(pod.pod.path), dict[str, Obj]()
+        if not all(extender.config["nodeCacheCapable"] for extender in self._extenders):
+            node_list = await self._client.read("/api/v1/nodes?resourceVersion=0")
+            full_nodes = {item["metadata"]["name"]: item for item in node_list["items"]}
+        feasible = list(nodes)
+        failed = dict[str, str]()
+        unresolvable = dict[str, str]()
 
-        async def ask(one: Extender, verb: str, read: Callable[[Any], T]) -> T:
-            body: Obj = {"Pod": whole, "Nodes": None, "NodeNames": kept}
-            if not one.said["nodeCacheCapable"]:
-                items = [shown[name] for name in kept if name in shown]
+        async def call(extender: Extender, verb: str, parse: Callable[[Any], T]) -> T:
+            body: Obj = {"Pod": full_pod, "Nodes": None, "NodeNames": feasible}
+            if not extender.config["nodeCacheCapable"]:
+                items = [full_nodes[name] for name in feasible if name in full_nodes]
                 body |= {"Nodes": {"metadata": {}, "items": items}, "NodeNames": None}
-            return await one.ask(verb, body, read)
+            return await extender.send(verb, body, parse)
 
-        def passing(answer: Obj) -> list[str]:
-            names = answer.get("nodenames")
+        def parse_filter_result(response: Obj) -> list[str]:
+            names = response.get("nodenames")
             if names is None:
-                names = [node["metadata"]["name"] for node in answer.get("nodes", {}).get("items", ())]
-            if unknown := set(names).difference(kept):
+                names = [node["metadata"]["name"] for node in response.get("nodes", {}).get("items", ())]
+            if unknown := set(names).difference(feasible):
                 raise ExtenderError(f'extender returned the node "{min(unknown)}", which was not in the request')
-            failed.update(answer.get("failednodes", {}))
-            unresolvable.update(answer.get("failedandunresolvablenodes", {}))
+            failed.update(response.get("failednodes", {}))
+            unresolvable.update(response.get("failedandunresolvablenodes", {}))
             return list(names)
 
-        for one in self._every:
-            if kept and one.is_for(pod.pod, "filterVerb"):
-                with one.suppress_if_ignorable():
-                    kept = await ask(one, "filterVerb", passing)
-        scores = dict.fromkeys(kept, 0.0)
-        for one in self._every if len(kept) > 1 else ():
-            if one.is_for(pod.pod, "prioritizeVerb"):
-                factor = one.said["weight"] * MAX_SCORE / MAX_EXTENDER_SCORE
+        for extender in self._extenders:
+            if feasible and extender.is_interested(pod.pod, "filterVerb"):
+                with extender.suppress_if_ignorable():
+                    feasible = await call(extender, "filterVerb", parse_filter_result)
+        scores = dict.fromkeys(feasible, 0.0)
+        for extender in self._extenders if len(feasible) > 1 else ():
+            if extender.is_interested(pod.pod, "prioritizeVerb"):
+                factor = extender.config["weight"] * MAX_SCORE / MAX_EXTENDER_SCORE
                 try:
-                    given = await ask(
-                        one, "prioritizeVerb", lambda answer: {x["host"]: int(x["score"]) for x in answer}
+                    priorities = await call(
+                        extender, "prioritizeVerb", lambda response: {x["host"]: int(x["score"]) for x in response}
                     )
-                    scores = {node: score + factor * given.get(node, 0) for node, score in scores.items()}
+                    scores = {node: score + factor * priorities.get(node, 0) for node, score in scores.items()}
                 except ExtenderError as error:
                     log.info("extender failed to prioritize nodes: %s", error)
         rejected = {node: unresolvable.get(node, failed.get(node, "")) for node in table.rows if node not in scores}
-        for_ever = {node: "" for node in rejected.keys() & nodes if node in unresolvable or node not in failed}
-        return ExtenderResult(rejected, scores), ExtenderResult(for_ever, {})
+        permanent = {node: "" for node in rejected.keys() & nodes if node in unresolvable or node not in failed}
+        return ExtenderResult(rejected, scores), ExtenderResult(permanent, {})
 
-    async def displace(self, pod: PodInfo, candidates: Sequence[Preemption], cache: Cache) -> Sequence[Preemption]:
+    async def process_preemption(
+        self, pod: PodInfo, candidates: Sequence[Preemption], cache: Cache
+    ) -> Sequence[Preemption]:
         """Calls the preempt verb and returns the candidate nodes and victims that the extenders accept."""
-        for extender in self._every:
-            if not candidates or not extender.is_for(pod.pod, "preemptVerb"):
+        for extender in self._extenders:
+            if not candidates or not extender.is_interested(pod.pod, "preemptVerb"):
                 continue
-            is_brief, is_ignorable = extender.said["nodeCacheCapable"], extender.said["ignorable"]
+            cache_capable = extender.config["nodeCacheCapable"]
+            is_ignorable = extender.config["ignorable"]
 
-            def agreed(answer: Obj, is_ignorable: bool = is_ignorable) -> list[Preemption]:
-                left = []
-                for node, those in answer.get("nodenametometavictims", {}).items():
-                    if victims := [cache.on_node[node][other["uid"]] for other in those.get("pods", ())]:
-                        left.append(Preemption(node, victims, those.get("numpdbviolations", 0)))
+            def parse_victims(response: Obj, is_ignorable: bool = is_ignorable) -> list[Preemption]:
+                accepted = []
+                for node, node_victims in response.get("nodenametometavictims", {}).items():
+                    if victims := [cache.pods_by_node[node][victim["uid"]] for victim in node_victims.get("pods", ())]:
+                        accepted.append(Preemption(node, victims, node_victims.get("numpdbviolations", 0)))
                     elif not is_ignorable:
                         raise ExtenderError(f'expected at least one victim pod on node "{node}"')
-                return left
+                return accepted
 
             with extender.suppress_if_ignorable():
-                body: Obj = {"Pod": await self._cluster.read(pod.pod.path)}
+                body: Obj = {"Pod": await self._client.read(pod.pod.path)}
                 body |= {"NodeNameToVictims": None, "NodeNameToMetaVictims": None}
-                victims = body["NodeNameToMetaVictims" if is_brief else "NodeNameToVictims"] = {}
-                for each in candidates:
+                victims = body["NodeNameToMetaVictims" if cache_capable else "NodeNameToVictims"] = {}
+                for candidate in candidates:
                     pods = [
-                        {"UID": other.uid} if is_brief else await self._cluster.read(other.pod.path)
-                        for other in each.victims
+                        {"UID": victim.uid} if cache_capable else await self._client.read(victim.pod.path)
+                        for victim in candidate.victims
                     ]
-                    victims[each.node] = {"Pods": pods, "NumPDBViolations": each.protected}
-                candidates = await extender.ask("preemptVerb", body, agreed)
+                    victims[candidate.node] = {"Pods": pods, "NumPDBViolations": candidate.pdb_violations}
+                candidates = await extender.send("preemptVerb", body, parse_victims)
         return candidates
 
     async def bind(self, pod: Pod, node: str) -> bool:
         """Lets an extender bind the pod. Returns whether any did."""
         meta = pod.metadata
         body = {"PodName": meta.name, "PodNamespace": meta.namespace, "PodUID": meta.uid, "Node": node}
-        for one in self._every:
-            if one.is_for(pod, "bindVerb"):
-                with one.suppress_if_ignorable():
-                    return await one.ask("bindVerb", body, lambda answer: True)
+        for extender in self._extenders:
+            if extender.is_interested(pod, "bindVerb"):
+                with extender.suppress_if_ignorable():
+                    return await extender.send("bindVerb", body, lambda response: True)
         return False
 
 
-def _pem(tls: Obj, name: str) -> bytes | None:
+def _load_pem(tls: Obj, name: str) -> bytes | None:
     """`caData` or the contents of `caFile`, and so on."""
     if tls[f"{name}Data"]:
         return b64decode(tls[f"{name}Data"], validate=True)
@@ -225,10 +241,10 @@ def _pem(tls: Obj, name: str) -> bytes | None:
         raise ValueError(f"{name}File: {file}: {error.strerror}") from None
 
 
-def _lowered(value: Any) -> Any:
+def _lowercase_keys(value: Any) -> Any:
     """Recursively lower-cases keys and drops null values. Node names are lower case already."""
     if isinstance(value, list):
-        return [_lowered(one) for one in value]
+        return [_lowercase_keys(item) for item in value]
     if isinstance(value, dict):
-        return {name.lower(): _lowered(one) for name, one in value.items() if one is not None}
+        return {name.lower(): _lowercase_keys(item) for name, item in value.items() if item is not None}
     return value

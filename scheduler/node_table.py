@@ -16,7 +16,7 @@ from scheduler.views import Node
 T = TypeVar("T", bound=Hashable)
 HostPort = tuple[str, str, int]
 ABSENT = -1
-GROWTH = 64
+MIN_GROWTH_ROWS = 64
 #: The maximum length of the usage change log.
 MAX_USAGE_CHANGES = 10_000
 #: Above this many interned labels and taints, those of deleted nodes are dropped.
@@ -27,19 +27,19 @@ class Interner(Generic[T]):
     """Assigns small integer IDs to values, starting at 0 with the `known` values."""
 
     def __init__(self, *known: T) -> None:
-        self.words = list(known)
-        self._numbers = {word: number for number, word in enumerate(known)}
+        self.items = list(known)
+        self._ids = {value: index for index, value in enumerate(known)}
 
-    def number(self, word: T) -> int:
-        known = self._numbers.get(word)
-        if known is None:
-            known = self._numbers[word] = len(self.words)
-            self.words.append(word)
-        return known
+    def intern(self, value: T) -> int:
+        value_id = self._ids.get(value)
+        if value_id is None:
+            value_id = self._ids[value] = len(self.items)
+            self.items.append(value)
+        return value_id
 
-    def find(self, word: T) -> int:
+    def find(self, value: T) -> int:
         """Returns a value's ID, or -2 if it is unknown. No column contains -2, not even for ABSENT."""
-        return self._numbers.get(word, -2)
+        return self._ids.get(value, -2)
 
 
 class NodeTable:
@@ -49,15 +49,15 @@ class NodeTable:
         self.names: list[str] = []
         self.rows: dict[str, int] = {}
         self.nodes: list[Node | None] = []
-        self._free: list[int] = []
+        self._free_rows: list[int] = []
         self.live: Mask = np.zeros(0, dtype=np.bool_)
         self.unschedulable: Mask = np.zeros(0, dtype=np.bool_)
         self.allocatable: dict[str, Ints] = {}
         self.requested: dict[str, Ints] = {}
-        self.weighed: dict[str, Ints] = {}  # with defaults for unset requests, for scoring
+        self.non_zero_requested: dict[str, Ints] = {}  # with defaults for unset requests, for scoring
         self.pod_count: Ints = np.zeros(0, dtype=np.int64)
         self.labels: dict[str, Ints] = {}
-        self.values: Interner[str] = Interner()
+        self.label_values: Interner[str] = Interner()
         self.taint_sets: Ints = np.zeros(0, dtype=np.int64)  # row -> number of a distinct list of taints
         self.taints: Interner[tuple[Taint, ...]] = Interner(())
         #: By name the size of an image, and the rows of the nodes that have it, as bits.
@@ -67,11 +67,11 @@ class NodeTable:
         #: By row, how many pods use each host port: a nominated pod and its victims may have the same one.
         self.host_ports: dict[int, dict[HostPort, int]] = {}
         #: Rows whose usage has changed since `generation` began, oldest first. A change of a node begins a new one.
-        self.used: list[int] = []
+        self.changed_rows: list[int] = []
         self.generation = 0
-        self._most_words = MIN_COMPACTION_SIZE
-        self._places: dict[str, Ints] = {}
-        self._labelled: dict[str, dict[str | None, set[int]]] = {}
+        self._compaction_threshold = MIN_COMPACTION_SIZE
+        self._domain_ids: dict[str, Ints] = {}
+        self._rows_by_label: dict[str, dict[str | None, set[int]]] = {}
 
     def __len__(self) -> int:
         return len(self.rows)
@@ -85,28 +85,29 @@ class NodeTable:
         name = node.metadata.name
         row = self.rows.get(name)
         if row is None:
-            if not self._free:
+            if not self._free_rows:
                 self._grow()
-            row = self.rows[name] = self._free.pop()
+            row = self.rows[name] = self._free_rows.pop()
             self.names[row] = name
         self.set_images(row, node)
         self.live[row] = True
         self.unschedulable[row] = node.spec.unschedulable
-        amounts = requests.counted(node.status.allocatable)
+        amounts = requests.to_int_resources(node.status.allocatable)
         for resource in {*amounts, *self.allocatable}:
             self.column(self.allocatable, resource)[row] = amounts.get(resource, 0)
         labels = node.metadata.labels
         for key in {*labels, *self.labels}:
             column = self.labels[key] = self.label(key)
-            column[row] = self.values.number(labels[key]) if key in labels else ABSENT
-        self.taint_sets[row] = self.taints.number(tuple(node.spec.taints))
-        if len(self.values.words) + len(self.taints.words) > self._most_words:
+            column[row] = self.label_values.intern(labels[key]) if key in labels else ABSENT
+        self.taint_sets[row] = self.taints.intern(tuple(node.spec.taints))
+        if len(self.label_values.items) + len(self.taints.items) > self._compaction_threshold:
             self._compact_interners()
         self._begin_generation()
 
     def set_images(self, row: int, node: Node | None) -> None:
         """Stores the Node in `row` and updates the index of its container images."""
-        old, self.nodes[row] = self.nodes[row], node
+        old = self.nodes[row]
+        self.nodes[row] = node
         for image in old.status.images if old is not None else ():
             for name in image.names or ():
                 size, rows = self.images.pop(name, (0, 0))
@@ -124,7 +125,7 @@ class NodeTable:
         self.live[row] = False
         self.set_images(row, None)
         self.names[row] = ""
-        self._free.append(row)
+        self._free_rows.append(row)
         for column in self.allocatable.values():
             column[row] = 0
         for column in self.labels.values():
@@ -133,99 +134,103 @@ class NodeTable:
         self.host_ports.pop(row, None)
         self._begin_generation()
 
-    def only(self, name: str) -> "NodeTable":
+    def single_node_table(self, name: str) -> "NodeTable":
         """Returns a snapshot table with only this node, for plugins that evaluate each node independently."""
-        row, one = self.rows[name], NodeTable()
+        row = self.rows[name]
+        single = NodeTable()
 
-        def its(column: Any, dtype: type) -> Any:
+        def slice_row(column: Any, dtype: type) -> Any:
             return np.fromiter([column.item(row)], dtype=dtype, count=1)
 
-        one.names, one.rows, one.nodes = [name], {name: 0}, [self.nodes[row]]
-        one.live, one.unschedulable = its(self.live, np.bool_), its(self.unschedulable, np.bool_)
-        one.pod_count, one.taint_sets = its(self.pod_count, np.int64), np.zeros(1, dtype=np.int64)
-        one.allocatable, one.requested, one.weighed, one.labels = (
-            {key: its(column, np.int64) for key, column in table.items()}
-            for table in (self.allocatable, self.requested, self.weighed, self.labels)
+        single.names, single.rows, single.nodes = [name], {name: 0}, [self.nodes[row]]
+        single.live, single.unschedulable = slice_row(self.live, np.bool_), slice_row(self.unschedulable, np.bool_)
+        single.pod_count, single.taint_sets = slice_row(self.pod_count, np.int64), np.zeros(1, dtype=np.int64)
+        single.allocatable, single.requested, single.non_zero_requested, single.labels = (
+            {key: slice_row(column, np.int64) for key, column in table.items()}
+            for table in (self.allocatable, self.requested, self.non_zero_requested, self.labels)
         )
-        one.values, one.taints = self.values, Interner(self.taints.words[self.taint_sets.item(row)])
+        single.label_values, single.taints = self.label_values, Interner(self.taints.items[self.taint_sets.item(row)])
         if row in self.host_ports:
-            one.host_ports = {0: self.host_ports[row]}
-        return one
+            single.host_ports = {0: self.host_ports[row]}
+        return single
 
     def _begin_generation(self) -> None:
         self.generation += 1
-        self.used.clear()
-        self._places.clear()
-        self._labelled.clear()
+        self.changed_rows.clear()
+        self._domain_ids.clear()
+        self._rows_by_label.clear()
 
     def _grow(self) -> None:
-        old = self.size
-        grow = max(GROWTH, old)
-        self.names += [""] * grow
-        self.nodes += [None] * grow
-        self._free += range(old + grow - 1, old - 1, -1)
-        more = np.zeros(grow, dtype=np.int64)
-        no = np.zeros(grow, dtype=np.bool_)
-        self.live = np.concatenate([self.live, no])
-        self.unschedulable = np.concatenate([self.unschedulable, no])
-        self.pod_count = np.concatenate([self.pod_count, more])
-        self.taint_sets = np.concatenate([self.taint_sets, more])
-        for table in (self.allocatable, self.requested, self.weighed):
+        old_size = self.size
+        added = max(MIN_GROWTH_ROWS, old_size)
+        self.names += [""] * added
+        self.nodes += [None] * added
+        self._free_rows += range(old_size + added - 1, old_size - 1, -1)
+        zeros = np.zeros(added, dtype=np.int64)
+        falses = np.zeros(added, dtype=np.bool_)
+        self.live = np.concatenate([self.live, falses])
+        self.unschedulable = np.concatenate([self.unschedulable, falses])
+        self.pod_count = np.concatenate([self.pod_count, zeros])
+        self.taint_sets = np.concatenate([self.taint_sets, zeros])
+        for table in (self.allocatable, self.requested, self.non_zero_requested):
             for name, column in table.items():
-                table[name] = np.concatenate([column, more])
+                table[name] = np.concatenate([column, zeros])
         for name, column in self.labels.items():
-            self.labels[name] = np.concatenate([column, np.full(grow, ABSENT, dtype=np.int64)])
+            self.labels[name] = np.concatenate([column, np.full(added, ABSENT, dtype=np.int64)])
 
     def _compact_interners(self) -> None:
         """Drops unused interned values: each node has unique labels, and autoscalers add taints with timestamps."""
-        words, taints = self.values.words, self.taints.words
-        self.values, self.taints = Interner(), Interner(())
+        old_values = self.label_values.items
+        taints = self.taints.items
+        self.label_values, self.taints = Interner(), Interner(())
         for key, column in list(self.labels.items()):
             used = [(row, column.item(row)) for row in self.rows.values() if column.item(row) != ABSENT]
-            for row, number in used:
-                column[row] = self.values.number(words[number])
+            for row, value_id in used:
+                column[row] = self.label_values.intern(old_values[value_id])
             if not used:
                 del self.labels[key]
         for row in self.rows.values():
-            self.taint_sets[row] = self.taints.number(taints[self.taint_sets.item(row)])
-        self._most_words = max(MIN_COMPACTION_SIZE, 2 * (len(self.values.words) + len(self.taints.words)))
+            self.taint_sets[row] = self.taints.intern(taints[self.taint_sets.item(row)])
+        self._compaction_threshold = max(
+            MIN_COMPACTION_SIZE, 2 * (len(self.label_values.items) + len(self.taints.items))
+        )
 
-    def use(
-        self, row: int, amounts: Mapping[str, int], weighed: Mapping[str, int], ports: Iterable[HostPort], sign: int
+    def add_usage(
+        self, row: int, amounts: Mapping[str, int], non_zero: Mapping[str, int], ports: Iterable[HostPort], sign: int
     ) -> None:
         """Adds a pod's usage (`sign` 1) or subtracts it (-1)."""
         assert sign in (1, -1), sign
-        for table, part in ((self.requested, amounts), (self.weighed, weighed)):
-            for resource, amount in part.items():
+        for table, usage in ((self.requested, amounts), (self.non_zero_requested, non_zero)):
+            for resource, amount in usage.items():
                 self.column(table, resource)[row] += sign * amount
         self.pod_count[row] += sign
-        if len(self.used) >= MAX_USAGE_CHANGES:
+        if len(self.changed_rows) >= MAX_USAGE_CHANGES:
             self._begin_generation()
-        self.used.append(row)
+        self.changed_rows.append(row)
         for port in ports:
-            taken = self.host_ports.setdefault(row, {})
-            taken[port] = taken.get(port, 0) + sign
-            if not taken[port]:
-                del taken[port]
+            port_counts = self.host_ports.setdefault(row, {})
+            port_counts[port] = port_counts.get(port, 0) + sign
+            if not port_counts[port]:
+                del port_counts[port]
 
     def column(self, table: dict[str, Ints], resource: str) -> Ints:
-        found = table.get(resource)
-        if found is None:
-            found = table[resource] = np.zeros(self.size, dtype=np.int64)
-        return found
+        values = table.get(resource)
+        if values is None:
+            values = table[resource] = np.zeros(self.size, dtype=np.int64)
+        return values
 
     def label(self, key: str) -> Ints:
         """The column of a label key; all ABSENT if no node has it."""
-        found = self.labels.get(key)
-        return np.full(self.size, ABSENT, dtype=np.int64) if found is None else found
+        values = self.labels.get(key)
+        return np.full(self.size, ABSENT, dtype=np.int64) if values is None else values
 
     def mask(self, rows: Iterable[int]) -> Mask:
-        found = np.zeros(self.size, dtype=np.bool_)
+        result = np.zeros(self.size, dtype=np.bool_)
         for row in rows:
-            found[row] = True
-        return found
+            result[row] = True
+        return result
 
-    def named(self, names: Iterable[str]) -> Mask:
+    def mask_of_names(self, names: Iterable[str]) -> Mask:
         """Returns a mask of the named nodes, ignoring unknown names."""
         return self.mask(self.rows[name] for name in names if name in self.rows)
 
@@ -233,17 +238,17 @@ class NodeTable:
         node = self.nodes[row]
         return node.metadata.labels if node is not None else {}
 
-    def labelled(self, key: str, value: str) -> Set[int]:
+    def rows_with_label(self, key: str, value: str) -> Set[int]:
         """The rows of the nodes with this label."""
-        if key not in self._labelled:
-            self._labelled[key] = {}
+        if key not in self._rows_by_label:
+            self._rows_by_label[key] = {}
             for row in self.rows.values():
-                self._labelled[key].setdefault(self.labels_of(row).get(key), set()).add(row)
-        return self._labelled[key].get(value, frozenset())
+                self._rows_by_label[key].setdefault(self.labels_of(row).get(key), set()).add(row)
+        return self._rows_by_label[key].get(value, frozenset())
 
-    def places(self, key: str) -> Ints:
+    def domain_ids(self, key: str) -> Ints:
         """Returns each node's topology domain ID for the label `key`; 0 for nodes without the label."""
-        found = self._places.get(key)
-        if found is None:
-            found = self._places[key] = self.label(key) + 1
-        return found
+        ids = self._domain_ids.get(key)
+        if ids is None:
+            ids = self._domain_ids[key] = self.label(key) + 1
+        return ids

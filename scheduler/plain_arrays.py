@@ -35,7 +35,7 @@ def _numpy() -> Any:
         return None
 
 
-def _each(operation: Callable[[Any, Any], Any], *, swapped: bool = False) -> Callable[[Column, Any], Column]:
+def _elementwise(operation: Callable[[Any, Any], Any], *, swapped: bool = False) -> Callable[[Column, Any], Column]:
     def method(self: Column, other: Any) -> Column:
         others = other if isinstance(other, list) else repeat(other)
         return Column(map(operation, others, self) if swapped else map(operation, self, others))
@@ -48,20 +48,20 @@ class Column(list[Any]):
 
     __slots__ = ()
     __hash__ = None
-    __and__ = __rand__ = _each(operator.and_)
-    __or__ = __ror__ = _each(operator.or_)
-    __add__ = __radd__ = __iadd__ = _each(operator.add)
-    __sub__ = _each(operator.sub)
-    __rsub__ = _each(operator.sub, swapped=True)
-    __mul__ = __rmul__ = __imul__ = _each(operator.mul)
-    __floordiv__ = _each(lambda one, other: one // other if other else 0)
-    __truediv__ = _each(lambda one, other: one / other if other else math.nan)
-    __eq__ = _each(operator.eq)  # type: ignore[assignment]
-    __ne__ = _each(operator.ne)  # type: ignore[assignment]
-    __lt__ = _each(operator.lt)  # type: ignore[assignment]
-    __le__ = _each(operator.le)  # type: ignore[assignment]
-    __gt__ = _each(operator.gt)  # type: ignore[assignment]
-    __ge__ = _each(operator.ge)  # type: ignore[assignment]
+    __and__ = __rand__ = _elementwise(operator.and_)
+    __or__ = __ror__ = _elementwise(operator.or_)
+    __add__ = __radd__ = __iadd__ = _elementwise(operator.add)
+    __sub__ = _elementwise(operator.sub)
+    __rsub__ = _elementwise(operator.sub, swapped=True)
+    __mul__ = __rmul__ = __imul__ = _elementwise(operator.mul)
+    __floordiv__ = _elementwise(lambda value, other: value // other if other else 0)
+    __truediv__ = _elementwise(lambda value, other: value / other if other else math.nan)
+    __eq__ = _elementwise(operator.eq)  # type: ignore[assignment]
+    __ne__ = _elementwise(operator.ne)  # type: ignore[assignment]
+    __lt__ = _elementwise(operator.lt)  # type: ignore[assignment]
+    __le__ = _elementwise(operator.le)  # type: ignore[assignment]
+    __gt__ = _elementwise(operator.gt)  # type: ignore[assignment]
+    __ge__ = _elementwise(operator.ge)  # type: ignore[assignment]
 
     def __invert__(self) -> Column:
         return Column(map(operator.not_, self))
@@ -91,7 +91,7 @@ class Column(list[Any]):
         return min(self, default=initial) if initial == inf else min([initial, *self])
 
     def clip(self, min: float = -inf, max: float = inf) -> Column:
-        return Column(min if one < min else max if one > max else one for one in self)
+        return Column(min if value < min else max if value > max else value for value in self)
 
     def copy(self) -> Column:
         return Column(self)
@@ -99,20 +99,20 @@ class Column(list[Any]):
     def item(self, row: int) -> Any:
         return super().__getitem__(row)
 
-    def astype(self, kind: type, copy: bool = True) -> Column:
-        return Column(map(kind, self)) if copy else self  # it may have numbers of each kind
+    def astype(self, dtype: type, copy: bool = True) -> Column:
+        return Column(map(dtype, self)) if copy else self  # it may have numbers of each kind
 
 
-def _for_numpy_too(plain: Callable[..., Any]) -> Callable[..., Any]:
+def _dispatch_to_numpy(list_version: Callable[..., Any]) -> Callable[..., Any]:
     """Calls numpy's function of the same name if an argument is an array of numpy."""
 
-    @wraps(plain)
-    def chosen(*arguments: Any, **named: Any) -> Any:
-        if any(type(one).__module__ == "numpy" for one in arguments):
-            return getattr(_numpy(), plain.__name__)(*arguments, **named)
-        return plain(*arguments, **named)
+    @wraps(list_version)
+    def wrapper(*args: Any, **kwargs: Any) -> Any:
+        if any(type(arg).__module__ == "numpy" for arg in args):
+            return getattr(_numpy(), list_version.__name__)(*args, **kwargs)
+        return list_version(*args, **kwargs)
 
-    return chosen
+    return wrapper
 
 
 # Arrays of the table's size
@@ -137,7 +137,7 @@ def fromiter(rows: Iterable[Any], dtype: type, count: int) -> Any:
 def concatenate(arrays: Sequence[Any]) -> Any:
     if sum(map(len, arrays)) > SMALL and (numpy := _numpy()) is not None:
         return numpy.concatenate(arrays)
-    return Column(one for array in arrays for one in array)
+    return Column(value for array in arrays for value in array)
 
 
 # Arrays like the given ones
@@ -147,29 +147,29 @@ def array(rows: Iterable[Any], dtype: type = float) -> Any:
     return Column(map(dtype, rows))
 
 
-@_for_numpy_too
-def where(condition: Column, one: Any, other: Any) -> Any:
-    ones = one if isinstance(one, list) else repeat(one)
-    others = other if isinstance(other, list) else repeat(other)
-    return Column([a if is_true else b for is_true, a, b in zip(condition, ones, others, strict=False)])
+@_dispatch_to_numpy
+def where(condition: Column, if_true: Any, if_false: Any) -> Any:
+    true_values = if_true if isinstance(if_true, list) else repeat(if_true)
+    false_values = if_false if isinstance(if_false, list) else repeat(if_false)
+    return Column([a if is_true else b for is_true, a, b in zip(condition, true_values, false_values, strict=False)])
 
 
-@_for_numpy_too
+@_dispatch_to_numpy
 def isin(column: Column, values: Iterable[int]) -> Any:
     return Column(map(frozenset(values).__contains__, column))
 
 
-@_for_numpy_too
+@_dispatch_to_numpy
 def flatnonzero(column: Column) -> Any:
     return Column(compress(range(len(column)), column))
 
 
-@_for_numpy_too
+@_dispatch_to_numpy
 def count_nonzero(column: Column) -> int:
     return len(column) - sum(map(operator.not_, column))
 
 
-@_for_numpy_too
+@_dispatch_to_numpy
 def bincount(numbers: Column, weights: Column | None = None, minlength: int = 0) -> Any:
     sums: list[float] = [0] * max(minlength, numbers.max(initial=-1) + 1)  # a Column's items take ten times as long
     if weights is None:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from component_base.free_memory import empty_at_rest
+from component_base.free_memory import clear_when_idle
 from scheduler.arrays import Ints, np
 from scheduler.node_table import NodeTable
 from scheduler.pod_info import PodInfo
@@ -66,7 +66,7 @@ class LabelIndex(Generic[T]):
         if not self._by_anchor[anchor]:
             del self._by_anchor[anchor]
 
-    def about(self, pod: PodInfo) -> list[T]:
+    def candidates_for(self, pod: PodInfo) -> list[T]:
         """The entries that the pod may match."""
         anchors = (None, *pod.pod.metadata.labels.items()) if self.entries else ()
         return [entry for anchor in anchors for entry in self._by_anchor.get(anchor, {}).values()]
@@ -79,46 +79,46 @@ class PodCounts:
         """`placed` yields the pods that may match a new query, with the names of their nodes."""
         self._table = table
         self._placed = placed
-        self._answers: LabelIndex[tuple[PodQuery, Ints]] = LabelIndex()
-        self.wishes: LabelIndex[PlacedTerm] = LabelIndex()
-        empty_at_rest(self.forget)
+        self._cached_queries: LabelIndex[tuple[PodQuery, Ints]] = LabelIndex()
+        self.affinity_terms: LabelIndex[PlacedTerm] = LabelIndex()
+        clear_when_idle(self.clear_queries)
 
-    def ask(self, question: PodQuery) -> Ints:
+    def get_counts(self, query: PodQuery) -> Ints:
         """Returns the number of matching pods per node. The array is shared: use it at once and do not modify it."""
-        known = self._answers.entries
-        if question.key not in known:
+        cached = self._cached_queries.entries
+        if query.key not in cached:
             counts = np.zeros(self._table.size, dtype=np.int64)
-            for node, pod in self._placed(question):
-                if (row := self._table.rows.get(node, -1)) >= 0 and (amount := question.matches(pod)):
+            for node, pod in self._placed(query):
+                if (row := self._table.rows.get(node, -1)) >= 0 and (amount := query.matches(pod)):
                     counts[row] += amount
-            self._answers.add(question.key, question.labels, (question, counts))
-            if len(known) > MAX_CACHED_QUERIES:
-                self._answers.remove(next(iter(known)))
-        known.move_to_end(question.key)
-        return known[question.key][1]
+            self._cached_queries.add(query.key, query.labels, (query, counts))
+            if len(cached) > MAX_CACHED_QUERIES:
+                self._cached_queries.remove(next(iter(cached)))
+        cached.move_to_end(query.key)
+        return cached[query.key][1]
 
-    def count(self, row: int, pod: PodInfo, sign: int) -> None:
+    def update(self, row: int, pod: PodInfo, sign: int) -> None:
         """Updates the counts for a pod added to (`sign` 1) or removed from (-1) the node in `row`."""
-        for query, counts in self._answers.about(pod):
+        for query, counts in self._cached_queries.candidates_for(pod):
             if amount := query.matches(pod):
                 counts[row] += sign * amount
-        for key, term, weight in pod.wishes:
-            if key not in self.wishes.entries:
+        for key, term, weight in pod.affinity_terms:
+            if key not in self.affinity_terms.entries:
                 assert sign > 0, f"{pod.key} leaves, but was never counted"
                 placed = PlacedTerm(term, pod, weight, 0, np.zeros(self._table.size, dtype=np.int64))
-                self.wishes.add(key, exact_labels(term.labelSelector), placed)
-            entry = self.wishes.entries[key]
+                self.affinity_terms.add(key, exact_labels(term.labelSelector), placed)
+            entry = self.affinity_terms.entries[key]
             entry.counts[row] += sign
             entry.pods += sign
             if not entry.pods:
-                self.wishes.remove(key)
+                self.affinity_terms.remove(key)
 
     def grow(self, rows: int) -> None:
         """Extends the counts by `rows` new rows of the node table. That is rare, since the table doubles."""
-        self.forget()
-        for entry in self.wishes.entries.values():
+        self.clear_queries()
+        for entry in self.affinity_terms.entries.values():
             entry.counts = np.concatenate([entry.counts, np.zeros(rows, dtype=np.int64)])
 
-    def forget(self) -> None:
+    def clear_queries(self) -> None:
         """Clears the cached queries, as needed when namespace labels change: terms may select pods by them."""
-        self._answers = LabelIndex()
+        self._cached_queries = LabelIndex()

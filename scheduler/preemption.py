@@ -14,18 +14,18 @@ from math import inf
 from apimachinery import timestamps
 from scheduler.arrays import Mask, np
 from scheduler.cache import Cache
-from scheduler.framework.cycle import feasible
+from scheduler.framework.cycle import find_feasible_nodes
 from scheduler.framework.profile import NODE_ONLY_PLUGINS, Profile
 from scheduler.node_table import NodeTable
-from scheduler.plugins.inter_pod_affinity import NOT_MATCHED
-from scheduler.plugins.topology_spread import UNLABELLED
+from scheduler.plugins.inter_pod_affinity import AFFINITY_NOT_MATCHED
+from scheduler.plugins.topology_spread import MISSING_TOPOLOGY_LABEL
 from scheduler.pod_info import PodInfo
-from scheduler.views import Budget
+from scheduler.views import PodDisruptionBudget
 
 #: Returns the PodDisruptionBudgets of a namespace.
-Budgets = Callable[[str], Sequence[Budget]]
+PdbLister = Callable[[str], Sequence[PodDisruptionBudget]]
 #: Makes every priority positive, so that each further victim counts.
-_SHIFT = 2**31
+_PRIORITY_OFFSET = 2**31
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Preemption:
     node: str
     victims: Sequence[PodInfo]
     #: How many of the victims a PodDisruptionBudget protects.
-    protected: int = 0
+    pdb_violations: int = 0
 
 
 def ineligibility_reason(pod: PodInfo, cache: Cache, profile: Profile) -> str:
@@ -47,14 +47,14 @@ def ineligibility_reason(pod: PodInfo, cache: Cache, profile: Profile) -> str:
     nomination = cache.nominated.get(pod.uid)
     nominated = nomination.node if nomination is not None else pod.pod.status.nominatedNodeName
     row = cache.table.rows.get(nominated)
-    if row is None or not _may_help(pod, cache.table, profile)[row]:
+    if row is None or not _nodes_where_preemption_might_help(pod, cache.table, profile)[row]:
         return ""
-    there = cache.on_node.get(nominated, {}).values()
+    node_pods = cache.pods_by_node.get(nominated, {}).values()
     # Victims count as terminating even before the watch shows their deletion.
-    is_new = nomination is not None and not nomination.victims.isdisjoint(cache.placed)
-    ending = (one.pod for one in there if one.priority < pod.priority and one.pod.metadata.deletionTimestamp)
-    marks = ((one.type, one.status, one.reason) for other in ending for one in other.status.conditions)
-    if is_new or ("DisruptionTarget", "True", "PreemptionByScheduler") in marks:
+    has_pending_victims = nomination is not None and not nomination.victims.isdisjoint(cache.placed)
+    terminating = (p.pod for p in node_pods if p.priority < pod.priority and p.pod.metadata.deletionTimestamp)
+    conditions = ((c.type, c.status, c.reason) for other in terminating for c in other.status.conditions)
+    if has_pending_victims or ("DisruptionTarget", "True", "PreemptionByScheduler") in conditions:
         return "not eligible due to a terminating pod on the nominated node."
     return ""
 
@@ -64,21 +64,27 @@ def lacks_resources(pod: PodInfo, cache: Cache, profile: Profile) -> bool:
     if profile.fit is None:
         return False
     preempts = profile.preempts and pod.pod.spec.preemptionPolicy != "Never"
-    table, freed = cache.table, partial(cache.used_below, pod.priority) if preempts else None
-    roomy = profile.fit.filter(pod, table, freed).passing(table)
-    choosing = (one for one in profile.filters if one.name in NODE_ONLY_PLUGINS)
-    return not roomy.any() or not (roomy & feasible(pod, table, choosing)).any()
+    table = cache.table
+    freed = partial(cache.requested_below_priority, pod.priority) if preempts else None
+    fitting = profile.fit.filter(pod, table, freed).passing(table)
+    node_only_filters = (plugin for plugin in profile.filters if plugin.name in NODE_ONLY_PLUGINS)
+    return not fitting.any() or not (fitting & find_feasible_nodes(pod, table, node_only_filters)).any()
 
 
-def best(found: Sequence[Preemption]) -> tuple[Preemption | None, str]:
+def select_candidate(candidates: Sequence[Preemption]) -> tuple[Preemption | None, str]:
     """Returns the least disruptive preemption candidate, or None, with upstream's message."""
-    if not found:
+    if not candidates:
         return None, "no candidate node for preemption"
-    one = min(found, key=_cost)
-    return one, f"found a potential placement for pod on node {one.node}, preempting {len(one.victims)} victims"
+    chosen = min(candidates, key=_cost)
+    return (
+        chosen,
+        f"found a potential placement for pod on node {chosen.node}, preempting {len(chosen.victims)} victims",
+    )
 
 
-def find(pod: PodInfo, cache: Cache, profile: Profile, budgets: Budgets) -> tuple[Sequence[Preemption], str]:
+def find_candidates(
+    pod: PodInfo, cache: Cache, profile: Profile, list_pdbs: PdbLister
+) -> tuple[Sequence[Preemption], str]:
     """Returns the preemption candidates, and upstream's message about the rejected nodes.
 
     Modifies the cache during the dry run and restores it. Like upstream, it examines a subset of the nodes, and more if
@@ -87,86 +93,87 @@ def find(pod: PodInfo, cache: Cache, profile: Profile, budgets: Budgets) -> tupl
     candidates: list[Preemption] = []
     reasons: Counter[str] = Counter()
     args = profile.arguments["DefaultPreemption"]
-    share = len(cache.table) * args.get("minCandidateNodesPercentage", 10) // 100
-    enough, is_harmless = max(args.get("minCandidateNodesAbsolute", 100), share), False
-    helped = _may_help(pod, cache.table, profile)
-    tried = helped & (cache.used_below(pod.priority, "pods") > 0)
-    reasons["Preemption is not helpful for scheduling"] = len(cache.table) - int(np.count_nonzero(helped))
-    reasons["No preemption victims found for incoming pod"] = int(np.count_nonzero(helped & ~tried))
-    for node in [node for node, row in cache.table.rows.items() if tried[row]]:
-        lower = [other for other in cache.on_node[node].values() if other.priority < pod.priority]
-        chosen = _select_victims(node, pod, lower, cache, profile, budgets)
-        if not isinstance(chosen, Preemption):
-            reasons.update(chosen)
+    by_percentage = len(cache.table) * args.get("minCandidateNodesPercentage", 10) // 100
+    min_candidates = max(args.get("minCandidateNodesAbsolute", 100), by_percentage)
+    has_non_violating = False
+    helpful = _nodes_where_preemption_might_help(pod, cache.table, profile)
+    has_victims = helpful & (cache.requested_below_priority(pod.priority, "pods") > 0)
+    reasons["Preemption is not helpful for scheduling"] = len(cache.table) - int(np.count_nonzero(helpful))
+    reasons["No preemption victims found for incoming pod"] = int(np.count_nonzero(helpful & ~has_victims))
+    for node in [node for node, row in cache.table.rows.items() if has_victims[row]]:
+        lower_priority = [other for other in cache.pods_by_node[node].values() if other.priority < pod.priority]
+        result = _select_victims(node, pod, lower_priority, cache, profile, list_pdbs)
+        if not isinstance(result, Preemption):
+            reasons.update(result)
             continue
-        candidates.append(chosen)
-        is_harmless |= not chosen.protected
-        if is_harmless and len(candidates) >= enough:
+        candidates.append(result)
+        has_non_violating |= not result.pdb_violations
+        if has_non_violating and len(candidates) >= min_candidates:
             break
-    counted = ", ".join(sorted(f"{n} {text}" for text, n in reasons.items() if n))
-    return candidates, f"0/{len(cache.table)} nodes are available: {counted}."
+    summary = ", ".join(sorted(f"{n} {reason}" for reason, n in reasons.items() if n))
+    return candidates, f"0/{len(cache.table)} nodes are available: {summary}."
 
 
-def _may_help(pod: PodInfo, table: NodeTable, profile: Profile) -> Mask:
+def _nodes_where_preemption_might_help(pod: PodInfo, table: NodeTable, profile: Profile) -> Mask:
     """Returns a mask of the nodes where removing pods may make the pod fit."""
-    mask = feasible(pod, table, profile.lasting_filters)
+    mask = find_feasible_nodes(pod, table, profile.unresolvable_filters)
     for plugin in profile.domain_filters:
         for reason, failed in plugin.filter(pod, table).reasons.items():
-            if reason in (NOT_MATCHED, UNLABELLED):
+            if reason in (AFFINITY_NOT_MATCHED, MISSING_TOPOLOGY_LABEL):
                 mask &= ~failed
     return mask if profile.fit is None else mask & profile.fit.large_enough(pod, table)
 
 
 def _select_victims(
-    node: str, pod: PodInfo, lower: list[PodInfo], cache: Cache, profile: Profile, budgets: Budgets
+    node: str, pod: PodInfo, lower_priority: list[PodInfo], cache: Cache, profile: Profile, list_pdbs: PdbLister
 ) -> Preemption | Sequence[str]:
     """Returns the victims among `lower_priority`, or the reasons why the pod does not fit even without them all."""
-    confirmed = [other.uid for other in lower if other.uid not in cache.assumed]
-    for other in lower:
+    confirmed = [other.uid for other in lower_priority if other.uid not in cache.assumed]
+    for other in lower_priority:
         cache.remove_pod(other.uid)
     try:
         if reasons := _rejection_reasons(node, pod, cache, profile):
             return reasons
-        lower.sort(key=_importance)
-        protected = _protected(lower, budgets)
+        lower_priority.sort(key=_importance)
+        violating = _pdb_violating_uids(lower_priority, list_pdbs)
         victims = []
-        for other in sorted(lower, key=lambda other: other.uid not in protected):
+        for other in sorted(lower_priority, key=lambda other: other.uid not in violating):
             cache.assume(other, node)
             if _rejection_reasons(node, pod, cache, profile):
                 cache.remove_pod(other.uid)
                 victims.append(other)
-        return Preemption(node, victims, sum(victim.uid in protected for victim in victims)) if victims else ()
+        return Preemption(node, victims, sum(victim.uid in violating for victim in victims)) if victims else ()
     finally:
-        for other in lower:
+        for other in lower_priority:
             if other.uid not in cache.placed:
                 cache.assume(other, node)
         cache.assumed.difference_update(confirmed)
 
 
-def _protected(pods: Sequence[PodInfo], budgets: Budgets) -> set[str]:
+def _pdb_violating_uids(pods: Sequence[PodInfo], list_pdbs: PdbLister) -> set[str]:
     """Returns the UIDs of the pods whose deletion violates a PDB, if the pods are deleted in this order."""
-    left: dict[str, int] = {}
-    found = set()
+    allowed: dict[str, int] = {}
+    violating = set()
     for pod in pods:
-        for budget in budgets(pod.pod.metadata.namespace):
-            if budget.counts(pod.pod):
-                key = budget.metadata.key
-                left[key] = left.get(key, budget.status.disruptionsAllowed) - 1
-                if left[key] < 0:
-                    found.add(pod.uid)
-    return found
+        for pdb in list_pdbs(pod.pod.metadata.namespace):
+            if pdb.applies_to(pod.pod):
+                key = pdb.metadata.key
+                allowed[key] = allowed.get(key, pdb.status.disruptionsAllowed) - 1
+                if allowed[key] < 0:
+                    violating.add(pod.uid)
+    return violating
 
 
 def _rejection_reasons(node: str, pod: PodInfo, cache: Cache, profile: Profile) -> Sequence[str]:
     """The reasons of the first filter that excludes the node."""
-    alone = cache.table.only(node)  # only topology filters need the whole table, which is slow
+    single_node = cache.table.single_node_table(node)  # only topology filters need the whole table, which is slow
     row = cache.table.rows[node]
-    for plugins, table, place in ((profile.node_filters, alone, 0), (profile.domain_filters, cache.table, row)):
+    for plugins, table, index in ((profile.node_filters, single_node, 0), (profile.domain_filters, cache.table, row)):
         for plugin in plugins:
-            verdict = plugin.filter(pod, table)
-            if verdict.everywhere:
-                return [verdict.everywhere]
-            if reasons := [text for text, failed in verdict.reasons.items() if failed[place]]:
+            result = plugin.filter(pod, table)
+            if result.prefilter_reason:
+                return [result.prefilter_reason]
+            if reasons := [reason for reason, failed in result.reasons.items() if failed[index]]:
                 return reasons
     return ()
 
@@ -178,5 +185,5 @@ def _importance(pod: PodInfo) -> tuple[int, float]:
 
 def _cost(preemption: Preemption) -> tuple[int, int, int, float]:
     priority, started = min(map(_importance, preemption.victims))
-    total = sum(victim.priority + _SHIFT for victim in preemption.victims)
-    return preemption.protected, -priority, total, -started
+    total = sum(victim.priority + _PRIORITY_OFFSET for victim in preemption.victims)
+    return preemption.pdb_violations, -priority, total, -started

@@ -38,128 +38,136 @@ class QueuedPod:
     """A pod in the scheduling queue, with its attempts and backoff. Upstream: QueuedPodInfo."""
 
     pod: PodInfo
-    arrived: float
+    enqueued_at: float
     active_since: float | None = None  # when it first entered the active queue
     attempts: int = 0
-    place: QueueState | None = None
-    ready_at: float = 0.0
-    explained_at: float = -inf  # when a full cycle last rejected it, if unchanged since
+    state: QueueState | None = None
+    backoff_until: float = 0.0
+    diagnosed_at: float = -inf  # when a full cycle last rejected it, if unchanged since
     blocked_by: frozenset[str] = frozenset()  # the plugins that rejected it
     events_seen: int | None = None  # the event count when it was popped; None if it has changed since
-    compared: int = 0  # queueing hints evaluated since its last attempt
-    ticket: int = 0  # number of its newest heap entry; older ones are ignored
+    hint_evaluations: int = 0  # queueing hints evaluated since its last attempt
+    sequence: int = 0  # number of its newest heap entry; older ones are ignored
 
 
 @dataclass(slots=True)
 class SchedulingQueue:
     #: The initial and the maximum backoff, in seconds.
     backoff: tuple[float, float] = 1.0, 10.0
-    waiting: dict[str, QueuedPod] = field(default_factory=dict)  # by uid
+    pods: dict[str, QueuedPod] = field(default_factory=dict)  # by uid
     _active: list[tuple[int, float, int, str]] = field(default_factory=list)
-    _timed: list[tuple[float, int, str]] = field(default_factory=list)  # backing off, or unschedulable for long
-    _held: dict[frozenset[str], dict[str, QueuedPod]] = field(default_factory=dict)  # by `blocked_by`
-    _events: int = 0
+    _timers: list[tuple[float, int, str]] = field(default_factory=list)  # backing off, or unschedulable for long
+    _unschedulable: dict[frozenset[str], dict[str, QueuedPod]] = field(default_factory=dict)  # by `blocked_by`
+    _event_count: int = 0
     _counts: dict[QueueState, int] = field(default_factory=lambda: dict.fromkeys(QueueState, 0))
-    _tickets: "count[int]" = field(default_factory=lambda: count(1))
+    _sequences: "count[int]" = field(default_factory=lambda: count(1))
 
     def set_pod(self, pod: PodInfo, now: float) -> None:
         """Adds or updates an unscheduled pod. An unschedulable pod is retried if its spec or labels changed."""
-        known = self.waiting.setdefault(pod.uid, QueuedPod(pod, now))
-        changed = known.pod.pod.spec != pod.pod.spec or known.pod.pod.metadata.labels != pod.pod.metadata.labels
-        known.pod = pod
+        queued = self.pods.setdefault(pod.uid, QueuedPod(pod, now))
+        changed = queued.pod.pod.spec != pod.pod.spec or queued.pod.pod.metadata.labels != pod.pod.metadata.labels
+        queued.pod = pod
         if changed:
-            known.explained_at, known.events_seen = -inf, None
-        if known.place in (None, QueueState.GATED) or (changed and known.place is QueueState.UNSCHEDULABLE):
-            self._enter(known, now)
+            queued.diagnosed_at = -inf
+            queued.events_seen = None
+        if queued.state in (None, QueueState.GATED) or (changed and queued.state is QueueState.UNSCHEDULABLE):
+            self._enqueue(queued, now)
 
     def remove(self, uid: str) -> None:
-        found = self.waiting.pop(uid, None)
-        if found is not None:
-            self._put(found, None)
+        queued = self.pods.pop(uid, None)
+        if queued is not None:
+            self._set_state(queued, None)
 
     def pop(self, now: float) -> QueuedPod | None:
         """Returns the next pod to schedule, or None if no pod is ready."""
-        while self._timed and self._timed[0][0] <= now:
-            _, ticket, uid = heapq.heappop(self._timed)
-            if self._is_current(ticket, uid):
-                self._enter(self.waiting[uid], now)
+        while self._timers and self._timers[0][0] <= now:
+            _, sequence, uid = heapq.heappop(self._timers)
+            if self._is_current(sequence, uid):
+                self._enqueue(self.pods[uid], now)
         while self._active:
-            _, _, ticket, uid = heapq.heappop(self._active)
-            if self._is_current(ticket, uid) and (found := self.waiting[uid]).place is QueueState.ACTIVE:
-                self._put(found, QueueState.IN_FLIGHT)
-                found.attempts += 1
-                found.events_seen = self._events
-                return found
+            _, _, sequence, uid = heapq.heappop(self._active)
+            if self._is_current(sequence, uid) and (queued := self.pods[uid]).state is QueueState.ACTIVE:
+                self._set_state(queued, QueueState.IN_FLIGHT)
+                queued.attempts += 1
+                queued.events_seen = self._event_count
+                return queued
         return None
 
-    def failed(self, uid: str, blocked_by: frozenset[str], now: float, is_explained: bool = True) -> None:
+    def requeue_failed(self, uid: str, blocked_by: frozenset[str], now: float, is_diagnosed: bool = True) -> None:
         """Requeues a pod after a failed attempt. With empty `blocked_by` (binding failed), it only backs off."""
-        queued = self.waiting.get(uid)
-        if queued is None or queued.place is not QueueState.IN_FLIGHT:
+        queued = self.pods.get(uid)
+        if queued is None or queued.state is not QueueState.IN_FLIGHT:
             return
-        first, longest = self.backoff
-        queued.ready_at = now + min(longest, first * 2.0 ** min(queued.attempts - 1, 30))  # more may overflow
-        queued.blocked_by, queued.compared = blocked_by, 0
-        queued.explained_at = now if is_explained else queued.explained_at
-        if blocked_by and queued.events_seen == self._events:
-            self._put(queued, QueueState.UNSCHEDULABLE)
-            self._wake_at(queued, queued.explained_at + UNSCHEDULABLE_SECONDS)
+        initial, maximum = self.backoff
+        queued.backoff_until = now + min(maximum, initial * 2.0 ** min(queued.attempts - 1, 30))  # more may overflow
+        queued.blocked_by = blocked_by
+        queued.hint_evaluations = 0
+        queued.diagnosed_at = now if is_diagnosed else queued.diagnosed_at
+        if blocked_by and queued.events_seen == self._event_count:
+            self._set_state(queued, QueueState.UNSCHEDULABLE)
+            self._wake_at(queued, queued.diagnosed_at + UNSCHEDULABLE_SECONDS)
         else:
-            self._enter(queued, now)
+            self._enqueue(queued, now)
 
-    def move(self, now: float, plugins: frozenset[str] | None = None, only: Callable[[QueuedPod], bool] = bool) -> None:
+    def move_unschedulable(
+        self, now: float, plugins: frozenset[str] | None = None, hint: Callable[[QueuedPod], bool] = bool
+    ) -> None:
         """Requeues the unschedulable pods that any of `plugins` rejected (None: all) after a cluster event.
 
         `hint` is the queueing hint that selects the affected pods (KEP-4247).
         """
-        self._events += 1
-        helped = [group for by, group in self._held.items() if plugins is None or not plugins.isdisjoint(by)]
-        for found in [one for group in helped for one in group.values() if only(one)]:
-            self._enter(found, now)
+        self._event_count += 1
+        groups = [
+            group
+            for blocked_by, group in self._unschedulable.items()
+            if plugins is None or not plugins.isdisjoint(blocked_by)
+        ]
+        for queued in [pod for group in groups for pod in group.values() if hint(pod)]:
+            self._enqueue(queued, now)
 
     def next_due(self) -> float | None:
         """Returns the time at which the next backoff or unschedulable timeout expires, or None."""
-        while self._timed and not self._is_current(*self._timed[0][1:]):
-            heapq.heappop(self._timed)
-        return self._timed[0][0] if self._timed else None
+        while self._timers and not self._is_current(*self._timers[0][1:]):
+            heapq.heappop(self._timers)
+        return self._timers[0][0] if self._timers else None
 
     def counts(self) -> dict[str, int]:
-        return {place.value: number for place, number in self._counts.items()}
+        return {state.value: total for state, total in self._counts.items()}
 
-    def _enter(self, queued: QueuedPod, now: float) -> None:
-        if queued.pod.pod.spec.schedulingGates or queued.pod.awaits_claims:
-            self._put(queued, QueueState.GATED)
-        elif queued.ready_at <= now:
-            self._put(queued, QueueState.ACTIVE)
+    def _enqueue(self, queued: QueuedPod, now: float) -> None:
+        if queued.pod.pod.spec.schedulingGates or queued.pod.awaits_resource_claims:
+            self._set_state(queued, QueueState.GATED)
+        elif queued.backoff_until <= now:
+            self._set_state(queued, QueueState.ACTIVE)
             queued.active_since = now if queued.active_since is None else queued.active_since
-            queued.ticket = next(self._tickets)
-            heapq.heappush(self._active, (-queued.pod.priority, queued.arrived, queued.ticket, queued.pod.uid))
+            queued.sequence = next(self._sequences)
+            heapq.heappush(self._active, (-queued.pod.priority, queued.enqueued_at, queued.sequence, queued.pod.uid))
         else:
-            self._put(queued, QueueState.BACKOFF)
-            self._wake_at(queued, queued.ready_at)
+            self._set_state(queued, QueueState.BACKOFF)
+            self._wake_at(queued, queued.backoff_until)
 
-    def _put(self, queued: QueuedPod, place: QueueState | None) -> None:
+    def _set_state(self, queued: QueuedPod, state: QueueState | None) -> None:
         """Moves a pod to another sub-queue; None removes it."""
         uid = queued.pod.uid
-        if queued.place is not None:
-            self._counts[queued.place] -= 1
-        if queued.place is QueueState.UNSCHEDULABLE:
-            del self._held[queued.blocked_by][uid]
-            if not self._held[queued.blocked_by]:
-                del self._held[queued.blocked_by]
-        queued.place = place
-        if place is not None:
-            self._counts[place] += 1
-        if place is QueueState.UNSCHEDULABLE:
-            self._held.setdefault(queued.blocked_by, {})[uid] = queued
+        if queued.state is not None:
+            self._counts[queued.state] -= 1
+        if queued.state is QueueState.UNSCHEDULABLE:
+            del self._unschedulable[queued.blocked_by][uid]
+            if not self._unschedulable[queued.blocked_by]:
+                del self._unschedulable[queued.blocked_by]
+        queued.state = state
+        if state is not None:
+            self._counts[state] += 1
+        if state is QueueState.UNSCHEDULABLE:
+            self._unschedulable.setdefault(queued.blocked_by, {})[uid] = queued
 
-    def _wake_at(self, found: QueuedPod, due: float) -> None:
-        found.ticket = next(self._tickets)
-        heapq.heappush(self._timed, (due, found.ticket, found.pod.uid))
+    def _wake_at(self, queued: QueuedPod, due: float) -> None:
+        queued.sequence = next(self._sequences)
+        heapq.heappush(self._timers, (due, queued.sequence, queued.pod.uid))
 
-    def _is_current(self, ticket: int, uid: str) -> bool:
-        found = self.waiting.get(uid)
-        return found is not None and found.ticket == ticket
+    def _is_current(self, sequence: int, uid: str) -> bool:
+        queued = self.pods.get(uid)
+        return queued is not None and queued.sequence == sequence
 
 
 #: The plugins whose result a new or relabelled pod may change. Extenders declare no events, so they are always
@@ -174,7 +182,7 @@ POD_REMOVED = POD_ADDED | {
     "DefaultPreemption",
 }
 #: For these, only pods with certain ports, labels or terms matter.
-SELECTIVE = frozenset({"NodePorts", "PodTopologySpread", "InterPodAffinity"})
+HINTED_PLUGINS = frozenset({"NodePorts", "PodTopologySpread", "InterPodAffinity"})
 #: Another pod's claim or volume has changed, or an attachment.
 OTHERS_STORAGE_CHANGED = frozenset({"NodeVolumeLimits", "Extender"})
 STORAGE_CHANGED = OTHERS_STORAGE_CHANGED | {"VolumeBinding", "VolumeZone"}

@@ -9,8 +9,8 @@ from functools import lru_cache
 from types import MappingProxyType
 
 from apimachinery.quantity import Quantity
-from component_base.free_memory import empty_at_rest
-from kinds.podspec.resources import add, aggregate_containers, is_pod_level, merge_max
+from component_base.free_memory import clear_when_idle
+from kinds.podspec.resources import add_resources, aggregate_containers, is_pod_level, merge_max
 from scheduler.views import Container, Pod, Requests
 
 DEFAULT_REQUESTS = {"cpu": 100, "memory": 200 * 1024 * 1024}
@@ -19,46 +19,50 @@ MAX_AMOUNT = 1 << 52
 
 
 @lru_cache(maxsize=4096)
-def count(resource: str, quantity: str) -> int:
+def quantity_to_int(resource: str, quantity: str) -> int:
     """Converts a quantity to an integer (millicores for CPU), rounding up so that no request is undercounted."""
     parsed = Quantity.parse(quantity)
     return min(parsed.milli_value() if resource == "cpu" else parsed.value(), MAX_AMOUNT)
 
 
-empty_at_rest(count.cache_clear)
+clear_when_idle(quantity_to_int.cache_clear)
 
 
-def counted(requests: Requests) -> dict[str, int]:
-    return {name: count(name, str(amount)) for name, amount in requests.items()}
+def to_int_resources(requests: Requests) -> dict[str, int]:
+    return {name: quantity_to_int(name, str(amount)) for name, amount in requests.items()}
 
 
-def of_pod(pod: Pod, unnamed: Mapping[str, int] = MappingProxyType({})) -> dict[str, int]:
+def pod_requests(pod: Pod, defaults: Mapping[str, int] = MappingProxyType({})) -> dict[str, int]:
     """Returns a pod's effective resource requests. `defaults` apply to containers without a request."""
-    spec, status = pod.spec, pod.status
-    shown = {one.name: one for one in status.containerStatuses}
+    spec = pod.spec
+    status = pod.status
+    statuses = {s.name: s for s in status.containerStatuses}
 
-    def needs(container: Container) -> dict[str, int]:
-        amounts, own = counted(container.resources.requests), shown.get(container.name)
-        if own is not None and own.resources is not None:
-            amounts = _while_resized(pod, amounts, own.resources.requests, own.allocatedResources)
-        return {**unnamed, **amounts}
+    def container_requests(container: Container) -> dict[str, int]:
+        amounts = to_int_resources(container.resources.requests)
+        container_status = statuses.get(container.name)
+        if container_status is not None and container_status.resources is not None:
+            amounts = _requests_during_resize(
+                pod, amounts, container_status.resources.requests, container_status.allocatedResources
+            )
+        return {**defaults, **amounts}
 
-    steps = [(needs(c), c.restartPolicy == "Always") for c in spec.initContainers]
-    total = aggregate_containers([needs(c) for c in spec.containers], steps)
+    init_requests = [(container_requests(c), c.restartPolicy == "Always") for c in spec.initContainers]
+    total = aggregate_containers([container_requests(c) for c in spec.containers], init_requests)
     if spec.resources is not None:
-        whole = counted(spec.resources.requests)
+        pod_level = to_int_resources(spec.resources.requests)
         if status.resources is not None:
-            whole = _while_resized(pod, whole, status.resources.requests, status.allocatedResources)
-        total.update((name, amount) for name, amount in whole.items() if is_pod_level(name))
+            pod_level = _requests_during_resize(pod, pod_level, status.resources.requests, status.allocatedResources)
+        total.update((name, amount) for name, amount in pod_level.items() if is_pod_level(name))
     if spec.overhead:
-        add(total, counted(spec.overhead))
+        add_resources(total, to_int_resources(spec.overhead))
     return {name: min(amount, MAX_AMOUNT) for name, amount in total.items()}
 
 
-def _while_resized(pod: Pod, wanted: dict[str, int], running: Requests, allocated: Requests) -> dict[str, int]:
+def _requests_during_resize(pod: Pod, desired: dict[str, int], actual: Requests, allocated: Requests) -> dict[str, int]:
     """Returns the maximum of the desired, allocated and actual requests, ignoring an infeasible resize (KEP-1287)."""
-    pending = next((one.reason for one in pod.status.conditions if one.type == "PodResizePending"), "")
-    total = {} if pending == "Infeasible" else wanted
-    for part in (running, allocated):
-        merge_max(total, counted(part))
+    pending = next((c.reason for c in pod.status.conditions if c.type == "PodResizePending"), "")
+    total = {} if pending == "Infeasible" else desired
+    for resources in (actual, allocated):
+        merge_max(total, to_int_resources(resources))
     return total

@@ -4,7 +4,7 @@ from collections.abc import Set
 from functools import reduce
 from operator import and_, or_
 
-from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement, holds, term_matches
+from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement, requirement_matches, term_matches
 from kubeclient.views import LabelSelector
 from scheduler.arrays import Mask, np
 from scheduler.node_table import ABSENT, NodeTable
@@ -21,8 +21,8 @@ def exact_labels(selector: LabelSelector | None) -> dict[str, str]:
     """The labels that all matching objects have."""
     if selector is None:
         return {}
-    single = (one for one in selector.matchExpressions if one.operator == "In" and len(one.values) == 1)
-    return selector.matchLabels | {one.key: one.values[0] for one in single}
+    single = (req for req in selector.matchExpressions if req.operator == "In" and len(req.values) == 1)
+    return selector.matchLabels | {req.key: req.values[0] for req in single}
 
 
 def selects_node(selector: NodeSelector | None, table: NodeTable, node: str) -> bool:
@@ -34,15 +34,17 @@ def term_rows(term: NodeSelectorTerm, table: NodeTable) -> Set[int]:
 
     Used for storage, where each node may have its own term, so that `term_mask` would take quadratic time.
     """
-    wanted = [one for one in term.matchExpressions if one.operator == "In" and one.values]
-    if not wanted:
+    in_requirements = [req for req in term.matchExpressions if req.operator == "In" and req.values]
+    if not in_requirements:
         return set(map(int, np.flatnonzero(term_mask(term, table))))
-    rows = reduce(and_, [reduce(or_, [table.labelled(one.key, value) for value in one.values]) for one in wanted])
-    is_all = len(wanted) == len(term.matchExpressions) and not term.matchFields
-    return rows if is_all else {row for row in rows if term_matches(term, table.names[row], table.labels_of(row))}
+    rows = reduce(
+        and_, [reduce(or_, [table.rows_with_label(req.key, value) for value in req.values]) for req in in_requirements]
+    )
+    is_exact = len(in_requirements) == len(term.matchExpressions) and not term.matchFields
+    return rows if is_exact else {row for row in rows if term_matches(term, table.names[row], table.labels_of(row))}
 
 
-def labels_rows(selector: LabelSelector, table: NodeTable) -> Set[int]:
+def label_selector_rows(selector: LabelSelector, table: NodeTable) -> Set[int]:
     """Nodes whose labels match; an empty selector matches all."""
     equal = [Requirement(key, "In", [value]) for key, value in selector.matchLabels.items()]
     term = NodeSelectorTerm([*equal, *selector.matchExpressions])
@@ -65,25 +67,32 @@ def term_mask(term: NodeSelectorTerm, table: NodeTable) -> Mask:
         return np.zeros(table.size, dtype=np.bool_)
     mask = table.live.copy()
     for expression in term.matchExpressions:
-        mask &= column_mask(expression, table)
+        mask &= requirement_mask(expression, table)
     for expression in term.matchFields:  # `metadata.name` is the only field that node selectors support
-        named = table.named(expression.values)
+        named = table.mask_of_names(expression.values)
         mask &= ~named if expression.operator == "NotIn" else named
     return mask
 
 
-def column_mask(expression: Requirement, table: NodeTable) -> Mask:
+def requirement_mask(expression: Requirement, table: NodeTable) -> Mask:
     column = table.label(expression.key)
     match expression.operator:
         case "In":
-            return np.isin(column, [table.values.find(v) for v in expression.values])
+            return np.isin(column, [table.label_values.find(v) for v in expression.values])
         case "NotIn":
-            return ~np.isin(column, [table.values.find(v) for v in expression.values])
+            return ~np.isin(column, [table.label_values.find(v) for v in expression.values])
         case "Exists":
             return column > ABSENT
         case "DoesNotExist":
             return column <= ABSENT
         case "Gt" | "Lt":
-            present = set(map(int, column)) - {ABSENT}
-            return np.isin(column, [n for n in present if holds(expression, {expression.key: table.values.words[n]})])
+            value_ids = set(map(int, column)) - {ABSENT}
+            return np.isin(
+                column,
+                [
+                    n
+                    for n in value_ids
+                    if requirement_matches(expression, {expression.key: table.label_values.items[n]})
+                ],
+            )
     return np.zeros(table.size, dtype=np.bool_)

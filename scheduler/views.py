@@ -8,7 +8,7 @@ from msgspec import Struct, structs
 
 from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Taint, Toleration
 from kubeclient.contracts.devices import PodClaim, PodClaimStatus
-from kubeclient.views import BriefMeta, ClaimSource, Condition, LabelSelector, share
+from kubeclient.views import BriefMeta, ClaimSource, Condition, LabelSelector, intern_fields
 
 Requests = dict[str, str | int | float]
 
@@ -128,9 +128,9 @@ class PodSpec(Struct, frozen=True, gc=False):
     resourceClaims: tuple[PodClaim, ...] = ()
 
     @property
-    def lasting(self) -> tuple[Container, ...]:
+    def long_running_containers(self) -> tuple[Container, ...]:
         """The containers that run concurrently: regular containers and sidecars."""
-        return (*self.containers, *(one for one in self.initContainers if one.restartPolicy == "Always"))
+        return (*self.containers, *(c for c in self.initContainers if c.restartPolicy == "Always"))
 
 
 class ContainerStatus(Struct, frozen=True, gc=False):
@@ -159,22 +159,23 @@ class Pod(Struct, frozen=True, gc=False):
 
     def __post_init__(self) -> None:
         """Drops what is only needed while a pod is resized: there are many pods, and few of them are."""
-        spec, status = self.spec, self.status
+        spec = self.spec
+        status = self.status
         if statuses := [*status.containerStatuses, *status.initContainerStatuses]:
-            wanted = {one.name: one.resources.requests for one in spec.lasting}
-            left = [
-                one
-                for one in statuses
-                if one.resources
-                and one.name in wanted
-                and not one.resources.requests == one.allocatedResources == wanted[one.name]
+            desired = {container.name: container.resources.requests for container in spec.long_running_containers}
+            resizing = [
+                container
+                for container in statuses
+                if container.resources
+                and container.name in desired
+                and not container.resources.requests == container.allocatedResources == desired[container.name]
             ]
-            structs.force_setattr(status, "containerStatuses", tuple(left))
+            structs.force_setattr(status, "containerStatuses", tuple(resizing))
             structs.force_setattr(status, "initContainerStatuses", ())
         if status.startTime:  # earlier states are too short-lived to be worth interning
-            share(self.metadata, "labels", "ownerReferences")
-            share(spec, "containers", "tolerations", "affinity", "nodeSelector")
-            share(status, "conditions")
+            intern_fields(self.metadata, "labels", "ownerReferences")
+            intern_fields(spec, "containers", "tolerations", "affinity", "nodeSelector")
+            intern_fields(status, "conditions")
 
     @property
     def key(self) -> str:
@@ -201,7 +202,7 @@ class Image(Struct, frozen=True):
 
 
 @lru_cache(maxsize=4096)
-def _shared(image: Image) -> Image:
+def _intern_image(image: Image) -> Image:
     return image
 
 
@@ -213,7 +214,7 @@ class NodeStatus(Struct, frozen=True):
     def __post_init__(self) -> None:
         """Nodes have the same images, which are kept once."""
         if self.images:
-            structs.force_setattr(self, "images", tuple(map(_shared, self.images)))
+            structs.force_setattr(self, "images", tuple(map(_intern_image, self.images)))
 
 
 class Node(Struct, frozen=True):
@@ -222,25 +223,26 @@ class Node(Struct, frozen=True):
     status: NodeStatus = NodeStatus()
 
 
-class BudgetSpec(Struct, frozen=True):
+class PdbSpec(Struct, frozen=True):
     selector: LabelSelector = LabelSelector()
 
 
-class BudgetStatus(Struct, frozen=True):
+class PdbStatus(Struct, frozen=True):
     disruptionsAllowed: int = 0
     disruptedPods: dict[str, str | None] = {}
 
 
-class Budget(Struct, frozen=True):
+class PodDisruptionBudget(Struct, frozen=True):
     """The fields of a PodDisruptionBudget that preemption needs."""
 
     metadata: BriefMeta
-    spec: BudgetSpec = BudgetSpec()
-    status: BudgetStatus = BudgetStatus()
+    spec: PdbSpec = PdbSpec()
+    status: PdbStatus = PdbStatus()
 
-    def counts(self, pod: Pod) -> bool:
+    def applies_to(self, pod: Pod) -> bool:
         """Whether deleting a pod of its namespace uses up an allowed disruption; an accepted eviction has done so."""
-        meta, selector = pod.metadata, self.spec.selector
+        meta = pod.metadata
+        selector = self.spec.selector
         if selector.is_empty or not meta.labels or meta.name in self.status.disruptedPods:
             return False
         return selector.matches(meta.labels)

@@ -14,13 +14,13 @@ from pathlib import Path
 
 log = logging.getLogger(__name__)
 
-_Check = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)
+_VerifyCallback = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)
 
 #: Accepts whatever OpenSSL would check. Kept in a global, since contexts may call it as long as they exist.
-_yes = _Check(lambda store_context, argument: 1)
+_accept_all = _VerifyCallback(lambda store_context, argument: 1)
 
 
-def accept(context: ssl.SSLContext, authorities: Sequence[Path]) -> None:
+def accept(context: ssl.SSLContext, ca_files: Sequence[Path]) -> None:
     """Makes `context` accept every certificate; the client must still prove that it has the key.
 
     Clients are told the subjects in `ca_files`, so that browsers and Go's clients choose one of their certificates.
@@ -33,11 +33,12 @@ def accept(context: ssl.SSLContext, authorities: Sequence[Path]) -> None:
     except (AttributeError, OSError) as error:
         log.warning("clients with certificates from unknown CAs cannot connect: %s", error)
         return
-    setter.argtypes, setter.restype = (ctypes.c_void_p, _Check, ctypes.c_void_p), None
+    setter.argtypes = (ctypes.c_void_p, _VerifyCallback, ctypes.c_void_p)
+    setter.restype = None
     native = ctypes.c_void_p.from_address(id(context) + object.__basicsize__)  # the first field of Python's object
-    setter(native, _yes, None)
+    setter(native, _accept_all, None)
     openssl.SSL_load_client_CA_file.restype = ctypes.c_void_p
-    names = ctypes.c_void_p(openssl.SSL_load_client_CA_file(bytes(authorities[0])))
-    for file in authorities[1:] if names else ():
+    names = ctypes.c_void_p(openssl.SSL_load_client_CA_file(bytes(ca_files[0])))
+    for file in ca_files[1:] if names else ():
         openssl.SSL_add_file_cert_subjects_to_stack(names, bytes(file))
     openssl.SSL_CTX_set_client_CA_list(native, names)

@@ -102,7 +102,8 @@ class BackendStream:
 class _TlsBackendStream(BackendStream):
     def __init__(self, connection: socket.socket, context: ssl.SSLContext, server_name: str) -> None:
         super().__init__(connection)
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=server_name)
 
     async def handshake(self) -> None:
@@ -117,7 +118,8 @@ class _TlsBackendStream(BackendStream):
 
     async def read(self) -> bytes:
         while True:
-            records, has_ended = [], True
+            records = []
+            has_ended = True
             try:
                 while record := self._tls.read(CHUNK):
                     records.append(record)

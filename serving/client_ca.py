@@ -15,11 +15,11 @@ from cryptography import x509
 
 from apimachinery.user import User
 from component_base.clock import Clock
-from component_base.linux import memory_file
+from component_base.linux import create_memfd
 from component_base.pki import CertificateAuthority
 from kubeclient.failures import failures
 from kubeclient.rest import RestClient
-from serving.client_certificates import ClientCaPool, ClientCertificateError, RequestHeaderConfig, user_of
+from serving.client_certificates import ClientCaPool, ClientCertificateError, RequestHeaderConfig, user_from_certificate
 
 log = logging.getLogger(__name__)
 
@@ -35,50 +35,50 @@ class ClientCertAuthenticator:
         self.file = file
         self.pool = ClientCaPool(file, clock)
 
-    def user(self, der: bytes, others: Sequence[bytes], headers: Mapping[str, str]) -> User | None:
-        return user_of(self.pool.verify(der, others), der)
+    def authenticate(self, der: bytes, intermediates: Sequence[bytes], headers: Mapping[str, str]) -> User | None:
+        return user_from_certificate(self.pool.verify(der, intermediates), der)
 
 
 def memory_file_path(content: bytes) -> Path:
     """Returns the path of an in-memory file, for libraries that only read files. It disappears with the process."""
-    return Path(f"/proc/self/fd/{memory_file(content)}")
+    return Path(f"/proc/self/fd/{create_memfd(content)}")
 
 
 class ClusterClientCas:
     """Authenticates client and front-proxy certificates with the apiserver's CAs; `files` has these CAs for TLS."""
 
-    def __init__(self, client: RestClient, clock: Clock, clients: Path | None = None) -> None:
+    def __init__(self, client: RestClient, clock: Clock, client_ca_file: Path | None = None) -> None:
         """With `client_ca_file`, only the front-proxy CA is read from the apiserver."""
         self._client = client
         self._clock = clock
         # TLS requests client certificates only if a CA is configured. The key of this placeholder is discarded.
-        nobody = CertificateAuthority.create("nobody yet", clock=clock).certificate_pem
-        self._looks_for_clients = clients is None
-        self._names = RequestHeaderConfig()
-        self._proxies = ClientCertAuthenticator(memory_file_path(nobody), clock)
-        self._clients = ClientCertAuthenticator(clients or memory_file_path(nobody), clock)
+        placeholder_ca = CertificateAuthority.create("nobody yet", clock=clock).certificate_pem
+        self._fetch_client_ca = client_ca_file is None
+        self._request_header = RequestHeaderConfig()
+        self._front_proxy_auth = ClientCertAuthenticator(memory_file_path(placeholder_ca), clock)
+        self._client_auth = ClientCertAuthenticator(client_ca_file or memory_file_path(placeholder_ca), clock)
 
     @property
     def files(self) -> tuple[Path, ...]:
-        return self._clients.file, self._proxies.file
+        return self._client_auth.file, self._front_proxy_auth.file
 
-    def user(self, der: bytes, others: Sequence[bytes], headers: Mapping[str, str]) -> User | None:
-        if self._names.named(headers):
+    def authenticate(self, der: bytes, intermediates: Sequence[bytes], headers: Mapping[str, str]) -> User | None:
+        if self._request_header.user_name(headers):
             with suppress(ClientCertificateError):  # not a front proxy: ignore the headers
-                return self._names.user(self._proxies.pool.verify(der, others), headers)
-        return self._clients.user(der, others, headers)
+                return self._request_header.user(self._front_proxy_auth.pool.verify(der, intermediates), headers)
+        return self._client_auth.authenticate(der, intermediates, headers)
 
-    async def follow(self) -> None:
+    async def run(self) -> None:
         """Refreshes the CAs forever. While the apiserver is unavailable, the last known CAs stay in use."""
         while True:
             try:
-                await self.look()
+                await self.refresh()
                 await self._clock.sleep(REFRESH_SECONDS)
             except failures(ValueError) as error:
                 log.info("cannot load client CAs from the apiserver: %s", str(error) or type(error).__name__)
                 await self._clock.sleep(RETRY_SECONDS)
 
-    async def look(self) -> None:
+    async def refresh(self) -> None:
         """Loads the CAs from the ConfigMap. Raises StatusError, a transport error, or ValueError for malformed data."""
         data = (await self._client.get(CONFIG_MAP)).get("data") or {}
         keys = (
@@ -87,25 +87,27 @@ class ClusterClientCas:
             "requestheader-group-headers",
             "requestheader-extra-headers-prefix",
         )
-        headers = ([name.lower() for name in _words(data, key)] for key in keys)
-        names = replace(RequestHeaderConfig(*headers), proxies=_words(data, "requestheader-allowed-names"))
+        headers = ([name.lower() for name in _json_string_list(data, key)] for key in keys)
+        config = replace(
+            RequestHeaderConfig(*headers), allowed_names=_json_string_list(data, "requestheader-allowed-names")
+        )
         if pem := data.get("requestheader-client-ca-file", ""):
-            self._proxies = self._known(self._proxies, pem.encode())
-            self._names = names
-        if self._looks_for_clients and (pem := data.get("client-ca-file", "")):
-            self._clients = self._known(self._clients, pem.encode())
+            self._front_proxy_auth = self._with_ca(self._front_proxy_auth, pem.encode())
+            self._request_header = config
+        if self._fetch_client_ca and (pem := data.get("client-ca-file", "")):
+            self._client_auth = self._with_ca(self._client_auth, pem.encode())
 
-    def _known(self, before: ClientCertAuthenticator, pem: bytes) -> ClientCertAuthenticator:
+    def _with_ca(self, current: ClientCertAuthenticator, pem: bytes) -> ClientCertAuthenticator:
         """Returns an authenticator for `pem`, or `current` if it is unchanged. Raises ValueError for invalid PEM."""
-        if before.file.read_bytes() == pem:
-            return before
+        if current.file.read_bytes() == pem:
+            return current
         x509.load_pem_x509_certificates(pem)
-        before.file.write_bytes(pem)
-        return ClientCertAuthenticator(before.file, self._clock)
+        current.file.write_bytes(pem)
+        return ClientCertAuthenticator(current.file, self._clock)
 
 
-def _words(data: Mapping[str, str], key: str) -> tuple[str, ...]:
-    found = json.loads(data.get(key) or "[]")
-    if not isinstance(found, list):
+def _json_string_list(data: Mapping[str, str], key: str) -> tuple[str, ...]:
+    values = json.loads(data.get(key) or "[]")
+    if not isinstance(values, list):
         raise ValueError(f"{key} is not a list")
-    return tuple(map(str, found))
+    return tuple(map(str, values))

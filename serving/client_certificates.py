@@ -20,7 +20,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from apimachinery.user import User
 from component_base import certificate_chains
 from component_base.clock import Clock
-from component_base.free_memory import empty_at_rest
+from component_base.free_memory import clear_when_idle
 from component_base.pki import common_name, organizations
 
 CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
@@ -54,29 +54,30 @@ class ClientCaPool:
         """Raises FileNotFoundError, or ValueError naming the file."""
         self._path = Path(path)
         self.clock = clock
-        self._stamp = self._path.stat().st_mtime_ns
-        self._looked = clock.monotonic()
-        self._authorities = load_ca_bundle(path)
+        self._mtime = self._path.stat().st_mtime_ns
+        self._checked_at = clock.monotonic()
+        self._cas = load_ca_bundle(path)
         #: By DER: (certificate, the chain's notBefore and notAfter, whether client authentication is allowed).
-        self._seen: OrderedDict[bytes, tuple[x509.Certificate, float, float, bool]] = OrderedDict()
-        empty_at_rest(self._forget)
+        self._verified: OrderedDict[bytes, tuple[x509.Certificate, float, float, bool]] = OrderedDict()
+        clear_when_idle(self._clear_caches)
         #: Intermediate CAs of valid clients: a resumed TLS session does not send them again.
-        self._between: OrderedDict[bytes, None] = OrderedDict()
+        self._intermediates: OrderedDict[bytes, None] = OrderedDict()
 
-    def _forget(self) -> None:
-        self._seen.clear()
-        user_of.cache_clear()
+    def _clear_caches(self) -> None:
+        self._verified.clear()
+        user_from_certificate.cache_clear()
 
     def _refresh(self) -> None:
         now = self.clock.monotonic()
-        if now - self._looked < RECHECK_SECONDS:
+        if now - self._checked_at < RECHECK_SECONDS:
             return
-        self._looked = now
+        self._checked_at = now
         try:
-            stamp = self._path.stat().st_mtime_ns
-            if stamp != self._stamp:
-                self._authorities, self._stamp = load_ca_bundle(self._path), stamp
-                self._seen.clear()
+            mtime = self._path.stat().st_mtime_ns
+            if mtime != self._mtime:
+                self._cas = load_ca_bundle(self._path)
+                self._mtime = mtime
+                self._verified.clear()
                 log.info("reloaded client CA bundle %s", self._path)
         except (OSError, ValueError) as error:
             log.warning("failed to reload the client CA bundle, keeping the old one: %s", error)
@@ -86,16 +87,16 @@ class ClientCaPool:
         `ClientCertificateError`.
         """
         self._refresh()
-        if der not in self._seen:
-            chain = self._issued(der, others)
-            not_before = max(one.not_valid_before_utc for one in chain).timestamp()
-            not_after = min(one.not_valid_after_utc for one in chain).timestamp()
-            self._seen[der] = chain[0], not_before, not_after, _for_clients(chain[0])
-            if len(self._seen) > MAX_CACHED_CERTIFICATES:
-                self._seen.popitem(last=False)
-        (certificate, not_before, not_after, is_for_clients), now = self._seen[der], self.clock.now()
+        if der not in self._verified:
+            chain = self._build_chain(der, others)
+            not_before = max(link.not_valid_before_utc for link in chain).timestamp()
+            not_after = min(link.not_valid_after_utc for link in chain).timestamp()
+            self._verified[der] = chain[0], not_before, not_after, _allows_client_auth(chain[0])
+            if len(self._verified) > MAX_CACHED_CERTIFICATES:
+                self._verified.popitem(last=False)
+        (certificate, not_before, not_after, is_for_clients), now = self._verified[der], self.clock.now()
         if now > not_after:
-            del self._seen[der]  # it may come again with a renewed intermediate CA
+            del self._verified[der]  # it may come again with a renewed intermediate CA
             raise ClientCertificateError("x509: certificate has expired")
         if now < not_before:
             raise ClientCertificateError("x509: certificate is not yet valid")
@@ -103,22 +104,22 @@ class ClientCaPool:
             raise ClientCertificateError("x509: certificate specifies an incompatible key usage")
         return certificate
 
-    def _issued(self, der: bytes, others: Sequence[bytes]) -> certificate_chains.CertificateChain:
+    def _build_chain(self, der: bytes, others: Sequence[bytes]) -> certificate_chains.CertificateChain:
         try:
-            between = others[: certificate_chains.MAX_INTERMEDIATES] or tuple(self._between)
-            found = certificate_chains.build_chain(der, between, self._authorities, self.clock.now())
+            intermediates = others[: certificate_chains.MAX_INTERMEDIATES] or tuple(self._intermediates)
+            chain = certificate_chains.build_chain(der, intermediates, self._cas, self.clock.now())
         except ValueError as error:  # TLS accepts some malformed certificates
             raise ClientCertificateError(f"x509: {error}") from error
-        if found is None:
+        if chain is None:
             raise ClientCertificateError("x509: certificate signed by unknown authority")
-        for one in found[1:-1]:
-            self._between[one.public_bytes(Encoding.DER)] = None
-            if len(self._between) > MAX_CACHED_INTERMEDIATES:
-                self._between.popitem(last=False)
-        return found
+        for link in chain[1:-1]:
+            self._intermediates[link.public_bytes(Encoding.DER)] = None
+            if len(self._intermediates) > MAX_CACHED_INTERMEDIATES:
+                self._intermediates.popitem(last=False)
+        return chain
 
 
-def _for_clients(certificate: x509.Certificate) -> bool:
+def _allows_client_auth(certificate: x509.Certificate) -> bool:
     try:
         purposes = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     except x509.ExtensionNotFound:
@@ -129,7 +130,7 @@ def _for_clients(certificate: x509.Certificate) -> bool:
 
 
 @lru_cache(maxsize=MAX_CACHED_CERTIFICATES)  # each node comes again with its next Lease, and subjects are slow to read
-def user_of(certificate: x509.Certificate, der: bytes) -> User | None:
+def user_from_certificate(certificate: x509.Certificate, der: bytes) -> User | None:
     """Returns a certificate's user: the common name, with the organizations as groups.
 
     Returns None without a common name. Raises `ClientCertificateError` for an invalid UID.
@@ -155,17 +156,17 @@ class RequestHeaderConfig:
     group: Sequence[str] = ()
     extra_prefix: Sequence[str] = ()
     #: The common names that proxies may have; empty: any.
-    proxies: Sequence[str] = ()
+    allowed_names: Sequence[str] = ()
 
-    def named(self, headers: Mapping[str, str]) -> str:
-        return _first(headers, self.username)
+    def user_name(self, headers: Mapping[str, str]) -> str:
+        return _first_header(headers, self.username)
 
     def user(self, proxy: x509.Certificate, headers: Mapping[str, str]) -> User | None:
         """Returns the user that a verified front proxy names in the headers, or None. Raises `ClientCertificateError`.
 
         The values of repeated headers must be joined by line breaks.
         """
-        if self.proxies and common_name(proxy.subject) not in self.proxies:
+        if self.allowed_names and common_name(proxy.subject) not in self.allowed_names:
             raise ClientCertificateError(
                 f"x509: subject with cn={common_name(proxy.subject)} is not in the allowed list"
             )
@@ -176,8 +177,10 @@ class RequestHeaderConfig:
                 if name.startswith(prefix):
                     key = unquote(name[len(prefix) :]).lower()
                     extra[key] = (*extra.get(key, ()), *value.split("\n"))
-        return User(name, groups, _first(headers, self.uid), extra) if (name := self.named(headers)) else None
+        return (
+            User(name, groups, _first_header(headers, self.uid), extra) if (name := self.user_name(headers)) else None
+        )
 
 
-def _first(headers: Mapping[str, str], names: Sequence[str]) -> str:
+def _first_header(headers: Mapping[str, str], names: Sequence[str]) -> str:
     return next((headers[name].partition("\n")[0] for name in names if headers.get(name)), "")

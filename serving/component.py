@@ -25,15 +25,17 @@ from serving.delegated_auth import DelegatedAuth
 from serving.health import AggregatedApi, HealthApp
 from serving.http_server import App, HttpServer, HttpsServer
 
-_SWITCHES = "authentication-tolerate-lookup-failure unsupported-kube-api-over-localhost "
-_TEXTS = """\
+_IGNORED_BOOL_FLAGS = "authentication-tolerate-lookup-failure unsupported-kube-api-over-localhost "
+_IGNORED_STRING_FLAGS = """\
 authentication-token-webhook-cache-ttl authorization-webhook-cache-authorized-ttl kube-api-content-type
 authorization-webhook-cache-unauthorized-ttl leader-elect-resource-lock requestheader-allowed-names
 requestheader-client-ca-file requestheader-extra-headers-prefix requestheader-group-headers requestheader-uid-headers
 requestheader-username-headers kube-api-qps kube-api-burst """
 
 
-def add_common_flags(flags: FlagSet, port: int, leader_name: str, switches: str = "", texts: str = "") -> None:
+def add_common_flags(
+    flags: FlagSet, port: int, leader_name: str, ignored_bools: str = "", ignored_strings: str = ""
+) -> None:
     """Declares the upstream flags that the scheduler and controller manager share.
 
     `ignored_bools` and `ignored_strings` are space-separated names of additional flags without effect.
@@ -58,29 +60,29 @@ def add_common_flags(flags: FlagSet, port: int, leader_name: str, switches: str 
     flags.string("leader-elect-identity", "", help_text)
     flags.string("leader-elect-resource-name", leader_name, "Name of the Lease.")
     flags.string("leader-elect-resource-namespace", "kube-system", "Namespace of the Lease.")
-    component_flags.declare(flags, _SWITCHES + switches, _TEXTS + texts)
+    component_flags.add_flags(flags, _IGNORED_BOOL_FLAGS + ignored_bools, _IGNORED_STRING_FLAGS + ignored_strings)
 
 
-def load_client(program: str, values: Values, user_agent: str, flag: str = "kubeconfig") -> RestClient:
+def load_client(component: str, values: Values, user_agent: str, flag: str = "kubeconfig") -> RestClient:
     """Returns an API client for --kubeconfig, or else the in-cluster configuration. Exits if that cannot be loaded."""
     path = values[flag]
     try:
         config = KubeConfig.load(path) if path else KubeConfig.in_cluster()
         return RestClient(config, user_agent)
     except KubeConfigError as error:
-        fail(program, f"--{flag}: {error}")
+        fail(component, f"--{flag}: {error}")
 
 
-def run_program(flags: FlagSet, serve: Callable[[Values, asyncio.Event], Awaitable[int]]) -> NoReturn:
+def run_main(flags: FlagSet, serve: Callable[[Values, asyncio.Event], Awaitable[int]]) -> NoReturn:
     """Parses flags, sets up logging and runs a component. `serve` runs until its event is set, and returns the exit
     code.
     """
-    values = flags.parse(check=check_election)
+    values = flags.parse(check=validate_leader_election)
     logs.setup(flags.program, values["v"], values["logging-format"])
     raise SystemExit(run_service(lambda stop: serve(values, stop)))
 
 
-def check_election(values: Values) -> None:
+def validate_leader_election(values: Values) -> None:
     retry_period = values.get("leader-elect-retry-period", 0)
     renew_deadline = values.get("leader-elect-renew-deadline", 0)
     lease_duration = values.get("leader-elect-lease-duration", 0)
@@ -91,18 +93,18 @@ def check_election(values: Values) -> None:
         )
 
 
-async def start_port(program: str, flag: str, address: str, app: App) -> HttpServer | None:
+async def start_http_server(component: str, flag: str, address: str, app: App) -> HttpServer | None:
     """Serves plain HTTP at ADDRESS:PORT, the flag's value; nowhere if that is empty."""
     if not address:
         return None
     host, _, port = address.rpartition(":")
     if not port.isdigit():
-        fail(program, f"--{flag}: {address!r} is not ADDRESS:PORT")
+        fail(component, f"--{flag}: {address!r} is not ADDRESS:PORT")
     server = HttpServer(app, host.strip("[]") or "0.0.0.0", int(port))
     try:
         await server.start()
     except OSError as error:
-        fail(program, f"--{flag}: {error.strerror}")
+        fail(component, f"--{flag}: {error.strerror}")
     return server
 
 
@@ -110,8 +112,9 @@ async def serve_metrics(values: Values, client: RestClient, clock: Clock) -> Non
     """Serves metrics over HTTPS to authorized bearer tokens, until it is cancelled."""
     host, _, port = values["secure-metrics-address"].rpartition(":")
     pair = Path(values["tls-cert-file"]), Path(values["tls-private-key-file"])
-    allowed, app = component_flags.handshakes(values), HealthApp(DelegatedAuth(client, clock))
-    server = HttpsServer(app, host.strip("[]"), int(port), *pair, handshakes=allowed)
+    tls_options = component_flags.tls_options(values)
+    app = HealthApp(DelegatedAuth(client, clock))
+    server = HttpsServer(app, host.strip("[]"), int(port), *pair, tls_options=tls_options)
     await server.start()
     try:
         await asyncio.Event().wait()
@@ -119,15 +122,15 @@ async def serve_metrics(values: Values, client: RestClient, clock: Clock) -> Non
         await server.stop(0)
 
 
-def self_signed(name: str) -> tuple[Path, Path]:
+def generate_self_signed(name: str) -> tuple[Path, Path]:
     """Generates a serving certificate and key that last as long as the process, and returns their paths."""
-    authority = CertificateAuthority.create(f"{name}-ca")
-    pair = authority.issue(name, dns=(name, "localhost"), ips=("127.0.0.1",), usages=Usage.SERVER)
+    ca = CertificateAuthority.create(f"{name}-ca")
+    pair = ca.issue(name, dns=(name, "localhost"), ips=("127.0.0.1",), usages=Usage.SERVER)
     return memory_file_path(pair.certificate), memory_file_path(pair.key)
 
 
 async def run_component(
-    program: str,
+    component: str,
     values: Values,
     client: RestClient,
     clock: Clock,
@@ -137,35 +140,35 @@ async def run_component(
 ) -> int:
     """Opens the HTTPS port, and runs `work` until `stop`. Closes `client`, and returns the exit code."""
     clients = {values["kubeconfig"]: client}
-    reviewers = []
+    review_clients = []
     for flag in ("authentication-kubeconfig", "authorization-kubeconfig"):
         path = values[flag] or values["kubeconfig"]
         if path not in clients:
-            clients[path] = load_client(program, values, program, flag)
-        reviewers.append(clients[path])
-    port, trust = _port(program, values, reviewers, clock, api)
+            clients[path] = load_client(component, values, component, flag)
+        review_clients.append(clients[path])
+    server, client_cas = _build_secure_server(component, values, review_clients, clock, api)
     try:
-        await port.start()
+        await server.start()
     except OSError as error:
-        fail(program, f"--secure-port: {error.strerror}")
-    following = spawn(trust.follow(), "cluster trust") if trust is not None else None
-    print(f"{program}: ready on port {values['secure-port']}", file=sys.stderr, flush=True)
+        fail(component, f"--secure-port: {error.strerror}")
+    ca_refresher = spawn(client_cas.run(), "cluster trust") if client_cas is not None else None
+    print(f"{component}: ready on port {values['secure-port']}", file=sys.stderr, flush=True)
     try:
-        await _lead_or_work(values, client, clock, stop, work)
+        await _run_with_leader_election(values, client, clock, stop, work)
     except LeadershipLostError as error:
-        print(f"{program}: {error}; leader election lost, exiting", file=sys.stderr)
+        print(f"{component}: {error}; leader election lost, exiting", file=sys.stderr)
         return 1
     finally:
-        if following is not None:
-            following.cancel()
-        await port.stop()
-        for one in clients.values():
-            await one.close()
+        if ca_refresher is not None:
+            ca_refresher.cancel()
+        await server.stop()
+        for api_client in clients.values():
+            await api_client.close()
     return 0
 
 
-def _port(
-    program: str, values: Values, reviewers: Sequence[RestClient], clock: Clock, api: AggregatedApi | None
+def _build_secure_server(
+    component: str, values: Values, review_clients: Sequence[RestClient], clock: Clock, api: AggregatedApi | None
 ) -> tuple[HttpsServer, ClusterClientCas | None]:
     """Returns the HTTPS server, and the `ClusterClientCas` to refresh while it listens.
 
@@ -173,22 +176,30 @@ def _port(
     """
     pair = Path(values["tls-cert-file"]), Path(values["tls-private-key-file"])
     if not values["tls-cert-file"]:
-        pair = self_signed(program)
-    known = Path(values["client-ca-file"]) if values["client-ca-file"] else None
+        pair = generate_self_signed(component)
+    client_ca_file = Path(values["client-ca-file"]) if values["client-ca-file"] else None
     try:
-        trust = None if values["authentication-skip-lookup"] else ClusterClientCas(reviewers[0], clock, known)
-        clients = trust or (ClientCertAuthenticator(known, clock) if known is not None else None)
+        client_cas = (
+            None if values["authentication-skip-lookup"] else ClusterClientCas(review_clients[0], clock, client_ca_file)
+        )
+        authenticator = client_cas or (
+            ClientCertAuthenticator(client_ca_file, clock) if client_ca_file is not None else None
+        )
     except (OSError, ValueError) as error:
-        fail(program, f"--client-ca-file: {error}")
-    who = clients.user if clients is not None else None
-    auth = DelegatedAuth(reviewers[0], clock, who=who, authorizer=reviewers[1])
-    files = trust.files if trust is not None else [known] if known is not None else []
-    app, address, number = HealthApp(auth, api), values["bind-address"], values["secure-port"]
-    allowed = component_flags.handshakes(values)
-    return HttpsServer(app, address, number, *pair, files, clock=clock, any_certificate=True, handshakes=allowed), trust
+        fail(component, f"--client-ca-file: {error}")
+    authenticate = authenticator.authenticate if authenticator is not None else None
+    auth = DelegatedAuth(review_clients[0], clock, cert_authenticator=authenticate, authorizer=review_clients[1])
+    files = client_cas.files if client_cas is not None else [client_ca_file] if client_ca_file is not None else []
+    app = HealthApp(auth, api)
+    address = values["bind-address"]
+    port = values["secure-port"]
+    tls_options = component_flags.tls_options(values)
+    return HttpsServer(
+        app, address, port, *pair, files, clock=clock, any_certificate=True, tls_options=tls_options
+    ), client_cas
 
 
-async def _lead_or_work(
+async def _run_with_leader_election(
     values: Values, client: RestClient, clock: Clock, stop: asyncio.Event, work: Callable[[], Awaitable[None]]
 ) -> None:
     """Runs `work` until `stop`; unless --leader-elect=false, it first waits for the Lease. Raises
@@ -208,7 +219,7 @@ async def _lead_or_work(
             values["leader-elect-renew-deadline"],
             values["leader-elect-retry-period"],
         ),
-        is_alone=lambda: client.config.others is not None and len(read_server_urls(client.config.others)) == 1,
+        is_sole_candidate=lambda: client.config.others is not None and len(read_server_urls(client.config.others)) == 1,
     )
     try:
         await run_until(stop, elector.run(work))

@@ -11,55 +11,57 @@ from component_base.flags import Flag, FlagSet, Values, parse_boolean
 from component_base.tls_options import TlsOptions, parse_suites
 from serving.version import VERSION
 
-_SWITCHES = """\
+_IGNORED_BOOL_FLAGS = """\
 contention-profiling log-json-split-stream log-text-split-stream permit-address-sharing
 permit-port-sharing profiling"""
-_TEXTS = """\
+_IGNORED_STRING_FLAGS = """\
 allow-metric-labels allow-metric-labels-manifest disabled-metrics log-flush-frequency
 log-json-info-buffer-size log-text-info-buffer-size min-compatibility-version show-hidden-metrics-for-version
 vmodule"""
-_TLS = dict.fromkeys(("", "VersionTLS10", "VersionTLS11", "VersionTLS12"), TLSVersion.TLSv1_2)
-_TLS["VersionTLS13"] = TLSVersion.TLSv1_3
+_TLS_VERSIONS = dict.fromkeys(("", "VersionTLS10", "VersionTLS11", "VersionTLS12"), TLSVersion.TLSv1_2)
+_TLS_VERSIONS["VersionTLS13"] = TLSVersion.TLSv1_3
 
 
-def declare(flags: FlagSet, more_switches: str = "", more_texts: str = "") -> None:
+def add_flags(flags: FlagSet, ignored_bools: str = "", ignored_strings: str = "") -> None:
     """Declares the shared flags. `ignored_bools` and `ignored_strings` name additional flags without effect."""
     flags.integer("v", 0, "log level verbosity; 4 or higher enables debug logs", 0)
     flags.choice("logging-format", "text", ("text", "json"), "log format")
-    flags.choice("tls-min-version", "", tuple(_TLS), "minimum TLS version: 1.2 or 1.3")
+    flags.choice("tls-min-version", "", tuple(_TLS_VERSIONS), "minimum TLS version: 1.2 or 1.3")
     help_text = "TLS 1.2 cipher suites, by Go's names (default: ECDHE with AES-GCM or ChaCha20)"
     flags.add(Flag("tls-cipher-suites", (), help_text, "strings", parse_suites, repeated=True))
     help_text = "not supported: OpenSSL takes `Groups` from the file that OPENSSL_CONF names"
-    flags.add(Flag("tls-curve-preferences", "", help_text, "ints", _no_curves))
+    flags.add(Flag("tls-curve-preferences", "", help_text, "ints", _reject_curves))
     flags.boolean("disable-http2-serving", False, "serve only HTTP/1.1; only the apiserver supports HTTP/2")
-    flags.integer(
-        "http2-max-streams-per-connection", 0, "maximum concurrent HTTP/2 streams per connection (0: 100)", 0
-    )
+    flags.integer("http2-max-streams-per-connection", 0, "maximum concurrent HTTP/2 streams per connection (0: 100)", 0)
     help_text = "feature gates to enable or disable; most have no effect here"
-    flags.switches("feature-gates", help_text, known=lambda: orjson.loads(definitions.data("features.json")))
-    flags.add(Flag("version", False, "print the version and exit; v1.37.0-NAME overrides it", "bool", _version))
-    for name in f"{_SWITCHES} {more_switches}".split():
+    flags.bool_map(
+        "feature-gates", help_text, known_gates=lambda: orjson.loads(definitions.read_data_file("features.json"))
+    )
+    flags.add(
+        Flag("version", False, "print the version and exit; v1.37.0-NAME overrides it", "bool", _handle_version_flag)
+    )
+    for name in f"{_IGNORED_BOOL_FLAGS} {ignored_bools}".split():
         flags.boolean(name, False, "accepted, without effect")
-    for name in f"{_TEXTS} {more_texts}".split():
+    for name in f"{_IGNORED_STRING_FLAGS} {ignored_strings}".split():
         flags.string(name, "", "accepted, without effect")
 
 
-def handshakes(values: Values) -> TlsOptions:
-    return TlsOptions(_TLS[values["tls-min-version"]], suites=values["tls-cipher-suites"])
+def tls_options(values: Values) -> TlsOptions:
+    return TlsOptions(_TLS_VERSIONS[values["tls-min-version"]], suites=values["tls-cipher-suites"])
 
 
-def streams(values: Values) -> int:
+def max_http2_streams(values: Values) -> int:
     """Returns the maximum number of HTTP/2 streams per connection, or 0 if HTTP/2 is disabled."""
     return 0 if values["disable-http2-serving"] else values["http2-max-streams-per-connection"] or 100
 
 
-def _no_curves(text: str) -> str:
+def _reject_curves(text: str) -> str:
     if text:
         raise ValueError("Python cannot order curves; name them as `Groups` in the file of OPENSSL_CONF instead")
     return text
 
 
-def _version(text: str) -> str:
+def _handle_version_flag(text: str) -> str:
     if re.fullmatch(rf"v{re.escape(RELEASE)}\.0([-+][\w.+-]+)?", text):
         VERSION["gitVersion"] = text
     elif text[:1] == "v":

@@ -40,9 +40,25 @@ class RequestCycle(ABC):
     """
 
     __slots__ = (
-        "_chunked", "_connection", "_expects_continue", "_gathered", "_has_news", "_head", "_is_head", "_left",
-        "_waiting", "body", "cohort", "disconnected", "head_memory", "keep_alive", "more_body",
-        "response_complete", "response_started", "scope", "task",
+        "_bytes_left",
+        "_chunked",
+        "_connection",
+        "_expects_continue",
+        "_has_input",
+        "_head",
+        "_is_head",
+        "_reserved_bytes",
+        "_waiter",
+        "body",
+        "cohort",
+        "disconnected",
+        "head_memory",
+        "keep_alive",
+        "more_body",
+        "response_complete",
+        "response_started",
+        "scope",
+        "task",
     )  # fmt: skip
 
     def __init__(self, connection: Any, scope: Any, keep_alive: bool, expects_continue: bool) -> None:
@@ -57,13 +73,13 @@ class RequestCycle(ABC):
         self.response_started = False
         self.response_complete = False
         self._is_head = scope["method"] == "HEAD"
-        self._gathered = 0
+        self._reserved_bytes = 0
         self._chunked = False
-        self._left = 0
+        self._bytes_left = 0
         #: The response head, until it is sent together with the first part of the body.
         self._head = b""
-        self._has_news = False
-        self._waiting: asyncio.Future[None] | None = None
+        self._has_input = False
+        self._waiter: asyncio.Future[None] | None = None
         #: The number of its cohort (`serving.cohorts`); 0 if it goes alone.
         self.cohort = 0
         #: Estimated bytes of the parsed head; only known on unauthenticated connections.
@@ -73,23 +89,26 @@ class RequestCycle(ABC):
 
     async def run(self, app: App) -> None:
         # The scope refers to its cycle; a reference back would make a cycle for the garbage collector.
-        scope, self.scope = self.scope, None
+        scope = self.scope
+        self.scope = None
         try:
             await app(scope, self.receive, self.send)
         except BaseException as error:
             if not isinstance(error, asyncio.CancelledError):  # the server stops, or has terminated this request
                 log.error("unhandled exception in the ASGI application", exc_info=error)
-            self._break_off()
+            self._abort_response()
         else:
             if not self.response_complete and not self.disconnected:
                 log.error("the ASGI application returned without completing the response")
-                self._break_off()
+                self._abort_response()
         finally:
-            state, task, self.task = self._connection.state, self.task, None
-            state.room += self._gathered
+            state = self._connection.state
+            task = self.task
+            self.task = None
+            state.body_budget += self._reserved_bytes
             state.tasks.discard(task)
             if not self.response_started:
-                state.answered(self)
+                state.on_response_started(self)
 
     def memory(self) -> int:
         """Estimates the bytes that head and unread body hold."""
@@ -102,7 +121,7 @@ class RequestCycle(ABC):
         finally:
             self.disconnected = self.disconnected or guard.is_evicted
 
-    def _break_off(self) -> None:
+    def _abort_response(self) -> None:
         if self.response_started:
             self._close()
         elif not self.disconnected:
@@ -111,7 +130,7 @@ class RequestCycle(ABC):
 
     # -- Called by the connection
 
-    def add(self, body: bytes) -> bool:
+    def append_body(self, body: bytes) -> bool:
         """Appends received body bytes. Returns True if reading should pause until `flow.resume_reading`."""
         if self.response_complete:
             return False
@@ -122,52 +141,52 @@ class RequestCycle(ABC):
 
     def wake(self) -> None:
         """Wakes `receive` for more body bytes, the end of the body, or a disconnect."""
-        self._has_news = True
-        if self._waiting is not None and not self._waiting.done():
-            self._waiting.set_result(None)
+        self._has_input = True
+        if self._waiter is not None and not self._waiter.done():
+            self._waiter.set_result(None)
 
     # ASGI
 
     async def receive(self) -> Message:
-        if self.more_body or not self._has_news:  # most bodies have come with their head
-            self._invite()
+        if self.more_body or not self._has_input:  # most bodies have come with their head
+            self._continue_if_expected()
             if not self.disconnected and not self.response_complete:
                 self._connection.flow.resume_reading()
-                if not self._has_news:
-                    await self._news()
-        self._has_news = False
+                if not self._has_input:
+                    await self._wait_for_input()
+        self._has_input = False
         if self.disconnected or self.response_complete:
             return _CLOSED
         message = {"type": "http.request", "body": bytes(self.body), "more_body": self.more_body}
         self.body = b""
         return message
 
-    def _invite(self) -> None:
+    def _continue_if_expected(self) -> None:
         """Sends 100 Continue if the client waits for it."""
         if self._expects_continue:
             self._expects_continue = False
             if not self.disconnected:
-                self._continue()
+                self._send_continue()
 
-    async def _news(self) -> None:
-        if self._waiting is None or self._waiting.done():
-            self._waiting = asyncio.get_running_loop().create_future()
-        await self._waiting
+    async def _wait_for_input(self) -> None:
+        if self._waiter is None or self._waiter.done():
+            self._waiter = asyncio.get_running_loop().create_future()
+        await self._waiter
 
-    async def gathered(self, most: int) -> None:
+    async def buffer_body(self, max_bytes: int) -> None:
         """Buffers the request body until it is complete or exceeds `max_bytes`.
 
         Also returns if the client disconnects, or the server's shared `body_budget` is used up.
         """
-        self._invite()
-        while self.more_body and not self.disconnected and len(self.body) <= most:
-            if (more := len(self.body) - HIGH_WATER_LIMIT - self._gathered) > 0:
-                if more > self._connection.state.room:
+        self._continue_if_expected()
+        while self.more_body and not self.disconnected and len(self.body) <= max_bytes:
+            if (needed := len(self.body) - HIGH_WATER_LIMIT - self._reserved_bytes) > 0:
+                if needed > self._connection.state.body_budget:
                     return
-                self._connection.state.room -= more
-                self._gathered += more
+                self._connection.state.body_budget -= needed
+                self._reserved_bytes += needed
                 self._connection.flow.resume_reading()
-            await self._news()
+            await self._wait_for_input()
 
     async def send(self, message: Message) -> None:
         """Implements ASGI's `send`. Raises RuntimeError for messages in the wrong order, as uvicorn does."""
@@ -179,11 +198,11 @@ class RequestCycle(ABC):
         if not self.response_started:
             if kind != "http.response.start":
                 raise RuntimeError(f"a response begins with http.response.start, not with {kind}")
-            self._begin(message["status"], message.get("headers", ()))
+            self._start_response(message["status"], message.get("headers", ()))
         elif self.response_complete or kind != "http.response.body":
             raise RuntimeError(f"{kind} after the response's {'end' if self.response_complete else 'head'}")
         else:
-            self._body(message.get("body", b""), message.get("more_body", False))
+            self._send_body(message.get("body", b""), message.get("more_body", False))
 
     # -- Responses
 
@@ -195,20 +214,20 @@ class RequestCycle(ABC):
     def stream(self, data: bytes) -> None:
         """Sends another chunk of a started response. It never waits, so check `is_paused` first."""
         if not self.disconnected:
-            self._body(data, True)
+            self._send_body(data, True)
 
-    def _settle(self) -> None:
+    def _mark_started(self) -> None:
         """Marks the response as started."""
         self.response_started = True
-        self._connection.state.answered(self)
+        self._connection.state.on_response_started(self)
         if self._expects_continue and self.more_body:  # the client may or may not send the body now
             self.keep_alive = False
         self._expects_continue = False
 
-    def _count(self, body: bytes, more: bool) -> None:
-        self._left -= len(body)
-        if self._left < 0 or (self._left and not more):
-            raise RuntimeError(f"the body is {'longer' if self._left < 0 else 'shorter'} than Content-Length")
+    def _check_content_length(self, body: bytes, more: bool) -> None:
+        self._bytes_left -= len(body)
+        if self._bytes_left < 0 or (self._bytes_left and not more):
+            raise RuntimeError(f"the body is {'longer' if self._bytes_left < 0 else 'shorter'} than Content-Length")
 
     # -- Implemented per HTTP version
 
@@ -217,11 +236,11 @@ class RequestCycle(ABC):
         """Sends a complete response, adding the headers for its length and for closing the connection."""
 
     @abstractmethod
-    def _begin(self, status: int, headers: Sequence[Header]) -> None: ...
+    def _start_response(self, status: int, headers: Sequence[Header]) -> None: ...
     @abstractmethod
-    def _body(self, body: bytes, more: bool) -> None: ...
+    def _send_body(self, body: bytes, more: bool) -> None: ...
     @abstractmethod
-    def _continue(self) -> None: ...
+    def _send_continue(self) -> None: ...
     @abstractmethod
     def _close(self) -> None:
         """Aborts a response so that the client knows it is incomplete."""
@@ -236,32 +255,32 @@ class Http1Cycle(RequestCycle):
     def respond(self, status: int, headers: Sequence[Header], body: bytes) -> None:
         if self.disconnected:
             return
-        self._settle()
-        lines = [*map(b": ".join, (*self._connection.state.standing(), *headers))]
+        self._mark_started()
+        lines = [*map(b": ".join, (*self._connection.state.common_headers(), *headers))]
         if status not in BODYLESS_STATUSES:
             lines.append(b"content-length: %d" % len(body))
         if not self.keep_alive:
             lines.append(_CLOSING)
-        head = _head(status, lines)
+        head = _encode_head(status, lines)
         response = head if self._is_head else head + body
         if self.keep_alive:
-            self._connection.outbox.send(self._connection.transport, response)
+            self._connection.batcher.send(self._connection.transport, response)
         else:
             self._connection.transport.write(response)
         self._complete()
 
-    def _continue(self) -> None:
+    def _send_continue(self) -> None:
         if not self._connection.transport.is_closing():
             self._connection.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
 
     def _close(self) -> None:
         self._connection.transport.close()
 
-    def _begin(self, status: int, headers: Sequence[Header]) -> None:
-        self._settle()
-        lines = [*map(b": ".join, self._connection.state.standing())]
+    def _start_response(self, status: int, headers: Sequence[Header]) -> None:
+        self._mark_started()
+        lines = [*map(b": ".join, self._connection.state.common_headers())]
         length: int | None = None
-        says_close = False
+        has_close_header = False
         for name, value in headers:
             lines.append(b"%b: %b" % (name, value))
             lower = name.lower()
@@ -270,31 +289,34 @@ class Http1Cycle(RequestCycle):
             elif lower == b"transfer-encoding":
                 self._chunked = value.lower() == b"chunked"
             elif lower == b"connection" and b"close" in value.lower():
-                self.keep_alive, says_close = False, True
-        if not self.keep_alive and not says_close:
+                self.keep_alive = False
+                has_close_header = True
+        if not self.keep_alive and not has_close_header:
             lines.append(_CLOSING)
         if length is None and not self._chunked and not self._is_head and status not in BODYLESS_STATUSES:
             self._chunked = True
             lines.append(b"transfer-encoding: chunked")
-        self._head = _head(status, lines)
-        self._left = 0 if self._chunked or self._is_head else length or 0
+        self._head = _encode_head(status, lines)
+        self._bytes_left = 0 if self._chunked or self._is_head else length or 0
         asyncio.get_running_loop().call_soon(self._flush_head)
 
     def _flush_head(self) -> None:
         """Sends the head alone, since no body followed in the same event-loop iteration."""
-        head, self._head = self._head, b""
+        head = self._head
+        self._head = b""
         if head and not self.disconnected:
             self._connection.transport.write(head)
 
-    def _body(self, body: bytes, more: bool) -> None:
-        head, self._head = self._head, b""
+    def _send_body(self, body: bytes, more: bool) -> None:
+        head = self._head
+        self._head = b""
         if self._is_head:
             body = b""
         elif self._chunked:
             end = b"" if more else b"0\r\n\r\n"
             body = b"%x\r\n%b\r\n%b" % (len(body), body, end) if body else end
         else:
-            self._count(body, more)
+            self._check_content_length(body, more)
         transport = self._connection.transport
         if head:
             transport.write(head + body if body else head)
@@ -305,17 +327,17 @@ class Http1Cycle(RequestCycle):
 
     def _complete(self) -> None:
         self.response_complete = True
-        if self._waiting is not None:
+        if self._waiter is not None:
             self.wake()
         if not self.keep_alive:
             if self.more_body:
-                self._connection.end()
+                self._connection.lingering_close()
             else:
                 self._connection.transport.close()
         self._connection.on_response_complete()
 
 
-def _head(status: int, lines: list[bytes]) -> bytes:
+def _encode_head(status: int, lines: list[bytes]) -> bytes:
     """Encodes a response head. Raises RuntimeError if a header contains a line break."""
     text = b"".join(lines)
     if _CR in text or _LF in text:

@@ -74,17 +74,17 @@ class DelegatedAuth:
         clock: Clock,
         anonymous: bool = True,
         tokens: bool = True,
-        who: CertificateAuthenticator | None = None,
+        cert_authenticator: CertificateAuthenticator | None = None,
         authorizer: RestClient | None = None,
     ) -> None:
-        self._who = who
+        self._cert_authenticator = cert_authenticator
         self._client = client
         self._authorizer = authorizer or client
         self._anonymous = anonymous
-        self._takes_tokens = tokens
+        self._accepts_tokens = tokens
         self._tokens: TtlCache[User] = TtlCache(clock)
-        self._verdicts: TtlCache[tuple[bool, str]] = TtlCache(clock)
-        self._reviews = asyncio.Semaphore(MAX_REVIEWS)
+        self._decisions: TtlCache[tuple[bool, str]] = TtlCache(clock)
+        self._review_slots = asyncio.Semaphore(MAX_REVIEWS)
 
     async def authenticate_request(self, scope: Mapping[str, Any]) -> User | None:
         """Calls `authenticate` for an ASGI scope, and marks the connection as authenticated if it succeeds."""
@@ -96,21 +96,21 @@ class DelegatedAuth:
         return user
 
     async def authenticate(
-        self, headers: Mapping[str, str], certificate: bytes | None, others: Sequence[bytes] = ()
+        self, headers: Mapping[str, str], certificate: bytes | None, intermediates: Sequence[bytes] = ()
     ) -> User | None:
         """Returns the request's user, or None for status 401.
 
         `headers` have lower-case names; `intermediates` are the other certificates that the client sent.
         """
-        if certificate is not None and self._who is not None:
+        if certificate is not None and self._cert_authenticator is not None:
             try:
-                if (user := self._who(certificate, others, headers)) is not None:
+                if (user := self._cert_authenticator(certificate, intermediates, headers)) is not None:
                     return replace(user, groups=(*user.groups, "system:authenticated"))
             except ClientCertificateError as error:
                 log.info("client certificate rejected: %s", error)
         scheme, _, token = headers.get("authorization", "").partition(" ")
-        if self._takes_tokens and scheme.lower() == "bearer" and token.strip():
-            return await self._review(token.strip())
+        if self._accepts_tokens and scheme.lower() == "bearer" and token.strip():
+            return await self._review_token(token.strip())
         if certificate is not None:
             return None  # an invalid certificate must not fall back to anonymous
         return ANONYMOUS if self._anonymous else None
@@ -120,11 +120,11 @@ class DelegatedAuth:
         # The admin.conf of earlier versions is in system:masters, and only the apiserver knows if it was revoked.
         if "system:masters" in user.groups and user.name != revocations.ADMIN:
             return True, ""
-        cached = self._verdicts.get((user, attributes))
+        cached = self._decisions.get((user, attributes))
         if cached is not None:
             return cached
         try:
-            async with self._reviews if user is ANONYMOUS else nullcontext():
+            async with self._review_slots if user is ANONYMOUS else nullcontext():
                 review = await self._authorizer.create(
                     "/apis/authorization.k8s.io/v1/subjectaccessreviews", _subject_access_review(user, attributes)
                 )
@@ -132,17 +132,17 @@ class DelegatedAuth:
             log.warning("SubjectAccessReview failed for user %s, %s: %s", user.name, attributes, error)
             raise AuthorizationUnavailableError("SubjectAccessReview request failed") from error
         status = review.get("status") or {}
-        verdict = (bool(status.get("allowed")) and not status.get("denied"), str(status.get("reason", "")))
-        self._verdicts.put((user, attributes), verdict, ALLOWED_SECONDS if verdict[0] else DENIED_SECONDS)
-        return verdict
+        decision = (bool(status.get("allowed")) and not status.get("denied"), str(status.get("reason", "")))
+        self._decisions.put((user, attributes), decision, ALLOWED_SECONDS if decision[0] else DENIED_SECONDS)
+        return decision
 
-    async def _review(self, token: str) -> User | None:
+    async def _review_token(self, token: str) -> User | None:
         cached = self._tokens.get(token)
         if cached is not None:
             return cached
         body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
         try:
-            async with self._reviews:
+            async with self._review_slots:
                 review = await self._client.create("/apis/authentication.k8s.io/v1/tokenreviews", body)
         except failures() as error:
             log.warning("TokenReview failed: %s", error)
@@ -160,7 +160,7 @@ class DelegatedAuth:
 
 
 def _subject_access_review(user: User, attributes: ResourceAttributes | PathAttributes) -> dict[str, Any]:
-    spec = user.info()
+    spec = user.to_user_info()
     spec["user"] = spec.pop("username", "")
     if isinstance(attributes, PathAttributes):
         spec["nonResourceAttributes"] = {"path": attributes.path, "verb": attributes.verb}

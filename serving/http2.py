@@ -19,23 +19,23 @@ from component_base.http2.connection import (
     WINDOW_UPDATE,
     Http2Connection,
     Http2ProtocolError,
-    frame,
+    encode_frame,
 )
 from component_base.http2.headers import TRUNCATED, HeaderDecoder, Headers
 from component_base.http2.pings import Keepalive
 from component_base.http2.stream import Http2Stream
 from component_base.listening.heads import HEAD_SECONDS, HeadError
 from serving.cycle import App
-from serving.heads import RequestHeadCache
-from serving.http2_cycle import Http2Cycle, MalformedRequestError, scope_of
-from serving.protocol import KEEP_ALIVE_SECONDS, HttpServerState, about
+from serving.http2_cycle import Http2Cycle, MalformedRequestError, build_scope
+from serving.protocol import KEEP_ALIVE_SECONDS, HttpServerState, connection_scope
+from serving.request_head_cache import RequestHeadCache
 
 #: The largest head, and how much of a body may come before it is read. Upstream has the same window.
-MOST_BYTES: Final = 256 * 1024
+STREAM_WINDOW_BYTES: Final = 256 * 1024
 #: Bodies wait while the socket is full, so only a client that keeps sending requests without reading reaches this.
-_MOST_UNREAD_BYTES: Final = 2 * 1024 * 1024
+_MAX_UNREAD_BYTES: Final = 2 * 1024 * 1024
 #: Handlers may outlive a reset stream. As upstream, they are limited to this multiple of the stream limit.
-_MOST_RUNNING: Final = 4
+_MAX_HANDLERS_FACTOR: Final = 4
 
 
 class RequestStream(Http2Stream):
@@ -45,10 +45,11 @@ class RequestStream(Http2Stream):
 
     def __init__(self, connection: "Http2Protocol", stream_id: int, length: int | None) -> None:
         super().__init__(stream_id, connection.initial_window)
-        self.connection, self.state = connection, connection.state
+        self.connection = connection
+        self.state = connection.state
         #: Bytes of the body that are still to come, if the request has said how many.
-        self.left = length
-        self.is_answered = False
+        self.bytes_left = length
+        self.response_complete = False
         #: Set to None at the end, to break the reference cycle.
         self.cycle: Http2Cycle | None = None
 
@@ -61,47 +62,49 @@ class RequestStream(Http2Stream):
         return bool(self.unsent)
 
     async def drain(self) -> None:
-        await self.connection.drained(self)
+        await self.connection.drain(self)
 
     def resume_reading(self) -> None:
-        self.is_held = False
-        self.connection.credit(self)
+        self.is_read_paused = False
+        self.connection.replenish_window(self)
 
-    def sent(self) -> None:
-        super().sent()
-        if self.is_answered and self.connection.streams.pop(self.id, None) is not None and not self.ended:
+    def wake_writers(self) -> None:
+        super().wake_writers()
+        if self.response_complete and self.connection.streams.pop(self.id, None) is not None and not self.ended:
             # Accept and discard the rest of the request. After the usual reset, curl 7.88 loses the response.
-            self.connection.write(frame(WINDOW_UPDATE, 0, self.id, (1 << 30).to_bytes(4, "big")))
+            self.connection.write(encode_frame(WINDOW_UPDATE, 0, self.id, (1 << 30).to_bytes(4, "big")))
 
 
 class Http2Protocol(Http2Connection):
     """One connection, on which the client may have `max_streams` requests at a time."""
 
-    def __init__(self, app: App, state: HttpServerState, most_streams: int) -> None:
-        super().__init__(0, Keepalive(), MOST_BYTES, HeaderDecoder(MOST_BYTES, 0))
-        self.settings = {MAX_CONCURRENT_STREAMS: most_streams, MAX_HEADER_LIST_SIZE: MOST_BYTES}
-        self.app, self.state, self._most = app, state, most_streams
-        self._about: dict[str, Any] = {}
+    def __init__(self, app: App, state: HttpServerState, max_streams: int) -> None:
+        super().__init__(0, Keepalive(), STREAM_WINDOW_BYTES, HeaderDecoder(STREAM_WINDOW_BYTES, 0))
+        self.settings = {MAX_CONCURRENT_STREAMS: max_streams, MAX_HEADER_LIST_SIZE: STREAM_WINDOW_BYTES}
+        self.app = app
+        self.state = state
+        self._max_streams = max_streams
+        self._connection_scope: dict[str, Any] = {}
         self._heads = RequestHeadCache()
         #: The part of the connection preface that has not arrived yet.
         self._preface = PREFACE
         self._running = 0
         self._is_stopping = False
         self._idle_until = 0.0
-        self._timer = self._loop.call_later(HEAD_SECONDS, self._maybe_idle)
+        self._timer = self._loop.call_later(HEAD_SECONDS, self._close_if_idle)
 
     # -- Connection
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         self.pings.stop()  # watches end by themselves
-        self._about = about(self.transport) | {"http_version": "2"}
+        self._connection_scope = connection_scope(self.transport) | {"http_version": "2"}
         self.state.connections.add(self)
-        self.state.track(self._about, self.buffered_bytes)
+        self.state.track(self._connection_scope, self.buffered_bytes)
 
     def buffered_bytes(self) -> int:
-        answered = [stream.cycle for stream in self.streams.values() if stream.is_answered and stream.cycle]
-        return super().buffered_bytes() + self._heads.memory() + sum([len(cycle.body) for cycle in answered])
+        completed = [stream.cycle for stream in self.streams.values() if stream.response_complete and stream.cycle]
+        return super().buffered_bytes() + self._heads.memory() + sum([len(cycle.body) for cycle in completed])
 
     def connection_lost(self, error: Exception | None) -> None:
         self.state.connections.discard(self)
@@ -110,12 +113,13 @@ class Http2Protocol(Http2Connection):
 
     def data_received(self, data: bytes) -> None:
         if self._preface:
-            start, data = data[: len(self._preface)], data[len(self._preface) :]
+            start = data[: len(self._preface)]
+            data = data[len(self._preface) :]
             if not self._preface.startswith(start):
                 self.fail(Http2ProtocolError(PROTOCOL_ERROR, "invalid HTTP/2 connection preface"))
             self._preface = self._preface[len(start) :]
         super().data_received(data)
-        if self.is_paused and not self.is_closed and self.transport.get_write_buffer_size() > _MOST_UNREAD_BYTES:
+        if self.is_paused and not self.is_closed and self.transport.get_write_buffer_size() > _MAX_UNREAD_BYTES:
             self.transport.pause_reading()
 
     def resume_writing(self) -> None:
@@ -123,10 +127,10 @@ class Http2Protocol(Http2Connection):
             self.transport.resume_reading()
         super().resume_writing()
 
-    def _maybe_idle(self) -> None:
-        left = KEEP_ALIVE_SECONDS if self._running else self._idle_until - self._loop.time()
-        if left > 0:
-            self._timer = self._loop.call_later(left, self._maybe_idle)
+    def _close_if_idle(self) -> None:
+        remaining = KEEP_ALIVE_SECONDS if self._running else self._idle_until - self._loop.time()
+        if remaining > 0:
+            self._timer = self._loop.call_later(remaining, self._close_if_idle)
         else:
             self.shutdown()
 
@@ -145,40 +149,48 @@ class Http2Protocol(Http2Connection):
 
     # -- Requests
 
-    def on_headers(self, stream_id: int, headers: Headers, ends: bool) -> None:
-        if stream_id <= self._last_id or not stream_id & 1:
-            self._on_trailers(stream_id, headers, ends)
+    def on_headers(self, stream_id: int, headers: Headers, end_stream: bool) -> None:
+        if stream_id <= self._last_stream_id or not stream_id & 1:
+            self._on_trailers(stream_id, headers, end_stream)
             return
         running = self._running
-        self._on_request(stream_id, headers, ends)
+        self._on_request(stream_id, headers, end_stream)
         if self._running == running:
-            self.count_waste()
+            self.count_reset()
 
-    def _on_request(self, stream_id: int, headers: Headers, ends: bool) -> None:
-        self._last_id = stream_id
+    def _on_request(self, stream_id: int, headers: Headers, end_stream: bool) -> None:
+        self._last_stream_id = stream_id
         lengths = [value for name, value in headers if name == "content-length"]
-        is_known = len(lengths) == 1 and lengths[0].isdecimal() and len(lengths[0]) < 19
-        stream = RequestStream(self, stream_id, int(lengths[0]) if is_known else None)
-        stream.ended = ends
-        if self._is_stopping or len(self.streams) >= self._most or self._running >= _MOST_RUNNING * self._most:
+        has_valid_length = len(lengths) == 1 and lengths[0].isdecimal() and len(lengths[0]) < 19
+        stream = RequestStream(self, stream_id, int(lengths[0]) if has_valid_length else None)
+        stream.ended = end_stream
+        if (
+            self._is_stopping
+            or len(self.streams) >= self._max_streams
+            or self._running >= _MAX_HANDLERS_FACTOR * self._max_streams
+        ):
             self.reset(stream, REFUSED_STREAM)
             return
-        if lengths and not is_known:
+        if lengths and not has_valid_length:
             self.reset(stream, PROTOCOL_ERROR)
             return
         self.streams[stream_id] = stream
         if headers[-1:] == (TRUNCATED,):
-            Http2Cycle.refuse(stream, 431, "the request head is too large")
+            Http2Cycle.reject(stream, 431, "the request head is too large")
             return
         try:
-            scope = scope_of(self._about, self._heads, tuple([one for one in headers if one[0] != "content-length"]))
+            scope = build_scope(
+                self._connection_scope,
+                self._heads,
+                tuple([header for header in headers if header[0] != "content-length"]),
+            )
         except MalformedRequestError:
             self.reset(stream, PROTOCOL_ERROR)
             return
         except HeadError as error:
-            Http2Cycle.refuse(stream, error.status, str(error))
+            Http2Cycle.reject(stream, error.status, str(error))
             return
-        if lengths or not ends:  # as HTTP/1.1 says that a body follows
+        if lengths or not end_stream:  # as HTTP/1.1 says that a body follows
             framing_header = (b"content-length", lengths[0].encode()) if lengths else (b"transfer-encoding", b"chunked")
             scope["headers"] = [*scope["headers"], framing_header]
         if self.state.should_go_away(self):
@@ -190,9 +202,9 @@ class Http2Protocol(Http2Connection):
             self._running += 1
             self.state.start(self, cycle, self.app, self._loop)
 
-    def _on_trailers(self, stream_id: int, headers: Headers, ends: bool) -> None:
+    def _on_trailers(self, stream_id: int, headers: Headers, end_stream: bool) -> None:
         """Ends the request and ignores the trailers, which a front proxy has not checked."""
-        if not stream_id & 1 or not ends or any([name.startswith(":") for name, _ in headers]):
+        if not stream_id & 1 or not end_stream or any([name.startswith(":") for name, _ in headers]):
             raise Http2ProtocolError(PROTOCOL_ERROR, "invalid or reused stream ID")
         stream: RequestStream | None = self.streams.get(stream_id)
         self.count_overhead(1.0)
@@ -201,33 +213,35 @@ class Http2Protocol(Http2Connection):
             self.on_message(stream)
 
     def on_bytes(self, stream: RequestStream, payload: bytes) -> None:
-        if stream.left is not None:
-            stream.left -= len(payload)
-        if stream.ended or (stream.left or 0) < 0:
-            self.break_off(stream, STREAM_CLOSED if stream.ended else PROTOCOL_ERROR)
+        if stream.bytes_left is not None:
+            stream.bytes_left -= len(payload)
+        if stream.ended or (stream.bytes_left or 0) < 0:
+            self.abort_stream(stream, STREAM_CLOSED if stream.ended else PROTOCOL_ERROR)
         elif stream.cycle is not None:
-            stream.is_held = stream.cycle.add(payload)
+            stream.is_read_paused = stream.cycle.append_body(payload)
 
     def on_message(self, stream: RequestStream) -> None:
-        if stream.ended and stream.left:
-            self.break_off(stream, PROTOCOL_ERROR)
+        if stream.ended and stream.bytes_left:
+            self.abort_stream(stream, PROTOCOL_ERROR)
         elif stream.ended and stream.cycle is not None:
             stream.cycle.more_body = False
             stream.cycle.wake()
 
     def on_reset(self, stream: RequestStream, code: int) -> None:
-        cycle, stream.cycle, stream.ended = stream.cycle, None, True
+        cycle = stream.cycle
+        stream.cycle = None
+        stream.ended = True
         if cycle is not None:
             cycle.disconnected = True
             cycle.wake()
 
-    def break_off(self, stream: RequestStream, code: int) -> None:
+    def abort_stream(self, stream: RequestStream, code: int) -> None:
         """Ends one request for both sides, unless it is over."""
         if stream.id in self.streams:
             self.reset(stream, code)
         self.on_reset(stream, code)
 
-    def has_run(self, stream: RequestStream) -> None:
+    def on_handler_done(self, stream: RequestStream) -> None:
         stream.cycle = None
         self._running -= 1
         self._idle_until = self._loop.time() + KEEP_ALIVE_SECONDS

@@ -11,13 +11,13 @@ from component_base.http2.connection import INTERNAL_ERROR
 from component_base.http2.headers import CONNECTION_HEADERS, Headers, encode_head
 from component_base.listening.heads import HeadError
 from serving.cycle import BODYLESS_STATUSES, TEXT, App, Header, RequestCycle
-from serving.heads import MOST_BYTES, RequestHead, RequestHeadCache
 from serving.protocol import KEEP_ALIVE_SECONDS
+from serving.request_head_cache import MAX_CACHED_HEAD_BYTES, RequestHead, RequestHeadCache
 
 if TYPE_CHECKING:
     from serving.http2 import RequestStream
 
-_NEEDED = frozenset((":method", ":scheme", ":path"))
+_REQUIRED_PSEUDO_HEADERS = frozenset((":method", ":scheme", ":path"))
 _is_name = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+").fullmatch
 _has_control = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]").search
 
@@ -26,14 +26,14 @@ class MalformedRequestError(Exception):
     """The head breaks a rule of HTTP/2 itself, so its stream is reset (RFC 9113, 8.1.1)."""
 
 
-def scope_of(connection: dict[str, Any], heads: RequestHeadCache, fields: Headers) -> dict[str, Any]:
+def build_scope(connection: dict[str, Any], heads: RequestHeadCache, fields: Headers) -> dict[str, Any]:
     """Builds an ASGI scope from HTTP/2 header fields. Raises `MalformedRequestError` or HeadError."""
-    head = heads.known.get(fields)
+    head = heads.entries.get(fields)
     if head is None:
         head = _parse(connection, fields)
-        if heads.should_cache(fields) and sum(len(name) + len(value) for name, value in fields) < MOST_BYTES:
-            heads.known[fields] = head
-    return head.scope | {"extensions": connection["extensions"] | {"skiff.notes": head.notes}}
+        if heads.should_cache(fields) and sum(len(name) + len(value) for name, value in fields) < MAX_CACHED_HEAD_BYTES:
+            heads.entries[fields] = head
+    return head.scope | {"extensions": connection["extensions"] | {"skiff.notes": head.app_cache}}
 
 
 def _parse(connection: dict[str, Any], fields: Headers) -> RequestHead:
@@ -43,27 +43,28 @@ def _parse(connection: dict[str, Any], fields: Headers) -> RequestHead:
     for name, value in fields:
         if (not value.isprintable() and _has_control(value)) or (name == "te" and value != "trailers"):
             raise MalformedRequestError
-        if (name in _NEEDED or name == ":authority") and name not in pseudo and not headers:
+        if (name in _REQUIRED_PSEUDO_HEADERS or name == ":authority") and name not in pseudo and not headers:
             pseudo[name] = value.encode("latin-1")
         elif _is_name(name):
             headers.append((name.encode(), value.encode("latin-1").strip()))
         else:
             raise MalformedRequestError
     names = dict(headers)
-    if not all(map(pseudo.get, _NEEDED)) or not CONNECTION_HEADERS.isdisjoint(names):
+    if not all(map(pseudo.get, _REQUIRED_PSEUDO_HEADERS)) or not CONNECTION_HEADERS.isdisjoint(names):
         raise MalformedRequestError
     if b"cookie" in names:  # browsers send each in a field of its own
         cookies = b"; ".join(value for name, value in headers if name == b"cookie")
-        headers = [*(one for one in headers if one[0] != b"cookie"), (b"cookie", cookies)]
+        headers = [*(header for header in headers if header[0] != b"cookie"), (b"cookie", cookies)]
     if b"host" not in names:
         headers.append((b"host", pseudo.get(":authority", b"")))
     elif pseudo.get(":authority", names[b"host"]) != names[b"host"]:
         raise MalformedRequestError
-    method, url = pseudo[":method"], pseudo[":path"]
+    method = pseudo[":method"]
+    url = pseudo[":path"]
     try:
         httptools.HttpRequestParser(None).feed_data(b"%b %b HTTP/1.1\r\n" % (method, url))
         if b" " not in method + url:
-            return RequestHead.of(connection, method, url, headers)
+            return RequestHead.parse(connection, method, url, headers)
     except HeadError:
         raise
     except (httptools.HttpParserError, ValueError):
@@ -78,14 +79,16 @@ class Http2Cycle(RequestCycle):
     _connection: "RequestStream"
 
     @staticmethod
-    def refuse(stream: "RequestStream", status: int, text: str) -> None:
+    def reject(stream: "RequestStream", status: int, text: str) -> None:
         """Sends an error response without calling the application."""
-        stream.state.outbox.unanswered += 1
+        stream.state.batcher.in_flight += 1
         Http2Cycle(stream, {"method": "GET"}, True, False).respond(status, [TEXT], f"{text}\n".encode())
 
     async def run(self, app: App) -> None:
         """Runs the application and waits until the response is sent, so that a graceful shutdown waits for it."""
-        stream, task, self.task = self._connection, self.task, None
+        stream = self._connection
+        task = self.task
+        self.task = None
         try:
             await super().run(app)
             if stream.unsent:
@@ -95,40 +98,41 @@ class Http2Cycle(RequestCycle):
             self._close()
         finally:
             stream.state.tasks.discard(task)
-            stream.connection.has_run(stream)
+            stream.connection.on_handler_done(stream)
 
     def respond(self, status: int, headers: Sequence[Header], body: bytes) -> None:
         if not self.disconnected:
-            self._left = len(body)
+            self._bytes_left = len(body)
             self._send_head(
                 status, headers if status in BODYLESS_STATUSES else [*headers, (b"content-length", b"%d" % len(body))]
             )
-            self._body(body, False)
+            self._send_body(body, False)
 
-    def _begin(self, status: int, headers: Sequence[Header]) -> None:
+    def _start_response(self, status: int, headers: Sequence[Header]) -> None:
         length = {name.lower(): value for name, value in headers}.get(b"content-length")
-        self._chunked, self._left = length is None, int(length or 0)
+        self._chunked, self._bytes_left = length is None, int(length or 0)
         self._send_head(status, headers)
 
     def _send_head(self, status: int, fields: Sequence[Header]) -> None:
-        self._settle()
-        stream, self._is_head = self._connection, self._is_head or status in BODYLESS_STATUSES
-        block = encode_head([(b":status", b"%d" % status), *stream.state.standing(), *fields])
+        self._mark_started()
+        stream = self._connection
+        self._is_head = self._is_head or status in BODYLESS_STATUSES
+        block = encode_head([(b":status", b"%d" % status), *stream.state.common_headers(), *fields])
         stream.connection.send_headers(stream.id, block, False)
 
-    def _body(self, body: bytes, more: bool) -> None:
+    def _send_body(self, body: bytes, more: bool) -> None:
         stream = self._connection
         if not (self._is_head or self._chunked):
-            self._count(body, more)
-        self.response_complete = stream.is_answered = not more
+            self._check_content_length(body, more)
+        self.response_complete = stream.response_complete = not more
         stream.connection.send_bytes(stream, b"" if self._is_head else body, not more)
         if not more:
             self.wake()
-            if not stream.state.outbox.unresponseed:  # no other answer could share the system call
+            if not stream.state.batcher.in_flight:  # no other response could share the system call
                 stream.connection.flush()
 
-    def _continue(self) -> None:
+    def _send_continue(self) -> None:
         self._connection.connection.send_headers(self._connection.id, encode_head([(b":status", b"100")]), False)
 
     def _close(self) -> None:
-        self._connection.connection.break_off(self._connection, INTERNAL_ERROR)
+        self._connection.connection.abort_stream(self._connection, INTERNAL_ERROR)

@@ -41,7 +41,7 @@ async def proxy_request(
         with closing(backend):
             exchange = _ProxiedRequest(client, backend)
             try:
-                await exchange.run(_request(method, target, host, headers))
+                await exchange.run(_build_request(method, target, host, headers))
             except h11.LocalProtocolError:  # its text may quote a credential
                 await exchange.fail(StatusError(400, "BadRequest", "the request has an invalid header or URL"))
             except InvalidUpgradeError as error:
@@ -51,24 +51,30 @@ async def proxy_request(
         await client.finish()
 
 
-def _request(method: str, target: str, host: str, headers: Iterable[Header]) -> h11.Request:
+def _build_request(method: str, target: str, host: str, headers: Iterable[Header]) -> h11.Request:
     fields = [(name, value.strip(b" \t")) for name, value in headers if name.lower() != b"host"]
     if any(name.lower() == b"upgrade" for name, _ in fields):
         fields = [(name, value) for name, value in fields if name.lower() not in _BODY_HEADERS]
     return h11.Request(method=method.encode(), target=target.encode(), headers=[(b"Host", host.encode()), *fields])
 
 
-def _protocols(message: h11.Request | h11.InformationalResponse) -> list[bytes]:
-    return [one.strip().lower() for name, value in message.headers if name == b"upgrade" for one in value.split(b",")]
+def _upgrade_protocols(message: h11.Request | h11.InformationalResponse) -> list[bytes]:
+    return [
+        protocol.strip().lower()
+        for name, value in message.headers
+        if name == b"upgrade"
+        for protocol in value.split(b",")
+    ]
 
 
 class _ProxiedRequest:
     def __init__(self, client: ClientStream, backend: BackendStream) -> None:
-        self._client, self._backend = client, backend
+        self._client = client
+        self._backend = backend
         self._client_http = h11.Connection(h11.SERVER, MAX_HEAD_BYTES)
         self._backend_http = h11.Connection(h11.CLIENT, MAX_HEAD_BYTES)
         #: What the client has sent after its request, without waiting for the response.
-        self._early = bytearray()
+        self._early_data = bytearray()
         self._has_responded = False
 
     async def run(self, request: h11.Request) -> None:
@@ -76,14 +82,19 @@ class _ProxiedRequest:
         self._client_http.receive_data(head)  # tells the parser where the body ends
         self._client_http.next_event()
         await self._backend.write(head)
-        switch = await first_of(self._forward_body(), self._relay_response(is_upgrade=bool(_protocols(request))))
+        switch = await first_of(
+            self._forward_body(), self._relay_response(is_upgrade=bool(_upgrade_protocols(request)))
+        )
         if switch is None:
             return
-        if any(one.startswith(_HTTP_PROTOCOLS) for one in _protocols(switch) or _protocols(request)):
+        if any(
+            protocol.startswith(_HTTP_PROTOCOLS)
+            for protocol in _upgrade_protocols(switch) or _upgrade_protocols(request)
+        ):
             raise InvalidUpgradeError("upgrades to another version of HTTP are not proxied")
         self._has_responded = True
         await self._client.write((self._client_http.send(switch) or b"") + self._backend_http.trailing_data[0])
-        await splice(self._client, self._backend, bytes(self._early))
+        await splice(self._client, self._backend, bytes(self._early_data))
 
     async def fail(self, error: StatusError) -> None:
         """Responds with `error`, unless a response has begun."""
@@ -101,8 +112,8 @@ class _ProxiedRequest:
             with suppress(OSError):  # a backend may respond and close before it has read the body
                 await self._backend.write(data or b"")
         while data := await self._client.read():
-            self._early += data
-            if len(self._early) > CHUNK:
+            self._early_data += data
+            if len(self._early_data) > CHUNK:
                 await asyncio.Event().wait()
 
     async def _relay_response(self, *, is_upgrade: bool) -> h11.InformationalResponse | None:

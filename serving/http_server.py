@@ -19,10 +19,10 @@ from typing import Any
 import uvicorn
 from uvicorn.config import Config
 
+from component_base.busy_polling import BusyPoller
 from component_base.clock import Clock, SystemClock
 from component_base.listening.listener import Listener, listen
 from component_base.listening.tls import TlsConnection
-from component_base.polling import Polling
 from component_base.tls_options import DEFAULT_TLS_OPTIONS, TlsOptions
 from serving import any_certificate
 from serving.protocol import KEEP_ALIVE_SECONDS, Http1Protocol, HttpServerState
@@ -33,14 +33,18 @@ App = Callable[[Any, Any, Any], Awaitable[None]]
 RELOAD_SECONDS = 1.0
 
 
-def small_app(answer: Callable[[str, str], tuple[int, bytes, str, *tuple[tuple[bytes, bytes], ...]]]) -> App:
+def simple_app(handler: Callable[[str, str], tuple[int, bytes, str, *tuple[tuple[bytes, bytes], ...]]]) -> App:
     """Returns a minimal ASGI application. The handler maps (path, client IP) to (status, body, media
     type, *headers).
     """
 
     async def serve(scope: Any, receive: Any, send: Any) -> None:
-        status, body, kind, *more = answer(scope["path"], (scope["client"] or ("",))[0])
-        headers = [(b"content-type", kind.encode()), (b"content-length", str(len(body)).encode()), *more]
+        status, body, content_type, *extra_headers = handler(scope["path"], (scope["client"] or ("",))[0])
+        headers = [
+            (b"content-type", content_type.encode()),
+            (b"content-length", str(len(body)).encode()),
+            *extra_headers,
+        ]
         await send({"type": "http.response.start", "status": status, "headers": headers})
         await send({"type": "http.response.body", "body": body})
 
@@ -61,7 +65,7 @@ class HttpServer:
         self._listener: Listener | None = None
         self.state = HttpServerState(self._clock)
 
-    def protocols(self) -> Callable[[], asyncio.Protocol]:
+    def protocol_factory(self) -> Callable[[], asyncio.Protocol]:
         """A factory of protocols, each for one connection, which need not come through the port."""
         config = Config(
             self._app,
@@ -85,7 +89,7 @@ class HttpServer:
         """Starts serving on `listener`, or else binds the configured address. Raises OSError."""
         listener = listener or listen(self._address, self.port)
         try:
-            self._listener = Listener(listener, self.protocols(), self._has_tls, self._accept_delay)
+            self._listener = Listener(listener, self.protocol_factory(), self._has_tls, self._accept_delay)
         except BaseException:
             listener.close()
             raise
@@ -100,7 +104,7 @@ class HttpServer:
             return
         self._listener.close()
         await asyncio.sleep(0)  # a connection that was just accepted is set up first
-        self.state.outbox.flush()
+        self.state.batcher.flush()
         for connection in list(self.state.connections):
             connection.shutdown()
         self.state.cohorts.begin_all()
@@ -108,12 +112,12 @@ class HttpServer:
             await asyncio.wait(list(self.state.tasks), timeout=grace)
         for connection in list(self.state.connections):
             connection.abandon()
-        for writer in list(self.state.taken):
+        for writer in list(self.state.hijacked):
             writer.close()
-        left = list(self.state.tasks)
-        for task in left:
+        remaining = list(self.state.tasks)
+        for task in remaining:
             task.cancel()
-        await asyncio.gather(*left, return_exceptions=True)
+        await asyncio.gather(*remaining, return_exceptions=True)
 
 
 class HttpsServer(HttpServer):
@@ -132,11 +136,11 @@ class HttpsServer(HttpServer):
         *,
         clock: Clock | None = None,
         any_certificate: bool = False,
-        security: str = "",
-        by_name: Mapping[str, tuple[Path, Path]] = MappingProxyType({}),
-        handshakes: TlsOptions = DEFAULT_TLS_OPTIONS,
-        polling: Polling | None = None,
-        streams: int = 0,
+        hsts: str = "",
+        sni_certificates: Mapping[str, tuple[Path, Path]] = MappingProxyType({}),
+        tls_options: TlsOptions = DEFAULT_TLS_OPTIONS,
+        polling: BusyPoller | None = None,
+        max_http2_streams: int = 0,
     ) -> None:
         """With `client_ca_files`, clients may present a certificate, which one of these CAs must have signed.
 
@@ -149,52 +153,53 @@ class HttpsServer(HttpServer):
         - `max_http2_streams`: enables HTTP/2, with this many concurrent requests per connection.
         """
         super().__init__(app, address, port, clock=clock)
-        self._streams = streams
+        self._max_http2_streams = max_http2_streams
         self.state.polling = polling
-        self.state.trusts = self._trusts
-        if security:
-            self.state.more = ((b"strict-transport-security", security.encode()),)
+        self.state.is_trusted_client = self._is_trusted_client
+        if hsts:
+            self.state.extra_headers = ((b"strict-transport-security", hsts.encode()),)
         self._certificate_file = Path(certificate_file)
         #: "" is for all other hosts.
-        self._pairs = {**by_name, "": (self._certificate_file, Path(key_file))}
+        self._pairs = {**sni_certificates, "": (self._certificate_file, Path(key_file))}
         self._client_ca_files = tuple(Path(file) for file in client_ca_files)
-        self._any_certificate, self._handshakes = any_certificate, handshakes
-        self._current: dict[str, ssl.SSLContext] = {}
-        self._seen: tuple[float, ...] = ()
-        self._looked = 0.0
+        self._any_certificate = any_certificate
+        self._tls_options = tls_options
+        self._contexts: dict[str, ssl.SSLContext] = {}
+        self._mtimes: tuple[float, ...] = ()
+        self._checked_at = 0.0
 
-    def protocols(self) -> Callable[[], asyncio.Protocol]:
-        http1 = http2 = super().protocols()
-        if self._streams:
+    def protocol_factory(self) -> Callable[[], asyncio.Protocol]:
+        http1 = http2 = super().protocol_factory()
+        if self._max_http2_streams:
             from serving.http2 import Http2Protocol  # only the apiserver has use for it
 
-            http2 = partial(Http2Protocol, self._app, self.state, self._streams)
-        return partial(TlsConnection, self.ssl_context(), lambda agreed: http2() if agreed == "h2" else http1())
+            http2 = partial(Http2Protocol, self._app, self.state, self._max_http2_streams)
+        return partial(TlsConnection, self.ssl_context(), lambda alpn: http2() if alpn == "h2" else http1())
 
     def ssl_context(self) -> ssl.SSLContext:
         """The context to listen with; for each handshake it switches to a context made from the present files."""
-        self._seen, self._looked = self._changed(), self._clock.monotonic()
-        self._current = {name: self._build(*pair) for name, pair in self._pairs.items()}
-        front = self._build(*self._pairs[""])
-        front.sni_callback = self._choose
-        return front
+        self._mtimes, self._checked_at = self._file_mtimes(), self._clock.monotonic()
+        self._contexts = {name: self._build_context(*pair) for name, pair in self._pairs.items()}
+        listener_context = self._build_context(*self._pairs[""])
+        listener_context.sni_callback = self._on_handshake
+        return listener_context
 
-    def _choose(self, connection: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:
+    def _on_handshake(self, connection: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:
         now = self._clock.monotonic()
-        if now - self._looked >= RELOAD_SECONDS:
-            self._looked = now
+        if now - self._checked_at >= RELOAD_SECONDS:
+            self._checked_at = now
             try:
-                if (seen := self._changed()) != self._seen:
-                    self._current = {name: self._build(*pair) for name, pair in self._pairs.items()}
-                    self._seen = seen
+                if (mtimes := self._file_mtimes()) != self._mtimes:
+                    self._contexts = {name: self._build_context(*pair) for name, pair in self._pairs.items()}
+                    self._mtimes = mtimes
                     log.info("reloaded serving certificate %s", self._certificate_file)
             except (OSError, ssl.SSLError) as error:
                 log.warning("keeping the old certificate: %s cannot be loaded: %s", self._certificate_file, error)
         host = (server_name or "").lower().rstrip(".")
         names = (host, f"*.{host.partition('.')[2]}", "")
-        connection.context = next(self._current[name] for name in names if name in self._current)
+        connection.context = next(self._contexts[name] for name in names if name in self._contexts)
 
-    def _trusts(self, certificate: bytes, intermediates: Sequence[bytes]) -> bool:
+    def _is_trusted_client(self, certificate: bytes, intermediates: Sequence[bytes]) -> bool:
         from serving.client_certificates import (  # only needed when the port is full
             ClientCaPool,
             ClientCertificateError,
@@ -206,14 +211,14 @@ class HttpsServer(HttpServer):
                 return True
         return False
 
-    def _changed(self) -> tuple[float, ...]:
+    def _file_mtimes(self) -> tuple[float, ...]:
         files = (*chain(*self._pairs.values()), *self._client_ca_files)
         return tuple(file.stat().st_mtime for file in files)
 
-    def _build(self, certificate: Path, key: Path) -> ssl.SSLContext:
+    def _build_context(self, certificate: Path, key: Path) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self._handshakes.limit(context)
-        context.set_alpn_protocols(["h2", "http/1.1"] if self._streams else ["http/1.1"])
+        self._tls_options.apply(context)
+        context.set_alpn_protocols(["h2", "http/1.1"] if self._max_http2_streams else ["http/1.1"])
         # One session ticket, as Go sends: each one costs a fifth of a handshake with client certificates. With none,
         # clients that wait for an acknowledgement before they write again (no TCP_NODELAY) would lose 40 ms.
         context.num_tickets = 1

@@ -17,33 +17,38 @@ from fastapi.responses import FileResponse, HTMLResponse, RedirectResponse, Resp
 
 from serving.plain_app import NOT_FOUND, error_response
 
-SNIFFED = 512
-TEXT = frozenset(range(0x20, 0x100)) | frozenset(b"\t\n\f\r\x1b")
+SNIFF_BYTES = 512
+TEXT_BYTES = frozenset(range(0x20, 0x100)) | frozenset(b"\t\n\f\r\x1b")
 
 
-def add_log_files(app: FastAPI, folder: Path) -> None:
+def add_log_files(app: FastAPI, directory: Path) -> None:
     """Serves a directory at /logs/, with support for Range requests."""
 
     @app.api_route("/logs", methods=["GET", "HEAD"])
     @app.api_route("/logs/{name:path}", methods=["GET", "HEAD"])
     def show(name: str = "") -> Response:
-        descriptor = _find(folder, name)
+        descriptor = _open_beneath(directory, name)
         if descriptor is None:
-            return HTMLResponse(_page("")) if not name else error_response(404, NOT_FOUND)
-        itself = f"/proc/self/fd/{descriptor}"
-        if not os.access(itself, os.R_OK):
+            return HTMLResponse(_listing_html("")) if not name else error_response(404, NOT_FOUND)
+        fd_path = f"/proc/self/fd/{descriptor}"
+        if not os.access(fd_path, os.R_OK):
             os.close(descriptor)
             return error_response(403, "403 Forbidden")
         if stat.S_ISREG(os.fstat(descriptor).st_mode):
             return _OpenFile(
-                descriptor, path=itself, media_type=_kind(itself), headers={"x-content-type-options": "nosniff"}
+                descriptor,
+                path=fd_path,
+                media_type=_sniff_content_type(fd_path),
+                headers={"x-content-type-options": "nosniff"},
             )
         try:
             if name and not name.endswith("/"):
                 return RedirectResponse(quote(name.rpartition("/")[2]) + "/", 301)
-            with os.scandir(itself) as entries:
+            with os.scandir(fd_path) as entries:
                 names = sorted(entry.name + ("/" if entry.is_dir(follow_symlinks=False) else "") for entry in entries)
-            return HTMLResponse(_page("".join(f'<a href="{quote(name)}">{html.escape(name)}</a>\n' for name in names)))
+            return HTMLResponse(
+                _listing_html("".join(f'<a href="{quote(name)}">{html.escape(name)}</a>\n' for name in names))
+            )
         finally:
             os.close(descriptor)
 
@@ -62,22 +67,24 @@ class _OpenFile(FileResponse):
             os.close(self._descriptor)
 
 
-def _find(folder: Path, name: str) -> int | None:
+def _open_beneath(directory: Path, name: str) -> int | None:
     """Opens a path within the log directory with O_PATH; it is opened for reading only after the check."""
     with contextlib.suppress(OSError, ValueError):
-        descriptor = os.open(folder / name.lstrip("/"), os.O_PATH | os.O_CLOEXEC)
-        place, kind = Path(os.readlink(f"/proc/self/fd/{descriptor}")), os.fstat(descriptor).st_mode
-        if place.is_relative_to(folder.resolve()) and (stat.S_ISREG(kind) or stat.S_ISDIR(kind)):
+        descriptor = os.open(directory / name.lstrip("/"), os.O_PATH | os.O_CLOEXEC)
+        real_path, mode = Path(os.readlink(f"/proc/self/fd/{descriptor}")), os.fstat(descriptor).st_mode
+        if real_path.is_relative_to(directory.resolve()) and (stat.S_ISREG(mode) or stat.S_ISDIR(mode)):
             return descriptor
         os.close(descriptor)
     return None
 
 
-def _kind(path: str) -> str:
+def _sniff_content_type(path: str) -> str:
     """The media type: text or binary. Never HTML, since browsers would run the scripts in it."""
     with Path(path).open("rb") as file:
-        return "text/plain; charset=utf-8" if TEXT.issuperset(file.read(SNIFFED)) else "application/octet-stream"
+        return (
+            "text/plain; charset=utf-8" if TEXT_BYTES.issuperset(file.read(SNIFF_BYTES)) else "application/octet-stream"
+        )
 
 
-def _page(lines: str) -> str:
+def _listing_html(lines: str) -> str:
     return f'<!doctype html>\n<meta name="viewport" content="width=device-width">\n<pre>\n{lines}</pre>\n'

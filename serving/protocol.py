@@ -28,13 +28,13 @@ from uvicorn.protocols.utils import get_local_addr, get_remote_addr, is_ssl
 from uvicorn.server import ServerState
 
 from component_base import certificate_chains
+from component_base.busy_polling import BusyPoller
 from component_base.clock import Clock
 from component_base.listening.guard import REQUEST_BYTES, Guard, guard_of
 from component_base.listening.heads import HEAD_SECONDS, MAX_FIELDS, HeadError, head_memory, too_many_fields
-from component_base.polling import Polling
-from serving.cohorts import Cohorts
+from serving.cohorts import CohortScheduler
 from serving.cycle import App, Header, Http1Cycle, RequestCycle
-from serving.heads import RequestHead, RequestHeadCache, scope_memory
+from serving.request_head_cache import RequestHead, RequestHeadCache, scope_memory
 from serving.response_batching import ResponseBatcher
 
 #: The default of Go's http.Server, which upstream keeps.
@@ -49,7 +49,7 @@ KEEP_ALIVE_SECONDS = 180
 #: unread bytes resets it, which can destroy the response before the client has read it (RFC 9112, 9.6).
 LINGER_SECONDS = 5.0
 #: The most bytes that an upgraded connection buffers before the application takes it over.
-MAX_UNTAKEN_BYTES = 256 * 1024
+MAX_EARLY_DATA_BYTES = 256 * 1024
 #: The chance per request that a surplus connection is closed, so busy ones go first. Reconnecting costs as much as ten
 #: requests.
 SURPLUS_CHANCE = 0.01
@@ -66,83 +66,90 @@ class HttpServerState(ServerState):
         super().__init__()
         self.clock = clock
         #: The upgraded connections that the application still uses.
-        self.taken: WeakSet[asyncio.StreamWriter] = WeakSet()
+        self.hijacked: WeakSet[asyncio.StreamWriter] = WeakSet()
         #: The remaining bytes for buffering request bodies, beyond the first 64 kB of each.
-        self.room = 32 * 1024 * 1024
-        self.outbox = ResponseBatcher()
-        self.cohorts = Cohorts()
-        self.polling: Polling | None = None
+        self.body_budget = 32 * 1024 * 1024
+        self.batcher = ResponseBatcher()
+        self.cohorts = CohortScheduler()
+        self.polling: BusyPoller | None = None
         #: The fraction of requests after which the client must reconnect, and its accumulator, which triggers at 1.
-        self.leaving_chance = self.leaving = 0.0
+        self.goaway_chance = self.goaway_credit = 0.0
         #: The number of connections to shed to less busy processes on this port.
-        self.surplus = self._last_asker = 0
+        self.surplus_connections = self._last_connection_id = 0
         #: Returns how many seconds to leave a new connection to those processes.
         self.accept_delay: Callable[[], float] | None = None
         #: The maximum number of requests in flight since this was last reset.
-        self.peak = 0
+        self.peak_in_flight = 0
         #: Headers for every response, in addition to Date.
-        self.more: tuple[Header, ...] = ()
+        self.extra_headers: tuple[Header, ...] = ()
         #: Whether a client CA has issued a certificate (DER) that came with these intermediates.
-        self.trusts: Callable[[bytes, Sequence[bytes]], bool] | None = None
+        self.is_trusted_client: Callable[[bytes, Sequence[bytes]], bool] | None = None
         self._second = -1
-        self._standing: tuple[Header, ...] = ()
+        self._common_headers: tuple[Header, ...] = ()
 
-    def standing(self) -> tuple[Header, ...]:
+    def common_headers(self) -> tuple[Header, ...]:
         """Returns the headers that every response has: Date and `extra_headers`."""
         second = int(self.clock.now())
         if second != self._second:
             self._second = second
             date = email.utils.formatdate(second, usegmt=True).encode()
-            self._standing = (b"date", date), *self.more
-        return self._standing
+            self._common_headers = (b"date", date), *self.extra_headers
+        return self._common_headers
 
     def track(self, scope: Mapping[str, Any], buffered: Callable[[], int]) -> None:
         """Registers a new connection's memory and certificate with its guard. `scope` is from `connection_scope`."""
-        guard, tls = scope["extensions"]["skiff.guard"], scope["extensions"]["skiff.tls"]
+        guard = scope["extensions"]["skiff.guard"]
+        tls = scope["extensions"]["skiff.tls"]
         if guard is None:
             return
         guard.track(buffered)
-        if self.trusts is not None and tls["client_certificate"] is not None:
-            guard.has_valid_certificate = partial(self.trusts, tls["client_certificate"], tls["client_chain"])
+        if self.is_trusted_client is not None and tls["client_certificate"] is not None:
+            guard.has_valid_certificate = partial(
+                self.is_trusted_client, tls["client_certificate"], tls["client_chain"]
+            )
 
     def should_go_away(self, connection: object) -> bool:
         """Counts a request; True if its client has to connect anew afterwards."""
         # Requests in a row count once: a connection that has all of the load would only take it to the next process.
-        counts, self._last_asker = self.surplus and id(connection) != self._last_asker, id(connection)
-        self.leaving = self.leaving % 1 + self.leaving_chance + (SURPLUS_CHANCE if counts else 0)
-        if self.leaving >= 1 and self.surplus:
-            self.surplus -= 1
-        return self.leaving >= 1
+        counts, self._last_connection_id = (
+            self.surplus_connections and id(connection) != self._last_connection_id,
+            id(connection),
+        )
+        self.goaway_credit = self.goaway_credit % 1 + self.goaway_chance + (SURPLUS_CHANCE if counts else 0)
+        if self.goaway_credit >= 1 and self.surplus_connections:
+            self.surplus_connections -= 1
+        return self.goaway_credit >= 1
 
     def start(self, connection: object, cycle: RequestCycle, app: App, loop: asyncio.AbstractEventLoop) -> None:
         """Runs a request, at once or with the next cohort."""
         if self.polling is not None:
-            self.polling.asked(connection, not self.outbox.unanswered)
-        self.outbox.unanswered += 1
-        if self.outbox.unanswered > self.peak:
-            self.peak = self.outbox.unanswered
+            self.polling.on_request(connection, not self.batcher.in_flight)
+        self.batcher.in_flight += 1
+        if self.batcher.in_flight > self.peak_in_flight:
+            self.peak_in_flight = self.batcher.in_flight
         guard: Guard | None = cycle.scope["extensions"]["skiff.guard"]
         if guard is not None and not guard.is_authenticated:  # the guard decides when it runs
             cycle.head_memory = scope_memory(cycle.scope)
-            self._begin(cycle, partial(cycle.run_guarded, guard, app), loop, 0)
+            self._spawn_handler(cycle, partial(cycle.run_guarded, guard, app), loop, 0)
             return
-        self.cohorts.add(partial(self._begin, cycle, app, loop), self.outbox.unanswered, cycle.scope)
+        self.cohorts.add(partial(self._spawn_handler, cycle, app, loop), self.batcher.in_flight, cycle.scope)
 
-    def _begin(self, cycle: RequestCycle, app: App, loop: asyncio.AbstractEventLoop, cohort: int) -> None:
+    def _spawn_handler(self, cycle: RequestCycle, app: App, loop: asyncio.AbstractEventLoop, cohort: int) -> None:
         cycle.cohort = cohort
         cycle.task = loop.create_task(cycle.run(app))
         self.tasks.add(cycle.task)
 
-    def answered(self, cycle: RequestCycle) -> None:
+    def on_response_started(self, cycle: RequestCycle) -> None:
         """Records that a request's response has started, or that it ended without one."""
-        self.outbox.unanswered -= 1
+        self.batcher.in_flight -= 1
         if cycle.cohort:
-            self.cohorts.answered(cycle.cohort)
+            self.cohorts.on_response_started(cycle.cohort)
 
 
-def about(transport: asyncio.Transport) -> dict[str, Any]:
+def connection_scope(transport: asyncio.Transport) -> dict[str, Any]:
     """The part of ASGI's scope that all requests of a connection share."""
-    client, tls = get_remote_addr(transport), transport.get_extra_info("ssl_object")
+    client = get_remote_addr(transport)
+    tls = transport.get_extra_info("ssl_object")
     certificate = tls.getpeercert(binary_form=True) if tls is not None else None
     chain = certificate_chains.peer_certificates(tls)[1:] if certificate is not None else ()
     return {
@@ -184,7 +191,7 @@ class Upgrade:
         self.protocol = protocol  # the requested protocol in lower case: `websocket`, `spdy/3.1`
 
     async def hijack(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        return self._connection.hand_over()
+        return self._connection.hijack()
 
 
 class Http1Protocol(HttpToolsProtocol):
@@ -203,8 +210,8 @@ class Http1Protocol(HttpToolsProtocol):
     ) -> None:
         super().__init__(config, server_state, app_state, _loop)
         self.state = server_state
-        self.outbox = server_state.outbox
-        self._about: dict[str, Any] = {}
+        self.batcher = server_state.batcher
+        self._connection_scope: dict[str, Any] = {}
         self._url = b""
         self.headers = []
         #: The request being served. `cycle` is the latest to arrive, and may wait in `pipeline`.
@@ -215,14 +222,14 @@ class Http1Protocol(HttpToolsProtocol):
         self._heads = RequestHeadCache()
         #: The last request's head, if it may be cached.
         self._head: RequestHead | None = None
-        self._begun = 0
+        self._request_count = 0
         #: The last request has arrived completely, and nothing of the next one.
-        self._is_between = True
+        self._is_between_requests = True
         self._head_timer: asyncio.TimerHandle | None = None
         self._idle_timer: asyncio.TimerHandle | None = None
         self._idle_since = 0.0
         self._upgrading = False
-        self._untaken = bytearray()
+        self._early_data = bytearray()
         self._has_ended = False
 
     # -- Connection
@@ -230,9 +237,9 @@ class Http1Protocol(HttpToolsProtocol):
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         self.flow = PipelineFlow(transport)
-        self._about = about(transport)
-        self._watch_head()
-        self.state.track(self._about, self._buffered_bytes)
+        self._connection_scope = connection_scope(transport)
+        self._start_head_timer()
+        self.state.track(self._connection_scope, self._buffered_bytes)
 
     def _buffered_bytes(self) -> int:
         """Estimates the connection's memory, without the running request and the transport's buffer."""
@@ -240,15 +247,15 @@ class Http1Protocol(HttpToolsProtocol):
         if self._running is not None and self._running.task is None:
             queued += len(self._running.body)
         partial_head = head_memory(self._head_bytes, len(self.headers))
-        return queued + partial_head + self._heads.memory() + len(self.flow.unparsed) + len(self._untaken)
+        return queued + partial_head + self._heads.memory() + len(self.flow.unparsed) + len(self._early_data)
 
     def resume_writing(self) -> None:
         super().resume_writing()
         if self.pipeline:
-            self.loop.call_soon(self._advance)
+            self.loop.call_soon(self._start_next_pipelined)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._stop_watching_head()
+        self._cancel_head_timer()
         self._unset_keepalive_if_required()
         self.connections.discard(self)
         self._cancel_requests()
@@ -261,48 +268,53 @@ class Http1Protocol(HttpToolsProtocol):
 
     def eof_received(self) -> None:
         """Closes the connection."""
-        self.outbox.flush()
+        self.batcher.flush()
 
     def data_received(self, data: bytes) -> None:
         if self._has_ended:
             return
         if self._upgrading:
-            self._keep(data)
+            self._buffer_early_data(data)
             return
         if self.flow.unparsed or len(self.pipeline) >= MAX_PIPELINED:
             self.flow.unparsed += data
             self.flow.pause_reading()
             return
-        known, end, begun = None, 0, self._begun
-        if self._is_between:
-            known, end = self._heads.find(data)
-            if known is not None:
+        cached_head = None
+        end = 0
+        count_before = self._request_count
+        if self._is_between_requests:
+            cached_head, end = self._heads.find(data)
+            if cached_head is not None:
                 # Starts a whole request whose head was seen before.
-                cycle = self._cycle(known, self._about["extensions"].copy(), True, False)
-                cycle.body, cycle.more_body = data[end:], False
+                cycle = self._new_cycle(cached_head, self._connection_scope["extensions"].copy(), True, False)
+                cycle.body = data[end:]
+                cycle.more_body = False
                 cycle.wake()
-                self._take(cycle)
+                self._start_or_queue(cycle)
                 return
         try:
             self._parse(data)
-            is_one_request = self._is_between and self._begun == begun + 1 and not self.flow.unparsed
+            is_one_request = (
+                self._is_between_requests and self._request_count == count_before + 1 and not self.flow.unparsed
+            )
             if end and is_one_request and self._head is not None:
-                self._heads.keep(data, end, self._head)
+                self._heads.add(data, end, self._head)
         except HeadError as error:
-            self._refuse(error.status, str(error))
+            self._reject(error.status, str(error))
         except httptools.HttpParserCallbackError as error:
             if isinstance(error.__context__, HeadError):
-                self._refuse(error.__context__.status, str(error.__context__))
+                self._reject(error.__context__.status, str(error.__context__))
             else:
-                self._refuse(400, "the request's URL cannot be read")
+                self._reject(400, "the request's URL cannot be read")
         except httptools.HttpParserError:
-            self._refuse(400, "the request is not valid HTTP/1.1")
+            self._reject(400, "the request is not valid HTTP/1.1")
         self._head = None
         if self._in_head and not self._has_ended:
             if self._head_timer is None:
-                self._watch_head()
+                self._start_head_timer()
         elif self._head_timer is not None:
-            self._stop_watching_head()
+            self._cancel_head_timer()
 
     def _parse(self, data: bytes) -> None:
         """Feeds the parser until the pipeline is full. Raises HeadError and httptools.HttpParserError."""
@@ -312,35 +324,35 @@ class Http1Protocol(HttpToolsProtocol):
                 self.flow.unparsed = data[start:]
                 self.flow.pause_reading()
                 return
-            found = data.find(b"\r\n\r\n", start + _PARSE_BYTES)
-            end = len(data) if found < 0 else found + 4
+            head_end = data.find(b"\r\n\r\n", start + _PARSE_BYTES)
+            end = len(data) if head_end < 0 else head_end + 4
             self._head_bytes += end - start
             try:
                 self.parser.feed_data(data[start:end])
             except httptools.HttpParserUpgrade as upgrade:
                 self._upgrading = True
-                self._keep(data[start + upgrade.args[0] :])
+                self._buffer_early_data(data[start + upgrade.args[0] :])
                 return
             if self._head_bytes > MAX_HEAD_BYTES:
                 raise HeadError(431, "the request head is too large")
             start = end
 
-    def _keep(self, data: bytes) -> None:
-        self._untaken += data
-        if len(self._untaken) > MAX_UNTAKEN_BYTES:
+    def _buffer_early_data(self, data: bytes) -> None:
+        self._early_data += data
+        if len(self._early_data) > MAX_EARLY_DATA_BYTES:
             self.flow.pause_reading()
 
-    def _refuse(self, status: int, text: str) -> None:
+    def _reject(self, status: int, text: str) -> None:
         if self._running is not None and not self._running.response_complete and self._running.response_started:
             self.transport.close()
             return
         body = text.encode() + b"\n"
         head = b"content-type: text/plain; charset=utf-8\r\nconnection: close\r\ncontent-length: %d\r\n\r\n" % len(body)
-        self.outbox.flush()
+        self.batcher.flush()
         self.transport.write(STATUS_LINE[status] + head + body)
-        self.end()
+        self.lingering_close()
 
-    def end(self) -> None:
+    def lingering_close(self) -> None:
         """Cancels the current request and sends no more responses; data already written still reaches the client."""
         if self._has_ended or self.transport.is_closing():
             return
@@ -348,7 +360,7 @@ class Http1Protocol(HttpToolsProtocol):
             self.transport.close()
             return
         self._has_ended = True
-        self._stop_watching_head()
+        self._cancel_head_timer()
         self._cancel_requests()
         self.transport.write_eof()
         self.flow.resume_reading()
@@ -366,8 +378,8 @@ class Http1Protocol(HttpToolsProtocol):
 
     def on_message_begin(self) -> None:
         self._in_head = True
-        self._is_between = False
-        self._begun += 1
+        self._is_between_requests = False
+        self._request_count += 1
 
     def on_url(self, url: bytes) -> None:
         self._url += url
@@ -387,51 +399,54 @@ class Http1Protocol(HttpToolsProtocol):
             raise HeadError(431, "the request head is too large")
         if b"host" not in names and version == "1.1":
             raise HeadError(400, "the request has no Host header")
-        expects = b"expect" in names and any(
+        expects_continue = b"expect" in names and any(
             name == b"expect" and value.lower() == b"100-continue" for name, value in self.headers
         )
         keep_alive = version != "1.0" and self.parser.should_keep_alive()
-        head = RequestHead.of(self._about, self.parser.get_method(), self._url, self.headers)
+        head = RequestHead.parse(self._connection_scope, self.parser.get_method(), self._url, self.headers)
         head.scope["http_version"] = version
-        extensions = self._about["extensions"].copy()
+        extensions = self._connection_scope["extensions"].copy()
         if upgrade := self._get_upgrade() if self.parser.should_upgrade() else None:
             extensions["skiff.upgrade"] = Upgrade(self, upgrade.decode("latin-1"))
             keep_alive = False  # the parser stops reading HTTP here, whatever the response will be
         # A head does not tell the length of a chunked body.
-        is_plain = keep_alive and not expects and b"transfer-encoding" not in names
-        self._head = head if is_plain else None
+        is_cacheable = keep_alive and not expects_continue and b"transfer-encoding" not in names
+        self._head = head if is_cacheable else None
         self._url, self.headers, self._head_bytes = b"", [], 0  # an idle connection must not keep a large head
-        self._take(self._cycle(head, extensions, keep_alive, expects))
+        self._start_or_queue(self._new_cycle(head, extensions, keep_alive, expects_continue))
 
-    def _cycle(
+    def _new_cycle(
         self, head: RequestHead, extensions: dict[str, Any], keep_alive: bool, expects_continue: bool
     ) -> RequestCycle:
-        if (self.state.leaving_chance or self.state.surplus) and self.state.should_go_away(self):
+        if (self.state.goaway_chance or self.state.surplus_connections) and self.state.should_go_away(self):
             keep_alive = False
         scope = head.scope.copy()
         scope["extensions"] = extensions
         cycle = Http1Cycle(self, scope, keep_alive, expects_continue)
-        extensions["skiff.answer"], extensions["skiff.notes"] = cycle, head.notes
+        extensions["skiff.answer"] = cycle
+        extensions["skiff.notes"] = head.app_cache
         return cycle
 
-    def _take(self, cycle: RequestCycle) -> None:
-        before, self.cycle = self.cycle, cycle
-        if (before is None or before.response_complete) and not self.flow.write_paused:
+    def _start_or_queue(self, cycle: RequestCycle) -> None:
+        previous = self.cycle
+        self.cycle = cycle
+        if (previous is None or previous.response_complete) and not self.flow.write_paused:
             self._start(cycle)
         else:
             cycle.head_memory = scope_memory(cycle.scope)
             self.flow.pause_reading()
             self.pipeline.appendleft(cycle)
 
-    def _advance(self) -> None:
+    def _start_next_pipelined(self) -> None:
         """Starts the next pipelined request, once the client has taken the earlier responses."""
-        self.outbox.flush()
+        self.batcher.flush()
         is_busy = self._running is not None and not self._running.response_complete
         if is_busy or not self.pipeline or self.flow.write_paused or self.transport.is_closing():
             return
         self._start(self.pipeline.pop())
         if not self.pipeline:
-            unparsed, self.flow.unparsed = self.flow.unparsed, b""
+            unparsed = self.flow.unparsed
+            self.flow.unparsed = b""
             self.flow.resume_reading()
             if unparsed:
                 self.data_received(unparsed)
@@ -442,11 +457,12 @@ class Http1Protocol(HttpToolsProtocol):
 
     def on_body(self, body: bytes) -> None:
         self._head_bytes = 0
-        if self.cycle is not None and self.cycle.add(body):
+        if self.cycle is not None and self.cycle.append_body(body):
             self.flow.pause_reading()
 
     def on_message_complete(self) -> None:
-        self._is_between, self._head_bytes = True, 0
+        self._is_between_requests = True
+        self._head_bytes = 0
         if (cycle := self.cycle) is not None:
             cycle.more_body = False
             if not cycle.response_complete:
@@ -456,28 +472,28 @@ class Http1Protocol(HttpToolsProtocol):
         if self._has_ended or self.transport.is_closing():
             return
         if self.pipeline:
-            self._advance()
+            self._start_next_pipelined()
             return
         self.flow.resume_reading()
         if self.cycle is not None and self.cycle.more_body:
-            self.loop.call_later(LINGER_SECONDS, self._end_body, self.cycle)
+            self.loop.call_later(LINGER_SECONDS, self._close_if_body_pending, self.cycle)
         self._idle_since = self.loop.time()
         if self._idle_timer is None:
-            self._idle_timer = self.loop.call_later(self.timeout_keep_alive, self._maybe_idle)
+            self._idle_timer = self.loop.call_later(self.timeout_keep_alive, self._close_if_idle)
 
     # -- Time limits. Timers are set rarely and check the clock when they fire, since most requests end long before.
 
-    def _maybe_idle(self) -> None:
+    def _close_if_idle(self) -> None:
         self._idle_timer = None
         if self.cycle is None or not self.cycle.response_complete:
             return  # the end of its response sets the timer again
-        left = self._idle_since + self.timeout_keep_alive - self.loop.time()
-        if left > 0:
-            self._idle_timer = self.loop.call_later(left, self._maybe_idle)
+        remaining = self._idle_since + self.timeout_keep_alive - self.loop.time()
+        if remaining > 0:
+            self._idle_timer = self.loop.call_later(remaining, self._close_if_idle)
         else:
             self.transport.close()
 
-    def _end_body(self, cycle: RequestCycle) -> None:
+    def _close_if_body_pending(self, cycle: RequestCycle) -> None:
         if cycle.more_body and cycle.response_complete:
             self.transport.close()
 
@@ -486,36 +502,38 @@ class Http1Protocol(HttpToolsProtocol):
             self._idle_timer.cancel()
             self._idle_timer = None
 
-    def _watch_head(self) -> None:
+    def _start_head_timer(self) -> None:
         self._head_timer = self.loop.call_later(HEAD_SECONDS, self.transport.close)
 
-    def _stop_watching_head(self) -> None:
+    def _cancel_head_timer(self) -> None:
         if self._head_timer is not None:
             self._head_timer.cancel()
             self._head_timer = None
 
     # -- Upgrades
 
-    def hand_over(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    def hijack(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         if self._has_ended or self.transport.is_closing():
             raise ConnectionResetError("the client has gone before its connection was upgraded")
-        mark_authenticated(self._about)  # the application has allowed the session
-        cycle, self.cycle, self._running = self.cycle, None, None
+        mark_authenticated(self._connection_scope)  # the application has allowed the session
+        cycle = self.cycle
+        self.cycle = None
+        self._running = None
         assert cycle is not None
         cycle.disconnected = True  # the request's own code can write nothing more
         self.connections.discard(self)
-        self._stop_watching_head()
+        self._cancel_head_timer()
         self._unset_keepalive_if_required()
-        reader = asyncio.StreamReader(limit=MAX_UNTAKEN_BYTES, loop=self.loop)
+        reader = asyncio.StreamReader(limit=MAX_EARLY_DATA_BYTES, loop=self.loop)
         protocol = asyncio.StreamReaderProtocol(reader, loop=self.loop)
         writer = asyncio.StreamWriter(self.transport, protocol, reader, self.loop)
         self.transport.set_protocol(protocol)
         protocol.connection_made(self.transport)
-        if self._untaken:
-            reader.feed_data(bytes(self._untaken))
-            self._untaken.clear()
+        if self._early_data:
+            reader.feed_data(bytes(self._early_data))
+            self._early_data.clear()
         self.flow.resume_reading()
-        self.state.taken.add(writer)
+        self.state.hijacked.add(writer)
         return reader, writer
 
     def abandon(self) -> None:

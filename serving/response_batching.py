@@ -11,24 +11,25 @@ import asyncio
 class ResponseBatcher:
     """Batches response writes across a server's connections. `in_flight` counts requests without a response yet."""
 
-    __slots__ = ("_held", "unanswered")
+    __slots__ = ("_pending", "in_flight")
 
     def __init__(self) -> None:
-        self._held: list[tuple[asyncio.Transport, bytes]] = []
-        self.unanswered = 0
+        self._pending: list[tuple[asyncio.Transport, bytes]] = []
+        self.in_flight = 0
 
-    def send(self, transport: asyncio.Transport, answer: bytes) -> None:
-        if self._held:
-            self._held.append((transport, answer))
-        elif self.unanswered:
-            self._held.append((transport, answer))
+    def send(self, transport: asyncio.Transport, response: bytes) -> None:
+        if self._pending:
+            self._pending.append((transport, response))
+        elif self.in_flight:
+            self._pending.append((transport, response))
             asyncio.get_running_loop().call_soon(self.flush)
         else:
-            transport.write(answer)
+            transport.write(response)
 
     def flush(self) -> None:
         """Writes the held responses. Call it before closing a connection, or writing to it outside its next request."""
-        held, self._held = self._held, []
-        for transport, response in held:
+        pending = self._pending
+        self._pending = []
+        for transport, response in pending:
             if not transport.is_closing():
                 transport.write(response)

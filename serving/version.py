@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 from apimachinery import RELEASE
-from component_base.metrics_text import Family, labelled, publish
+from component_base.metrics_text import MetricFamily, format_labels, register_collector
 
 VERSION = {
     "major": "1",
@@ -19,8 +19,10 @@ VERSION = {
 }
 
 
-@publish
-def build_info() -> Iterator[Family]:
+@register_collector
+def build_info() -> Iterator[MetricFamily]:
     """Yields the kubernetes_build_info metric, which alerts use to detect version skew."""
     names = [re.sub("([A-Z])", r"_\1", name).lower() for name in VERSION]
-    yield Family("kubernetes_build_info", "gauge", "The version, in labels", [(labelled(names, VERSION.values()), 1)])
+    yield MetricFamily(
+        "kubernetes_build_info", "gauge", "The version, in labels", [(format_labels(names, VERSION.values()), 1)]
+    )

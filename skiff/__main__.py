@@ -9,47 +9,48 @@ from typing import Any
 
 import click
 
-from skiff.commands.conventions import stop
-from skiff.pipes import accept_lost_readers
+from skiff.commands.conventions import fail
+from skiff.pipes import wrap_std_streams
 
-NAMES = (
+COMMAND_NAMES = (
     "up", "down", "delete", "dev", "envtest", "upgrade", "install", "uninstall", "status", "doctor", "logs", "backup",
     "restore", "certs", "image", "kubeconfig", "token", "join", "node", "dashboard", "addons", "service",
     "volumes",
 )  # fmt: skip
 #: MODULE:FUNCTION of each command that has no module of its own name. Commands are imported lazily, so that `skiff
 #: status` does not load what `skiff up` needs.
-PLACES = {
+COMMAND_LOCATIONS = {
     "delete": "down:delete", "uninstall": "install:uninstall", "status": "lifecycle:show_status",
     "doctor": "lifecycle:doctor", "logs": "lifecycle:logs",
 }  # fmt: skip
 
 #: Minikube's command names.
-SYNONYMS = {"start": "up", "stop": "down"}
+ALIASES = {"start": "up", "stop": "down"}
 
 
-class Commands(click.Group):
+class LazyCommandGroup(click.Group):
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return [*NAMES, *SYNONYMS]
+        return [*COMMAND_NAMES, *ALIASES]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        if original := SYNONYMS.get(cmd_name):
-            same = copy.copy(self.get_command(ctx, original))
-            assert same is not None
-            same.name, same.short_help = cmd_name, f"Alias for `skiff {original}`."
-            return same
-        if cmd_name not in NAMES:
+        if original := ALIASES.get(cmd_name):
+            alias = copy.copy(self.get_command(ctx, original))
+            assert alias is not None
+            alias.name = cmd_name
+            alias.short_help = f"Alias for `skiff {original}`."
+            return alias
+        if cmd_name not in COMMAND_NAMES:
             return None
-        module, _, name = PLACES.get(cmd_name, f"{cmd_name}:{cmd_name}").partition(":")
+        module, _, name = COMMAND_LOCATIONS.get(cmd_name, f"{cmd_name}:{cmd_name}").partition(":")
         return getattr(importlib.import_module(f"skiff.commands.{module}"), name)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         name = args[0]
-        if name not in (*NAMES, *SYNONYMS) and not name.startswith("-"):
-            near = difflib.get_close_matches(name, self.list_commands(ctx), n=3)
-            hint = f"; did you mean {' or '.join(near)}?" if near else ""
+        if name not in (*COMMAND_NAMES, *ALIASES) and not name.startswith("-"):
+            suggestions = difflib.get_close_matches(name, self.list_commands(ctx), n=3)
+            hint = f"; did you mean {' or '.join(suggestions)}?" if suggestions else ""
             raise click.UsageError(f"unknown command {name!r}{hint}", ctx)
         return super().resolve_command(ctx, args)
 
@@ -66,20 +67,20 @@ class Commands(click.Group):
 
             if not isinstance(error, SettingsError | KubeConfigError):
                 raise
-            stop(str(error))
+            fail(str(error))
 
 
-def _tell_version(context: click.Context, _option: click.Parameter, asked: bool) -> None:
-    if asked:
+def _print_version(context: click.Context, _option: click.Parameter, requested: bool) -> None:
+    if requested:
         from skiff.version import version  # lazy: other commands do not need it
 
         click.echo(f"skiff {version()}")
         context.exit()
 
 
-@click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]})
+@click.group(cls=LazyCommandGroup, context_settings={"help_option_names": ["-h", "--help"]})
 @click.option(
-    "--version", is_flag=True, is_eager=True, expose_value=False, callback=_tell_version, help="Print the version."
+    "--version", is_flag=True, is_eager=True, expose_value=False, callback=_print_version, help="Print the version."
 )
 def root() -> None:
     """Run a Kubernetes-compatible cluster on this host."""
@@ -87,22 +88,22 @@ def root() -> None:
 
 def main() -> None:
     """Runs the CLI. Reports usage errors in one line, as the components do."""
-    accept_lost_readers(lambda: True)
+    wrap_std_streams(lambda: True)
     try:
         root.main(prog_name="skiff", standalone_mode=False)
-    except click.exceptions.NoArgsIsHelpError as asked:
-        click.echo(asked.message)
+    except click.exceptions.NoArgsIsHelpError as help_request:
+        click.echo(help_request.message)
     except click.UsageError as error:
         command = error.ctx.command_path if error.ctx else "skiff"
-        stop(f"{error.format_message().rstrip('.?')}; see `{command} --help`", 2)
+        fail(f"{error.format_message().rstrip('.?')}; see `{command} --help`", 2)
     except click.ClickException as error:
-        stop(error.format_message())
+        fail(error.format_message())
     except click.Abort:
         sys.exit(130)
     except OSError as error:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             raise
-        stop(f"the disk is full ({error.filename or 'while writing'}); free some space, and run this again")
+        fail(f"the disk is full ({error.filename or 'while writing'}); free some space, and run this again")
 
 
 if __name__ == "__main__":

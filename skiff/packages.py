@@ -7,7 +7,7 @@ project may have its own `scheduler` or `kinds`.
 import os
 import sys
 
-FOLDER = os.path.join(os.path.dirname(__file__), "_packages")
-if os.path.isdir(FOLDER) and FOLDER not in sys.path:
-    sys.path.insert(0, FOLDER)
-    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (FOLDER, os.environ.get("PYTHONPATH"))))
+DIRECTORY = os.path.join(os.path.dirname(__file__), "_packages")
+if os.path.isdir(DIRECTORY) and DIRECTORY not in sys.path:
+    sys.path.insert(0, DIRECTORY)
+    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (DIRECTORY, os.environ.get("PYTHONPATH"))))

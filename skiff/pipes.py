@@ -14,53 +14,53 @@ from typing import Any, TextIO
 _CONTROL = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
-def visible(text: str) -> str:
+def escape_control_characters(text: str) -> str:
     """Replaces control characters by caret notation such as `^[`, to prevent terminal escape injection from objects."""
 
-    def show(found: re.Match[str]) -> str:
+    def escape(found: re.Match[str]) -> str:
         code = ord(found[0])
         return f"^[{chr(code - 64)}" if code >= 128 else f"^{chr(code ^ 64)}"
 
-    return _CONTROL.sub(show, text)
+    return _CONTROL.sub(escape, text)
 
 
-class _Text(io.TextIOWrapper):
+class _EscapingWriter(io.TextIOWrapper):
     """Escapes control characters in text. Bytes written to `buffer`, such as logs and exec output, pass unchanged."""
 
     def write(self, text: str, /) -> int:
-        super().write(visible(text))
+        super().write(escape_control_characters(text))
         return len(text)
 
 
 class _Pipe(io.FileIO):
-    def __init__(self, descriptor: int, goes_on: Callable[[], bool]) -> None:
+    def __init__(self, descriptor: int, should_continue: Callable[[], bool]) -> None:
         super().__init__(descriptor, "w", closefd=False)
-        self._goes_on = goes_on
+        self._should_continue = should_continue
 
     def write(self, data: Any, /) -> int:
         try:
             return super().write(data)
         except BrokenPipeError:
-            nowhere = os.open(os.devnull, os.O_WRONLY)
-            os.dup2(nowhere, self.fileno())  # for what follows, and for what child processes print
-            os.close(nowhere)
-            if self._goes_on():
+            devnull = os.open(os.devnull, os.O_WRONLY)
+            os.dup2(devnull, self.fileno())  # for what follows, and for what child processes print
+            os.close(devnull)
+            if self._should_continue():
                 return len(data)
             # SystemExit unwinds tasks and event loops cleanly, and `except Exception` does not catch it.
             raise SystemExit(0) from None
 
 
-def accept_lost_readers(goes_on: Callable[[], bool]) -> None:
+def wrap_std_streams(should_continue: Callable[[], bool]) -> None:
     """Installs the wrappers; call it once, before any output.
 
     `should_continue` decides what happens when stdout's pipe breaks.
     """
-    sys.stdout = _wrapped(sys.stdout, goes_on)
-    sys.stderr = _wrapped(sys.stderr, lambda: True)
+    sys.stdout = _wrap_stream(sys.stdout, should_continue)
+    sys.stderr = _wrap_stream(sys.stderr, lambda: True)
 
 
-def _wrapped(stream: TextIO, goes_on: Callable[[], bool]) -> TextIO:
-    raw = _Pipe(stream.fileno(), goes_on)
-    return _Text(
+def _wrap_stream(stream: TextIO, should_continue: Callable[[], bool]) -> TextIO:
+    raw = _Pipe(stream.fileno(), should_continue)
+    return _EscapingWriter(
         io.BufferedWriter(raw), stream.encoding, stream.errors, line_buffering=getattr(stream, "line_buffering", False)
     )

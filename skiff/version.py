@@ -10,7 +10,8 @@ COMMIT = "$Format:%H$"
 
 def version() -> str:
     """Returns a string like `0.1.0 (50889c59c1a2)`; without the commit if that is unknown."""
-    commit, clone = COMMIT[:12], Path(__file__).parents[1]
+    commit = COMMIT[:12]
+    clone = Path(__file__).parents[1]
     if commit.startswith("$"):
         command = ("git", "-C", str(clone), "describe", "--always", "--dirty", "--exclude=*", "--abbrev=12")
         try:

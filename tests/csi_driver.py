@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 from typing import Any, Protocol
 
-from component_base.http2.host import GrpcServer
+from component_base.http2.server import GrpcServer
 from component_base.rpc import CallContext, Code, RpcError, RpcService
 from skiff_pb.csi import csi_pb2 as csi
 from skiff_pb.csi import registration_pb2 as registration
@@ -55,7 +55,7 @@ def _output(*command: str) -> str:
     return subprocess.run(command, capture_output=True, check=True, text=True, timeout=30).stdout.strip()
 
 
-class FolderDriver:
+class DirectoryDriver:
     """The services Node and Registration. Calls named in `fail` are refused, those in `hang` never answered; `calls`
     records the requests.
     """
@@ -175,7 +175,7 @@ class FolderDriver:
         Path(target).unlink(missing_ok=True)
 
 
-async def serve(driver: FolderDriver, registration_socket: Path) -> list[GrpcServer]:
+async def serve(driver: DirectoryDriver, registration_socket: Path) -> list[GrpcServer]:
     """Registers after the service Node runs, as the sidecar does."""
     hosts = []
     for address, package, name in (
@@ -194,7 +194,7 @@ async def main(kubelet: Path) -> None:
 
     home = kubelet / "plugins" / NAME
     home.mkdir(parents=True, exist_ok=True)
-    driver = FolderDriver(home / "volumes", mounts, str(home / "csi.sock"), _CAN.STAGE_UNSTAGE_VOLUME)
+    driver = DirectoryDriver(home / "volumes", mounts, str(home / "csi.sock"), _CAN.STAGE_UNSTAGE_VOLUME)
     await serve(driver, kubelet / "plugins_registry" / f"{NAME}-reg.sock")
     await asyncio.Event().wait()
 

@@ -16,7 +16,7 @@ from skiff_pb.deviceplugin import v1beta1_pb2 as api
 class DevicePlugin:
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         resource: str,
         devices: Sequence[str],
         *,
@@ -25,10 +25,10 @@ class DevicePlugin:
         nodes: Mapping[str, int] | None = None,
         answer: api.ContainerAllocateResponse | None = None,
     ) -> None:
-        """`folder`: the kubelet's. `prefers`: the device to be given first. `resets`: wants a call before each start.
-        `nodes`: the NUMA nodes of devices. `answer`: beside the name of the devices in GPUS.
+        """`directory`: the kubelet's. `prefers`: the device to be given first. `resets`: wants a call before each
+        start. `nodes`: the NUMA nodes of devices. `answer`: beside the name of the devices in GPUS.
         """
-        self._folder, self._resource, self._nodes = folder, resource, nodes or {}
+        self._directory, self._resource, self._nodes = directory, resource, nodes or {}
         self._prefers, self._resets = prefers, resets
         self._answer = answer or api.ContainerAllocateResponse()
         self._states = dict.fromkeys(devices, "Healthy")
@@ -57,14 +57,14 @@ class DevicePlugin:
                     getattr(self, f"_{method.name}"), request.FromString, lambda message: message.SerializeToString()
                 )
             self._server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service.full_name, handlers),))
-        self._server.add_insecure_port(f"unix://{self._folder}/{self._resource.rpartition('/')[2]}.sock")
+        self._server.add_insecure_port(f"unix://{self._directory}/{self._resource.rpartition('/')[2]}.sock")
         await self._server.start()
 
     async def register(self, version: str = "v1beta1") -> None:
         request = api.RegisterRequest(
             version=version, endpoint=f"{self._resource.rpartition('/')[2]}.sock", resource_name=self._resource
         )
-        async with grpc.aio.insecure_channel(f"unix://{self._folder}/kubelet.sock") as channel:
+        async with grpc.aio.insecure_channel(f"unix://{self._directory}/kubelet.sock") as channel:
             call = channel.unary_unary(
                 "/v1beta1.Registration/Register", api.RegisterRequest.SerializeToString, api.Empty.FromString
             )
@@ -114,14 +114,14 @@ class DevicePlugin:
         self.calls.append("Allocate")
         if self.refusal:
             await context.abort(grpc.StatusCode.INTERNAL, self.refusal)
-        answer = api.AllocateResponse()
+        response = api.AllocateResponse()
         for container in request.container_requests:
-            one = answer.container_responses.add()
+            one = response.container_responses.add()
             one.MergeFrom(self._answer)
             one.envs["GPUS"] = ",".join(container.devices_ids)
             for name in container.devices_ids if not self._answer.ByteSize() else ():
                 one.cdi_devices.add(name=f"{self._resource}={name}")
-        return answer
+        return response
 
     async def _PreStartContainer(self, _: api.Devices, __: Any) -> api.Empty:
         self.calls.append("PreStartContainer")

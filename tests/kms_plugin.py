@@ -13,7 +13,7 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from component_base.http2.host import GrpcServer
+from component_base.http2.server import GrpcServer
 from component_base.rpc import CallContext, Code, RpcError, RpcService
 from skiff_pb.kms import service_pb2 as kms
 

@@ -20,8 +20,8 @@ def stub(key: CertificateIssuerPrivateKeyTypes | None = None) -> str:
     """The request that a kubelet makes: without any names."""
     key = key or ec.generate_private_key(ec.SECP256R1())
     digest = hashes.SHA256() if hasattr(key, "key_size") else None
-    made = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, digest)
-    return base64.b64encode(made.public_bytes(serialization.Encoding.DER)).decode()
+    created = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, digest)
+    return base64.b64encode(created.public_bytes(serialization.Encoding.DER)).decode()
 
 
 class Signer:
@@ -42,10 +42,10 @@ class Signer:
     def status(self, request: Obj, now: float, seconds: int = 3600) -> Obj:
         """The status with a certificate for the pod's account."""
         spec = request["spec"]
-        asked = x509.load_der_x509_csr(base64.b64decode(spec["stubPKCS10Request"]))
+        requested = x509.load_der_x509_csr(base64.b64decode(spec["stubPKCS10Request"]))
         account = f"{request['metadata']['namespace']}/{spec['serviceAccountName']}"
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, account)])
-        leaf = self._certificate(subject, asked.public_key(), now, seconds).sign(self._key, hashes.SHA256())
+        leaf = self._certificate(subject, requested.public_key(), now, seconds).sign(self._key, hashes.SHA256())
         moment = timestamps.format(now)
         return {
             "conditions": [

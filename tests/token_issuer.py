@@ -8,7 +8,7 @@ from typing import Any
 import jwt
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from tests.integration.https_server import Answer, HttpsServer, Request
+from tests.integration.https_server import HttpsServer, Request, StubResponse
 
 DISCOVERY = "/.well-known/openid-configuration"
 
@@ -24,11 +24,11 @@ class Issuer(HttpsServer):
         self.add()
         self.add_key("one")
 
-    def _answer(self, request: Request) -> Answer:
+    def _answer(self, request: Request) -> StubResponse:
         if request.path in self.texts:
-            return Answer(200, self.texts[request.path].encode())
+            return StubResponse(200, self.texts[request.path].encode())
         found = self.answers.get(request.path)
-        return Answer(404) if found is None else Answer(200, found)
+        return StubResponse(404) if found is None else StubResponse(200, found)
 
     def add(self, path: str = "") -> str:
         """Another issuer, below a path, with the same keys; returns its URL."""

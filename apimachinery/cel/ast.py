@@ -106,9 +106,9 @@ class StructNode(CelNode):
 class Comprehension(CelNode):
     """The loop into which macros over lists and maps are expanded. `iter_var2` is the second variable or ""."""
 
-    over: CelNode
-    first: str
-    second: str
+    iter_range: CelNode
+    iter_var: str
+    iter_var2: str
     accu: str
     init: CelNode
     condition: CelNode
@@ -119,26 +119,26 @@ class Comprehension(CelNode):
 def depth(root: CelNode) -> int:
     """The depth of the tree, computed without recursion, since it protects the recursive passes."""
     levels: dict[CelNode, int] = {}
-    rest = [(root, 1)]
-    while rest:
-        node, level = rest.pop()
+    stack = [(root, 1)]
+    while stack:
+        node, level = stack.pop()
         # Macros share subtrees: visiting a shared one on every path to it would take exponential time.
         if levels.get(node, 0) >= level or level > MAX_DEPTH + 1:
             continue
         levels[node] = level
-        rest += [(child, level + 1) for child in children(node)]
+        stack += [(child, level + 1) for child in children(node)]
     return max(levels.values())
 
 
-def nodes(root: CelNode) -> Iterator[CelNode]:
+def walk_nodes(root: CelNode) -> Iterator[CelNode]:
     """Yields each node of the tree once, even where macros share a subtree."""
     seen: set[CelNode] = set()
-    rest = [root]
-    while rest:
-        if (node := rest.pop()) not in seen:
+    stack = [root]
+    while stack:
+        if (node := stack.pop()) not in seen:
             seen.add(node)
             yield node
-            rest += children(node)
+            stack += children(node)
 
 
 def children(node: CelNode) -> list[CelNode]:
@@ -151,11 +151,11 @@ def children(node: CelNode) -> list[CelNode]:
     if isinstance(node, MapNode | StructNode):
         return [part for entry in node.entries for part in (entry.key, entry.value)]
     if isinstance(node, Comprehension):
-        return [node.over, node.init, node.condition, node.step, node.result]
+        return [node.iter_range, node.init, node.condition, node.step, node.result]
     return []
 
 
-def qualified(node: CelNode) -> str:
+def qualified_name(node: CelNode) -> str:
     """Returns the dotted name (`a.b`) of a chain of plain selections, otherwise ""."""
     parts: list[str] = []
     while isinstance(node, Select) and not node.test and not node.optional:

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 from apimachinery.cel import values
 from apimachinery.cel.ast import Call, CelNode, Comprehension, Ident, ListNode, Literal
 from apimachinery.cel.errors import CelError, CostExceededError, no_such_overload
-from apimachinery.cel.plan import BUDGET, LIST_COST, Frame, Planner, Run, spend
-from apimachinery.cel.values import MISSING, find, type_name
+from apimachinery.cel.plan import BUDGET, LIST_COST, Evaluator, Frame, Planner, charge_cost
+from apimachinery.cel.values import MISSING, map_lookup, type_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -29,34 +29,40 @@ class LoopSlots:
     accu: int
 
 
-def plan(planner: Planner, node: Comprehension, places: LoopSlots, over: Run, init: Run) -> Callable[[Frame], None]:
+def plan(
+    planner: Planner, node: Comprehension, slots: LoopSlots, iter_range: Evaluator, init: Evaluator
+) -> Callable[[Frame], None]:
     """Returns the function that runs the loop and leaves the accumulator in its slot."""
     step = node.step
-    turns = _iterations(over, places)
+    iterate = _iterations(iter_range, slots)
     if isinstance(step, Call) and step.function in {"_&&_", "_||_"} and _is_accu(step.args[0], node):
-        every = step.function == "_&&_"
-        return _quantifier(turns, places.accu, planner.plan(step.args[1]), stop=not every, each=3 if every else 4)
+        is_all = step.function == "_&&_"
+        return _plan_quantifier(
+            iterate, slots.accu, planner.plan(step.args[1]), stop=not is_all, iteration_cost=3 if is_all else 4
+        )
     predicate: CelNode | None = None
     if isinstance(step, Call) and step.function == "_?_:_" and _is_accu(step.args[2], node):
-        predicate, step = step.args[0], step.args[1]
+        predicate = step.args[0]
+        step = step.args[1]
     test = planner.plan(predicate) if predicate is not None else None
     if isinstance(step, Call) and step.function == "_+_" and _is_accu(step.args[0], node):
         added = step.args[1]
         if isinstance(added, ListNode) and len(added.elements) == 1 and not added.optional:
             run, cost = planner.plan(added.elements[0])
-            return _collector(turns, places.accu, init, test, (run, cost + LIST_COST + 2))
-    return _plain(planner, node, places, turns, init)
+            return _plan_list_builder(iterate, slots.accu, init, test, (run, cost + LIST_COST + 2))
+    return _plan_generic_loop(planner, node, slots, iterate, init)
 
 
 def _is_accu(node: CelNode, loop: Comprehension) -> bool:
     return isinstance(node, Ident) and node.name == loop.accu
 
 
-def _iterations(over: Run, places: LoopSlots) -> Callable[[Frame], Iterator[None]]:
-    first, second = places.first, places.second
+def _iterations(iter_range: Evaluator, slots: LoopSlots) -> Callable[[Frame], Iterator[None]]:
+    first = slots.first
+    second = slots.second
 
-    def turns(frame: Frame) -> Iterator[None]:
-        value = over(frame)
+    def iterate(frame: Frame) -> Iterator[None]:
+        value = iter_range(frame)
         if second:
             for frame[first], frame[second] in _pairs(value):
                 yield
@@ -66,7 +72,7 @@ def _iterations(over: Run, places: LoopSlots) -> Callable[[Frame], Iterator[None
         for frame[first] in value:
             yield
 
-    return turns
+    return iterate
 
 
 def _pairs(value: Any) -> Iterable[tuple[Any, Any]]:
@@ -77,97 +83,103 @@ def _pairs(value: Any) -> Iterable[tuple[Any, Any]]:
     raise CelError(f"unsupported comprehension range type: {type_name(value)}")
 
 
-def _quantifier(
-    turns: Callable[[Frame], Iterator[None]], accu: int, predicate: tuple[Run, int], *, stop: bool, each: int
+def _plan_quantifier(
+    iterate: Callable[[Frame], Iterator[None]],
+    accu: int,
+    predicate: tuple[Evaluator, int],
+    *,
+    stop: bool,
+    iteration_cost: int,
 ) -> Callable[[Frame], None]:
     """all (stops at False) and exists (stops at True). An error counts only if no element decides the result."""
     test, cost = predicate
-    cost += each
+    cost += iteration_cost
 
     def run(frame: Frame) -> None:
-        failed: CelError | None = None
-        for _ in turns(frame):
+        first_error: CelError | None = None
+        for _ in iterate(frame):
             frame[BUDGET] -= cost
             if frame[BUDGET] < 0:
                 raise CostExceededError
             try:
-                found = test(frame)
+                result = test(frame)
             except CostExceededError:
                 raise
             except CelError as error:
-                failed = failed or error
+                first_error = first_error or error
                 continue
-            if found is stop:
+            if result is stop:
                 frame[accu] = stop
                 return
-            if type(found) is not bool:
-                failed = failed or no_such_overload()
-        if failed is not None:
-            raise failed
+            if type(result) is not bool:
+                first_error = first_error or no_such_overload()
+        if first_error is not None:
+            raise first_error
         frame[accu] = not stop
 
     return run
 
 
-def _collector(
-    turns: Callable[[Frame], Iterator[None]],
+def _plan_list_builder(
+    iterate: Callable[[Frame], Iterator[None]],
     accu: int,
-    init: Run,
-    predicate: tuple[Run, int] | None,
-    element: tuple[Run, int],
+    init: Evaluator,
+    predicate: tuple[Evaluator, int] | None,
+    element: tuple[Evaluator, int],
 ) -> Callable[[Frame], None]:
     """map, filter and transformList."""
-    (make, cost), (test, price) = element, predicate or (None, 0)
+    (transform, cost) = element
+    (test, test_cost) = predicate or (None, 0)
 
     def run(frame: Frame) -> None:
-        found = list(init(frame))
-        for _ in turns(frame):
+        result = list(init(frame))
+        for _ in iterate(frame):
             if test is not None:
-                spend(frame, price)
-                chosen = test(frame)
-                if chosen is False:
-                    spend(frame, 1)
+                charge_cost(frame, test_cost)
+                matches = test(frame)
+                if matches is False:
+                    charge_cost(frame, 1)
                     continue
-                if chosen is not True:
+                if matches is not True:
                     raise no_such_overload()
-            spend(frame, cost)
-            found.append(make(frame))
-        frame[accu] = found
+            charge_cost(frame, cost)
+            result.append(transform(frame))
+        frame[accu] = result
 
     return run
 
 
-def _plain(
-    planner: Planner, node: Comprehension, places: LoopSlots, turns: Callable[[Frame], Iterator[None]], init: Run
+def _plan_generic_loop(
+    planner: Planner, node: Comprehension, slots: LoopSlots, iterate: Callable[[Frame], Iterator[None]], init: Evaluator
 ) -> Callable[[Frame], None]:
     """Any other loop: exists_one, transformMap and the loops of macros for optionals."""
     condition, cost = planner.plan(node.condition)
-    step, more = planner.plan(node.step)
+    step, step_cost = planner.plan(node.step)
     forever = isinstance(node.condition, Literal) and node.condition.value is True
-    accu = places.accu
+    accu = slots.accu
 
     def run(frame: Frame) -> None:
         value = init(frame)
         frame[accu] = dict(value) if isinstance(value, dict) else value
-        for _ in turns(frame):
-            spend(frame, cost)
+        for _ in iterate(frame):
+            charge_cost(frame, cost)
             if not forever and condition(frame) is not True:
                 return
-            spend(frame, more)
+            charge_cost(frame, step_cost)
             frame[accu] = step(frame)
 
     return run
 
 
-def insert(table: dict[Any, Any], key: Any, value: Any) -> dict[Any, Any]:
+def insert(mapping: dict[Any, Any], key: Any, value: Any) -> dict[Any, Any]:
     """`cel.@mapInsert`: the accumulator belongs to the loop, so it can be changed in place."""
-    if find(table, key) is not MISSING:
-        raise CelError(f"insert failed: key {values.shown(key)} already exists")
-    table[key] = value
-    return table
+    if map_lookup(mapping, key) is not MISSING:
+        raise CelError(f"insert failed: key {values.format_value(key)} already exists")
+    mapping[key] = value
+    return mapping
 
 
-def insert_all(table: dict[Any, Any], more: Mapping[Any, Any]) -> dict[Any, Any]:
-    for key, value in more.items():
-        insert(table, key, value)
-    return table
+def insert_all(mapping: dict[Any, Any], entries: Mapping[Any, Any]) -> dict[Any, Any]:
+    for key, value in entries.items():
+        insert(mapping, key, value)
+    return mapping

@@ -53,17 +53,17 @@ class Environment:
         self._binds = binds
         self.variables = dict(variables or {})
         self.provider = provider or ObjectTypes()
-        self._functions = _functions(libraries)
+        self._functions = _collect_overloads(libraries)
 
     def compile(self, text: str) -> "Program":
         """Compiles an expression. Raises CelCompileError for syntax, name and type errors."""
-        tree = self.checked(text)
+        tree = self.parse_and_check(text)
         try:
             return Program(text, tree)
         except RecursionError:
             raise compile_error(text, -1, _TOO_DEEP) from None
 
-    def checked(self, text: str) -> CelNode:
+    def parse_and_check(self, text: str) -> CelNode:
         """Parses and type-checks an expression, and returns its typed syntax tree."""
         tree = parse(text, self._binds)
         try:
@@ -115,11 +115,11 @@ class Program:
 
 
 @lru_cache(maxsize=64)
-def _functions(more: tuple[Library, ...]) -> Functions:
+def _collect_overloads(extra_libraries: tuple[Library, ...]) -> Functions:
     from apimachinery.cel.libraries import base_libraries
 
     functions: dict[str, list[Overload]] = {}
-    for library in (*base_libraries.LIBRARIES, *more):
+    for library in (*base_libraries.LIBRARIES, *extra_libraries):
         for overload in library.overloads:
             functions.setdefault(overload.function, []).append(overload)
     return functions

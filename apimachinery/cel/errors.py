@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-_WIDEST_SNIPPET = 16_384
+_MAX_SNIPPET_LENGTH = 16_384
 _MAX_ISSUES = 100
 
 
@@ -18,14 +18,14 @@ class Issue:
         """Formats the error like cel-go: position, message, source line and a caret."""
         if not text:
             return f"ERROR: <input>:1:0: {self.message}"
-        shown = f"ERROR: <input>:{self.line}:{self.column + 1}: {self.message}"
+        header = f"ERROR: <input>:{self.line}:{self.column + 1}: {self.message}"
         lines = text.split("\n")
-        if not 1 <= self.line <= len(lines) or len(lines[self.line - 1]) > _WIDEST_SNIPPET:
-            return shown
+        if not 1 <= self.line <= len(lines) or len(lines[self.line - 1]) > _MAX_SNIPPET_LENGTH:
+            return header
         line = lines[self.line - 1].replace("\t", " ")
         dots = "".join("." if char < "\x80" else "\uff0e" for char in line[: self.column])
         arrow = "\uff3e" if line[self.column : self.column + 1] > "\x7f" else "^"
-        return f"{shown}\n | {line}\n | {dots}{arrow}"
+        return f"{header}\n | {line}\n | {dots}{arrow}"
 
 
 class CelCompileError(Exception):
@@ -33,10 +33,10 @@ class CelCompileError(Exception):
 
     def __init__(self, text: str, issues: list[Issue]) -> None:
         ordered = sorted(issues, key=lambda issue: (issue.line, issue.column))
-        shown = [issue.render(text) for issue in ordered[:_MAX_ISSUES]]
+        messages = [issue.render(text) for issue in ordered[:_MAX_ISSUES]]
         if len(ordered) > _MAX_ISSUES:
-            shown.append(f"{len(ordered) - _MAX_ISSUES} more errors were truncated")
-        super().__init__("\n".join(shown))
+            messages.append(f"{len(ordered) - _MAX_ISSUES} more errors were truncated")
+        super().__init__("\n".join(messages))
 
 
 class CelError(Exception):
@@ -58,5 +58,5 @@ class OutOfBudgetError(CostExceededError):
         CelError.__init__(self, text)
 
 
-def no_such_overload(what: str = "") -> CelError:
-    return CelError(f"no such overload: {what}" if what else "no such overload")
+def no_such_overload(signature: str = "") -> CelError:
+    return CelError(f"no such overload: {signature}" if signature else "no such overload")

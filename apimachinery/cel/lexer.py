@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from apimachinery.cel.errors import CelCompileError, Issue
 
-LIMIT = 100_000
+MAX_EXPRESSION_LENGTH = 100_000
 END = "<EOF>"
 
 _TOKEN = re.compile(
@@ -37,7 +37,7 @@ _ESCAPE = re.compile(
     r"|U(?P<long>[0-9a-fA-F]{8})|(?P<octal>[0-3][0-7]{2})|(?P<wrong>.|$))",
     re.DOTALL,
 )
-_PLAIN = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
+_SIMPLE_ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 
 
 class Token(NamedTuple):
@@ -48,28 +48,32 @@ class Token(NamedTuple):
     offset: int
 
 
-def issue(text: str, offset: int, message: str) -> Issue:
+def issue_at(text: str, offset: int, message: str) -> Issue:
     """Returns an Issue with the line and column of `offset`; a negative offset means no position."""
     if offset < 0:
         return Issue(-1, -1, message)
-    before = text.count("\n", 0, offset)
-    return Issue(before + 1, offset - (text.rfind("\n", 0, offset) + 1), message)
+    line_index = text.count("\n", 0, offset)
+    return Issue(line_index + 1, offset - (text.rfind("\n", 0, offset) + 1), message)
 
 
 def compile_error(text: str, offset: int, message: str) -> CelCompileError:
-    return CelCompileError(text, [issue(text, offset, message)])
+    return CelCompileError(text, [issue_at(text, offset, message)])
 
 
-def tokens(text: str) -> list[Token]:
+def tokenize(text: str) -> list[Token]:
     """Tokenizes an expression; the last token marks the end of input. Raises CelCompileError."""
-    if len(text) > LIMIT:
-        raise compile_error(text, -1, f"expression code point size exceeds limit: size: {len(text)}, limit {LIMIT}")
-    found, offset = [], 0
+    if len(text) > MAX_EXPRESSION_LENGTH:
+        raise compile_error(
+            text, -1, f"expression code point size exceeds limit: size: {len(text)}, limit {MAX_EXPRESSION_LENGTH}"
+        )
+    result = []
+    offset = 0
     while offset < len(text):
         match = _TOKEN.match(text, offset)
         if match is None:
             raise compile_error(text, offset, f"Syntax error: token recognition error at: '{text[offset]}'")
-        kind, end = match.lastgroup or "", match.end()
+        kind = match.lastgroup or ""
+        end = match.end()
         if kind == "text":
             opening = match[0]
             prefix = opening.rstrip("\"'").lower()
@@ -82,39 +86,40 @@ def tokens(text: str) -> list[Token]:
             end = body.end() + len(quote)
             kind = "bytes" if match[0][0] in "bB" else "string"
         if kind != "space":
-            found.append(Token(kind, text[offset:end], offset))
+            result.append(Token(kind, text[offset:end], offset))
         offset = end
-    found.append(Token("end", END, len(text)))
-    return found
+    result.append(Token("end", END, len(text)))
+    return result
 
 
 def string_value(token: Token) -> str:
     """The value of a string literal. Raises ValueError for invalid escapes."""
-    prefix, body = _body(token.text)
-    return body if "r" in prefix else _ESCAPE.sub(_char, body)
+    prefix, body = _split_literal(token.text)
+    return body if "r" in prefix else _ESCAPE.sub(_unescape_char, body)
 
 
 def bytes_value(token: Token) -> bytes:
-    prefix, body = _body(token.text)
+    prefix, body = _split_literal(token.text)
     if "r" in prefix:
         return body.encode()
-    found, offset = b"", 0
+    result = b""
+    offset = 0
     for match in _ESCAPE.finditer(body):
-        found += body[offset : match.start()].encode() + _byte(match)
+        result += body[offset : match.start()].encode() + _unescape_byte(match)
         offset = match.end()
-    return found + body[offset:].encode()
+    return result + body[offset:].encode()
 
 
-def _body(text: str) -> tuple[str, str]:
+def _split_literal(text: str) -> tuple[str, str]:
     text = text.replace("\r\n", "\n").replace("\r", "\n")
     quoted = text.lstrip("bBrR")
     size = 3 if quoted[:3] in {'"""', "'''"} and len(quoted) >= 6 else 1
     return text.removesuffix(quoted).lower(), quoted[size:-size]
 
 
-def _char(match: re.Match[str]) -> str:
+def _unescape_char(match: re.Match[str]) -> str:
     if match["plain"]:
-        return _PLAIN.get(match["plain"], match["plain"])
+        return _SIMPLE_ESCAPES.get(match["plain"], match["plain"])
     if match["octal"]:
         return chr(int(match["octal"], 8))
     digits = match["byte"] or match["short"] or match["long"]
@@ -126,7 +131,7 @@ def _char(match: re.Match[str]) -> str:
     return chr(code)
 
 
-def _byte(match: re.Match[str]) -> bytes:
+def _unescape_byte(match: re.Match[str]) -> bytes:
     if match["short"] or match["long"]:
         raise ValueError("unable to unescape string")
-    return bytes([ord(_char(match))])
+    return bytes([ord(_unescape_char(match))])

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 from apimachinery.cel import types
 from apimachinery.cel.errors import no_such_overload
 from apimachinery.cel.types import CelKind, Type
-from apimachinery.cel.values import PLAIN, Opaque, Optional, TypedObject, type_name
+from apimachinery.cel.values import CEL_TYPES, Opaque, Optional, TypedObject, type_name
 
 #: Arguments and result -> cost.
 Cost = Callable[[tuple[Any, ...], Any], int]
@@ -40,7 +40,7 @@ class Library:
     """Functions that belong together, and the names of their types."""
 
     def __init__(self, named: Mapping[str, Type] | None = None) -> None:
-        self.named: dict[str, Type] = dict(named or {})
+        self.named_types: dict[str, Type] = dict(named or {})
         self._declared: list[Callable[[], Overload]] = []
         self._overloads: tuple[Overload, ...] = ()
 
@@ -51,25 +51,25 @@ class Library:
             self._overloads = tuple(read() for read in self._declared)
         return self._overloads
 
-    def function(self, signature: str, identity: str, cost: int | Cost = 1) -> Callable[[F], F]:
-        return self._enrol(signature, identity, cost, member=False)
+    def function(self, signature: str, overload_id: str, cost: int | Cost = 1) -> Callable[[F], F]:
+        return self._register(signature, overload_id, cost, member=False)
 
-    def method(self, signature: str, identity: str, cost: int | Cost = 1) -> Callable[[F], F]:
-        return self._enrol(signature, identity, cost, member=True)
+    def method(self, signature: str, overload_id: str, cost: int | Cost = 1) -> Callable[[F], F]:
+        return self._register(signature, overload_id, cost, member=True)
 
-    def _enrol(self, signature: str, identity: str, cost: int | Cost, *, member: bool) -> Callable[[F], F]:
-        def enrol(run: F) -> F:
+    def _register(self, signature: str, overload_id: str, cost: int | Cost, *, member: bool) -> Callable[[F], F]:
+        def decorator(run: F) -> F:
             def read() -> Overload:
                 match = _SIGNATURE.fullmatch(signature)
                 assert match is not None, signature
-                params = tuple(read_type(part, self.named) for part in _split(match["params"]))
-                result = read_type(match["result"], self.named)
-                return Overload(match["name"], identity, member, params, result, run, cost)
+                params = tuple(parse_type(part, self.named_types) for part in _split_params(match["params"]))
+                result = parse_type(match["result"], self.named_types)
+                return Overload(match["name"], overload_id, member, params, result, run, cost)
 
             self._declared.append(read)
             return run
 
-        return enrol
+        return decorator
 
 
 _SIGNATURE = re.compile(r"(?P<name>.+?)\((?P<params>.*)\) -> (?P<result>.+)")
@@ -82,14 +82,14 @@ _BASE: dict[str, Type] = {
 }  # fmt: skip
 
 
-def read_type(text: str, named: Mapping[str, Type]) -> Type:
+def parse_type(text: str, named: Mapping[str, Type]) -> Type:
     known = _BASE.get(text) or named.get(text)
     if known is not None:
         return known
     if len(text) == 1:
         return types.param(text)
     head, _, rest = text.partition("<")
-    inner = [read_type(part, named) for part in _split(rest[:-1])]
+    inner = [parse_type(part, named) for part in _split_params(rest[:-1])]
     if head == "list":
         return types.list_of(inner[0])
     if head == "map":
@@ -98,8 +98,9 @@ def read_type(text: str, named: Mapping[str, Type]) -> Type:
     return types.optional_of(inner[0])
 
 
-def _split(text: str) -> list[str]:
-    parts, level = [""], 0
+def _split_params(text: str) -> list[str]:
+    parts = [""]
+    level = 0
     for char in text:
         level += (char == "<") - (char == ">")
         if char == "," and level == 0:
@@ -109,45 +110,49 @@ def _split(text: str) -> list[str]:
     return [part.strip() for part in parts if part.strip()]
 
 
-_CLASSES = {made.kind: one for one, made in PLAIN.items() if not made.params}
+_CLASSES = {cel_type.kind: python_type for python_type, cel_type in CEL_TYPES.items() if not cel_type.params}
 
 
-def accepts(wanted: Type, given: type) -> bool:
+def accepts(cel_type: Type, python_type: type) -> bool:
     """Whether values of a Python class can have a type; elements are not checked."""
-    kind = wanted.kind
+    kind = cel_type.kind
     if kind in {CelKind.DYN, CelKind.PARAM}:
         return True
     exact = _CLASSES.get(kind)
     if exact is not None:
-        return given is exact
+        return python_type is exact
     if kind is CelKind.LIST:
-        return issubclass(given, list)
+        return issubclass(python_type, list)
     if kind is CelKind.MAP:
-        return issubclass(given, Mapping)
-    if types.is_optional(wanted):
-        return given is Optional
-    if issubclass(given, Opaque):
-        return bool(given.cel_type.name == wanted.name)
-    return kind is CelKind.STRUCT and (given is TypedObject or issubclass(given, Mapping))
+        return issubclass(python_type, Mapping)
+    if types.is_optional(cel_type):
+        return python_type is Optional
+    if issubclass(python_type, Opaque):
+        return bool(python_type.cel_type.name == cel_type.name)
+    return kind is CelKind.STRUCT and (python_type is TypedObject or issubclass(python_type, Mapping))
 
 
 def dispatcher(name: str, overloads: Iterable[Overload]) -> Callable[..., tuple[Callable[..., Any], int | Cost]]:
     """Returns a function that selects an overload by the runtime types of the arguments, with caching."""
-    listed = tuple(overloads)
-    known: dict[tuple[type, ...], Overload] = {}
+    candidates = tuple(overloads)
+    by_arg_types: dict[tuple[type, ...], Overload] = {}
 
     def resolve(*args: Any) -> tuple[Callable[..., Any], int | Cost]:
         kinds = tuple(map(type, args))
-        found = known.get(kinds)
+        found = by_arg_types.get(kinds)
         if found is None:
-            fitting = (one for one in listed if len(kinds) == len(one.params) and all(map(accepts, one.params, kinds)))
-            found = next(fitting, None)
+            matching = (
+                overload
+                for overload in candidates
+                if len(kinds) == len(overload.params) and all(map(accepts, overload.params, kinds))
+            )
+            found = next(matching, None)
             if found is None:
                 # In upstream, operators are methods of the values, and their errors do not list the arguments.
                 raise no_such_overload(
                     "" if "_" in (name[0], name[-1]) else f"{name}({', '.join(map(type_name, args))})"
                 )
-            known[kinds] = found
+            by_arg_types[kinds] = found
         return found.run, found.cost
 
     return resolve

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from apimachinery.cel.ast import Call, CelNode, ListNode, Literal, MapNode, children
 from apimachinery.cel.errors import Issue
-from apimachinery.cel.lexer import issue
+from apimachinery.cel.lexer import issue_at
 from apimachinery.cel.time_values import parse_duration, parse_timestamp
 from apimachinery.cel.types import Type
 
@@ -14,40 +14,42 @@ _EXEMPT = "format"
 
 def validate_literals(text: str, tree: CelNode) -> list[Issue]:
     """Returns issues for invalid literal arguments and mixed-type list or map literals in a checked tree."""
-    found: dict[tuple[int, str], Issue] = {}
+    issues: dict[tuple[int, str], Issue] = {}
 
-    def complain(node: CelNode, message: str) -> None:
-        found.setdefault((node.offset, message), issue(text, node.offset, message))
+    def report(node: CelNode, message: str) -> None:
+        issues.setdefault((node.offset, message), issue_at(text, node.offset, message))
 
     seen: set[tuple[int, bool]] = set()
-    rest = [(tree, False)]
-    while rest:
-        node, exempt = rest.pop()
+    stack = [(tree, False)]
+    while stack:
+        node, exempt = stack.pop()
         if (id(node), exempt) in seen:
             continue
         seen.add((id(node), exempt))
         if isinstance(node, Call):
             exempt = exempt or node.function == _EXEMPT
-            _argument(node, complain)
+            _check_argument(node, report)
         elif not exempt and isinstance(node, ListNode):
-            given = [_type(element, index in node.optional) for index, element in enumerate(node.elements)]
-            for element, what in zip(node.elements, given, strict=True):
-                if what != given[0]:
-                    complain(element, _mismatch(given[0], what))
+            element_types = [
+                _element_type(element, index in node.optional) for index, element in enumerate(node.elements)
+            ]
+            for element, element_type in zip(node.elements, element_types, strict=True):
+                if element_type != element_types[0]:
+                    report(element, _mismatch(element_types[0], element_type))
                     break
         elif not exempt and isinstance(node, MapNode):
-            _map(node, complain)
-        rest += [(child, exempt) for child in children(node)]
-    return list(found.values())
+            _check_map(node, report)
+        stack += [(child, exempt) for child in children(node)]
+    return list(issues.values())
 
 
-def _argument(node: Call, complain: Callable[[CelNode, str], None]) -> None:
+def _check_argument(node: Call, report: Callable[[CelNode, str], None]) -> None:
     check = _CHECKS.get(node.function)
     if check is None or not node.args:
         return
     first = node.args[0]
     if isinstance(first, Literal) and isinstance(first.value, str) and not check(first.value):
-        complain(first, f"invalid {node.function} argument")
+        report(first, f"invalid {node.function} argument")
 
 
 def _is_pattern(text: str) -> bool:
@@ -63,21 +65,22 @@ _CHECKS: dict[str, Callable[[str], bool]] = {
 }
 
 
-def _type(node: CelNode, optional: bool) -> Type:
+def _element_type(node: CelNode, optional: bool) -> Type:
     return node.type.params[0] if optional and node.type.params else node.type
 
 
-def _map(node: MapNode, complain: Callable[[CelNode, str], None]) -> None:
+def _check_map(node: MapNode, report: Callable[[CelNode, str], None]) -> None:
     if not node.entries:
         return
     first = node.entries[0]
-    key, value = first.key.type, _type(first.value, first.optional)
+    key = first.key.type
+    value = _element_type(first.value, first.optional)
     for entry in node.entries[1:]:
         if entry.key.type != key:
-            complain(entry.key, _mismatch(key, entry.key.type))
-        given = _type(entry.value, entry.optional)
-        if given != value:
-            complain(entry.value, _mismatch(value, given))
+            report(entry.key, _mismatch(key, entry.key.type))
+        value_type = _element_type(entry.value, entry.optional)
+        if value_type != value:
+            report(entry.value, _mismatch(value, value_type))
 
 
 def _mismatch(expected: Type, found: Type) -> str:

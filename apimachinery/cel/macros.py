@@ -9,7 +9,7 @@ from functools import partial
 from apimachinery.cel.ast import Call, CelNode, Comprehension, Ident, ListNode, Literal, MapNode, Select
 
 ACCU = "@result"
-_TAKEN = frozenset({ACCU, "__result__"})
+_RESERVED_NAMES = frozenset({ACCU, "__result__"})
 
 
 class MacroError(Exception):
@@ -46,17 +46,18 @@ def _has(offset: int, arg: CelNode) -> CelNode:
     return Select(offset, arg.operand, arg.field, test=True)
 
 
-def _name(node: CelNode, message: str) -> str:
+def _variable_name(node: CelNode, message: str) -> str:
     if not isinstance(node, Ident):
         raise MacroError(node.offset, message)
-    if node.name in _TAKEN:
+    if node.name in _RESERVED_NAMES:
         raise MacroError(node.offset, "iteration variable overwrites accumulator variable")
     return node.name
 
 
-def _two(args: list[CelNode]) -> tuple[str, str]:
+def _two_variable_names(args: list[CelNode]) -> tuple[str, str]:
     message = "argument must be a simple name"
-    first, second = _name(args[0], message), _name(args[1], message)
+    first = _variable_name(args[0], message)
+    second = _variable_name(args[1], message)
     if first == second:
         raise MacroError(args[1].offset, f"duplicate variable name: {first}")
     return first, second
@@ -65,8 +66,8 @@ def _two(args: list[CelNode]) -> tuple[str, str]:
 def _variables(args: list[CelNode]) -> tuple[str, str, CelNode]:
     """The loop's variables (the second is "" if there is only one) and the predicate."""
     if len(args) == 2:
-        return _name(args[0], "argument must be a simple name"), "", args[1]
-    return *_two(args), args[2]
+        return _variable_name(args[0], "argument must be a simple name"), "", args[1]
+    return *_two_variable_names(args), args[2]
 
 
 def _quantifier(offset: int, target: CelNode, args: list[CelNode], every: bool) -> CelNode:
@@ -80,10 +81,12 @@ def _quantifier(offset: int, target: CelNode, args: list[CelNode], every: bool) 
 
 def _exists_one(offset: int, target: CelNode, args: list[CelNode]) -> CelNode:
     first, second, predicate = _variables(args)
-    accu, one = Ident(offset, ACCU), Literal(offset, 1)
+    accu = Ident(offset, ACCU)
+    one = Literal(offset, 1)
     step = Call(offset, "_?_:_", None, [predicate, Call(offset, "_+_", None, [accu, one]), accu])
     result = Call(offset, "_==_", None, [accu, one])
-    start, condition = Literal(offset, 0), Literal(offset, True)
+    start = Literal(offset, 0)
+    condition = Literal(offset, True)
     return Comprehension(offset, target, first, second, ACCU, start, condition, step, result)
 
 
@@ -102,30 +105,30 @@ def _collect(
     return Comprehension(offset, target, *names, ACCU, start, Literal(offset, True), step, accu)
 
 
-def _append(offset: int, what: CelNode) -> CelNode:
-    return Call(offset, "_+_", None, [Ident(offset, ACCU), ListNode(offset, [what])])
+def _append(offset: int, element: CelNode) -> CelNode:
+    return Call(offset, "_+_", None, [Ident(offset, ACCU), ListNode(offset, [element])])
 
 
 def _map(offset: int, target: CelNode, args: list[CelNode]) -> CelNode:
-    name = _name(args[0], "argument is not an identifier")
+    name = _variable_name(args[0], "argument is not an identifier")
     predicate = args[1] if len(args) == 3 else None
     return _collect(offset, target, (name, ""), predicate, _append(offset, args[-1]))
 
 
 def _filter(offset: int, target: CelNode, args: list[CelNode]) -> CelNode:
-    name = _name(args[0], "argument is not an identifier")
+    name = _variable_name(args[0], "argument is not an identifier")
     return _collect(offset, target, (name, ""), args[1], _append(offset, args[0]))
 
 
 def _transform_list(offset: int, target: CelNode, args: list[CelNode]) -> CelNode:
     predicate = args[2] if len(args) == 4 else None
-    return _collect(offset, target, _two(args), predicate, _append(offset, args[-1]))
+    return _collect(offset, target, _two_variable_names(args), predicate, _append(offset, args[-1]))
 
 
 def _transform_entry(offset: int, target: CelNode, args: list[CelNode], *key: CelNode) -> CelNode:
     predicate = args[2] if len(args) == 4 else None
     step = Call(offset, "cel.@mapInsert", None, [Ident(offset, ACCU), *key, args[-1]])
-    return _collect(offset, target, _two(args), predicate, step, MapNode(offset, []))
+    return _collect(offset, target, _two_variable_names(args), predicate, step, MapNode(offset, []))
 
 
 def _bind_variable(offset: int, name: str, value: CelNode, accu: CelNode, result: CelNode) -> CelNode:
@@ -133,7 +136,7 @@ def _bind_variable(offset: int, name: str, value: CelNode, accu: CelNode, result
     return Comprehension(offset, ListNode(offset, []), "#unused", "", name, value, Literal(offset, False), accu, result)
 
 
-def _bound(offset: int, target: CelNode, args: list[CelNode], macro: str) -> CelNode:
+def _bind_optional_value(offset: int, target: CelNode, args: list[CelNode], macro: str) -> CelNode:
     """The second argument, with the optional's value bound to the first argument's name."""
     if not isinstance(args[0], Ident):
         raise MacroError(args[0].offset, f"{macro}() variable name must be a simple identifier")
@@ -148,15 +151,15 @@ def _when_present(offset: int, target: CelNode, then: CelNode) -> CelNode:
 
 
 def _opt_map(offset: int, target: CelNode, args: list[CelNode]) -> CelNode:
-    bound = _bound(offset, target, args, "optMap")
+    bound = _bind_optional_value(offset, target, args, "optMap")
     return _when_present(offset, target, Call(offset, "optional.of", None, [bound]))
 
 
 def _sort_by(offset: int, target: CelNode, args: list[CelNode]) -> CelNode:
     values = Ident(offset, "@__sortBy_input__")
     if isinstance(target, Literal | MapNode):
-        what = "sortBy can only be applied to a list, identifier, comprehension, call or select expression"
-        raise MacroError(target.offset, what)
+        message = "sortBy can only be applied to a list, identifier, comprehension, call or select expression"
+        raise MacroError(target.offset, message)
     call = Call(offset, "@sortByAssociatedKeys", values, [_map(offset, values, args)])
     return _bind_variable(offset, values.name, target, values, call)
 
@@ -174,5 +177,8 @@ _MACROS: dict[str, tuple[Expander, tuple[int, ...]]] = {
     "transformMapEntry": (_transform_entry, (3, 4)),
     "sortBy": (_sort_by, (2,)),
     "optMap": (_opt_map, (2,)),
-    "optFlatMap": (lambda at, target, args: _when_present(at, target, _bound(at, target, args, "optFlatMap")), (2,)),
+    "optFlatMap": (
+        lambda at, target, args: _when_present(at, target, _bind_optional_value(at, target, args, "optFlatMap")),
+        (2,),
+    ),
 }

@@ -8,11 +8,11 @@ from functools import lru_cache
 from typing import Any
 
 from apimachinery.cel.errors import CelError
-from component_base.free_memory import empty_at_rest
+from component_base.free_memory import clear_when_idle
 
 #: Memory limits per pattern, mostly for states cached during a search. Few patterns need the larger limit. Each of the
 #: two caches takes at most 64 MB.
-_USUAL_BYTES, _MOST_BYTES = 256 << 10, 8 << 20
+_DEFAULT_BYTES, _MAX_BYTES = 256 << 10, 8 << 20
 _CACHE_BYTES = 64 << 20
 #: RE2 needs seconds to reject much longer patterns.
 _MAX_PATTERN_LENGTH = 16 << 10
@@ -21,35 +21,35 @@ _TOO_LARGE = "pattern too large"
 _BYTE = re.compile(r"(?<!\\)(?:\\\\)*\\C")
 
 
-def compiled(pattern: str) -> Any:
+def compile_regex(pattern: str) -> Any:
     """Compiles a regular expression with RE2, with caching. Raises CelError."""
     if len(pattern) > _MAX_PATTERN_LENGTH:
         raise CelError("error parsing regexp: expression too large")
-    usual = _usual(pattern)
-    return _large(pattern) if usual is None else usual
+    small = _compile_small(pattern)
+    return _compile_large(pattern) if small is None else small
 
 
-@lru_cache(maxsize=_CACHE_BYTES // _USUAL_BYTES)
-def _usual(pattern: str) -> Any:
+@lru_cache(maxsize=_CACHE_BYTES // _DEFAULT_BYTES)
+def _compile_small(pattern: str) -> Any:
     """None if the pattern needs more memory."""
-    return _compile(pattern, _USUAL_BYTES)
+    return _compile(pattern, _DEFAULT_BYTES)
 
 
-@lru_cache(maxsize=_CACHE_BYTES // _MOST_BYTES)
-def _large(pattern: str) -> Any:
-    return _compile(pattern, _MOST_BYTES)
+@lru_cache(maxsize=_CACHE_BYTES // _MAX_BYTES)
+def _compile_large(pattern: str) -> Any:
+    return _compile(pattern, _MAX_BYTES)
 
 
-empty_at_rest(_usual.cache_clear)
-empty_at_rest(_large.cache_clear)
+clear_when_idle(_compile_small.cache_clear)
+clear_when_idle(_compile_large.cache_clear)
 
 
-def _compile(pattern: str, most_bytes: int) -> Any:
+def _compile(pattern: str, max_bytes: int) -> Any:
     import re2
 
     options = re2.Options()
     options.log_errors = False
-    options.max_mem = most_bytes
+    options.max_mem = max_bytes
     if _BYTE.search(pattern):
         raise CelError(r"error parsing regexp: invalid escape sequence: `\C`")
     try:
@@ -57,7 +57,7 @@ def _compile(pattern: str, most_bytes: int) -> Any:
     except re2.error as error:
         reason = error.args[0] if error.args else ""
         text = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
-        if most_bytes < _MOST_BYTES and text.startswith(_TOO_LARGE):
+        if max_bytes < _MAX_BYTES and text.startswith(_TOO_LARGE):
             return None
         raise CelError(f"error parsing regexp: {text}") from None
     finally:
@@ -67,7 +67,7 @@ def _compile(pattern: str, most_bytes: int) -> Any:
 def pattern_error(pattern: str) -> str:
     """Returns the compile error of a regular expression, or "" if it is valid."""
     try:
-        compiled(pattern)
+        compile_regex(pattern)
     except CelError as error:
         return str(error)
     return ""
@@ -75,4 +75,4 @@ def pattern_error(pattern: str) -> str:
 
 def search(text: str, pattern: str) -> bool:
     """Whether the pattern occurs anywhere."""
-    return compiled(pattern).search(text) is not None
+    return compile_regex(pattern).search(text) is not None

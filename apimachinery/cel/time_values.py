@@ -13,7 +13,7 @@ from apimachinery.cel.values import INT_MAX, INT_MIN, Opaque
 from component_base import durations
 from component_base.durations import SECOND
 
-_FIRST, _LAST = -62_135_596_800 * SECOND, 253_402_300_799 * SECOND + SECOND - 1
+_MIN_NANOS, _MAX_NANOS = -62_135_596_800 * SECOND, 253_402_300_799 * SECOND + SECOND - 1
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 #: The calendar repeats after this many seconds.
 _400_YEARS = 146_097 * 86_400
@@ -43,23 +43,25 @@ class Timestamp(Opaque):
     cel_type: ClassVar[Type] = types.TIMESTAMP
     nanoseconds: int
     #: The UTC offset as written; it affects only the string form.
-    east: int = field(default=0, compare=False)
+    offset_minutes: int = field(default=0, compare=False)
 
     def is_zero(self) -> bool:
-        return self.nanoseconds == _FIRST
+        return self.nanoseconds == _MIN_NANOS
 
     def __str__(self) -> str:
         seconds, rest = divmod(self.nanoseconds, SECOND)
-        cycles, seconds = divmod(seconds + self.east * 60, _400_YEARS)  # Python has no years 0 and 10000
+        cycles, seconds = divmod(seconds + self.offset_minutes * 60, _400_YEARS)  # Python has no years 0 and 10000
         moment = _EPOCH + timedelta(seconds=seconds)
         fraction = f".{rest:09d}".rstrip("0") if rest else ""
-        zone = "{}{:02d}:{:02d}".format("-" if self.east < 0 else "+", *divmod(abs(self.east), 60))
-        return f"{moment.year + 400 * cycles:04d}{moment:-%m-%dT%H:%M:%S}{fraction}{zone if self.east else 'Z'}"
+        zone = "{}{:02d}:{:02d}".format("-" if self.offset_minutes < 0 else "+", *divmod(abs(self.offset_minutes), 60))
+        return (
+            f"{moment.year + 400 * cycles:04d}{moment:-%m-%dT%H:%M:%S}{fraction}{zone if self.offset_minutes else 'Z'}"
+        )
 
-    def at(self, zone: str = "UTC") -> datetime:
+    def to_datetime(self, zone: str = "UTC") -> datetime:
         """The calendar date and time; fractions of a microsecond are cut off."""
         try:
-            return (_EPOCH + timedelta(microseconds=self.nanoseconds // 1000)).astimezone(_zone(zone))
+            return (_EPOCH + timedelta(microseconds=self.nanoseconds // 1000)).astimezone(_parse_zone(zone))
         except OverflowError:
             raise CelError("timestamp overflow") from None
 
@@ -70,16 +72,16 @@ def duration(nanoseconds: int) -> Duration:
     return Duration(nanoseconds)
 
 
-def timestamp(nanoseconds: int, east: int = 0) -> Timestamp:
-    if not _FIRST <= nanoseconds <= _LAST:
+def timestamp(nanoseconds: int, offset_minutes: int = 0) -> Timestamp:
+    if not _MIN_NANOS <= nanoseconds <= _MAX_NANOS:
         raise CelError("timestamp overflow")
-    return Timestamp(nanoseconds, east)
+    return Timestamp(nanoseconds, offset_minutes)
 
 
 def parse_duration(text: str) -> Duration | None:
     """Parses a Go duration such as "1h2m3.5s"; returns None if it is invalid."""
     try:
-        return Duration(durations.nanoseconds(text))
+        return Duration(durations.parse_nanoseconds(text))
     except ValueError:
         return None
 
@@ -87,17 +89,18 @@ def parse_duration(text: str) -> Duration | None:
 def parse_timestamp(text: str) -> Timestamp | None:
     """Parses an RFC 3339 timestamp; returns None if it is invalid."""
     try:
-        total = timestamps.nanoseconds(text)
-        local = total if text[-1] in "Zz" else timestamps.nanoseconds(f"{text[:-6]}Z")
+        total = timestamps.parse_nanoseconds(text)
+        local = total if text[-1] in "Zz" else timestamps.parse_nanoseconds(f"{text[:-6]}Z")
         return timestamp(total, (local - total) // (60 * SECOND))
     except (ValueError, CelError):
         return None
 
 
-def _zone(name: str) -> tzinfo:
+def _parse_zone(name: str) -> tzinfo:
     match = re.fullmatch(r"([+-]?)(\d\d):(\d\d)", name, re.ASCII)
     if match is not None:
-        hours, minutes = int(match[2]), int(match[3])
+        hours = int(match[2])
+        minutes = int(match[3])
         if hours < 24 and minutes < 60:
             offset = timedelta(hours=hours, minutes=minutes)
             return timezone(-offset if match[1] == "-" else offset)

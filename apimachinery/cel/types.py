@@ -67,12 +67,12 @@ def map_of(key: Type, value: Type) -> Type:
     return Type(CelKind.MAP, "map", (key, value))
 
 
-def type_of(what: Type) -> Type:
-    return Type(CelKind.TYPE, "type", (what,))
+def type_of(cel_type: Type) -> Type:
+    return Type(CelKind.TYPE, "type", (cel_type,))
 
 
-def optional_of(what: Type) -> Type:
-    return Type(CelKind.OPAQUE, "optional_type", (what,))
+def optional_of(cel_type: Type) -> Type:
+    return Type(CelKind.OPAQUE, "optional_type", (cel_type,))
 
 
 def struct(name: str) -> Type:
@@ -97,7 +97,7 @@ class FieldType:
 
 def fields(**named: Type) -> dict[str, FieldType]:
     """Declares object fields whose CEL names equal their JSON names."""
-    return {name: FieldType(what, name) for name, what in named.items()}
+    return {name: FieldType(cel_type, name) for name, cel_type in named.items()}
 
 
 class ObjectTypes:
@@ -106,12 +106,12 @@ class ObjectTypes:
     def __init__(self, structs: Mapping[str, Mapping[str, FieldType]] | None = None) -> None:
         self.structs: dict[str, Mapping[str, FieldType]] = dict(structs or {})
 
-    def known(self, name: str) -> bool:
+    def has_type(self, name: str) -> bool:
         return name in self.structs
 
-    def field(self, name: str, wanted: str) -> FieldType | None:
+    def field(self, name: str, field_name: str) -> FieldType | None:
         fields = self.structs.get(name)
-        return fields.get(wanted) if fields is not None else None
+        return fields.get(field_name) if fields is not None else None
 
 
 #: The names that are values of type `type` in every expression.
@@ -134,11 +134,11 @@ TYPE_NAMES: Final[dict[str, Type]] = {
 }
 
 _NULLABLE = frozenset({CelKind.OPAQUE, CelKind.STRUCT, CelKind.DURATION, CelKind.TIMESTAMP, CelKind.NULL})
-_ANYTHING = frozenset({CelKind.DYN, CelKind.ERROR})
+_WILDCARD_KINDS = frozenset({CelKind.DYN, CelKind.ERROR})
 
 
-def is_optional(what: Type) -> bool:
-    return what.kind is CelKind.OPAQUE and what.name == "optional_type"
+def is_optional(cel_type: Type) -> bool:
+    return cel_type.kind is CelKind.OPAQUE and cel_type.name == "optional_type"
 
 
 class Unifier:
@@ -152,92 +152,96 @@ class Unifier:
         self._count += 1
         return param(f"_var{self._count - 1}")
 
-    def assignable(self, one: Type, other: Type) -> bool:
-        return self.all_assignable((one,), (other,))
+    def assignable(self, left: Type, right: Type) -> bool:
+        return self.all_assignable((left,), (right,))
 
-    def all_assignable(self, some: tuple[Type, ...], others: tuple[Type, ...]) -> bool:
-        if some == others:
+    def all_assignable(self, lefts: tuple[Type, ...], rights: tuple[Type, ...]) -> bool:
+        if lefts == rights:
             return True
         before = dict(self._bound)
-        if self._fit_all(some, others):
+        if self._unify_all(lefts, rights):
             return True
         self._bound = before
         return False
 
-    def substitute(self, what: Type, *, to_dyn: bool = False) -> Type:
+    def substitute(self, cel_type: Type, *, to_dyn: bool = False) -> Type:
         """The type with known parameters replaced; with `to_dyn`, unknown ones become dyn."""
-        bound = self._bound.get(what)
+        bound = self._bound.get(cel_type)
         if bound is not None:
             return self.substitute(bound, to_dyn=to_dyn)
-        if what.kind is CelKind.PARAM:
-            return DYN if to_dyn else what
-        if not what.params:
-            return what
-        return Type(what.kind, what.name, tuple(self.substitute(each, to_dyn=to_dyn) for each in what.params))
+        if cel_type.kind is CelKind.PARAM:
+            return DYN if to_dyn else cel_type
+        if not cel_type.params:
+            return cel_type
+        return Type(
+            cel_type.kind, cel_type.name, tuple(self.substitute(each, to_dyn=to_dyn) for each in cel_type.params)
+        )
 
-    def _fit_all(self, some: tuple[Type, ...], others: tuple[Type, ...]) -> bool:
-        return len(some) == len(others) and all(self._fit(one, other) for one, other in zip(some, others, strict=True))
+    def _unify_all(self, lefts: tuple[Type, ...], rights: tuple[Type, ...]) -> bool:
+        return len(lefts) == len(rights) and all(
+            self._unify(left, right) for left, right in zip(lefts, rights, strict=True)
+        )
 
-    def _fit(self, one: Type, other: Type) -> bool:
-        if other.kind is CelKind.PARAM:
-            valid, known = self._bind(one, other)
+    def _unify(self, left: Type, right: Type) -> bool:
+        if right.kind is CelKind.PARAM:
+            valid, was_bound = self._bind(left, right)
             if valid:
                 return True
-            if known:
+            if was_bound:
                 return False
-        if one.kind is CelKind.PARAM:
-            return self._bind(other, one)[0]
-        if one.kind in _ANYTHING or other.kind in _ANYTHING:
+        if left.kind is CelKind.PARAM:
+            return self._bind(right, left)[0]
+        if left.kind in _WILDCARD_KINDS or right.kind in _WILDCARD_KINDS:
             return True
-        if one.kind is CelKind.NULL:
-            return other.kind in _NULLABLE
-        if other.kind is CelKind.NULL:
-            return one.kind in _NULLABLE
-        if one.kind is CelKind.TYPE:
-            return other.kind is CelKind.TYPE
-        return one.kind is other.kind and one.name == other.name and self._fit_all(one.params, other.params)
+        if left.kind is CelKind.NULL:
+            return right.kind in _NULLABLE
+        if right.kind is CelKind.NULL:
+            return left.kind in _NULLABLE
+        if left.kind is CelKind.TYPE:
+            return right.kind is CelKind.TYPE
+        return left.kind is right.kind and left.name == right.name and self._unify_all(left.params, right.params)
 
-    def _bind(self, what: Type, to: Type) -> tuple[bool, bool]:
+    def _bind(self, cel_type: Type, parameter: Type) -> tuple[bool, bool]:
         """Binds a type parameter. Returns whether that succeeded, and whether it was bound before."""
-        if what == to:
+        if cel_type == parameter:
             return True, True
-        bound = self._bound.get(to)
+        bound = self._bound.get(parameter)
         if bound is not None:
-            if bound == what:
+            if bound == cel_type:
                 return True, True
-            if self._fit(what, bound):
-                general = most_general(what, bound)
-                if self._absent(to, general):
-                    self._bound[to] = general
+            if self._unify(cel_type, bound):
+                general = most_general(cel_type, bound)
+                if self._not_referenced_in(parameter, general):
+                    self._bound[parameter] = general
                 return True, True
             return False, True
-        if self._absent(to, what):
-            self._bound[to] = what
+        if self._not_referenced_in(parameter, cel_type):
+            self._bound[parameter] = cel_type
             return True, False
         return False, False
 
-    def _absent(self, what: Type, within: Type) -> bool:
-        if what == within:
+    def _not_referenced_in(self, cel_type: Type, within: Type) -> bool:
+        if cel_type == within:
             return False
         if within.kind is CelKind.PARAM:
             bound = self._bound.get(within)
-            return bound is None or self._absent(what, bound)
-        return all(self._absent(what, each) for each in within.params)
+            return bound is None or self._not_referenced_in(cel_type, bound)
+        return all(self._not_referenced_in(cel_type, each) for each in within.params)
 
 
-def most_general(one: Type, other: Type) -> Type:
-    return one if _at_most_as_specific(one, other) else other
+def most_general(left: Type, right: Type) -> Type:
+    return left if _at_most_as_specific(left, right) else right
 
 
-def _at_most_as_specific(one: Type, other: Type) -> bool:
-    if one.kind in {CelKind.DYN, CelKind.PARAM}:
+def _at_most_as_specific(left: Type, right: Type) -> bool:
+    if left.kind in {CelKind.DYN, CelKind.PARAM}:
         return True
-    if other.kind in {CelKind.DYN, CelKind.PARAM} or one.kind is not other.kind:
+    if right.kind in {CelKind.DYN, CelKind.PARAM} or left.kind is not right.kind:
         return False
-    if one.kind is CelKind.TYPE:
+    if left.kind is CelKind.TYPE:
         return True
     return (
-        one.name == other.name
-        and len(one.params) == len(other.params)
-        and all(_at_most_as_specific(a, b) for a, b in zip(one.params, other.params, strict=True))
+        left.name == right.name
+        and len(left.params) == len(right.params)
+        and all(_at_most_as_specific(a, b) for a, b in zip(left.params, right.params, strict=True))
     )

@@ -15,7 +15,7 @@ class ValuePath:
         self._steps = list(steps)
         self._length = len(steps)
 
-    def to(self, step: str) -> "ValuePath":
+    def child(self, step: str) -> "ValuePath":
         length = self._length
         is_full = length & (length - 1) == 0  # the slice is full at powers of two, and then gets new memory
         longer = ValuePath()

@@ -50,7 +50,7 @@ class Optional:
 
 NONE: Final = Optional(None, present=False)
 
-PLAIN: dict[type, Type] = {
+CEL_TYPES: dict[type, Type] = {
     bool: types.BOOL,
     int: types.INT,
     UInt: types.UINT,
@@ -99,28 +99,30 @@ class KeyedList(list[Any]):
     def key(self, item: Any) -> Any:
         return tuple(item.get(key) for key in self.keys) if self.keys and isinstance(item, Mapping) else item
 
-    def joined(self, other: list[Any]) -> list[Any]:
+    def concat(self, other: list[Any]) -> list[Any]:
         """Concatenates two lists with set or map semantics.
 
         New elements of `other` are appended. In a map list, they also replace elements with the same key.
         """
-        found = list(self)
+        result = list(self)
         for item in other:
-            place = next((at for at, one in enumerate(found) if equal(self.key(one), self.key(item))), None)
-            if place is None:
-                found.append(item)
+            position = next(
+                (index for index, existing in enumerate(result) if equal(self.key(existing), self.key(item))), None
+            )
+            if position is None:
+                result.append(item)
             elif self.keys:
-                found[place] = item
-        return KeyedList(found, self.keys)
+                result[position] = item
+        return KeyedList(result, self.keys)
 
-    def same(self, other: list[Any]) -> bool:
+    def equals_unordered(self, other: list[Any]) -> bool:
         """Compares two lists of equal length, ignoring order; takes quadratic time."""
-        ways = (self, other), (other, self)  # a repeated element hides that another one is missing
-        return all(any(equal(one, two) for two in there) for here, there in ways for one in here)
+        directions = (self, other), (other, self)  # a repeated element hides that another one is missing
+        return all(any(equal(left, right) for right in target) for source, target in directions for left in source)
 
 
 def type_of(value: Any) -> Type:
-    found = PLAIN.get(type(value))
+    found = CEL_TYPES.get(type(value))
     if found is not None:
         return found
     if isinstance(value, Opaque):
@@ -128,8 +130,8 @@ def type_of(value: Any) -> Type:
     if isinstance(value, TypedObject):
         return types.struct(value.name)
     if isinstance(value, list):
-        return PLAIN[list]
-    return PLAIN[dict] if isinstance(value, Mapping) else types.DYN
+        return CEL_TYPES[list]
+    return CEL_TYPES[dict] if isinstance(value, Mapping) else types.DYN
 
 
 def type_name(value: Any) -> str:
@@ -137,47 +139,47 @@ def type_name(value: Any) -> str:
     return type_of(value).name
 
 
-def equal(one: Any, other: Any) -> bool:
+def equal(left: Any, right: Any) -> bool:
     """CEL's equality: compares numbers of different types, and other values only with the same type."""
-    kind = type(one)
-    if kind is type(other) and kind in _SIMPLE:
-        return bool(one == other)
+    kind = type(left)
+    if kind is type(right) and kind in _SIMPLE:
+        return bool(left == right)
     if kind in _NUMBERS:
-        return type(other) in _NUMBERS and bool(one == other)
-    if isinstance(one, list):
-        if not isinstance(other, list) or len(one) != len(other):
+        return type(right) in _NUMBERS and bool(left == right)
+    if isinstance(left, list):
+        if not isinstance(right, list) or len(left) != len(right):
             return False
-        return all(map(equal, one, other)) or (isinstance(one, KeyedList) and one.same(other))
-    if isinstance(one, Mapping):
-        if not isinstance(other, Mapping) or len(one) != len(other):
+        return all(map(equal, left, right)) or (isinstance(left, KeyedList) and left.equals_unordered(right))
+    if isinstance(left, Mapping):
+        if not isinstance(right, Mapping) or len(left) != len(right):
             return False
-        return all(equal(one.get(key, MISSING), other.get(key, MISSING)) for key in {*one, *other})
-    if isinstance(one, Optional):
-        if not isinstance(other, Optional) or one.present != other.present:
+        return all(equal(left.get(key, MISSING), right.get(key, MISSING)) for key in {*left, *right})
+    if isinstance(left, Optional):
+        if not isinstance(right, Optional) or left.present != right.present:
             return False
-        return not one.present or equal(one.value, other.value)
-    if isinstance(one, Type):
-        if not isinstance(other, Type) or one.kind is not other.kind:
+        return not left.present or equal(left.value, right.value)
+    if isinstance(left, Type):
+        if not isinstance(right, Type) or left.kind is not right.kind:
             return False
-        return one.kind not in {types.CelKind.STRUCT, types.CelKind.OPAQUE} or one.name == other.name
-    return kind is type(other) and bool(one == other)
+        return left.kind not in {types.CelKind.STRUCT, types.CelKind.OPAQUE} or left.name == right.name
+    return kind is type(right) and bool(left == right)
 
 
 _SIMPLE = frozenset({str, int, bool, float, bytes, UInt, type(None)})
 _NUMBERS = frozenset({int, float, UInt})
 
 
-def find(table: Mapping[Any, Any], key: Any) -> Any:
+def map_lookup(mapping: Mapping[Any, Any], key: Any) -> Any:
     """The value for a key, or `MISSING`. Whole numbers match across number types; True does not match 1."""
     kind = type(key)
     if kind is str:
-        return table.get(key, MISSING)
+        return mapping.get(key, MISSING)
     if kind is bool or kind in _NUMBERS:
-        if key != key or key not in table:
+        if key != key or key not in mapping:
             return MISSING
         # In a Python dict True and 1 are the same key, so check the type of the key that is present.
-        if any(same == key and (type(same) is bool) == (kind is bool) for same in table):
-            return table[key]
+        if any(existing == key and (type(existing) is bool) == (kind is bool) for existing in mapping):
+            return mapping[key]
     return MISSING
 
 
@@ -211,44 +213,44 @@ def size_of(value: Any) -> int:
     return len(value) if isinstance(value, Mapping | list) else 1
 
 
-def member(holder: Any, key: Any) -> Any:
+def get_member(operand: Any, key: Any) -> Any:
     """Evaluates `holder.key` or `holder[key]`. Raises CelError if the key or index is absent."""
-    if isinstance(holder, Optional):
-        return optional_member(holder, key)
-    found = lookup(holder, key)
+    if isinstance(operand, Optional):
+        return optional_member(operand, key)
+    found = lookup(operand, key)
     if found is MISSING:
-        if isinstance(holder, list):
-            raise CelError(f"index out of bounds: {shown(key)}")
-        raise CelError(f"no such key: {shown(key)}")
+        if isinstance(operand, list):
+            raise CelError(f"index out of bounds: {format_value(key)}")
+        raise CelError(f"no such key: {format_value(key)}")
     return found
 
 
-def optional_member(holder: Any, key: Any) -> Any:
+def optional_member(operand: Any, key: Any) -> Any:
     """Evaluates `holder.?key` or `holder[?key]` to an optional value."""
-    if isinstance(holder, Optional):
-        if not holder.present:
+    if isinstance(operand, Optional):
+        if not operand.present:
             return NONE
-        holder = holder.value
-    found = lookup(holder, key)
+        operand = operand.value
+    found = lookup(operand, key)
     return NONE if found is MISSING else Optional(found)
 
 
-def present(holder: Any, key: str) -> bool:
+def has_member(operand: Any, key: str) -> bool:
     """Evaluates `has(holder.key)`."""
-    if isinstance(holder, Optional):
-        if not holder.present:
+    if isinstance(operand, Optional):
+        if not operand.present:
             return False
-        holder = holder.value
-    return lookup(holder, key) is not MISSING
+        operand = operand.value
+    return lookup(operand, key) is not MISSING
 
 
-def lookup(holder: Any, key: Any) -> Any:
+def lookup(operand: Any, key: Any) -> Any:
     """Returns a list element or map value, or MISSING. Only lists check the type of the key."""
-    if isinstance(holder, list):
+    if isinstance(operand, list):
         index = _index(key)
-        return holder[index] if 0 <= index < len(holder) else MISSING
-    if isinstance(holder, Mapping):
-        return find(holder, key)
+        return operand[index] if 0 <= index < len(operand) else MISSING
+    if isinstance(operand, Mapping):
+        return map_lookup(operand, key)
     return MISSING
 
 
@@ -259,20 +261,20 @@ def _index(key: Any) -> int:
     if kind is float:
         if key == key and abs(key) < 2**63 and int(key) == key:
             return int(key)
-        raise CelError(f"unsupported index value {shown(key)} in list")
+        raise CelError(f"unsupported index value {format_value(key)} in list")
     raise CelError(f"unsupported index type '{type_name(key)}' in list")
 
 
-def contains(what: Any, holder: Any) -> bool:
+def contains(element: Any, container: Any) -> bool:
     """Evaluates CEL's `in` operator on a list or map."""
-    if isinstance(holder, list):
-        return any(equal(what, each) for each in holder)
-    if isinstance(holder, Mapping):
-        return what in holder if isinstance(what, str) else find(holder, what) is not MISSING
+    if isinstance(container, list):
+        return any(equal(element, each) for each in container)
+    if isinstance(container, Mapping):
+        return element in container if isinstance(element, str) else map_lookup(container, element) is not MISSING
     raise CelError("no such overload")
 
 
-def shown(value: Any) -> str:
+def format_value(value: Any) -> str:
     """Formats a value for an error message, as Go prints it."""
     if value is None:
         return "null"

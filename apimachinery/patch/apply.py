@@ -7,18 +7,18 @@ from typing import Any
 from msgspec import structs
 
 from apimachinery import Obj
-from apimachinery.content_cache import same
-from apimachinery.decode import parse, typed
+from apimachinery.content_cache import json_equal
+from apimachinery.decode import decode_typed, parse
 from apimachinery.errors import StatusError, apply_conflict, bad_request
 from apimachinery.patch import fieldset, last_applied, managed_fields, structured_merge, type_check
 from apimachinery.patch.fieldset import Node as Fields
 from apimachinery.patch.managed_fields import ManagedFieldSet, Managers
-from apimachinery.patch.strategic import whole_numbers
+from apimachinery.patch.strategic import normalize_integers
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema.json_body import BodySyntaxError
 from apimachinery.schema.nodes import DecodeError, DecodeReport, Field, json_type_name
 
-_BEFORE = "before-first-apply"
+_BEFORE_FIRST_APPLY = "before-first-apply"
 
 
 def _parse(data: bytes) -> tuple[Any, list[str]]:
@@ -45,21 +45,23 @@ def decode(info: ResourceInfo, data: bytes) -> tuple[dict[str, Any], list[str]]:
     if config is None:
         config = {}
     if not isinstance(config, dict):
-        wrong = f"cannot unmarshal {json_type_name(config)} into Go value of type map[string]interface {{}}"
-        raise bad_request(f"error decoding YAML: error unmarshaling JSON: while decoding JSON: json: {wrong}")
-    version, kind = (one if isinstance(one, str) else "" for one in (config.get("apiVersion"), config.get("kind")))
+        detail = f"cannot unmarshal {json_type_name(config)} into Go value of type map[string]interface {{}}"
+        raise bad_request(f"error decoding YAML: error unmarshaling JSON: while decoding JSON: json: {detail}")
+    version, kind = (
+        value if isinstance(value, str) else "" for value in (config.get("apiVersion"), config.get("kind"))
+    )
     if (version, kind) != (info.api_version, info.kind):
-        where = version if "/" in version else f"/{version}"
-        raise bad_request(f"invalid object type: {where}, Kind={kind}")
-    return whole_numbers(config), duplicates
+        group_version = version if "/" in version else f"/{version}"
+        raise bad_request(f"invalid object type: {group_version}, Kind={kind}")
+    return normalize_integers(config), duplicates
 
 
-def _are_managers(info: ResourceInfo, entries: Any) -> bool:
+def _is_managed_fields(info: ResourceInfo, entries: Any) -> bool:
     """Whether the entries have the structure of managedFields; about others the client gets a later error."""
     if isinstance(entries, list) and None in entries:
         return False
     try:
-        typed(info, {"metadata": {"managedFields": entries}}, partial=True)
+        decode_typed(info, {"metadata": {"managedFields": entries}}, partial=True)
     except DecodeError:
         return False
     return True
@@ -79,51 +81,59 @@ def apply(
     `live` is None if the object is created. Raises StatusError 409, which names every field that another manager owns
     with another value, unless `force` takes these over. The caller applies defaults afterwards.
     """
-    info, root = _converting_kept(info), managed_fields.root(info)
+    info, root = _with_marker_aware_conversions(info), managed_fields.root_schema(info)
     current = (
         managed_fields.without_managed_fields(live)
         if live is not None
         else {"apiVersion": info.api_version, "kind": info.kind}
     )
-    managers = managed_fields.served_managers(info, _managers(info, live, current, root, now, subresource))
+    managers = managed_fields.served_managers(info, _live_managers(info, live, current, root, now, subresource))
     entries = _metadata(config).get("managedFields")
-    if entries is not None and _are_managers(info, entries):
+    if entries is not None and _is_managed_fields(info, entries):
         raise bad_request("metadata.managedFields must be nil")
     if not isinstance(metadata := config.get("metadata"), dict | None):
-        raise _failed(info, config, type_check.schema_errors({"metadata": metadata}, root))
-    desired = _typed(info, config, root)
+        raise _typed_patch_error(info, config, type_check.schema_errors({"metadata": metadata}, root))
+    desired = _decode_config(info, config, root)
     # A client that sets a field to an empty value owns it, although the object does not contain the field.
-    stated = structured_merge.to_fields(config, root)
-    sent_metadata = {name: item for name, item in _metadata(config).items() if name not in managed_fields.IDENTITY}
+    applied_fields = structured_merge.to_fields(config, root)
+    sent_metadata = {
+        name: item for name, item in _metadata(config).items() if name not in managed_fields.IDENTITY_FIELDS
+    }
     desired = structured_merge.with_markers(desired, {**config, "metadata": sent_metadata}, root)
     applier, ignored = (
         managed_fields.manager_of(manager, managed_fields.APPLY, info, subresource),
-        managed_fields.ignored(info, subresource),
+        managed_fields.ignored_fields(info, subresource),
     )
     last = managers.get(applier)
     applier_entry = ManagedFieldSet(
-        fieldset.without_prefixes(stated, ignored), info.api_version, last.time if last else ""
+        fieldset.without_prefixes(applied_fields, ignored), info.api_version, last.time if last else ""
     )
-    managers, fields = {**managers, applier: applier_entry}, managed_fields.strip(applier_entry.fields)
+    managers, fields = {**managers, applier: applier_entry}, managed_fields.strip_unmanaged(applier_entry.fields)
     try:
         merged: dict[str, Any] = structured_merge.merge(current, desired, root)
         if last is not None and (last.api_version, last.fields) != (applier_entry.api_version, fields):
-            merged = _pruned(info, merged, last, managers)
+            merged = _prune(info, merged, last, managers)
         before = managed_fields.empty_object(root) if live is None else current
-        found = managed_fields.compared(info, managers, before, merged, ignored)
-        managers, conflicts = managed_fields.take_ownership(managers, found, without=applier)
+        comparison = managed_fields.compare_in_all_versions(info, managers, before, merged, ignored)
+        managers, conflicts = managed_fields.take_ownership(managers, comparison, without=applier)
         if conflicts and not force and manager == last_applied.KUBECTL:
             # Ignore conflicts with kubectl's own earlier client-side apply.
-            earlier = last_applied.owned(current, info.api_version, root)
-            rest = {one: fieldset.difference(owned.fields, earlier) for one, owned in conflicts.items()}
-            conflicts = {one: structs.replace(conflicts[one], fields=fields) for one, fields in rest.items() if fields}
+            client_side_fields = last_applied.owned_fields(current, info.api_version, root)
+            remaining = {
+                owner: fieldset.difference(owned.fields, client_side_fields) for owner, owned in conflicts.items()
+            }
+            conflicts = {
+                owner: structs.replace(conflicts[owner], fields=fields) for owner, fields in remaining.items() if fields
+            }
         if conflicts and not force:
-            raise _conflict(conflicts)
+            raise _conflict_error(conflicts)
     except structured_merge.MissingKeyError as error:
-        raise _failed(info, config, str(error)) from None
+        raise _typed_patch_error(info, config, str(error)) from None
     # An empty resourceVersion, uid or the like changes nothing, but gives the entry a time as if something had changed.
-    empties = any(value in _EMPTY for name, value in _metadata(config).items() if name in managed_fields.IDENTITY)
-    is_changed = live is None or empties or not same(merged, current)
+    has_empty_identity = any(
+        value in _EMPTY for name, value in _metadata(config).items() if name in managed_fields.IDENTITY_FIELDS
+    )
+    is_changed = live is None or has_empty_identity or not json_equal(merged, current)
     if fields:
         managers[applier] = ManagedFieldSet(
             fields, applier_entry.api_version, now if is_changed else applier_entry.time
@@ -132,11 +142,11 @@ def apply(
         del managers[applier]
     result = structured_merge.without_markers(merged)
     result = result | {"metadata": dict(result.get("metadata") or {})}
-    managed_fields.store(result, managers, _metadata(live or {}).get("managedFields"))
-    return last_applied.synced(result, config) if manager == last_applied.KUBECTL else result
+    managed_fields.set_managed_fields(result, managers, _metadata(live or {}).get("managedFields"))
+    return last_applied.sync_annotation(result, config) if manager == last_applied.KUBECTL else result
 
 
-def _converting_kept(info: ResourceInfo) -> ResourceInfo:
+def _with_marker_aware_conversions(info: ResourceInfo) -> ResourceInfo:
     """The same resource, whose conversions take objects with the marks of `with_markers`, too."""
 
     def plain(convert: Callable[[Obj], Obj]) -> Callable[[Obj], Obj]:
@@ -146,20 +156,21 @@ def _converting_kept(info: ResourceInfo) -> ResourceInfo:
     return replace(info, strategy=replace(info.strategy, conversions=conversions)) if conversions else info
 
 
-def _typed(info: ResourceInfo, config: dict[str, Any], root: Field) -> dict[str, Any]:
+def _decode_config(info: ResourceInfo, config: dict[str, Any], root: Field) -> dict[str, Any]:
     """The configuration in canonical form. Unknown fields are an error here, not a warning."""
-    if wrong := type_check.schema_errors(config, root):
-        raise _failed(info, config, wrong)
+    if detail := type_check.schema_errors(config, root):
+        raise _typed_patch_error(info, config, detail)
     try:
-        decoded = typed(info, config, partial=True)
+        decoded = decode_typed(info, config, partial=True)
     except DecodeError as error:
         raise bad_request(  # the structure is right, but the kind cannot hold a value
-            f"failed to convert new object ({_named(info, config)}) to proper version: unable to convert unstructured "
+            f"failed to convert new object ({_describe(info, config)}) to proper version: "
+            f"unable to convert unstructured "
             f"object to {info.group}/{info.version}, Kind={info.kind}: {error}"
         ) from None
     if decoded.unknown:
         name = decoded.unknown[0].partition(" field ")[2].strip('"')
-        raise _failed(info, config, f".{name}: field not declared in schema")
+        raise _typed_patch_error(info, config, f".{name}: field not declared in schema")
     return decoded.obj
 
 
@@ -172,86 +183,89 @@ def _metadata(config: dict[str, Any]) -> dict[str, Any]:
 _EMPTY = (None, "", 0, "0001-01-01T00:00:00Z")
 
 
-def _failed(info: ResourceInfo, config: dict[str, Any], cause: str) -> StatusError:
-    return bad_request(f"failed to create typed patch object ({_named(info, config)}): {cause}")
+def _typed_patch_error(info: ResourceInfo, config: dict[str, Any], cause: str) -> StatusError:
+    return bad_request(f"failed to create typed patch object ({_describe(info, config)}): {cause}")
 
 
-def _named(info: ResourceInfo, config: dict[str, Any]) -> str:
+def _describe(info: ResourceInfo, config: dict[str, Any]) -> str:
     metadata = _metadata(config)
     return f"{metadata.get('namespace', '')}/{metadata.get('name', '')}; {info.group}/{info.version}, Kind={info.kind}"
 
 
-def _managers(
+def _live_managers(
     info: ResourceInfo, live: dict[str, Any] | None, current: dict[str, Any], root: Field, now: str, subresource: str
 ) -> Managers:
     """The object's managers; if it has none, its fields get an artificial one."""
     if live is None:
         return {}
-    managers = managed_fields.read((live.get("metadata") or {}).get("managedFields"), trusted=True)
+    managers = managed_fields.decode_managers((live.get("metadata") or {}).get("managedFields"), trusted=True)
     if managers:
         return managers
-    before = managed_fields.manager_of(_BEFORE, managed_fields.UPDATE, info, subresource)
+    placeholder = managed_fields.manager_of(_BEFORE_FIRST_APPLY, managed_fields.UPDATE, info, subresource)
     try:
-        found = structured_merge.compare(managed_fields.empty_object(root), current, root).without(
-            managed_fields.ignored(info, subresource)
+        comparison = structured_merge.compare(managed_fields.empty_object(root), current, root).without(
+            managed_fields.ignored_fields(info, subresource)
         )
     except structured_merge.MissingKeyError as error:
-        wrong = type_check.schema_errors(current, root, unique=False) or error
+        detail = type_check.schema_errors(current, root, unique=False) or error
         raise bad_request(
             "failed to create manager for existing fields: "
-            f"failed to convert new object ({_named(info, current)}) to smd typed: {wrong}"
+            f"failed to convert new object ({_describe(info, current)}) to smd typed: {detail}"
         ) from None
-    return managed_fields.record({}, found, before, info.api_version, now)
+    return managed_fields.record_update({}, comparison, placeholder, info.api_version, now)
 
 
-def _pruned(info: ResourceInfo, merged: dict[str, Any], last: ManagedFieldSet, managers: Managers) -> dict[str, Any]:
+def _prune(info: ResourceInfo, merged: dict[str, Any], last: ManagedFieldSet, managers: Managers) -> dict[str, Any]:
     """Removes fields that this manager applied before, no longer applies, and that no other manager owns.
 
     Considers every API version in which the object was written, starting with the version of `last`.
     """
     owned: dict[str, Fields] = {last.api_version: {}}
-    for one in managers.values():
-        owned[one.api_version] = fieldset.union(owned.get(one.api_version, {}), one.fields)
-    if not fieldset.difference(managed_fields.strip(last.fields), owned[last.api_version]):
+    for entry in managers.values():
+        owned[entry.api_version] = fieldset.union(owned.get(entry.api_version, {}), entry.fields)
+    if not fieldset.difference(managed_fields.strip_unmanaged(last.fields), owned[last.api_version]):
         return merged
 
-    def named(obj: dict[str, Any], root: Field) -> Fields:
+    def fields_of(obj: dict[str, Any], root: Field) -> Fields:
         return structured_merge.with_named_fields(structured_merge.to_fields(obj, root), root)
 
-    whole, root = info.convert(merged, last.api_version), managed_fields.root(info, last.api_version)
-    before = structured_merge.with_named_fields(last.fields, root)
-    pruned = structured_merge.remove(whole, before, root)
+    full = info.convert(merged, last.api_version)
+    root = managed_fields.root_schema(info, last.api_version)
+    last_fields = structured_merge.with_named_fields(last.fields, root)
+    pruned = structured_merge.remove(full, last_fields, root)
     for version, fields in owned.items():
         if version != pruned["apiVersion"] and info.custom is None:
             # Every object has some fields, such as an autoscaler's maxReplicas: its conversion brings them back.
-            pruned = managed_fields.root(info, pruned["apiVersion"]).node.decode(
+            pruned = managed_fields.root_schema(info, pruned["apiVersion"]).node.decode(
                 structured_merge.without_markers(pruned), None, DecodeReport()
             )
-        whole, pruned, there = (
-            info.convert(whole, version),
-            info.convert(pruned, version),
-            managed_fields.root(info, version),
-        )
-        keep = fieldset.union(named(pruned, there), structured_merge.with_named_fields(fields, there))
-        pruned = structured_merge.remove(whole, fieldset.difference(named(whole, there), keep), there)
-    whole, pruned = (info.convert(one, last.api_version) for one in (merged, pruned))
-    gone = fieldset.difference(named(whole, root), named(pruned, root))
-    return info.convert(structured_merge.remove(whole, fieldset.intersection(gone, before), root), info.api_version)
+        full = info.convert(full, version)
+        pruned = info.convert(pruned, version)
+        version_root = managed_fields.root_schema(info, version)
+        keep = fieldset.union(fields_of(pruned, version_root), structured_merge.with_named_fields(fields, version_root))
+        pruned = structured_merge.remove(full, fieldset.difference(fields_of(full, version_root), keep), version_root)
+    full, pruned = (info.convert(obj, last.api_version) for obj in (merged, pruned))
+    removed = fieldset.difference(fields_of(full, root), fields_of(pruned, root))
+    return info.convert(
+        structured_merge.remove(full, fieldset.intersection(removed, last_fields), root), info.api_version
+    )
 
 
-def _conflict(conflicts: Managers) -> StatusError:
-    found = [
-        (manager, fieldset.text(path)) for manager, owned in conflicts.items() for path in fieldset.paths(owned.fields)
+def _conflict_error(conflicts: Managers) -> StatusError:
+    pairs = [
+        (manager, fieldset.format_path(path))
+        for manager, owned in conflicts.items()
+        for path in fieldset.paths(owned.fields)
     ]
     causes = [
         {"reason": "FieldManagerConflict", "message": f"conflict with {manager}", "field": path}
-        for manager, path in found
+        for manager, path in pairs
     ]
-    if len(found) == 1:
-        manager, path = found[0]
+    if len(pairs) == 1:
+        manager, path = pairs[0]
         return apply_conflict(causes, f"Apply failed with 1 conflict: conflict with {manager}: {path}")
     lines = []
-    for manager in sorted(conflicts, key=managed_fields.order):
+    for manager in sorted(conflicts, key=managed_fields.manager_sort_key):
         lines.append(f"conflicts with {manager}:")
-        lines.extend(f"- {path}" for owner, path in found if owner == manager)
-    return apply_conflict(causes, f"Apply failed with {len(found)} conflicts: {chr(10).join(lines)}")
+        lines.extend(f"- {path}" for owner, path in pairs if owner == manager)
+    return apply_conflict(causes, f"Apply failed with {len(pairs)} conflicts: {chr(10).join(lines)}")

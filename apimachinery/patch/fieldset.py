@@ -10,7 +10,7 @@ from typing import Any
 
 import orjson
 
-from apimachinery.content_cache import content
+from apimachinery.content_cache import content_key
 
 Node = dict[str, Any]
 Path = tuple[str, ...]
@@ -18,21 +18,21 @@ SELF = "."
 _ELEMENT = re.compile(r"\.|f:.*|[kv]:.+|i:-?[0-9]+", re.DOTALL)
 
 
-def field(name: str) -> str:
+def field_element(name: str) -> str:
     return f"f:{name}"
 
 
-def key(keys: Mapping[str, Any]) -> str:
+def key_element(keys: Mapping[str, Any]) -> str:
     return f"k:{orjson.dumps(keys, option=orjson.OPT_SORT_KEYS).decode()}"
 
 
-def value(item: Any) -> str:
+def value_element(item: Any) -> str:
     return f"v:{orjson.dumps(item).decode()}"
 
 
-def in_order(node: Node) -> Node:
+def sort_fields(node: Node) -> Node:
     """Returns the field set in upstream's order, so that equal sets serialize identically."""
-    text = content(node, orjson.OPT_SORT_KEYS)
+    text = content_key(node, orjson.OPT_SORT_KEYS)
     return orjson.loads(text) if text else node  # too deep to be stored anyway
 
 
@@ -50,10 +50,10 @@ def node_of(member: bool, children: Node) -> Node | None:
 
 
 def insert(root: Node, path: Path) -> None:
-    graft(root, path, {})
+    insert_subtree(root, path, {})
 
 
-def graft(root: Node, path: Path, subtree: Node) -> None:
+def insert_subtree(root: Node, path: Path, subtree: Node) -> None:
     """Adds a path and the fields below it; if there are none, the path becomes a leaf."""
     node = root
     for step in path[:-1]:
@@ -89,11 +89,11 @@ def union(left: Node, right: Node) -> Node:
 
 def union_all(sets: Iterable[Node]) -> Node:
     """Returns the union of many field sets. Merges pairwise, which copies less than merging sequentially."""
-    waiting = list(sets)
-    while len(waiting) > 1:
-        pairs = zip(waiting[::2], waiting[1::2], strict=False)
-        waiting = [*(union(*pair) for pair in pairs), *waiting[len(waiting) // 2 * 2 :]]
-    return waiting[0] if waiting else {}
+    pending = list(sets)
+    while len(pending) > 1:
+        pairs = zip(pending[::2], pending[1::2], strict=False)
+        pending = [*(union(*pair) for pair in pairs), *pending[len(pending) // 2 * 2 :]]
+    return pending[0] if pending else {}
 
 
 def _children(node: Node) -> Node:
@@ -108,8 +108,8 @@ def difference(left: Node, right: Node) -> Node:
             continue
         if other is None:
             result[step] = node
-        elif (kept := node_of(is_member(node) and not is_member(other), difference(node, other))) is not None:
-            result[step] = kept
+        elif (subtree := node_of(is_member(node) and not is_member(other), difference(node, other))) is not None:
+            result[step] = subtree
     return result
 
 
@@ -118,8 +118,8 @@ def intersection(left: Node, right: Node) -> Node:
     for step, node in left.items():
         if step == SELF or (other := right.get(step)) is None:
             continue
-        if (kept := node_of(is_member(node) and is_member(other), intersection(node, other))) is not None:
-            result[step] = kept
+        if (subtree := node_of(is_member(node) and is_member(other), intersection(node, other))) is not None:
+            result[step] = subtree
     return result
 
 
@@ -131,20 +131,20 @@ def without_prefixes(root: Node, prefixes: Node) -> Node:
         if step == SELF or other is None:
             result[step] = node
         elif not is_member(other):
-            kept = without_prefixes(_children(node), other)
-            rest = node_of(is_member(node), kept)
+            subtree = without_prefixes(_children(node), other)
+            rest = node_of(is_member(node), subtree)
             if rest is not None:
                 result[step] = rest
     return result
 
 
-def paths(root: Node, above: Path = ()) -> Iterator[Path]:
+def paths(root: Node, prefix: Path = ()) -> Iterator[Path]:
     """The paths of all members, in upstream's order: those of a level first, deeper ones after them."""
     steps = sorted(step for step in root if step != SELF)
-    yield from ((*above, step) for step in steps if is_member(root[step]))
+    yield from ((*prefix, step) for step in steps if is_member(root[step]))
     for step in steps:
         if root[step]:
-            yield from paths(root[step], (*above, step))
+            yield from paths(root[step], (*prefix, step))
 
 
 def parse(root: Any) -> Node:
@@ -161,13 +161,14 @@ def _unescaped(step: str) -> str:
     return step[:2] + orjson.dumps(orjson.loads(step[2:])).decode() if "\\u" in step and step[0] != "f" else step
 
 
-def text(path: Path) -> str:
+def format_path(path: Path) -> str:
     """Formats a field path for conflict messages: `.spec.containers[name="a"].image`."""
     return "".join(map(_element_text, path))
 
 
 def _element_text(step: str) -> str:
-    kind, rest = step[:1], step[2:]
+    kind = step[:1]
+    rest = step[2:]
     if kind == "f":
         return f".{rest}"
     if kind == "k":

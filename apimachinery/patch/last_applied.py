@@ -18,15 +18,15 @@ KUBECTL = "kubectl"
 _MAX_BYTES = 256 * 1024
 
 
-def _text(obj: dict[str, Any]) -> str:
+def _annotation(obj: dict[str, Any]) -> str:
     annotations = (obj.get("metadata") or {}).get("annotations") or {}
     return str(annotations.get(ANNOTATION) or "")
 
 
-def owned(live: dict[str, Any], api_version: str, root: Field) -> Fields:
+def owned_fields(live: dict[str, Any], api_version: str, root: Field) -> Fields:
     """The fields that client-side apply has set and nobody has changed since."""
     try:
-        last = orjson.loads(_text(live))
+        last = orjson.loads(_annotation(live))
     except orjson.JSONDecodeError:
         return {}
     if (
@@ -37,24 +37,24 @@ def owned(live: dict[str, Any], api_version: str, root: Field) -> Fields:
         return {}
     last = merge_patch.apply({}, last)
     try:
-        found = structured_merge.compare(live, last, root)
-        mine = structured_merge.to_fields(last, root)
+        comparison = structured_merge.compare(live, last, root)
+        applied = structured_merge.to_fields(last, root)
     except structured_merge.MissingKeyError:
         return {}
-    for changed in (found.modified, found.added, found.removed):
-        mine = fieldset.difference(mine, changed)
-    return mine
+    for changed in (comparison.modified, comparison.added, comparison.removed):
+        applied = fieldset.difference(applied, changed)
+    return applied
 
 
-def synced(result: dict[str, Any], config: dict[str, Any]) -> dict[str, Any]:
+def sync_annotation(result: dict[str, Any], config: dict[str, Any]) -> dict[str, Any]:
     """Returns the object with its last-applied annotation, if any, set to `config`, or dropped if too long."""
-    if not _text(result):
+    if not _annotation(result):
         return result
     metadata = dict(config.get("metadata") or {})
     if (sent := metadata.pop("annotations", None)) is not None:
         metadata["annotations"] = {key: value for key, value in sent.items() if key != ANNOTATION}
-    text = fields.to_json(config | {"metadata": metadata}, in_order=True) + "\n"
-    notes = result["metadata"]["annotations"] | {ANNOTATION: text}
-    if sum(len(f"{key}{value}".encode()) for key, value in notes.items()) > _MAX_BYTES:
-        del notes[ANNOTATION]
-    return result | {"metadata": result["metadata"] | {"annotations": notes}}
+    text = fields.to_json(config | {"metadata": metadata}, sort_keys=True) + "\n"
+    annotations = result["metadata"]["annotations"] | {ANNOTATION: text}
+    if sum(len(f"{key}{value}".encode()) for key, value in annotations.items()) > _MAX_BYTES:
+        del annotations[ANNOTATION]
+    return result | {"metadata": result["metadata"] | {"annotations": annotations}}

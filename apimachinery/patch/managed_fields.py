@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
-from apimachinery.content_cache import ContentCache, content, same
+from apimachinery.content_cache import ContentCache, content_key, json_equal
 from apimachinery.errors import StatusError
 from apimachinery.fields import quote
 from apimachinery.gvk import split_api_version
@@ -20,10 +20,10 @@ from apimachinery.schema.nodes import Field, ObjectNode, SchemaNode
 
 UPDATE, APPLY = "Update", "Apply"
 _MAX_UPDATERS = 10
-_BUCKET = "ancient-changes"
+_ANCIENT_CHANGES = "ancient-changes"
 _MAX_NAME = 128
 #: The server sets these fields of the metadata; nobody manages them.
-IDENTITY = frozenset(
+IDENTITY_FIELDS = frozenset(
     (
         *("name", "namespace", "creationTimestamp", "selfLink", "uid", "clusterName", "generation"),
         *("managedFields", "resourceVersion"),
@@ -32,11 +32,11 @@ IDENTITY = frozenset(
 _NEVER_MANAGED: Fields = {
     "f:apiVersion": {},
     "f:kind": {},
-    "f:metadata": {fieldset.SELF: {}, **{f"f:{name}": {} for name in IDENTITY}},
+    "f:metadata": {fieldset.SELF: {}, **{f"f:{name}": {} for name in IDENTITY_FIELDS}},
 }
-_NOTHING: dict[str, Any] = {"metadata": {}}
+_EMPTY_OBJECT: dict[str, Any] = {"metadata": {}}
 _creator_fields_cache: ContentCache[Fields] = ContentCache()
-_TEXTS = {str}
+_ONLY_STRINGS = {str}
 
 
 class Manager(NamedTuple):
@@ -55,7 +55,7 @@ class Manager(NamedTuple):
         return f"{text} using {self.api_version}" if self.operation == UPDATE else text
 
 
-def order(manager: Manager) -> tuple[str, str, str, bool, str]:
+def manager_sort_key(manager: Manager) -> tuple[str, str, str, bool, str]:
     """The sort key of upstream's order. Writers of a subresource come before writers of the object itself."""
     name, operation, version, subresource = manager
     return quote(name), operation, version, not subresource, subresource
@@ -81,10 +81,10 @@ def default_manager(user_agent: str) -> str:
     return user_agent.partition("/")[0][:_MAX_NAME] or "unknown"
 
 
-def root(info: ResourceInfo, api_version: str = "") -> Field:
+def root_schema(info: ResourceInfo, api_version: str = "") -> Field:
     """Returns the schema of the whole object. If the kind has none, only metadata is typed and the rest is deduced."""
     if info.custom is not None:
-        return info.custom.versions.get(api_version.rpartition("/")[2], info.custom).typed
+        return info.custom.versions.get(api_version.rpartition("/")[2], info.custom).apply_type
     node: SchemaNode | None = type_of(*split_api_version(api_version or info.api_version), info.kind)
     if node is None:
         node = ObjectNode(f"{info.group}.{info.version}.{info.kind}")
@@ -93,23 +93,25 @@ def root(info: ResourceInfo, api_version: str = "") -> Field:
     return Field("", node)
 
 
-def ignored(info: ResourceInfo, subresource: str) -> Fields:
+def ignored_fields(info: ResourceInfo, subresource: str) -> Fields:
     """Fields that a request to this resource or subresource cannot change."""
     fields: Fields = {"f:spec": {}} if subresource == "status" else {}
-    if subresource == "status" and (kept := info.strategy.kept_by_status):
-        fields["f:metadata"] = {} if set(USER_METADATA_FIELDS) <= set(kept) else {f"f:{field}": {} for field in kept}
+    if subresource == "status" and (preserved := info.strategy.preserved_on_status_update):
+        fields["f:metadata"] = (
+            {} if set(USER_METADATA_FIELDS) <= set(preserved) else {f"f:{field}": {} for field in preserved}
+        )
     if subresource == "finalize" or (not subresource and info.subresource("status") is not None):
         fields["f:status"] = {}
-    return info.strategy.unowned.get(subresource, fields)
+    return info.strategy.reset_fields.get(subresource, fields)
 
 
 def is_well_formed(entries: Any) -> bool:
     """Whether mutating webhooks have left managedFields as the server writes them."""
-    whole = all(entry.get("apiVersion") and entry.get("fieldsType") == "FieldsV1" for entry in entries or ())
-    return not entries or (whole and bool(read(entries)))
+    is_complete = all(entry.get("apiVersion") and entry.get("fieldsType") == "FieldsV1" for entry in entries or ())
+    return not entries or (is_complete and bool(decode_managers(entries)))
 
 
-def read(entries: Any, trusted: bool = False) -> Managers:
+def decode_managers(entries: Any, trusted: bool = False) -> Managers:
     """Parses managedFields into field sets by manager.
 
     The last of duplicate entries wins; a malformed entry voids the whole list. Entries from the datastore are
@@ -126,24 +128,27 @@ def read(entries: Any, trusted: bool = False) -> Managers:
             fields = fields if trusted else fieldset.parse(fields)
         except (ValueError, TypeError):
             return {}
-        name, operation, version = str(entry.get("manager", "")), entry["operation"], str(entry.get("apiVersion", ""))
+        name = str(entry.get("manager", ""))
+        operation = entry["operation"]
+        version = str(entry.get("apiVersion", ""))
         manager = Manager(name, operation, version if operation == UPDATE else "", str(entry.get("subresource", "")))
         managers[manager] = ManagedFieldSet(fields, version, str(entry.get("time", "")))
     return managers
 
 
-def write(managers: Managers, held: Any = ()) -> list[dict[str, Any]]:
+def encode_managers(managers: Managers, stored: Any = ()) -> list[dict[str, Any]]:
     """Serializes managers to managedFields entries in canonical order, reusing unchanged sets of `stored`."""
-    settled = {id(entry.get("fieldsV1")) for entry in held or ()}
+    already_sorted = {id(entry.get("fieldsV1")) for entry in stored or ()}
     entries = []
     for manager, owned in managers.items():
-        fields = owned.fields if id(owned.fields) in settled else fieldset.in_order(owned.fields)
+        fields = owned.fields if id(owned.fields) in already_sorted else fieldset.sort_fields(owned.fields)
         entries.append(_entry(*manager[:2], owned.api_version, owned.time, fields, manager.subresource))
-    return sorted(entries, key=_place)
+    return sorted(entries, key=_entry_sort_key)
 
 
-def _place(entry: dict[str, Any]) -> tuple[str, ...]:
-    time, subresource = entry.get("time", ""), entry.get("subresource", "")
+def _entry_sort_key(entry: dict[str, Any]) -> tuple[str, ...]:
+    time = entry.get("time", "")
+    subresource = entry.get("subresource", "")
     return entry["operation"], time, entry["manager"], entry["apiVersion"], subresource
 
 
@@ -159,10 +164,10 @@ def _entry(name: str, operation: str, api_version: str, time: str, fields: Field
     return entry
 
 
-def store(obj: dict[str, Any], managers: Managers, held: Any = ()) -> None:
+def set_managed_fields(obj: dict[str, Any], managers: Managers, stored: Any = ()) -> None:
     metadata = obj.setdefault("metadata", {})
     if managers:
-        metadata["managedFields"] = write(managers, held)
+        metadata["managedFields"] = encode_managers(managers, stored)
     else:
         metadata.pop("managedFields", None)
 
@@ -177,11 +182,11 @@ def without_managed_fields(obj: dict[str, Any]) -> dict[str, Any]:
     return obj | {"metadata": metadata}
 
 
-def empty_object(typed: Field) -> dict[str, Any]:
+def empty_object(schema: Field) -> dict[str, Any]:
     """Returns the kind's zero-value object, against which a new object is diffed. It is shared: do not mutate it."""
-    if not isinstance(typed.node, ObjectNode) or typed.node.custom:
-        return _NOTHING
-    return _empty(typed.node)
+    if not isinstance(schema.node, ObjectNode) or schema.node.custom:
+        return _EMPTY_OBJECT
+    return _empty(schema.node)
 
 
 @lru_cache(maxsize=512)
@@ -196,115 +201,133 @@ def served_managers(info: ResourceInfo, managers: Managers) -> Managers:
         group, name = split_api_version(version)
         return group == info.group and (info.custom is not None or type_of(group, name, info.kind) is not None)
 
-    here = info.api_version
-    left = {one: owned for one, owned in managers.items() if owned.api_version == here or is_served(owned.api_version)}
+    current = info.api_version
+    remaining = {
+        manager: owned
+        for manager, owned in managers.items()
+        if owned.api_version == current or is_served(owned.api_version)
+    }
     if info.custom is None:
-        return left
+        return remaining
     return {  # the CRD may have changed since they wrote
-        one: replace(owned, fields=structured_merge.reconcile_with_schema(owned.fields, root(info, owned.api_version)))
-        for one, owned in left.items()
+        manager: replace(
+            owned, fields=structured_merge.reconcile_with_schema(owned.fields, root_schema(info, owned.api_version))
+        )
+        for manager, owned in remaining.items()
     }
 
 
-def compared(
+def compare_in_all_versions(
     info: ResourceInfo, managers: Managers, before: Any, after: Any, ignored: Fields
 ) -> structured_merge.Comparison:
     """Diffs two objects in every API version that a field manager has used."""
-    equal = eq if info.custom is None else same  # other kinds have no field for both 1 and true
-    found = structured_merge.compare(before, after, root(info), equal).without(ignored)
+    equal = eq if info.custom is None else json_equal  # other kinds have no field for both 1 and true
+    comparison = structured_merge.compare(before, after, root_schema(info), equal).without(ignored)
     # Without any conversion, the versions of a custom resource may still differ in what is atomic.
-    known = [one.api_version for one in info.custom.versions.values()] if info.custom else info.strategy.conversions
-    for version in {one.api_version for one in managers.values()}.intersection(known) - {info.api_version}:
+    versions = (
+        [item.api_version for item in info.custom.versions.values()] if info.custom else info.strategy.conversions
+    )
+    for version in {item.api_version for item in managers.values()}.intersection(versions) - {info.api_version}:
         old, new = (
-            info.convert({"apiVersion": info.api_version, "kind": info.kind, **one}, version) for one in (before, after)
+            info.convert({"apiVersion": info.api_version, "kind": info.kind, **item}, version)
+            for item in (before, after)
         )
-        found.elsewhere[version] = structured_merge.compare(old, new, root(info, version), equal).without(ignored)
-    return found
+        comparison.by_version[version] = structured_merge.compare(old, new, root_schema(info, version), equal).without(
+            ignored
+        )
+    return comparison
 
 
 def take_ownership(
-    managers: Managers, found: structured_merge.Comparison, without: Manager | None = None
+    managers: Managers, comparison: structured_merge.Comparison, without: Manager | None = None
 ) -> tuple[Managers, Managers]:
     """Removes changed and removed fields from all other managers; returns what is left, and what each has lost."""
-    changed = fieldset.union(found.modified, found.added)
-    left: Managers = {}
+    changed = fieldset.union(comparison.modified, comparison.added)
+    remaining: Managers = {}
     conflicts: Managers = {}
     for manager, owned in managers.items():
         if manager == without:
-            left[manager] = owned
+            remaining[manager] = owned
             continue
-        seen = found.elsewhere.get(owned.api_version, found)
-        lost = changed if seen is found else fieldset.union(seen.modified, seen.added)
+        versioned = comparison.by_version.get(owned.api_version, comparison)
+        lost = changed if versioned is comparison else fieldset.union(versioned.modified, versioned.added)
         fields = owned.fields
         taken = fieldset.intersection(fields, lost) if lost else {}
         if taken:
             conflicts[manager] = replace(owned, fields=taken)
             fields = fieldset.difference(fields, taken)
-        if seen.removed:
-            fields = fieldset.difference(fields, seen.removed)
+        if versioned.removed:
+            fields = fieldset.difference(fields, versioned.removed)
         if fields:
-            left[manager] = owned if fields is owned.fields else replace(owned, fields=fields)
-    return left, conflicts
+            remaining[manager] = owned if fields is owned.fields else replace(owned, fields=fields)
+    return remaining, conflicts
 
 
-def keep_times(new: dict[str, Any], old: dict[str, Any]) -> None:
+def restore_timestamps(new: dict[str, Any], old: dict[str, Any]) -> None:
     """Restores the managedFields timestamps after a no-op update, so that nothing needs to be written.
 
     Call it after defaulting and after fields that must not change are restored.
     """
-    held, entries = old["metadata"].get("managedFields"), new["metadata"].get("managedFields")
-    if held == entries or not same(without_managed_fields(new), without_managed_fields(old)):
+    stored = old["metadata"].get("managedFields")
+    entries = new["metadata"].get("managedFields")
+    if stored == entries or not json_equal(without_managed_fields(new), without_managed_fields(old)):
         return
-    if _timeless(held) == _timeless(entries):
-        new["metadata"]["managedFields"] = held
+    if _without_timestamps(stored) == _without_timestamps(entries):
+        new["metadata"]["managedFields"] = stored
 
 
-def _timeless(entries: Any) -> list[tuple[Manager, ManagedFieldSet]]:
+def _without_timestamps(entries: Any) -> list[tuple[Manager, ManagedFieldSet]]:
     """The entries without their times, in the stored order: another order counts as a change."""
-    return [(manager, replace(owned, time="")) for manager, owned in read(entries, trusted=True).items()]
+    return [(manager, replace(owned, time="")) for manager, owned in decode_managers(entries, trusted=True).items()]
 
 
-def strip(fields: Fields) -> Fields:
+def strip_unmanaged(fields: Fields) -> Fields:
     return fieldset.difference(fields, _NEVER_MANAGED)
 
 
-def record(
-    managers: Managers, found: structured_merge.Comparison, manager: Manager, api_version: str, now: str
+def record_update(
+    managers: Managers, comparison: structured_merge.Comparison, manager: Manager, api_version: str, now: str
 ) -> Managers:
     """Returns the managers after recording the changes of an Update (non-apply) operation by `manager`."""
-    mine = strip(fieldset.union(found.modified, found.added))
+    owned = strip_unmanaged(fieldset.union(comparison.modified, comparison.added))
     # As with a Lease: the only manager gives new values to its own fields.
-    is_renewal = mine and mine == found.modified and not (found.added or found.removed or found.elsewhere)
-    if is_renewal and managers.keys() == {manager} and not fieldset.difference(mine, managers[manager].fields):
+    is_renewal = (
+        owned and owned == comparison.modified and not (comparison.added or comparison.removed or comparison.by_version)
+    )
+    if is_renewal and managers.keys() == {manager} and not fieldset.difference(owned, managers[manager].fields):
         return {manager: ManagedFieldSet(managers[manager].fields, api_version, now)}
-    left, _ = take_ownership(managers, found)
-    if not mine:
-        return left
-    before = left.get(manager)
+    remaining, _ = take_ownership(managers, comparison)
+    if not owned:
+        return remaining
+    before = remaining.get(manager)
     if before is not None:
-        mine = fieldset.union(before.fields, mine)
-    left[manager] = ManagedFieldSet(mine, api_version, now)
-    return _capped(left) if len(left) > _MAX_UPDATERS else left
+        owned = fieldset.union(before.fields, owned)
+    remaining[manager] = ManagedFieldSet(owned, api_version, now)
+    return _cap_updaters(remaining) if len(remaining) > _MAX_UPDATERS else remaining
 
 
-def _capped(managers: Managers) -> Managers:
+def _cap_updaters(managers: Managers) -> Managers:
     """Keeps at most ten entries of updates: the oldest are merged into one per version."""
-    updaters = sorted((one for one in managers if one.operation == UPDATE), key=lambda one: (managers[one].time, one))
+    updaters = sorted(
+        (entry for entry in managers if entry.operation == UPDATE), key=lambda entry: (managers[entry].time, entry)
+    )
     surplus = len(updaters) - _MAX_UPDATERS
-    buckets = {one.api_version for one in updaters if one.name == _BUCKET}
-    shared: dict[Manager, list[ManagedFieldSet]] = {}
+    buckets = {entry.api_version for entry in updaters if entry.name == _ANCIENT_CHANGES}
+    by_bucket: dict[Manager, list[ManagedFieldSet]] = {}
     for manager in updaters:
         if surplus <= 0:
             break
-        if manager.name == _BUCKET:
+        if manager.name == _ANCIENT_CHANGES:
             continue
-        shared.setdefault(Manager(_BUCKET, UPDATE, manager.api_version, ""), []).append(managers.pop(manager))
+        by_bucket.setdefault(Manager(_ANCIENT_CHANGES, UPDATE, manager.api_version, ""), []).append(
+            managers.pop(manager)
+        )
         surplus -= 1 if manager.api_version in buckets else 0
         buckets.add(manager.api_version)
-    for bucket, several in shared.items():
+    for bucket, entries in by_bucket.items():
         before = [managers[bucket]] if bucket in managers else []
-        fields = fieldset.union_all([one.fields for one in (*before, *several)])
-        managers[bucket] = ManagedFieldSet(fields, several[-1].api_version, several[-1].time)
+        fields = fieldset.union_all([entry.fields for entry in (*before, *entries)])
+        managers[bucket] = ManagedFieldSet(fields, entries[-1].api_version, entries[-1].time)
     return managers
 
 
@@ -314,17 +337,19 @@ def _creator_fields(info: ResourceInfo, obj: dict[str, Any]) -> Fields:
     They depend on names and on the keys of list items, so the cache's key is only the object's outline.
     """
     obj = obj if info.custom is not None else _outline(obj)
-    text = content([info.api_version, info.kind, obj]) if info.custom is None else b""
-    found = _creator_fields_cache.get(text) if text else None
-    if found is None:
+    cache_key = content_key([info.api_version, info.kind, obj]) if info.custom is None else b""
+    fields = _creator_fields_cache.get(cache_key) if cache_key else None
+    if fields is None:
         try:
-            new = structured_merge.compare(empty_object(root(info)), obj, root(info)).without(ignored(info, ""))
+            new = structured_merge.compare(empty_object(root_schema(info)), obj, root_schema(info)).without(
+                ignored_fields(info, "")
+            )
         except structured_merge.MissingKeyError:
             return {}
-        found = fieldset.in_order(strip(fieldset.union(new.modified, new.added)))
-        if text:
-            _creator_fields_cache.keep(text, found)
-    return found
+        fields = fieldset.sort_fields(strip_unmanaged(fieldset.union(new.modified, new.added)))
+        if cache_key:
+            _creator_fields_cache.put(cache_key, fields)
+    return fields
 
 
 def _outline(obj: dict[str, Any]) -> dict[str, Any]:
@@ -332,13 +357,13 @@ def _outline(obj: dict[str, Any]) -> dict[str, Any]:
     string maps with "x".
     """
     metadata = dict(obj.get("metadata") or ())
-    for name in IDENTITY.intersection(metadata):
+    for name in IDENTITY_FIELDS.intersection(metadata):
         del metadata[name]
     outline = obj | {"metadata": None}
     for part in outline, metadata:
-        for name, table in part.items():
-            if type(table) is dict and set(map(type, table.values())) == _TEXTS:
-                part[name] = {key: text and "x" for key, text in table.items()}
+        for name, mapping in part.items():
+            if type(mapping) is dict and set(map(type, mapping.values())) == _ONLY_STRINGS:
+                part[name] = {key: text and "x" for key, text in mapping.items()}
     outline["metadata"] = metadata
     return outline
 
@@ -351,20 +376,23 @@ def update(
     `now` is the RFC 3339 time of the request. If nothing has changed, managedFields stay the same.
     """
     entries = (new.get("metadata") or {}).get("managedFields")
-    held = ((old or {}).get("metadata") or {}).get("managedFields")
+    stored = ((old or {}).get("metadata") or {}).get("managedFields")
     reset = not subresource and (entries == [] or entries == [{}])
-    own = {} if reset or subresource or entries == held else read(entries)
-    managers = own or (read(held, trusted=True) if held and not reset else {})
+    from_request = {} if reset or subresource or entries == stored else decode_managers(entries)
+    managers = from_request or (decode_managers(stored, trusted=True) if stored and not reset else {})
     if not managers:
-        store(new, {})
+        set_managed_fields(new, {})
         if old is None and (fields := _creator_fields(info, new)):  # the creator owns everything
             new["metadata"]["managedFields"] = [_entry(manager, UPDATE, info.api_version, now, fields, subresource)]
         return
-    before = without_managed_fields(old) if old is not None else empty_object(root(info))
-    identity, managers = manager_of(manager, UPDATE, info, subresource), served_managers(info, managers)
+    before = without_managed_fields(old) if old is not None else empty_object(root_schema(info))
+    identity = manager_of(manager, UPDATE, info, subresource)
+    managers = served_managers(info, managers)
     try:
-        found = compared(info, managers, before, without_managed_fields(new), ignored(info, subresource))
-        managers = record(managers, found, identity, info.api_version, now)
+        comparison = compare_in_all_versions(
+            info, managers, before, without_managed_fields(new), ignored_fields(info, subresource)
+        )
+        managers = record_update(managers, comparison, identity, info.api_version, now)
     except (structured_merge.MissingKeyError, StatusError):  # from a conversion webhook
         managers = {}
-    store(new, managers, held)
+    set_managed_fields(new, managers, stored)

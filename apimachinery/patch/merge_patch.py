@@ -3,32 +3,32 @@
 from typing import Any
 
 from apimachinery.errors import bad_request
-from apimachinery.schema.json_body import BodySyntaxError, duplicates, parse
+from apimachinery.schema.json_body import BodySyntaxError, find_duplicate_fields, parse
 from apimachinery.schema.nodes import json_type_name
 
 BAD_PATCH = "Invalid JSON Patch"
 
 
-def no_object(patch: Any) -> str:
+def not_an_object_message(patch: Any) -> str:
     return f"json: cannot unmarshal {json_type_name(patch)} into Go value of type map[string]interface {{}}"
 
 
-def parsed(data: bytes, prefix: str = "error decoding patch: ") -> tuple[Any, list[str]]:
+def parse_patch(data: bytes, prefix: str = "error decoding patch: ") -> tuple[Any, list[str]]:
     """The JSON value of a patch's body, and its duplicate fields. Raises StatusError 400, beginning with `prefix`."""
     try:
         patch = parse(data)
-        return patch, duplicates(data, patch)
+        return patch, find_duplicate_fields(data, patch)
     except BodySyntaxError as error:
         raise bad_request(f"{prefix}{error}") from None
 
 
 def decode(data: bytes) -> tuple[dict[str, Any], list[str]]:
     """The patch in a body and its duplicate fields. Raises StatusError 400 if it is not an object."""
-    patch, repeated = parsed(data)
+    patch, repeated = parse_patch(data)
     if patch is None:
         raise bad_request(BAD_PATCH)
     if not isinstance(patch, dict):
-        raise bad_request(f"error decoding patch: {no_object(patch)}")
+        raise bad_request(f"error decoding patch: {not_an_object_message(patch)}")
     return patch, repeated
 
 

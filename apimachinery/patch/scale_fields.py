@@ -16,24 +16,24 @@ _API_VERSION = "autoscaling/v1"
 _REPLICAS: fieldset.Node = {"f:spec": {"f:replicas": {}}}
 
 
-def _replicas(info: ResourceInfo, api_version: str) -> fieldset.Node:
+def _replicas_field(info: ResourceInfo, api_version: str) -> fieldset.Node:
     """The field with the number of replicas; each version of a CRD has its own, or none."""
     if info.custom is None:
         return _REPLICAS
     version = info.custom.versions.get(api_version.rpartition("/")[2])
-    found: fieldset.Node = {}
+    fields: fieldset.Node = {}
     if version is not None and version.scale is not None:
-        fieldset.insert(found, tuple(map(fieldset.field, version.scale.spec.removeprefix(".").split("."))))
-    return found
+        fieldset.insert(fields, tuple(map(fieldset.field_element, version.scale.spec.removeprefix(".").split("."))))
+    return fields
 
 
 def to_subresource(info: ResourceInfo, obj: dict[str, Any]) -> list[dict[str, Any]]:
     """The managedFields entries of `obj`'s Scale."""
     owners: Managers = {}
-    for manager, owned in managed_fields.read(obj["metadata"].get("managedFields"), trusted=True).items():
-        if fieldset.intersection(owned.fields, _replicas(info, owned.api_version)):
+    for manager, owned in managed_fields.decode_managers(obj["metadata"].get("managedFields"), trusted=True).items():
+        if fieldset.intersection(owned.fields, _replicas_field(info, owned.api_version)):
             owners[manager] = ManagedFieldSet(_REPLICAS, _API_VERSION, owned.time)
-    return managed_fields.write(owners)
+    return managed_fields.encode_managers(owners)
 
 
 def to_parent(info: ResourceInfo, obj: dict[str, Any], entries: list[dict[str, Any]]) -> None:
@@ -43,17 +43,15 @@ def to_parent(info: ResourceInfo, obj: dict[str, Any], entries: list[dict[str, A
     upstream, it then counts as a new entry without a time.
     """
     managers = Managers()
-    parent_managers, scale_managers = (
-        managed_fields.read(obj["metadata"].get("managedFields"), trusted=True),
-        managed_fields.read(entries, trusted=True),
-    )
+    parent_managers = managed_fields.decode_managers(obj["metadata"].get("managedFields"), trusted=True)
+    scale_managers = managed_fields.decode_managers(entries, trusted=True)
     for manager, owned in parent_managers.items():
-        mine = fieldset.intersection(owned.fields, _replicas(info, owned.api_version))
-        if not mine or scale_managers.pop(manager, None) is not None:
+        replicas = fieldset.intersection(owned.fields, _replicas_field(info, owned.api_version))
+        if not replicas or scale_managers.pop(manager, None) is not None:
             managers[manager] = owned
-        elif left := fieldset.difference(owned.fields, mine):
-            managers[manager] = replace(owned, fields=left)
+        elif remaining := fieldset.difference(owned.fields, replicas):
+            managers[manager] = replace(owned, fields=remaining)
     for manager, owned in scale_managers.items():
         if fieldset.intersection(owned.fields, _REPLICAS):
-            managers[manager] = ManagedFieldSet(_replicas(info, info.api_version), info.api_version, "")
-    managed_fields.store(obj, managers)
+            managers[manager] = ManagedFieldSet(_replicas_field(info, info.api_version), info.api_version, "")
+    managed_fields.set_managed_fields(obj, managers)

@@ -11,7 +11,7 @@ from apimachinery.decode import HasGroupVersionKind
 from apimachinery.errors import bad_request, unsupported_media_type
 from apimachinery.fields import to_json
 from apimachinery.patch.json_patch import PatchError
-from apimachinery.patch.merge_patch import no_object, parsed, without_nulls
+from apimachinery.patch.merge_patch import not_an_object_message, parse_patch, without_nulls
 from apimachinery.schema.build import type_of
 from apimachinery.schema.nodes import Field, ListNode, MapNode, ObjectNode, SchemaNode, json_type_name
 
@@ -20,7 +20,7 @@ _RETAIN = "$retainKeys"
 _DELETE_PRIMITIVES = "$deleteFromPrimitiveList"
 _ORDER = "$setElementOrder"
 #: Greater numbers fit into no integer.
-_LARGEST = 2.0**63
+_INT64_LIMIT = 2.0**63
 _BAD_ORDER = "invalid patch format of setElementOrder list"
 _BAD_RETAIN = "invalid patch format of retainKeys"
 _BAD_PRIMITIVES = "invalid patch format of primitive list"
@@ -29,21 +29,21 @@ _UNTYPED = Field("", SchemaNode())
 
 def decode(data: bytes) -> tuple[dict[str, Any], list[str]]:
     """The patch in a body and its duplicate fields; StatusError 400 if it is no object."""
-    patch, repeated = parsed(data, prefix="")
+    patch, duplicates = parse_patch(data, prefix="")
     if patch is None:
         patch = {}
     if not isinstance(patch, dict):
-        raise bad_request(no_object(patch))
-    return patch, repeated
+        raise bad_request(not_an_object_message(patch))
+    return patch, duplicates
 
 
-def whole_numbers(value: Any) -> Any:
+def normalize_integers(value: Any) -> Any:
     """Returns a copy with integral floats converted to ints; only strategic patches and apply accept 2.0 for 2."""
     if isinstance(value, dict):
-        return {name: item if type(item) is str else whole_numbers(item) for name, item in value.items()}
+        return {name: item if type(item) is str else normalize_integers(item) for name, item in value.items()}
     if isinstance(value, list):
-        return [whole_numbers(item) for item in value]
-    return int(value) if isinstance(value, float) and value.is_integer() and abs(value) < _LARGEST else value
+        return [normalize_integers(item) for item in value]
+    return int(value) if isinstance(value, float) and value.is_integer() and abs(value) < _INT64_LIMIT else value
 
 
 def apply(doc: dict[str, Any], patch: dict[str, Any], info: HasGroupVersionKind) -> dict[str, Any]:
@@ -56,10 +56,10 @@ def apply(doc: dict[str, Any], patch: dict[str, Any], info: HasGroupVersionKind)
         # Custom resources have no merge keys; clients then use a merge patch.
         supported = "application/json-patch+json", "application/merge-patch+json", "application/apply-patch+yaml"
         raise unsupported_media_type(supported)
-    named = {key.partition("/")[2] if key.startswith("$") else key for key in patch}
-    original = {key: orjson.loads(orjson.dumps(value)) if key in named else value for key, value in doc.items()}
+    patched_keys = {key.partition("/")[2] if key.startswith("$") else key for key in patch}
+    original = {key: orjson.loads(orjson.dumps(value)) if key in patched_keys else value for key, value in doc.items()}
     try:
-        return _merge_map(original, whole_numbers(patch), node)
+        return _merge_map(original, normalize_integers(patch), node)
     except PatchError as error:
         raise error.status() from None
 
@@ -79,7 +79,7 @@ def _strategy(field: Field) -> str:
 
 def _merge_map(original: dict[str, Any], patch: dict[str, Any], node: SchemaNode) -> dict[str, Any]:
     if _DIRECTIVE in patch:
-        return _whole(patch)
+        return _apply_map_directive(patch)
     _retain_keys(original, patch)
     _merge_ordered_lists(original, patch, node)
     for key, value in patch.items():
@@ -89,18 +89,18 @@ def _merge_map(original: dict[str, Any], patch: dict[str, Any], node: SchemaNode
         if value is None:
             original.pop(key, None)
             continue
-        found = original.get(key)
-        if isinstance(found, dict) and isinstance(value, dict):
+        current = original.get(key)
+        if isinstance(current, dict) and isinstance(value, dict):
             field = field_of(node, key)
-            original[key] = value if _strategy(field) == "replace" else _merge_map(found, value, field.node)
-        elif isinstance(found, list) and isinstance(value, list):
-            original[key] = _merge_list(found, value, field_of(node, key), deletes)
+            original[key] = value if _strategy(field) == "replace" else _merge_map(current, value, field.node)
+        elif isinstance(current, list) and isinstance(value, list):
+            original[key] = _merge_list(current, value, field_of(node, key), deletes)
         elif not deletes:
             _put(original, key, value)
     return original
 
 
-def _whole(patch: dict[str, Any]) -> dict[str, Any]:
+def _apply_map_directive(patch: dict[str, Any]) -> dict[str, Any]:
     """Applies a patch that contains its own directive for the whole map."""
     directive = patch[_DIRECTIVE]
     if directive == "replace":
@@ -112,9 +112,9 @@ def _whole(patch: dict[str, Any]) -> dict[str, Any]:
 
 def _put(original: dict[str, Any], key: str, value: Any) -> None:
     """Inserts a value where there is nothing to merge with: drops its nulls and directives."""
-    kept, keep = _without_directives(without_nulls(value))
+    cleaned, keep = _without_directives(without_nulls(value))
     if keep:
-        original[key] = kept
+        original[key] = cleaned
     else:
         original.pop(key, None)
 
@@ -124,17 +124,17 @@ def _without_directives(value: Any) -> tuple[Any, bool]:
     if isinstance(value, dict):
         if _DIRECTIVE in value:
             return None, False
-        kept = {key: _without_directives(item) for key, item in value.items()}
-        return {key: item for key, (item, keep) in kept.items() if keep}, True
+        cleaned = {key: _without_directives(item) for key, item in value.items()}
+        return {key: item for key, (item, keep) in cleaned.items() if keep}, True
     if isinstance(value, list):
         return [item for item, keep in map(_without_directives, value) if keep], True
     return value, True
 
 
-def _directive_target(key: str, prefix: str, complaint: str) -> str:
+def _directive_target(key: str, prefix: str, message: str) -> str:
     head, slash, target = key.partition("/")
     if not slash or head != prefix:
-        raise bad_request(complaint)
+        raise bad_request(message)
     return target
 
 
@@ -158,7 +158,8 @@ def _merge_ordered_lists(original: dict[str, Any], patch: dict[str, Any], node: 
         if not isinstance(order, list):
             raise bad_request(f"expected a slice, but received a {json_type_name(order)}")
         key = _directive_target(directive, _ORDER, _BAD_ORDER)
-        old, new = original.get(key), patch.get(key)
+        old = original.get(key)
+        new = patch.get(key)
         for value in (old, new):
             if value is not None and not isinstance(value, list):
                 raise bad_request(f"expected a slice, but received a {json_type_name(value)}")
@@ -173,17 +174,19 @@ def _merge_ordered_lists(original: dict[str, Any], patch: dict[str, Any], node: 
             merged = old
         else:
             merged = _merge_list(list(old), new, field, False)
-        original[key] = _in_order(merged, order, _places(old or [], merged, field.merge_key), field.merge_key)
+        original[key] = _normalize_order(
+            merged, order, _server_order(old or [], merged, field.merge_key), field.merge_key
+        )
         patch.pop(key, None)
 
 
-def _places(old: list[Any], merged: list[Any], merge_key: str) -> list[Any]:
+def _server_order(old: list[Any], merged: list[Any], merge_key: str) -> list[Any]:
     """The server's order. Upstream has new elements take the places of those that the patch has deleted."""
     if not merge_key:
         return old
-    had, has = ({_hashable(_key_of(one, merge_key)) for one in items} for items in (old, merged))
-    kept = [one for one in old if _hashable(one[merge_key]) in has]
-    return [*kept, *(one for one in merged if _hashable(one[merge_key]) not in had)][: len(old)]
+    old_keys, merged_keys = ({_hashable(_key_of(entry, merge_key)) for entry in items} for items in (old, merged))
+    retained = [entry for entry in old if _hashable(entry[merge_key]) in merged_keys]
+    return [*retained, *(entry for entry in merged if _hashable(entry[merge_key]) not in old_keys)][: len(old)]
 
 
 def _check_order(patch: list[Any], order: list[Any], merge_key: str) -> None:
@@ -194,7 +197,7 @@ def _check_order(patch: list[Any], order: list[Any], merge_key: str) -> None:
     for item in patch:
         if isinstance(item, dict) and _DIRECTIVE in item:
             continue
-        if not any(_key_of(item, merge_key) == _key_of(one, merge_key) for one in rest):
+        if not any(_key_of(item, merge_key) == _key_of(entry, merge_key) for entry in rest):
             raise bad_request(
                 f"The order in patch list:\n{to_json(patch)}\n doesn't match {_ORDER} list:\n{to_json(order)}\n"
             )
@@ -222,32 +225,33 @@ def _merge_list(original: list[Any], patch: list[Any], field: Field, deletes: bo
         if deletes:
             return [item for item in original if item not in patch]
         merged = list(dict.fromkeys([*original, *patch]))
-        return _in_order(merged, patch, original, "")
+        return _normalize_order(merged, patch, original, "")
     if not field.merge_key:
         raise bad_request(f"cannot merge lists without merge key for {field.name}")
-    original, patch = _obey_elements(original, patch, field.merge_key)
+    original, patch = _apply_element_directives(original, patch, field.merge_key)
     merged = list(original)
-    places = _positions(one.get(field.merge_key) for one in merged)
+    positions = _positions(entry.get(field.merge_key) for entry in merged)
     for item in patch:
-        place = places.setdefault(_hashable(_key_of(item, field.merge_key)), len(merged))
-        if place == len(merged):
+        position = positions.setdefault(_hashable(_key_of(item, field.merge_key)), len(merged))
+        if position == len(merged):
             merged.append(item)
         else:
-            merged[place] = _merge_map(merged[place], item, element)
-    return _in_order(merged, patch, original, field.merge_key)
+            merged[position] = _merge_map(merged[position], item, element)
+    return _normalize_order(merged, patch, original, field.merge_key)
 
 
 def _check_elements(*lists: list[Any]) -> None:
-    words = [json_type_name(item) for items in lists for item in items]
-    if words[:1] == ["array"]:
+    type_names = [json_type_name(item) for items in lists for item in items]
+    if type_names[:1] == ["array"]:
         raise PatchError("lists of lists are not supported")
-    if len(set(words)) > 1:
+    if len(set(type_names)) > 1:
         raise bad_request(f"list element types are not identical: {to_json(list(lists))}")
 
 
-def _obey_elements(original: list[Any], patch: list[Any], merge_key: str) -> tuple[list[Any], list[Any]]:
+def _apply_element_directives(original: list[Any], patch: list[Any], merge_key: str) -> tuple[list[Any], list[Any]]:
     """Applies elements that contain `$patch`; returns the list and the elements left to merge."""
-    plain, replaces = [], False
+    plain = []
+    replaces = False
     deleted: set[Any] = set()
     for item in patch:
         directive = item.get(_DIRECTIVE)
@@ -262,27 +266,28 @@ def _obey_elements(original: list[Any], patch: list[Any], merge_key: str) -> tup
         else:
             raise bad_request(f"unknown patch type: {directive} in map: {to_json(item)}")
     if deleted:
-        original = [one for one in original if merge_key not in one or _hashable(one[merge_key]) not in deleted]
+        original = [entry for entry in original if merge_key not in entry or _hashable(entry[merge_key]) not in deleted]
     return (plain, []) if replaces else (original, plain)
 
 
-def _in_order(merged: list[Any], order: list[Any], server_order: list[Any], merge_key: str) -> list[Any]:
+def _normalize_order(merged: list[Any], order: list[Any], server_order: list[Any], merge_key: str) -> list[Any]:
     """Sorts the patch's elements as the patch says, and inserts the server's other ones at their old places."""
 
     def identity(item: Any) -> Any:
         return _key_of(item, merge_key)
 
-    wanted = _positions(map(identity, order))
-    had = _positions(map(identity, server_order))
-    patched = [item for item in merged if _hashable(identity(item)) in wanted]
-    others = [item for item in merged if _hashable(identity(item)) not in wanted]
-    patched.sort(key=lambda item: wanted[_hashable(identity(item))])
-    others.sort(key=lambda item: had.get(_hashable(identity(item)), len(had)))
+    patch_positions = _positions(map(identity, order))
+    server_positions = _positions(map(identity, server_order))
+    patched = [item for item in merged if _hashable(identity(item)) in patch_positions]
+    others = [item for item in merged if _hashable(identity(item)) not in patch_positions]
+    patched.sort(key=lambda item: patch_positions[_hashable(identity(item))])
+    others.sort(key=lambda item: server_positions.get(_hashable(identity(item)), len(server_positions)))
     result: list[Any] = []
     left = right = 0
     while left < len(others) and right < len(patched):
-        mine, theirs = had.get(_hashable(identity(others[left]))), had.get(_hashable(identity(patched[right])))
-        if mine is not None and theirs is not None and mine < theirs:
+        left_position = server_positions.get(_hashable(identity(others[left])))
+        right_position = server_positions.get(_hashable(identity(patched[right])))
+        if left_position is not None and right_position is not None and left_position < right_position:
             result.append(others[left])
             left += 1
         else:

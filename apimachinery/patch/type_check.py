@@ -24,22 +24,26 @@ class SchemaViolation(NamedTuple):
     text: str
 
     def __str__(self) -> str:
-        return f"{fieldset.text(self.path)}: {self.text}" if self.path else self.text
+        return f"{fieldset.format_path(self.path)}: {self.text}" if self.path else self.text
 
 
-def schema_errors(config: Any, typed: Field, unique: bool = True) -> str:
+def schema_errors(config: Any, schema: Field, unique: bool = True) -> str:
     """Returns all schema errors, one per line, or "". Pass `unique=False` for stored objects, whose list keys may
     repeat.
     """
     try:
-        found = [str(one) for one in _check(config, typed, ()) if unique or not one.text.startswith(_DUPLICATE)]
+        errors = [
+            str(violation)
+            for violation in _check(config, schema, ())
+            if unique or not violation.text.startswith(_DUPLICATE)
+        ]
     except RecursionError:
         return "exceeded max depth"
-    return "\n  ".join(["errors:", *found]) if len(found) > 1 else "".join(found)
+    return "\n  ".join(["errors:", *errors]) if len(errors) > 1 else "".join(errors)
 
 
-def _check(value: Any, typed: Field, path: Path) -> Iterator[SchemaViolation]:
-    node = typed.node
+def _check(value: Any, schema: Field, path: Path) -> Iterator[SchemaViolation]:
+    node = schema.node
     if value is None:
         return
     if isinstance(node, _MAPS) and not isinstance(value, dict):
@@ -48,48 +52,49 @@ def _check(value: Any, typed: Field, path: Path) -> Iterator[SchemaViolation]:
         yield from _check_object(value, node, path)
     elif isinstance(node, nodes.MapNode):
         for name, item in value.items():
-            yield from _check(item, node.part, (*path, fieldset.field(name)))
+            yield from _check(item, node.element_field, (*path, fieldset.field_element(name)))
     elif isinstance(node, nodes.ListNode):
-        yield from _check_list(value, typed, path)
-    elif wrong := _scalar(value, node):
-        yield SchemaViolation(path, wrong)
+        yield from _check_list(value, schema, path)
+    elif error := _scalar_error(value, node):
+        yield SchemaViolation(path, error)
 
 
 def _check_object(value: Any, node: nodes.ObjectNode, path: Path) -> Iterator[SchemaViolation]:
     for name, item in value.items():
-        known = node.fields.get(name)
-        if known is not None:
-            if type(item) is not known.node.exact:
-                yield from _check(item, known, (*path, fieldset.field(name)))
+        field = node.fields.get(name)
+        if field is not None:
+            if type(item) is not field.node.exact_type:
+                yield from _check(item, field, (*path, fieldset.field_element(name)))
         elif not node.custom and not (name in ("apiVersion", "kind") and not path):
-            yield SchemaViolation((*path, fieldset.field(name)), "field not declared in schema")
+            yield SchemaViolation((*path, fieldset.field_element(name)), "field not declared in schema")
             return
 
 
-def _check_list(value: Any, typed: Field, path: Path) -> Iterator[SchemaViolation]:
+def _check_list(value: Any, schema: Field, path: Path) -> Iterator[SchemaViolation]:
     if not isinstance(value, list):
         yield SchemaViolation(path, f"expected list, got {to_json(value)}")
         return
-    separate, seen = structured_merge.is_list(value, typed), set()
+    is_associative = structured_merge.is_associative_list(value, schema)
+    seen = set()
     for index, item in enumerate(value):
         step = f"i:{index}"
-        if separate:
-            if wrong := structured_merge.element_error(item, typed):
-                yield SchemaViolation(path, f"element {index}: {wrong}")
+        if is_associative:
+            if error := structured_merge.element_error(item, schema):
+                yield SchemaViolation(path, f"element {index}: {error}")
                 return
-            step = structured_merge.element(item, typed)
+            step = structured_merge.path_element(item, schema)
             if step in seen:
-                yield SchemaViolation(path, f"{_DUPLICATE} for key {fieldset.text((step,))}")
+                yield SchemaViolation(path, f"{_DUPLICATE} for key {fieldset.format_path((step,))}")
             seen.add(step)
-        yield from _check(item, structured_merge.item_of(typed), (*path, step))
+        yield from _check(item, structured_merge.item_of(schema), (*path, step))
 
 
-def _scalar(value: Any, node: nodes.SchemaNode) -> str:
+def _scalar_error(value: Any, node: nodes.SchemaNode) -> str:
     if isinstance(node, _STRINGS):
         return "" if isinstance(value, str) else f"expected string, got {to_json(value)}"
     if isinstance(node, _NUMBERS):
-        fits = isinstance(value, int | float) and not isinstance(value, bool)
-        return "" if fits else f"expected numeric (int or float), got {nodes.json_type_name(value)}"
+        is_number = isinstance(value, int | float) and not isinstance(value, bool)
+        return "" if is_number else f"expected numeric (int or float), got {nodes.json_type_name(value)}"
     if isinstance(node, nodes.BooleanNode):
         return "" if isinstance(value, bool) else f"expected boolean, got {to_json(value)}"
     if node.any_scalar and isinstance(value, dict | list):

@@ -22,15 +22,19 @@ def open_envelope(data: bytes) -> tuple[str, str, bytes]:
     """Unwraps a runtime.Unknown envelope into (apiVersion, kind, message). Raises WireError if it is malformed."""
     if not data.startswith(PREFIX):
         raise WireError("provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]")
-    envelope = _parts(data, len(PREFIX))
+    envelope = _bytes_fields(data, len(PREFIX))
     if encoding := envelope.get(3):
         raise WireError(f"unknown content encoding {encoding.decode('utf-8', 'replace')!r}")
-    meta = _parts(envelope.get(1, b""), 0)
+    meta = _bytes_fields(envelope.get(1, b""), 0)
     return meta.get(1, b"").decode(errors="replace"), meta.get(2, b"").decode(errors="replace"), envelope.get(2, b"")
 
 
-def _parts(data: bytes, start: int) -> dict[int, bytes]:
-    return {number: data[at:to] for number, kind, at, to in wire.fields(data, start, len(data)) if kind == wire.LENGTH}
+def _bytes_fields(data: bytes, start: int) -> dict[int, bytes]:
+    return {
+        number: data[offset:stop]
+        for number, wire_type, offset, stop in wire.fields(data, start, len(data))
+        if wire_type == wire.LENGTH
+    }
 
 
 def close_envelope(api_version: str, kind: str, message: bytes) -> bytes:
@@ -49,7 +53,7 @@ def _node(api_version: str, kind: str) -> ObjectNode:
     return node
 
 
-def knows(group: str, version: str, kind: str) -> bool:
+def supports_kind(group: str, version: str, kind: str) -> bool:
     """Whether the kind has a protobuf form; custom resources have none."""
     return type_of(group, version, kind) is not None
 
@@ -80,7 +84,8 @@ def encode_list(api_version: str, list_kind: str, metadata: dict[str, Any], item
 
 def encode_message(obj: dict[str, Any]) -> bytes:
     """Encodes an object as protobuf without an envelope, as used for list items."""
-    api_version, kind = obj.get("apiVersion", ""), obj.get("kind", "")
+    api_version = obj.get("apiVersion", "")
+    kind = obj.get("kind", "")
     if kind == PARTIAL and api_version.startswith("meta.k8s.io/"):  # metadata of any kind, including custom ones
         meta = object_meta()
         assert isinstance(meta, ObjectNode)

@@ -10,7 +10,7 @@ import orjson
 from msgspec import Struct
 
 from apimachinery import quantity
-from apimachinery.content_cache import content, trimmed
+from apimachinery.content_cache import compact_bytes, content_key
 from apimachinery.protobuf import wire
 from apimachinery.protobuf.wire import LENGTH, VARINT, WireError
 from apimachinery.schema import field_tags
@@ -34,148 +34,149 @@ from apimachinery.schema.nodes import (
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 #: Go's zero time, which is null in JSON.
-_NO_TIME = datetime(1, 1, 1, tzinfo=UTC)
+_ZERO_TIME = datetime(1, 1, 1, tzinfo=UTC)
 #: Smaller whole numbers are written without a decimal point or exponent.
-_WRITTEN_OUT = 1e21
+_EXPONENT_THRESHOLD = 1e21
 _PACKABLE = (IntegerNode, BooleanNode)
 #: The wire types of the fields in the messages of `_decode_special`.
-_PARTS = {TimeNode: {1: VARINT, 2: VARINT}, IntOrStringNode: {1: VARINT, 2: VARINT, 3: LENGTH}}
+_SPECIAL_WIRE_TYPES = {TimeNode: {1: VARINT, 2: VARINT}, IntOrStringNode: {1: VARINT, 2: VARINT, 3: LENGTH}}
 PREFIX = b"k8s\0"
 
 
-class _Slot(Struct, frozen=True):
+class _MessageField(Struct, frozen=True):
     """A field of a message, or an embedded struct, whose fields belong to the surrounding object in JSON."""
 
     number: int
     name: str
     node: SchemaNode
-    drops_zero: bool
+    omit_empty: bool
     embedded: str
 
 
 @lru_cache(maxsize=1024)
-def slots_of(type_name: str, node: ObjectNode) -> dict[int, _Slot]:
+def message_fields(type_name: str, node: ObjectNode) -> dict[int, _MessageField]:
     """A message's fields by number. Fields of an embedded type get their nodes from the type that contains it."""
-    found = {}
-    for fact in sorted(field_tags.of(type_name), key=lambda one: one.number):
-        if fact.embedded:
-            found[fact.number] = _Slot(fact.number, "", node, False, fact.embedded)
-        elif fact.name in node.fields:
-            field = node.fields[fact.name]
-            found[fact.number] = _Slot(fact.number, fact.name, field.node, field.drops_zero, "")
-    return found
+    result = {}
+    for tag in sorted(field_tags.for_type(type_name), key=lambda tag: tag.number):
+        if tag.embedded:
+            result[tag.number] = _MessageField(tag.number, "", node, False, tag.embedded)
+        elif tag.name in node.fields:
+            field = node.fields[tag.name]
+            result[tag.number] = _MessageField(tag.number, tag.name, field.node, field.omit_empty, "")
+    return result
 
 
 def decode(node: ObjectNode, data: bytes) -> dict[str, Any]:
     """Decodes a protobuf message to an object in canonical form. Raises WireError if it is malformed."""
     try:
-        return _object(node.name, node, data, 0, len(data))
+        return _decode_object(node.name, node, data, 0, len(data))
     except RecursionError:
         raise WireError("exceeded max depth") from None
     except UnicodeDecodeError:
         raise WireError("string field contains invalid UTF-8") from None
 
 
-def _object(type_name: str, parent: ObjectNode, data: bytes, start: int, end: int) -> dict[str, Any]:
-    slots = slots_of(type_name, parent)
+def _decode_object(type_name: str, parent: ObjectNode, data: bytes, start: int, end: int) -> dict[str, Any]:
+    slots = message_fields(type_name, parent)
     out: dict[str, Any] = {}
-    for number, kind, at, to in wire.fields(data, start, end):
+    for number, wire_type, offset, stop in wire.fields(data, start, end):
         slot = slots.get(number)
         if slot is None:
             continue
         node = slot.node
-        if kind == LENGTH and type(node) is StringNode:  # most fields are, since Go also sends the empty ones
-            if at < to or not slot.drops_zero:
-                out[slot.name] = data[at:to].decode()
+        if wire_type == LENGTH and type(node) is StringNode:  # most fields are, since Go also sends the empty ones
+            if offset < stop or not slot.omit_empty:
+                out[slot.name] = data[offset:stop].decode()
             else:
                 out.pop(slot.name, None)
         elif slot.embedded:
-            _expect(kind)
-            out.update(_object(slot.embedded, parent, data, at, to))
+            _expect(wire_type)
+            out.update(_decode_object(slot.embedded, parent, data, offset, stop))
         elif type(node) is ListNode:
-            _append(out.setdefault(slot.name, []), node.element, data, kind, at, to)
+            _append(out.setdefault(slot.name, []), node.element, data, wire_type, offset, stop)
         elif type(node) is MapNode:
-            _expect(kind)
-            _add_entry(out.setdefault(slot.name, {}), node.element, data, at, to)
-        elif (value := _value(node, data, kind, at, to)) is None or (slot.drops_zero and not value):
+            _expect(wire_type)
+            _add_entry(out.setdefault(slot.name, {}), node.element, data, offset, stop)
+        elif (value := _decode_value(node, data, wire_type, offset, stop)) is None or (slot.omit_empty and not value):
             out.pop(slot.name, None)
         else:
             out[slot.name] = value
-    if parent.always and type_name == parent.name:
-        parent.complete(out)
+    if parent.always_written_fields and type_name == parent.name:
+        parent.fill_zero_values(out)
     return out
 
 
-def _expect(kind: int, wanted: int = LENGTH) -> None:
-    if kind != wanted:
-        raise WireError(f"proto: wrong wireType = {kind}")
+def _expect(wire_type: int, expected: int = LENGTH) -> None:
+    if wire_type != expected:
+        raise WireError(f"proto: wrong wireType = {wire_type}")
 
 
-def _append(items: list[Any], element: SchemaNode, data: bytes, kind: int, at: int, to: int) -> None:
-    if kind == LENGTH and isinstance(element, _PACKABLE):
-        while at < to:
-            raw, at = wire.read_varint(data, at, to)
-            items.append(_value(element, data, VARINT, raw, -1))
+def _append(items: list[Any], element: SchemaNode, data: bytes, wire_type: int, offset: int, stop: int) -> None:
+    if wire_type == LENGTH and isinstance(element, _PACKABLE):
+        while offset < stop:
+            raw, offset = wire.read_varint(data, offset, stop)
+            items.append(_decode_value(element, data, VARINT, raw, -1))
         return
-    value = _value(element, data, kind, at, to)
+    value = _decode_value(element, data, wire_type, offset, stop)
     items.append(element.zero() if value is None else value)
 
 
 def _add_entry(entries: dict[str, Any], element: SchemaNode, data: bytes, start: int, end: int) -> None:
-    key, value = "", element.zero()
-    for number, kind, at, to in wire.fields(data, start, end):
+    key = ""
+    value = element.zero()
+    for number, wire_type, offset, stop in wire.fields(data, start, end):
         if number == 1:
-            _expect(kind)
-            key = data[at:to].decode()
+            _expect(wire_type)
+            key = data[offset:stop].decode()
         elif number == 2 and isinstance(element, ListNode):
             value = []
-            for inner, inner_kind, inner_at, inner_to in wire.fields(data, at, to):
+            for inner, inner_wire_type, inner_offset, inner_stop in wire.fields(data, offset, stop):
                 if inner == 1:
-                    _append(value, element.element, data, inner_kind, inner_at, inner_to)
+                    _append(value, element.element, data, inner_wire_type, inner_offset, inner_stop)
         elif number == 2:
-            found = _value(element, data, kind, at, to)
-            value = element.zero() if found is None else found
+            result = _decode_value(element, data, wire_type, offset, stop)
+            value = element.zero() if result is None else result
     entries[key] = value
 
 
-def _value(node: SchemaNode, data: bytes, kind: int, at: int, to: int) -> Any:
+def _decode_value(node: SchemaNode, data: bytes, wire_type: int, offset: int, stop: int) -> Any:
     """One value; None for a value that is null in JSON."""
-    if kind == LENGTH and isinstance(node, ObjectNode):
-        if type(node) is not CachingObjectNode or to - at > MAX_CACHED_BYTES:
-            return _object(node.name, node, data, at, to)
-        if (known := node.messages.get(data[at:to])) is not None:
-            return orjson.loads(known)
-        decoded = _object(node.name, node, data, at, to)
-        if 0 < len(text := content(decoded)) <= MAX_CACHED_BYTES:
-            node.messages.keep(data[at:to], trimmed(text))
+    if wire_type == LENGTH and isinstance(node, ObjectNode):
+        if type(node) is not CachingObjectNode or stop - offset > MAX_CACHED_BYTES:
+            return _decode_object(node.name, node, data, offset, stop)
+        if (cached := node.messages.get(data[offset:stop])) is not None:
+            return orjson.loads(cached)
+        decoded = _decode_object(node.name, node, data, offset, stop)
+        if 0 < len(text := content_key(decoded)) <= MAX_CACHED_BYTES:
+            node.messages.put(data[offset:stop], compact_bytes(text))
         return decoded
-    if kind == VARINT and isinstance(node, BooleanNode):
-        return at != 0
+    if wire_type == VARINT and isinstance(node, BooleanNode):
+        return offset != 0
     if isinstance(node, _PACKABLE):
-        _expect(kind, VARINT)
-        return wire.signed(at) if node.go_type == "int64" else (at + (1 << 31)) % (1 << 32) - (1 << 31)
+        _expect(wire_type, VARINT)
+        return wire.to_signed(offset) if node.go_type == "int64" else (offset + (1 << 31)) % (1 << 32) - (1 << 31)
     if isinstance(node, NumberNode):
-        _expect(kind, wire.FIXED64)
-        number = wire.double(data, at)
+        _expect(wire_type, wire.FIXED64)
+        number = wire.read_double(data, offset)
         if not math.isfinite(number):
             raise WireError(f"unsupported value: {number}")
-        return int(number) if number.is_integer() and abs(number) < _WRITTEN_OUT else number
-    _expect(kind)
+        return int(number) if number.is_integer() and abs(number) < _EXPONENT_THRESHOLD else number
+    _expect(wire_type)
     if isinstance(node, StringNode):
-        return data[at:to].decode()
+        return data[offset:stop].decode()
     if isinstance(node, BytesNode):
-        return b64encode(data[at:to]).decode()
+        return b64encode(data[offset:stop]).decode()
     if isinstance(node, UnionNode):
-        return _union(node, data, at, to)
-    return _special(node, data, at, to)
+        return _decode_union(node, data, offset, stop)
+    return _decode_special(node, data, offset, stop)
 
 
-def _special(node: SchemaNode, data: bytes, start: int, end: int) -> Any:
+def _decode_special(node: SchemaNode, data: bytes, start: int, end: int) -> Any:
     """Types that are messages in protobuf, but scalars or arbitrary values in JSON."""
     parts: dict[int, Any] = {}
-    for number, kind, at, to in wire.fields(data, start, end):
-        _expect(kind, _PARTS.get(type(node), {1: LENGTH}).get(number, kind))
-        parts[number] = data[at:to] if kind == LENGTH else at
+    for number, wire_type, offset, stop in wire.fields(data, start, end):
+        _expect(wire_type, _SPECIAL_WIRE_TYPES.get(type(node), {1: LENGTH}).get(number, wire_type))
+        parts[number] = data[offset:stop] if wire_type == LENGTH else offset
     if isinstance(node, QuantityNode):
         try:
             return quantity.canonical(parts.get(1, b"").decode() or "0")
@@ -186,20 +187,24 @@ def _special(node: SchemaNode, data: bytes, start: int, end: int) -> Any:
             return parts.get(3, b"").decode()
         return (parts.get(2, 0) + (1 << 31)) % (1 << 32) - (1 << 31)
     if isinstance(node, TimeNode):
-        return _time(wire.signed(parts.get(1, 0)), wire.signed(parts.get(2, 0)), node.micro) if parts else None
-    return _raw(parts.get(1, b""))
+        return (
+            _decode_time(wire.to_signed(parts.get(1, 0)), wire.to_signed(parts.get(2, 0)), node.micro)
+            if parts
+            else None
+        )
+    return _decode_raw_extension(parts.get(1, b""))
 
 
-def _time(seconds: int, nanos: int, micro: bool) -> str | None:
+def _decode_time(seconds: int, nanos: int, micro: bool) -> str | None:
     try:
         moment = _EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
     except OverflowError:
         raise WireError("time out of range") from None
     text = moment.isoformat(timespec="microseconds" if micro else "seconds")
-    return None if moment == _NO_TIME else text.replace("+00:00", "Z")
+    return None if moment == _ZERO_TIME else text.replace("+00:00", "Z")
 
 
-def _raw(raw: bytes) -> Any:
+def _decode_raw_extension(raw: bytes) -> Any:
     """An embedded object in bytes: JSON, or an object in an envelope of its own."""
     if not raw:
         return None
@@ -213,68 +218,71 @@ def _raw(raw: bytes) -> Any:
         raise WireError(f"embedded value is not valid JSON: {error}") from None
 
 
-def _union(node: UnionNode, data: bytes, start: int, end: int) -> Any:
+def _decode_union(node: UnionNode, data: bytes, start: int, end: int) -> Any:
     schema, other = node.options
-    found: Any = None
-    for number, kind, at, to in wire.fields(data, start, end):
+    result: Any = None
+    for number, wire_type, offset, stop in wire.fields(data, start, end):
         if isinstance(other, BooleanNode):
-            if number == 1 and found is None:
-                found = at != 0
+            if number == 1 and result is None:
+                result = offset != 0
             elif number == 2:
-                found = _value(schema, data, kind, at, to)
+                result = _decode_value(schema, data, wire_type, offset, stop)
         elif number == 1:
-            found = _value(schema, data, kind, at, to)
+            result = _decode_value(schema, data, wire_type, offset, stop)
         elif number == 2 and isinstance(other, ListNode):
-            found = found if isinstance(found, list) else []
-            _append(found, other.element, data, kind, at, to)
-    return found
+            result = result if isinstance(result, list) else []
+            _append(result, other.element, data, wire_type, offset, stop)
+    return result
 
 
 def encode(node: ObjectNode, obj: dict[str, Any]) -> bytes:
     """Encodes an object as a protobuf message. The object must conform to its schema."""
-    return _message(node.name, node, obj)
+    return _encode_message(node.name, node, obj)
 
 
-def _message(type_name: str, parent: ObjectNode, obj: dict[str, Any]) -> bytes:
+def _encode_message(type_name: str, parent: ObjectNode, obj: dict[str, Any]) -> bytes:
     out = []
-    for slot in slots_of(type_name, parent).values():
+    for slot in message_fields(type_name, parent).values():
         if slot.embedded:
-            out.append(wire.length_field(slot.number, _message(slot.embedded, parent, obj)))
+            out.append(wire.length_field(slot.number, _encode_message(slot.embedded, parent, obj)))
             continue
         value = obj.get(slot.name)
         if value is None:
             continue
         node = slot.node
         if isinstance(node, ListNode):
-            out.extend(_field(slot.number, node.element, item) for item in value)
+            out.extend(_encode_field(slot.number, node.element, item) for item in value)
         elif isinstance(node, MapNode):
-            out.extend(wire.length_field(slot.number, _entry(node.element, key, value[key])) for key in sorted(value))
+            out.extend(
+                wire.length_field(slot.number, _encode_map_entry(node.element, key, value[key]))
+                for key in sorted(value)
+            )
         else:
-            out.append(_field(slot.number, node, value))
+            out.append(_encode_field(slot.number, node, value))
     return b"".join(out)
 
 
-def _entry(element: SchemaNode, key: str, value: Any) -> bytes:
+def _encode_map_entry(element: SchemaNode, key: str, value: Any) -> bytes:
     head = wire.length_field(1, key.encode())
     if isinstance(element, ListNode):
-        items = b"".join(_field(1, element.element, item) for item in value)
+        items = b"".join(_encode_field(1, element.element, item) for item in value)
         return head + wire.length_field(2, items)
-    return head + _field(2, element, value)
+    return head + _encode_field(2, element, value)
 
 
-def _field(number: int, node: SchemaNode, value: Any) -> bytes:
+def _encode_field(number: int, node: SchemaNode, value: Any) -> bytes:
     if isinstance(node, StringNode):
         return wire.length_field(number, value.encode())
     if isinstance(node, ObjectNode):
-        return wire.length_field(number, _message(node.name, node, value))
+        return wire.length_field(number, _encode_message(node.name, node, value))
     if isinstance(node, IntegerNode | BooleanNode):
         return wire.number_field(number, int(value))
     if isinstance(node, NumberNode):
         return wire.double_field(number, float(value))
-    return wire.length_field(number, _payload(node, value))
+    return wire.length_field(number, _encode_payload(node, value))
 
 
-def _payload(node: SchemaNode, value: Any) -> bytes:
+def _encode_payload(node: SchemaNode, value: Any) -> bytes:
     if value is None:
         return b""
     if isinstance(node, BytesNode):
@@ -296,9 +304,9 @@ def _payload(node: SchemaNode, value: Any) -> bytes:
         if isinstance(other, BooleanNode):
             if isinstance(value, bool):
                 return wire.number_field(1, int(value))
-            return wire.number_field(1, 1) + _field(2, schema, value)
+            return wire.number_field(1, 1) + _encode_field(2, schema, value)
         if isinstance(value, list) and isinstance(other, ListNode):
-            return b"".join(_field(2, other.element, item) for item in value)
-        return _field(1, schema, value)
+            return b"".join(_encode_field(2, other.element, item) for item in value)
+        return _encode_field(1, schema, value)
     assert isinstance(node, AnyNode)
     return wire.length_field(1, orjson.dumps(value))

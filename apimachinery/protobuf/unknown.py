@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from apimachinery.protobuf import wire
-from apimachinery.protobuf.messages import slots_of
+from apimachinery.protobuf.messages import message_fields
 from apimachinery.schema.nodes import ListNode, MapNode, ObjectNode, SchemaNode
 
 #: JSON field names, map keys and list indexes, from the top of an object.
@@ -30,7 +30,7 @@ def unknown_fields(node: ObjectNode, message: bytes) -> list[UnknownField]:
 
 
 def _in_message(type_name: str, parent: ObjectNode, data: bytes, path: FieldPath) -> Iterator[UnknownField]:
-    slots = slots_of(type_name, parent)
+    slots = message_fields(type_name, parent)
     indexes: dict[int, int] = {}
     for number, wire_type, start, end in wire.fields(data, 0, len(data)):
         value = start if wire_type == wire.VARINT else data[start:end]

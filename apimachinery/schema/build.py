@@ -9,7 +9,7 @@ import orjson
 from msgspec import Struct
 from msgspec.structs import replace
 
-from apimachinery.content_cache import ContentCache, content, trimmed
+from apimachinery.content_cache import ContentCache, compact_bytes, content_key
 from apimachinery.gvk import GroupVersionKind, version_rank
 from apimachinery.schema import definitions, field_tags, nodes
 
@@ -21,7 +21,7 @@ _META = "io.k8s.apimachinery.pkg.apis.meta.v1."
 _EXTENSIONS = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1."
 OBJECT_META = f"{_META}ObjectMeta"
 _POD_SPEC = "io.k8s.api.core.v1.PodSpec"
-_REPEATED = _POD_SPEC, "io.k8s.api.core.v1.Container"
+_CACHED_TYPES = _POD_SPEC, "io.k8s.api.core.v1.Container"
 _STRING, _BOOLEAN, _NUMBER = nodes.StringNode(), nodes.BooleanNode(), nodes.NumberNode()
 _ANY, _BYTES = nodes.AnyNode(), nodes.BytesNode()
 _INTEGERS = {name: nodes.IntegerNode(name) for name in ("int32", "int64")}
@@ -38,7 +38,7 @@ _SPECIAL: dict[str, nodes.SchemaNode] = {
 
 _CORE = "io.k8s.api.core.v1."
 #: Fields that the server writes as null if they are not set; it omits all others.
-_NULLS = frozenset(
+_NULL_IF_UNSET = frozenset(
     (
         (f"{_CORE}TypedLocalObjectReference", "apiGroup"),
         (f"{_CORE}TypedObjectReference", "apiGroup"),
@@ -79,52 +79,52 @@ class _Builder:
         self._raw = raw
         self.nodes: dict[str, nodes.SchemaNode] = dict(_SPECIAL)
         for name in raw:
-            self.nodes.setdefault(name, (CachingObjectNode if name in _REPEATED else nodes.ObjectNode)(name))
+            self.nodes.setdefault(name, (CachingObjectNode if name in _CACHED_TYPES else nodes.ObjectNode)(name))
         schema = self.nodes.get(f"{_EXTENSIONS}JSONSchemaProps")
         if schema is None:
             return
         unions = {"Array": nodes.ListNode(schema), "Bool": _BOOLEAN, "StringArray": nodes.ListNode(_STRING)}
         for suffix, option in unions.items():
             name = f"{_EXTENSIONS}JSONSchemaPropsOr{suffix}"
-            refusal = "boolean or JSON schema expected" if suffix == "Bool" else ""
-            self.nodes[name] = nodes.UnionNode(f"v1.JSONSchemaPropsOr{suffix}", schema, option, refusal=refusal)
+            type_error = "boolean or JSON schema expected" if suffix == "Bool" else ""
+            self.nodes[name] = nodes.UnionNode(f"v1.JSONSchemaPropsOr{suffix}", schema, option, type_error=type_error)
 
-    def build(self, at_once: bool) -> Types:
+    def build(self, eager: bool) -> Types:
         """With `eager`, builds all types now, otherwise each at its first use; then the schemas stay in memory."""
         kinds: dict[GroupVersionKind, nodes.ObjectNode] = {}
         for name, schema in self._raw.items():
             node = self.nodes[name]
             if not isinstance(node, nodes.ObjectNode):
                 continue
-            if at_once:
+            if eager:
                 node.fields = self._fields(name)
             else:
-                node.fill = partial(self._fields, name)
+                node.build_fields = partial(self._fields, name)
             node.atomic = schema.get("x-kubernetes-map-type") == "atomic"
-            for one in schema.get(_KINDS, ()):
-                kinds[GroupVersionKind(one["group"], one["version"], one["kind"])] = node
+            for item in schema.get(_KINDS, ()):
+                kinds[GroupVersionKind(item["group"], item["version"], item["kind"])] = node
         return Types(self.nodes, kinds)
 
     def _fields(self, name: str) -> dict[str, nodes.Field]:
         schema = self._raw[name]
         required = frozenset(schema.get("required", ()))
         properties = schema.get("properties", {})
-        known = field_tags.by_name(name)
-        fields = {key: self._field(key, value, key in required, known.get(key)) for key, value in properties.items()}
+        tags = field_tags.by_name(name)
+        fields = {key: self._field(key, value, key in required, tags.get(key)) for key, value in properties.items()}
         for key in _KEPT_EMPTY.get(name, ()):
-            fields[key] = replace(fields[key], drops_zero=False)
+            fields[key] = replace(fields[key], omit_empty=False)
         for key in fields:
-            if (name, key) in _NULLS:
-                fields[key] = replace(fields[key], always=True, null=True)
+            if (name, key) in _NULL_IF_UNSET:
+                fields[key] = replace(fields[key], always_written=True, null=True)
         return fields
 
     def _field(
-        self, name: str, schema: Mapping[str, Any], required: bool, fact: field_tags.FieldTag | None
+        self, name: str, schema: Mapping[str, Any], required: bool, tag: field_tags.FieldTag | None
     ) -> nodes.Field:
         strategy = schema.get("x-kubernetes-patch-strategy", "")
         node = self._node(schema)
         struct = isinstance(node, _STRUCTS)
-        may_drop = fact is not None and (fact.drops_zero or isinstance(node, nodes.ListNode | nodes.MapNode))
+        may_drop = tag is not None and (tag.omit_empty or isinstance(node, nodes.ListNode | nodes.MapNode))
         return nodes.Field(
             name=name,
             node=node,
@@ -135,8 +135,8 @@ class _Builder:
             strategies=frozenset(strategy.split(",")) if strategy else frozenset(),
             atomic=schema.get("x-kubernetes-map-type") == "atomic",
             granular=schema.get("x-kubernetes-map-type") == "granular",
-            drops_zero=may_drop and not struct,
-            always=fact is not None and not fact.pointer and (struct or not fact.drops_zero),
+            omit_empty=may_drop and not struct,
+            always_written=tag is not None and not tag.pointer and (struct or not tag.omit_empty),
         )
 
     def _node(self, schema: Mapping[str, Any]) -> nodes.SchemaNode:
@@ -144,7 +144,7 @@ class _Builder:
         if reference is not None:
             return self.nodes[reference.removeprefix(definitions.REFERENCE_PREFIX)]
         declared = schema.get("type", "")
-        match declared if isinstance(declared, str) else next(one for one in declared if one != "null"):
+        match declared if isinstance(declared, str) else next(item for item in declared if item != "null"):
             case "string" if schema.get("format") == "byte":
                 return _BYTES
             case "string":
@@ -168,7 +168,7 @@ _prepared: dict[str, Any] = {}
 
 def compact_schemas() -> dict[str, Any]:
     """The schemas of `served_schemas` without descriptions, for `prepare`."""
-    return _without_descriptions(served())
+    return _without_descriptions(served_schemas())
 
 
 def prepare(schemas: Mapping[str, Any]) -> None:
@@ -178,7 +178,7 @@ def prepare(schemas: Mapping[str, Any]) -> None:
     _prepared.update(schemas)
 
 
-def served() -> dict[str, Any]:
+def served_schemas() -> dict[str, Any]:
     """The schemas of all kinds, each in its most stable version, and of what they refer to.
 
     Alpha and beta versions are off by default. Switched on, they have the type of the most stable one, if they are not
@@ -186,40 +186,42 @@ def served() -> dict[str, Any]:
     """
     shipped = definitions.load()
     versions = {name: match for name in shipped if (match := _VERSION.search(name))}
-    found = {name: schema for name, schema in shipped.items() if name not in versions or not versions[name][2]}
-    kinds = {_VERSION.sub(".", name): schema for name, schema in found.items() if _KINDS in schema}
-    for name in sorted(shipped.keys() - found.keys(), key=lambda one: version_rank(versions[one][1])):
-        if own := shipped[name].get(_KINDS):
+    schemas = {name: schema for name, schema in shipped.items() if name not in versions or not versions[name][2]}
+    kinds = {_VERSION.sub(".", name): schema for name, schema in schemas.items() if _KINDS in schema}
+    for name in sorted(shipped.keys() - schemas.keys(), key=lambda item: version_rank(versions[item][1])):
+        if gvks := shipped[name].get(_KINDS):
             kind = name if name.startswith(_OTHER_FORMS) else _VERSION.sub(".", name)
-            known = kinds.setdefault(kind, shipped[name])
-            if known is shipped[name]:
-                found[name] = known
+            preferred = kinds.setdefault(kind, shipped[name])
+            if preferred is shipped[name]:
+                schemas[name] = preferred
             else:
-                known[_KINDS] += own
-    waiting = list(found.values())
-    while waiting:
-        for schema in waiting.pop().get("properties", {}).values():
-            while inside := schema.get("items") or schema.get("additionalProperties"):
-                schema = inside
+                preferred[_KINDS] += gvks
+    pending = list(schemas.values())
+    while pending:
+        for schema in pending.pop().get("properties", {}).values():
+            while nested := schema.get("items") or schema.get("additionalProperties"):
+                schema = nested
             target = schema.get("$ref", "").removeprefix(definitions.REFERENCE_PREFIX)
-            if target and target not in found:
-                found[target] = shipped[target]
-                waiting.append(shipped[target])
-    return found
+            if target and target not in schemas:
+                schemas[target] = shipped[target]
+                pending.append(shipped[target])
+    return schemas
 
 
 def _without_descriptions(value: Any) -> Any:
     if isinstance(value, list):
-        return [_without_descriptions(one) for one in value]
+        return [_without_descriptions(item) for item in value]
     if not isinstance(value, dict):
         return value
-    return {key: _without_descriptions(one) for key, one in value.items() if key != "description" or type(one) is dict}
+    return {
+        key: _without_descriptions(item) for key, item in value.items() if key != "description" or type(item) is dict
+    }
 
 
 @lru_cache(maxsize=1)
 def types() -> Types:
     """Returns the schema nodes of all built-in kinds. The raw schemas are freed afterwards, unless preloaded."""
-    return _Builder(_prepared).build(at_once=False) if _prepared else _Builder(served()).build(at_once=True)
+    return _Builder(_prepared).build(eager=False) if _prepared else _Builder(served_schemas()).build(eager=True)
 
 
 @lru_cache(maxsize=1024)
@@ -242,20 +244,22 @@ class CachingObjectNode(nodes.ObjectNode):
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
-        self._known: ContentCache[bytes] = ContentCache()
+        self._cache: ContentCache[bytes] = ContentCache()
         #: Also as JSON: values by their protobuf, and the sets of their fields by their text.
         self.messages: ContentCache[bytes] = ContentCache()
         self.field_sets: ContentCache[bytes] = ContentCache(64)
 
-    def decode(self, value: Any, place: nodes.LinkedPath, findings: nodes.DecodeReport) -> Any:
-        text = b"" if findings.partial else content(value)
-        if not text or len(text) > MAX_CACHED_BYTES or b"null" in text:  # infinite numbers are written as null, too
-            return super().decode(value, place, findings)
-        known = self._known.get(text)
-        if known is not None:
-            return orjson.loads(known)
+    def decode(self, value: Any, path: nodes.LinkedPath, findings: nodes.DecodeReport) -> Any:
+        cache_key = b"" if findings.partial else content_key(value)
+        if (
+            not cache_key or len(cache_key) > MAX_CACHED_BYTES or b"null" in cache_key
+        ):  # infinite numbers are written as null, too
+            return super().decode(value, path, findings)
+        cached = self._cache.get(cache_key)
+        if cached is not None:
+            return orjson.loads(cached)
         before = len(findings.emptied)
-        decoded = super().decode(value, place, findings)
+        decoded = super().decode(value, path, findings)
         if not findings.unknown and len(findings.emptied) == before:
-            self._known.keep(text, trimmed(orjson.dumps(decoded)))
+            self._cache.put(cache_key, compact_bytes(orjson.dumps(decoded)))
         return decoded

@@ -16,7 +16,7 @@ VERSION = f"v{RELEASE}.0"
 REFERENCE_PREFIX = "#/$defs/"
 
 
-def file() -> Path:
+def schema_path() -> Path:
     """The path of the schemas' file. In an environment that has the package, a checkout works without the copy."""
     copy = Path(__file__).with_name(f"{VERSION}.json")
     if copy.exists():
@@ -27,7 +27,7 @@ def file() -> Path:
     return Path(spec.origin).parent / "kubernetes-json-schema" / f"{VERSION}-local" / "_definitions.json"
 
 
-def data(name: str) -> bytes:
+def read_data_file(name: str) -> bytes:
     """Reads a data file that `make kubernetes` has generated in this directory."""
     return Path(__file__).with_name(name).read_bytes()
 
@@ -35,9 +35,9 @@ def data(name: str) -> bytes:
 @cache
 def enums() -> dict[str, dict[str, list[str]]]:
     """The allowed values of text fields, by type and field."""
-    return orjson.loads(data("enums.json"))
+    return orjson.loads(read_data_file("enums.json"))
 
 
 def load() -> dict[str, dict[str, Any]]:
     """All definitions by full name, with descriptions: about 5 MB, so keep only the parts you need."""
-    return orjson.loads(file().read_bytes())["$defs"]
+    return orjson.loads(schema_path().read_bytes())["$defs"]

@@ -19,31 +19,32 @@ class FieldTag(NamedTuple):
 
     name: str
     number: int
-    drops_zero: bool
+    omit_empty: bool
     pointer: bool = False
     embedded: str = ""
 
 
 @lru_cache(maxsize=1)
-def _lines() -> dict[str, str]:
-    return orjson.loads(definitions.data("field_facts.json"))
+def _load_tags() -> dict[str, str]:
+    return orjson.loads(definitions.read_data_file("field_facts.json"))
 
 
-def of(type_name: str) -> list[FieldTag]:
+def for_type(type_name: str) -> list[FieldTag]:
     """The fields of a type in order of declaration; empty for types without a protobuf form."""
-    found = []
-    for word in _lines().get(type_name, "").split():
-        name, _, number = word.rpartition(":")
+    tags = []
+    for token in _load_tags().get(type_name, "").split():
+        name, _, number = token.rpartition(":")
         embedded = f"{type_name.rpartition('.')[0]}.{name[1:]}" if name.startswith("@") else ""
-        drops_zero, pointer = number.endswith("z"), number.endswith("p")
-        found.append(FieldTag("" if embedded else name, int(number.rstrip("zp")), drops_zero, pointer, embedded))
-    return found
+        drops_zero = number.endswith("z")
+        pointer = number.endswith("p")
+        tags.append(FieldTag("" if embedded else name, int(number.rstrip("zp")), drops_zero, pointer, embedded))
+    return tags
 
 
 @lru_cache(maxsize=1024)
 def by_name(type_name: str) -> dict[str, FieldTag]:
     """Returns a type's field tags by JSON name, including the fields of embedded structs."""
-    found: dict[str, FieldTag] = {}
-    for fact in of(type_name):
-        found.update(by_name(fact.embedded) if fact.embedded else {fact.name: fact})
-    return found
+    tags: dict[str, FieldTag] = {}
+    for tag in for_type(type_name):
+        tags.update(by_name(tag.embedded) if tag.embedded else {tag.name: tag})
+    return tags

@@ -8,11 +8,11 @@ from typing import Any, NoReturn
 import orjson
 
 from apimachinery.fields import quote
-from apimachinery.schema.nodes import LinkedPath, render
+from apimachinery.schema.nodes import LinkedPath, format_linked_path
 
 _MAX_DUPLICATES = 100
 #: Half of a surrogate pair is not a character.
-_HALF_PAIRS = re.compile("[\ud800-\udfff]")
+_LONE_SURROGATES = re.compile("[\ud800-\udfff]")
 
 
 class BodySyntaxError(ValueError):
@@ -27,22 +27,22 @@ def parse(data: bytes) -> Any:
         return _parse_slowly(data, str(error))
 
 
-def _parse_slowly(data: bytes, complaint: str) -> Any:
+def _parse_slowly(data: bytes, fast_error: str) -> Any:
     """For texts that the fast parser rejects: repairs bad UTF-8 as Go does, and explains all other errors."""
     text = data.decode("utf-8", "replace")
-    if "depth" in complaint.lower() or "recursion" in complaint.lower():
+    if "depth" in fast_error.lower() or "recursion" in fast_error.lower():
         raise BodySyntaxError("exceeded max depth")
     try:
-        value = json.loads(text, parse_constant=_reject_constant, parse_int=whole_number)
-        written = _HALF_PAIRS.sub("\ufffd", json.dumps(value, ensure_ascii=False))
-        return json.loads(written, parse_int=whole_number)
+        value = json.loads(text, parse_constant=_reject_constant, parse_int=parse_integer)
+        encoded = _LONE_SURROGATES.sub("\ufffd", json.dumps(value, ensure_ascii=False))
+        return json.loads(encoded, parse_int=parse_integer)
     except RecursionError:
         raise BodySyntaxError("exceeded max depth") from None
     except ValueError as error:
         raise BodySyntaxError(str(error)) from None
 
 
-def whole_number(digits: str) -> int | float:
+def parse_integer(digits: str) -> int | float:
     """An integer, or the nearest float if it is too large to be written back."""
     value = int(digits) if len(digits) <= 20 else None
     return value if value is not None and -(1 << 63) <= value < 1 << 64 else float(digits)
@@ -59,7 +59,7 @@ class _WithDuplicates(dict[str, Any]):
     repeated: list[str]
 
 
-def duplicates(data: bytes, value: Any) -> list[str]:
+def find_duplicate_fields(data: bytes, value: Any) -> list[str]:
     """A message for every field that occurs more than once in the text; `value` is the parsed text.
 
     Most bodies need no second, slower parse: if `value` is encoded again, the length (without blanks) and the number of
@@ -67,13 +67,13 @@ def duplicates(data: bytes, value: Any) -> list[str]:
     too deeply to be stored, and is rejected here.
     """
     try:
-        written = orjson.dumps(value)
+        encoded = orjson.dumps(value)
     except (TypeError, ValueError):
         raise BodySyntaxError("exceeded max depth") from None
-    if len(data.strip()) == len(written) or (b"\\u" not in data and data.count(b":") == written.count(b":")):
+    if len(data.strip()) == len(encoded) or (b"\\u" not in data and data.count(b":") == encoded.count(b":")):
         return []
-    again = _with_duplicates(data)
-    return list(dict.fromkeys(_named(again, None)))[:_MAX_DUPLICATES]
+    reparsed = _with_duplicates(data)
+    return list(dict.fromkeys(_duplicate_messages(reparsed, None)))[:_MAX_DUPLICATES]
 
 
 def _with_duplicates(data: bytes) -> Any:
@@ -94,12 +94,12 @@ def _with_duplicates(data: bytes) -> Any:
         return None
 
 
-def _named(value: Any, place: LinkedPath) -> list[str]:
-    found: list[str] = []
+def _duplicate_messages(value: Any, path: LinkedPath) -> list[str]:
+    messages: list[str] = []
     if isinstance(value, _WithDuplicates):
-        found.extend(f"duplicate field {quote(render((place, name)))}" for name in value.repeated)
+        messages.extend(f"duplicate field {quote(format_linked_path((path, name)))}" for name in value.repeated)
     if isinstance(value, dict | list):
         for step, item in value.items() if isinstance(value, dict) else enumerate(value):
             if isinstance(item, dict | list):
-                found.extend(_named(item, (place, step)))
-    return found
+                messages.extend(_duplicate_messages(item, (path, step)))
+    return messages

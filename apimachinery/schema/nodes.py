@@ -17,7 +17,7 @@ from apimachinery.fields import quote
 
 #: A field path as a linked list: (parent path, field name, map key or index); None at the root.
 LinkedPath: TypeAlias = "tuple[LinkedPath, str | int] | None"
-_MAX_FINDINGS = 100
+_MAX_UNKNOWN_FIELDS = 100
 #: Here an empty list of managers is a request to remove all of them. In a template it means nothing.
 _METADATA: LinkedPath = (None, "metadata")
 _MANAGERS: LinkedPath = (_METADATA, "managedFields")
@@ -54,18 +54,18 @@ class DecodeReport(Struct):
     partial: bool = False
 
 
-def steps_to(place: LinkedPath) -> list[str | int]:
+def path_steps(path: LinkedPath) -> list[str | int]:
     steps = []
-    while place is not None:
-        place, step = place
+    while path is not None:
+        path, step = path
         steps.append(step)
     return steps[::-1]
 
 
-def render(place: LinkedPath) -> str:
+def format_linked_path(path: LinkedPath) -> str:
     """Formats a linked path as a field path, such as `spec.containers[0].name`."""
     text = ""
-    for step in steps_to(place):
+    for step in path_steps(path):
         if isinstance(step, int):
             text += f"[{step}]"
         else:
@@ -89,12 +89,12 @@ def json_type_name(value: Any) -> str:
 class SchemaNode:
     """The base class of API field types. A value whose Python type is `exact_type` needs no decoding."""
 
-    exact: type | None = None
+    exact_type: type | None = None
     go_type: str = ""
     #: Upstream's schema for server-side apply accepts any scalar here. For an int-or-string it accepts any value.
     any_scalar = False
 
-    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+    def decode(self, value: Any, path: LinkedPath, findings: DecodeReport) -> Any:
         raise TypeMismatchError(value, self.go_type)
 
     def zero(self) -> Any:
@@ -107,7 +107,7 @@ class SchemaNode:
 
 
 class StringNode(SchemaNode):
-    exact = str
+    exact_type = str
     go_type = "string"
 
     def zero(self) -> Any:
@@ -115,7 +115,7 @@ class StringNode(SchemaNode):
 
 
 class BooleanNode(SchemaNode):
-    exact = bool
+    exact_type = bool
     go_type = "bool"
 
     def zero(self) -> Any:
@@ -129,7 +129,7 @@ class IntegerNode(SchemaNode):
         self.go_type = go_type
         self._limit = _RANGES[go_type]
 
-    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+    def decode(self, value: Any, path: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is int and -self._limit <= value < self._limit:
             return value
         raise TypeMismatchError(value, self.go_type)
@@ -139,10 +139,10 @@ class IntegerNode(SchemaNode):
 
 
 class NumberNode(SchemaNode):
-    exact = float
+    exact_type = float
     go_type = "float64"
 
-    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+    def decode(self, value: Any, path: LinkedPath, findings: DecodeReport) -> Any:
         if isinstance(value, int | float) and not isinstance(value, bool):
             return value
         raise TypeMismatchError(value, self.go_type)
@@ -156,7 +156,7 @@ class AnyNode(SchemaNode):
 
     go_type = "interface {}"
 
-    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+    def decode(self, value: Any, path: LinkedPath, findings: DecodeReport) -> Any:
         return value
 
 
@@ -169,7 +169,7 @@ class BytesNode(SchemaNode):
 
     go_type = "[]uint8"
 
-    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+    def decode(self, value: Any, path: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is list:
             return b64encode(bytes(map(_byte, value))).decode()
         if type(value) is not str:
@@ -197,7 +197,7 @@ class QuantityNode(SchemaNode):
     go_type = "resource.Quantity"
     any_scalar = True
 
-    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+    def decode(self, value: Any, path: LinkedPath, findings: DecodeReport) -> Any:
         if isinstance(value, str):
             value = value.strip()
         elif type(value) not in (int, float):
@@ -212,10 +212,10 @@ class QuantityNode(SchemaNode):
 
 
 class IntOrStringNode(SchemaNode):
-    exact = str
+    exact_type = str
     go_type = "int32"
 
-    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+    def decode(self, value: Any, path: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is int and -(1 << 31) <= value < 1 << 31:
             return value
         raise TypeMismatchError(value, self.go_type)
@@ -233,25 +233,25 @@ class TimeNode(SchemaNode):
         self.micro = micro
         self.go_type = "v1.MicroTime" if micro else "v1.Time"
 
-    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+    def decode(self, value: Any, path: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is not str:
             raise TypeMismatchError(value, "string")
-        if (timestamps.PLAIN_MICRO if self.micro else timestamps.PLAIN).fullmatch(value):
+        if (timestamps.CANONICAL_MICRO if self.micro else timestamps.CANONICAL).fullmatch(value):
             return value
         try:
             moment = timestamps.canonical(value, self.micro)
         except ValueError as error:
             raise DecodeError(str(error)) from None
         # An entry with the zero time is still an entry. An empty one would ask the server to forget all managers.
-        is_managers = moment is None and place is not None and place[0] is not None and place[0][0] == _MANAGERS
+        is_managers = moment is None and path is not None and path[0] is not None and path[0][0] == _MANAGERS
         return "" if is_managers else moment
 
 
 class _Collection(SchemaNode):
-    def __init__(self, element: SchemaNode, part: "Field | None" = None) -> None:
+    def __init__(self, element: SchemaNode, element_field: "Field | None" = None) -> None:
         self.element = element
         #: What patches need to know about the elements besides their type.
-        self.part = part or Field("", element)
+        self.element_field = element_field or Field("", element)
 
     def unset(self) -> None:
         return None
@@ -264,17 +264,17 @@ class ListNode(_Collection):
     def go_type(self) -> str:  # type: ignore[override]
         return f"[]{self.element.go_type}"
 
-    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+    def decode(self, value: Any, path: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is not list:
             raise TypeMismatchError(value, self.go_type)
         element = self.element
-        exact = element.exact
+        exact = element.exact_type
         return [
             item
             if type(item) is exact
             else element.zero()
             if item is None
-            else element.decode(item, (place, index), findings)
+            else element.decode(item, (path, index), findings)
             for index, item in enumerate(value)
         ]
 
@@ -289,17 +289,17 @@ class MapNode(_Collection):
     def go_type(self) -> str:  # type: ignore[override]
         return f"map[string]{self.element.go_type}"
 
-    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+    def decode(self, value: Any, path: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is not dict:
             raise TypeMismatchError(value, self.go_type)
         element = self.element
-        exact = element.exact
+        exact = element.exact_type
         return {
             key: item
             if type(item) is exact
             else element.zero()
             if item is None
-            else element.decode(item, (place, MapKey(key)), findings)
+            else element.decode(item, (path, MapKey(key)), findings)
             for key, item in value.items()
         }
 
@@ -321,9 +321,9 @@ class Field(Struct, frozen=True):
     #: The parts of this field have separate owners, although its type is atomic elsewhere.
     granular: bool = False
     #: The zero value means the same as no value: the server leaves it out, or writes null for an empty list.
-    drops_zero: bool = False
+    omit_empty: bool = False
     #: The server writes the field even if nobody has set it.
-    always: bool = False
+    always_written: bool = False
     #: With `always_written`: the server writes null, not the type's zero value.
     null: bool = False
     #: For custom resources: the value of an absent field.
@@ -341,19 +341,19 @@ class ObjectNode(SchemaNode):
         parts = name.split(".")
         self.go_name = parts[-1]
         self.go_type = ".".join(parts[-2:])
-        self.fill: Callable[[], dict[str, Field]] = dict
+        self.build_fields: Callable[[], dict[str, Field]] = dict
         self.atomic = False
 
     @cached_property
     def fields(self) -> dict[str, Field]:
-        return self.fill()
+        return self.build_fields()
 
     @cached_property
-    def always(self) -> tuple[Field, ...]:
+    def always_written_fields(self) -> tuple[Field, ...]:
         """The fields that the server writes even if nobody has set them."""
-        return tuple(one for one in self.fields.values() if one.always)
+        return tuple(field for field in self.fields.values() if field.always_written)
 
-    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
+    def decode(self, value: Any, path: LinkedPath, findings: DecodeReport) -> Any:
         if type(value) is not dict:
             raise TypeMismatchError(value, self.go_type)
         fields = self.fields
@@ -361,44 +361,46 @@ class ObjectNode(SchemaNode):
         name = ""
         try:
             for name, item in value.items():
-                known = fields.get(name)
-                if known is None:
-                    sentence = f"unknown field {quote(render((place, name)))}"
-                    if len(findings.unknown) < _MAX_FINDINGS and sentence not in findings.unknown:
-                        findings.unknown.append(sentence)
+                field = fields.get(name)
+                if field is None:
+                    message = f"unknown field {quote(format_linked_path((path, name)))}"
+                    if len(findings.unknown) < _MAX_UNKNOWN_FIELDS and message not in findings.unknown:
+                        findings.unknown.append(message)
                 elif item is not None:
-                    node = known.node
-                    value = item if type(item) is node.exact else node.decode(item, (place, known.name), findings)
+                    node = field.node
+                    value = item if type(item) is node.exact_type else node.decode(item, (path, field.name), findings)
                     if (
                         value
-                        or (value is not None and not known.drops_zero)
-                        or (name == "managedFields" and place == _METADATA)
+                        or (value is not None and not field.omit_empty)
+                        or (name == "managedFields" and path == _METADATA)
                     ):
                         out[name] = value
-                    elif known.always or type(value) is list or type(value) is dict:
-                        findings.emptied.append(((place, name), value))
-        except TypeMismatchError as wrong:
-            raise DecodeError(self.complaint(wrong, place, fields[name].name)) from wrong
-        if self.always and not findings.partial:
-            self.complete(out)
+                    elif field.always_written or type(value) is list or type(value) is dict:
+                        findings.emptied.append(((path, name), value))
+        except TypeMismatchError as mismatch:
+            raise DecodeError(self.mismatch_message(mismatch, path, fields[name].name)) from mismatch
+        if self.always_written_fields and not findings.partial:
+            self.fill_zero_values(out)
         return out
 
-    def complete(self, obj: dict[str, Any]) -> None:
+    def fill_zero_values(self, obj: dict[str, Any]) -> None:
         """Adds the zero values of absent fields that the server always writes."""
-        for known in self.always:
-            if known.name not in obj:
-                obj[known.name] = None if known.null else known.node.unset()
+        for field in self.always_written_fields:
+            if field.name not in obj:
+                obj[field.name] = None if field.null else field.node.unset()
 
-    def complaint(self, wrong: TypeMismatchError, place: LinkedPath, name: str) -> str:
-        path = ".".join(one for one in steps_to((place, name)) if isinstance(one, str) and not isinstance(one, MapKey))
-        word = json_type_name(wrong.value)
-        if word == "number" and wrong.go_type in ("int32", "int64", "uint8"):
-            word = f"number {wrong.value}"
-        return f"json: cannot unmarshal {word} into Go struct field {self.go_name}.{path} of type {wrong.go_type}"
+    def mismatch_message(self, mismatch: TypeMismatchError, parent: LinkedPath, name: str) -> str:
+        path = ".".join(
+            step for step in path_steps((parent, name)) if isinstance(step, str) and not isinstance(step, MapKey)
+        )
+        actual = json_type_name(mismatch.value)
+        if actual == "number" and mismatch.go_type in ("int32", "int64", "uint8"):
+            actual = f"number {mismatch.value}"
+        return f"json: cannot unmarshal {actual} into Go struct field {self.go_name}.{path} of type {mismatch.go_type}"
 
     def zero(self) -> Any:
         obj: dict[str, Any] = {}
-        self.complete(obj)
+        self.fill_zero_values(obj)
         return obj
 
 
@@ -409,20 +411,20 @@ class UnionNode(SchemaNode):
     error if `type_error` is set; otherwise it counts as absent.
     """
 
-    def __init__(self, go_type: str, *options: SchemaNode, refusal: str = "") -> None:
+    def __init__(self, go_type: str, *options: SchemaNode, type_error: str = "") -> None:
         self.go_type = go_type
         self.options = options
-        self.refusal = refusal
+        self.type_error = type_error
 
-    def decode(self, value: Any, place: LinkedPath, findings: DecodeReport) -> Any:
-        apart = DecodeReport(partial=findings.partial)
+    def decode(self, value: Any, path: LinkedPath, findings: DecodeReport) -> Any:
+        scratch_report = DecodeReport(partial=findings.partial)
         for option in self.options:
-            if type(value) is option.exact:
+            if type(value) is option.exact_type:
                 return value
             if isinstance(option, ListNode) and type(value) is list:
-                return option.decode(value, place, apart) or None
+                return option.decode(value, path, scratch_report) or None
             if isinstance(option, ObjectNode) and type(value) is dict:
-                return option.decode(value, place, apart)
-        if self.refusal:
-            raise DecodeError(self.refusal)
+                return option.decode(value, path, scratch_report)
+        if self.type_error:
+            raise DecodeError(self.type_error)
         return None

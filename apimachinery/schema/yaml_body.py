@@ -10,8 +10,8 @@ from typing import Any
 
 import yaml
 
-from apimachinery.content_cache import content
-from apimachinery.schema.json_body import BodySyntaxError, whole_number
+from apimachinery.content_cache import content_key
+from apimachinery.schema.json_body import BodySyntaxError, parse_integer
 
 _Base: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _BaseDumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
@@ -35,32 +35,32 @@ class Dumper(_BaseDumper):  # type: ignore[misc]
     """Quotes the texts that PyYAML or upstream would read as something else, such as `n` and `089`."""
 
 
-def _add(tag: str, pattern: str, first: str) -> None:
-    for one in (_Loader, Dumper):
-        one.add_implicit_resolver(f"tag:yaml.org,2002:{tag}", re.compile(pattern), list(first))
+def _add_resolver(tag: str, pattern: str, first: str) -> None:
+    for cls in (_Loader, Dumper):
+        cls.add_implicit_resolver(f"tag:yaml.org,2002:{tag}", re.compile(pattern), list(first))
 
 
 _BOOLEANS = "y|Y|yes|Yes|YES|on|On|ON|true|True|TRUE|n|N|no|No|NO|off|Off|OFF|false|False|FALSE"
-_add("bool", f"^(?:{_BOOLEANS})$", "yYnNtTfFoO")
-_add("int", f"^(?:{_INTEGER.pattern})$", "-+0123456789")
-_add("float", f"^(?:{_FLOAT.pattern})$", "-+0123456789.")
-_add("null", r"^(?:~|null|Null|NULL|)$", "~nN\0")
+_add_resolver("bool", f"^(?:{_BOOLEANS})$", "yYnNtTfFoO")
+_add_resolver("int", f"^(?:{_INTEGER.pattern})$", "-+0123456789")
+_add_resolver("float", f"^(?:{_FLOAT.pattern})$", "-+0123456789.")
+_add_resolver("null", r"^(?:~|null|Null|NULL|)$", "~nN\0")
 _Loader.yaml_implicit_resolvers.setdefault("", []).append(("tag:yaml.org,2002:null", re.compile(r"^$")))
-_add("merge", r"^(?:<<)$", "<")
+_add_resolver("merge", r"^(?:<<)$", "<")
 
 
-def _integer(loader: Any, node: yaml.ScalarNode) -> int | float:
+def _construct_int(loader: Any, node: yaml.ScalarNode) -> int | float:
     text = node.value.replace("_", "")
     sign = -1 if text.startswith("-") else 1
     digits = text.lstrip("+-")
     if digits.isdigit() and (digits[0] != "0" or digits == "0"):
-        return whole_number(text)
+        return parse_integer(text)
     base = 8 if digits[:2].isdigit() else 0
     value = sign * int(digits, base) if len(digits) < 70 else 1 << 64
     return value if -(1 << 63) <= value < 1 << 64 else float(value)
 
 
-def _float(loader: Any, node: yaml.ScalarNode) -> int | float | str:
+def _construct_float(loader: Any, node: yaml.ScalarNode) -> int | float | str:
     number = float(node.value)
     if math.isinf(number):  # such as a commit, 12e5678
         return str(node.value)
@@ -68,8 +68,8 @@ def _float(loader: Any, node: yaml.ScalarNode) -> int | float | str:
 
 
 _Loader.add_constructor("tag:yaml.org,2002:bool", lambda loader, node: node.value.lower() in ("y", "yes", "on", "true"))
-_Loader.add_constructor("tag:yaml.org,2002:int", _integer)
-_Loader.add_constructor("tag:yaml.org,2002:float", _float)
+_Loader.add_constructor("tag:yaml.org,2002:int", _construct_int)
+_Loader.add_constructor("tag:yaml.org,2002:float", _construct_float)
 _Loader.add_constructor("tag:yaml.org,2002:merge", lambda loader, node: node.value)  # `<<` that is no key
 # JSON has no dates, sets and pairs: their tags are ignored.
 for _tag, _as in {"timestamp": "str", "set": "map", "omap": "seq", "pairs": "seq"}.items():
@@ -91,18 +91,18 @@ def parse(data: bytes) -> tuple[Any, list[str]]:
         _check_depth(text)
         loader = _Loader(text)
     except yaml.YAMLError as error:
-        raise BodySyntaxError(_explain(error)) from None
+        raise BodySyntaxError(_format_error(error)) from None
     try:
         node = loader.get_node() if loader.check_node() else None
         if node is None:
             return None, []
         _check_size(node)
-        repeated = _repeated_keys(node)
-        if not content(value := _plain(loader.construct_document(node))):
+        repeated = _duplicate_keys(node)
+        if not content_key(value := _to_json_value(loader.construct_document(node))):
             raise ValueError("exceeded max depth")  # it could not be stored
         return value, repeated
     except yaml.YAMLError as error:
-        raise BodySyntaxError(_explain(error)) from None
+        raise BodySyntaxError(_format_error(error)) from None
     except (RecursionError, ValueError) as error:
         raise BodySyntaxError(f"error converting YAML to JSON: yaml: {error}") from None
     finally:
@@ -114,7 +114,7 @@ def _check_depth(text: str) -> None:
 
     Two counts show that most texts cannot be nested deeply; of others, the events are read.
     """
-    columns = max((len(found) for found in _INDENTATION.findall(text)), default=0)
+    columns = max((len(indent) for indent in _INDENTATION.findall(text)), default=0)
     if text.count("[") + text.count("{") + 2 * columns < _MAX_DEPTH:
         return
     loader = _Loader(text)
@@ -134,7 +134,7 @@ def _check_depth(text: str) -> None:
         loader.dispose()
 
 
-def _explain(error: yaml.YAMLError) -> str:
+def _format_error(error: yaml.YAMLError) -> str:
     mark = getattr(error, "problem_mark", None)
     problem = getattr(error, "problem", None) or str(error).split("\n", 1)[0]
     line = f"line {mark.line + 1}: " if mark is not None else ""
@@ -147,9 +147,9 @@ def _check_size(root: yaml.Node) -> None:
     open_nodes: set[int] = set()
 
     def size(node: yaml.Node, depth: int) -> int:
-        known = sizes.get(id(node))
-        if known is not None:
-            return known
+        cached = sizes.get(id(node))
+        if cached is not None:
+            return cached
         if isinstance(node, yaml.ScalarNode):
             return 1
         if id(node) in open_nodes or depth > _MAX_DEPTH:
@@ -158,7 +158,7 @@ def _check_size(root: yaml.Node) -> None:
         total = 1
         for child in node.value:
             pair = child if isinstance(child, tuple) else (child,)
-            total += sum(size(one, depth + 1) for one in pair)
+            total += sum(size(part, depth + 1) for part in pair)
             if total > _ALIAS_BUDGET:
                 raise BodySyntaxError("error converting YAML to JSON: yaml: document contains excessive aliasing")
         open_nodes.discard(id(node))
@@ -168,8 +168,8 @@ def _check_size(root: yaml.Node) -> None:
     size(root, 0)
 
 
-def _repeated_keys(root: yaml.Node) -> list[str]:
-    found: list[str] = []
+def _duplicate_keys(root: yaml.Node) -> list[str]:
+    messages: list[str] = []
     visited: set[int] = set()
 
     def visit(node: yaml.Node) -> None:
@@ -182,7 +182,7 @@ def _repeated_keys(root: yaml.Node) -> list[str]:
                 if isinstance(key, yaml.ScalarNode):
                     if key.value in names:
                         line = key.start_mark.line + 1
-                        found.append(f'line {line}: key "{key.value}" already set in map')
+                        messages.append(f'line {line}: key "{key.value}" already set in map')
                     names.add(key.value)
                 visit(value)
         else:
@@ -190,19 +190,19 @@ def _repeated_keys(root: yaml.Node) -> list[str]:
                 visit(value)
 
     visit(root)
-    return found
+    return messages
 
 
-def _plain(value: Any) -> Any:
+def _to_json_value(value: Any) -> Any:
     """The value with texts as keys, as JSON demands, and without shared parts."""
     if isinstance(value, dict):
-        return {_key(key): _plain(item) for key, item in value.items()}
+        return {_to_json_key(key): _to_json_value(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [_plain(item) for item in value]
+        return [_to_json_value(item) for item in value]
     return value
 
 
-def _key(key: Any) -> str:
+def _to_json_key(key: Any) -> str:
     if isinstance(key, str):
         return key
     if isinstance(key, bool):

@@ -15,51 +15,55 @@ from apiserver.admission.rbac_escalation import only_gc_fields_changed
 from apiserver.authz.rbac import MASTERS
 from apiserver.interfaces import AdmissionRequest, Attributes, Operation
 from component_base.pki import organizations
-from kinds.parts.fields import same
+from kinds.parts.fields import semantic_equal
 
 GROUP = "certificates.k8s.io"
-REQUESTS = frozenset({(GROUP, "certificatesigningrequests")})
+CSR_RESOURCES = frozenset({(GROUP, "certificatesigningrequests")})
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 
 
-class _OfSigners(Plugin):
+class _SignerPlugin(Plugin):
     operations = frozenset({Operation.UPDATE})
 
-    async def _may(self, request: AdmissionRequest, verb: str, signer: str) -> bool:
+    async def _is_authorized_for_signer(self, request: AdmissionRequest, verb: str, signer: str) -> bool:
         for name in (signer, f"{signer.partition('/')[0]}/*"):
-            if await self._allowed(Attributes(request.user, verb, "", GROUP, "*", "signers", name=name)):
+            if await self._is_authorized(Attributes(request.user, verb, "", GROUP, "*", "signers", name=name)):
                 return True
         return False
 
-    async def _check(self, request: AdmissionRequest, verb: str, signer: str) -> None:
-        if not await self._may(request, verb, signer):
-            what = "attest for" if verb == "attest" else f"{verb} requests with"
-            raise admission_denied(request, f"user not permitted to {what} signerName {quote(signer)}")
+    async def _require_signer_permission(self, request: AdmissionRequest, verb: str, signer: str) -> None:
+        if not await self._is_authorized_for_signer(request, verb, signer):
+            action = "attest for" if verb == "attest" else f"{verb} requests with"
+            raise admission_denied(request, f"user not permitted to {action} signerName {quote(signer)}")
 
 
-class CertificateApproval(_OfSigners):
+class CertificateApproval(_SignerPlugin):
     """Requires the `approve` permission on a CSR's signer to update its approval subresource."""
 
     subresources = frozenset({"approval"})
-    handles = REQUESTS
+    handles = CSR_RESOURCES
 
     async def validate(self, request: AdmissionRequest) -> None:
-        await self._check(request, "approve", ((request.old or {}).get("spec") or {}).get("signerName") or "")
+        await self._require_signer_permission(
+            request, "approve", ((request.old or {}).get("spec") or {}).get("signerName") or ""
+        )
 
 
-class CertificateSigning(_OfSigners):
+class CertificateSigning(_SignerPlugin):
     """Requires the `sign` permission on a CSR's signer to change its certificate or conditions."""
 
     subresources = frozenset({"status"})
-    handles = REQUESTS
+    handles = CSR_RESOURCES
 
     async def validate(self, request: AdmissionRequest) -> None:
         before, after = ((obj or {}).get("status") or {} for obj in (request.old, request.obj))
         if any((before.get(key) or None) != (after.get(key) or None) for key in ("certificate", "conditions")):
-            await self._check(request, "sign", ((request.old or {}).get("spec") or {}).get("signerName") or "")
+            await self._require_signer_permission(
+                request, "sign", ((request.old or {}).get("spec") or {}).get("signerName") or ""
+            )
 
 
-class ClusterTrustBundleAttest(_OfSigners):
+class ClusterTrustBundleAttest(_SignerPlugin):
     """Requires the `attest` permission on a signer to publish a ClusterTrustBundle for it."""
 
     handles = frozenset({(GROUP, "clustertrustbundles")})
@@ -68,10 +72,10 @@ class ClusterTrustBundleAttest(_OfSigners):
     async def validate(self, request: AdmissionRequest) -> None:
         signer = request.new["spec"].get("signerName")
         if signer and (request.old is None or not only_gc_fields_changed(request.new, request.old)):
-            await self._check(request, "attest", signer)
+            await self._require_signer_permission(request, "attest", signer)
 
 
-class PodCertificateSigning(_OfSigners):
+class PodCertificateSigning(_SignerPlugin):
     """Validates a signer's status update of a PodCertificateRequest. Always enabled."""
 
     handles = frozenset({(GROUP, "podcertificaterequests")})
@@ -80,25 +84,26 @@ class PodCertificateSigning(_OfSigners):
     async def validate(self, request: AdmissionRequest) -> None:
         """Checks `notBefore` and the `sign` permission. Raises StatusError 422 naming the field, as upstream does."""
         assert request.old is not None
-        status, signer = request.new.get("status") or {}, request.old["spec"]["signerName"]
-        if same(status, request.old.get("status") or {}):
+        status = request.new.get("status") or {}
+        signer = request.old["spec"]["signerName"]
+        if semantic_equal(status, request.old.get("status") or {}):
             return
-        begin = status.get("notBefore")
-        wrong = None
-        if begin and abs(timestamps.parse(begin) - self._clock.now()) > 300:
+        not_before = status.get("notBefore")
+        field_error = None
+        if not_before and abs(timestamps.parse(not_before) - self._clock.now()) > 300:
             detail = "must be set to within 5 minutes of kube-apiserver's current time"
-            wrong = invalid(STATUS.child("notBefore"), begin, detail)
-        elif not await self._may(request, "sign", signer):
+            field_error = invalid(STATUS.child("notBefore"), not_before, detail)
+        elif not await self._is_authorized_for_signer(request, "sign", signer):
             detail = f'User {quote(request.user.name)} is not permitted to "sign" for signer {quote(signer)}'
-            wrong = forbidden(SPEC.child("signerName"), detail)
-        if wrong is not None:
-            raise errors.invalid(GROUP, "PodCertificateRequest", request.name, [wrong])
+            field_error = forbidden(SPEC.child("signerName"), detail)
+        if field_error is not None:
+            raise errors.invalid(GROUP, "PodCertificateRequest", request.name, [field_error])
 
 
 class CertificateSubjectRestriction(Plugin):
     """Denies CSRs for client certificates in the group system:masters."""
 
-    handles = REQUESTS
+    handles = CSR_RESOURCES
     operations = frozenset({Operation.CREATE})
 
     async def validate(self, request: AdmissionRequest) -> None:

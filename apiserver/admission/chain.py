@@ -22,14 +22,14 @@ from apiserver.webhooks.client import WebhookClient
 from component_base.clock import Clock
 from component_base.distribution import Distribution
 from component_base.flags import Values
-from component_base.free_memory import empty_at_rest
-from component_base.metrics_text import Family, labelled, publish
+from component_base.free_memory import clear_when_idle
+from component_base.metrics_text import MetricFamily, format_labels, register_collector
 from component_base.rng import Rng
 from kinds.resources import require
 
 CORE = ""
 PODS = frozenset({(CORE, "pods")})
-WITH_DELETIONS = frozenset({Operation.CREATE, Operation.UPDATE, Operation.DELETE})
+WRITE_OPERATIONS = frozenset({Operation.CREATE, Operation.UPDATE, Operation.DELETE})
 #: Size limit of the cache that maps resource and operation to the plugins to call.
 MAX_CACHED_SELECTIONS = 1000
 
@@ -61,9 +61,9 @@ class Plugin:
     handles: ClassVar[frozenset[tuple[str, str]] | None] = None
     operations: ClassVar[frozenset[Operation]] = frozenset({Operation.CREATE, Operation.UPDATE})
     subresources: ClassVar[frozenset[str] | None] = frozenset({""})
-    told_by: ClassVar[tuple[str, str] | None] = None
+    configured_by: ClassVar[tuple[str, str] | None] = None
     #: Whether the plugin is enabled by default.
-    is_default: ClassVar[bool] = True
+    enabled_by_default: ClassVar[bool] = True
     #: True until the plugin has received its required section of `--admission-control-config-file`.
     lacks_configuration = False
     #: Event handlers for objects loaded from static manifests, keyed by resource plural.
@@ -72,11 +72,11 @@ class Plugin:
     def __init_subclass__(cls) -> None:
         cls.name = vars(cls).get("name", cls.__name__)
 
-    def __init__(self, parts: PluginDependencies) -> None:
-        self._objects = parts.objects
-        self._authorizer = parts.authorizer
-        self._clock = parts.clock
-        self._catalog = parts.catalog
+    def __init__(self, dependencies: PluginDependencies) -> None:
+        self._objects = dependencies.objects
+        self._authorizer = dependencies.authorizer
+        self._clock = dependencies.clock
+        self._catalog = dependencies.catalog
 
     def configure(self, data: bytes) -> None:
         """Loads the plugin's section of `--admission-control-config-file`. Raises ValueError or StatusError."""
@@ -87,10 +87,10 @@ class Plugin:
     async def validate(self, request: AdmissionRequest) -> None:
         """Validates the request without changing it. Raises StatusError to deny it."""
 
-    async def _allowed(self, question: Attributes) -> bool:
+    async def _is_authorized(self, attributes: Attributes) -> bool:
         """Returns whether the authorizer grants an additional permission that the request needs."""
-        verdict, _ = await authorize_or_deny(self._authorizer, question)
-        return verdict is AccessDecision.ALLOW
+        decision, _ = await authorize_or_deny(self._authorizer, attributes)
+        return decision is AccessDecision.ALLOW
 
 
 Step = Callable[[AdmissionRequest], Awaitable[None]]
@@ -113,133 +113,142 @@ class Chain(Admission):
     def __init__(self, plugins: Iterable[Plugin], clock: Clock, always: Iterable[Plugin] = ()) -> None:
         """The plugins in `always` run first and cannot be disabled."""
         self.plugins = tuple(plugins)
-        self._all = (*always, *self.plugins)
+        self._all_plugins = (*always, *self.plugins)
         self._monotonic = clock.monotonic
-        self._selected: dict[tuple[str, str, Operation, str], tuple[_Phase, _Phase]] = {}
-        self._idle: set[Plugin] = set()
+        self._phase_cache: dict[tuple[str, str, Operation, str], tuple[_Phase, _Phase]] = {}
+        self._unconfigured: set[Plugin] = set()
         #: Background tasks that reload the plugins' static manifests.
         self.background: Sequence[Callable[[], Coroutine[None, None, None]]] = ()
-        empty_at_rest(self._forget)
+        clear_when_idle(self._clear_cache)
 
-    def _forget(self) -> None:
-        self._selected.clear()
+    def _clear_cache(self) -> None:
+        self._phase_cache.clear()
 
-    def follow(self, objects: Objects, awake: Collection[str] = ()) -> None:
+    def watch_plugin_configs(self, objects: Objects, always_active: Collection[str] = ()) -> None:
         """Watches the resources that configure plugins, so that unconfigured plugins are skipped.
 
         Plugins named in `always_active` are never skipped.
         """
         for plugin in self.plugins:
-            if plugin.told_by is not None and plugin.name not in awake:
-                group, plural = plugin.told_by
-                self._idle.add(plugin)
-                objects.on_change(require(f"{group}/v1".strip("/"), plural), self._counter(plugin))
-        self._selected.clear()
+            if plugin.configured_by is not None and plugin.name not in always_active:
+                group, plural = plugin.configured_by
+                self._unconfigured.add(plugin)
+                objects.on_change(require(f"{group}/v1".strip("/"), plural), self._make_config_handler(plugin))
+        self._phase_cache.clear()
 
-    def _counter(self, plugin: Plugin) -> Callable[[Obj | None, Obj | None], None]:
+    def _make_config_handler(self, plugin: Plugin) -> Callable[[Obj | None, Obj | None], None]:
         count = 0
 
-        def changed(old: Obj | None, new: Obj | None) -> None:
+        def on_change(old: Obj | None, new: Obj | None) -> None:
             nonlocal count
             count += (new is not None) - (old is not None)
-            if (count == 0) is not (plugin in self._idle):
-                self._idle ^= {plugin}
-                self._selected.clear()
+            if (count == 0) is not (plugin in self._unconfigured):
+                self._unconfigured ^= {plugin}
+                self._phase_cache.clear()
 
-        return changed
+        return on_change
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        half, _ = self._for(request)
-        await self._run(half, request)
+        phase, _ = self._select_phases(request)
+        await self._run(phase, request)
         if request.changed:
-            request.again = True
-            await self._run(half, request)
-            request.again = False
+            request.is_reinvocation = True
+            await self._run(phase, request)
+            request.is_reinvocation = False
 
     def validate(self, request: AdmissionRequest) -> Coroutine[None, None, None]:
-        return self._run(self._for(request)[1], request)
+        return self._run(self._select_phases(request)[1], request)
 
-    async def _run(self, half: _Phase, request: AdmissionRequest) -> None:
+    async def _run(self, phase: _Phase, request: AdmissionRequest) -> None:
         monotonic = self._monotonic
-        began = at = monotonic()
-        timing = half.timing
+        start = step_start = monotonic()
+        timing = phase.timing
         try:
-            for step, timing in half.steps:
+            for step, timing in phase.steps:
                 await step(request)
                 now = monotonic()
-                timing.passed.observe(now - at)
-                at = now
+                timing.admitted.observe(now - step_start)
+                step_start = now
         except StatusError:
             now = monotonic()
-            timing.refused.observe(now - at)
-            half.timing.refused.observe(now - began)
+            timing.rejected.observe(now - step_start)
+            phase.timing.rejected.observe(now - start)
             raise
-        half.timing.passed.observe(at - began)
+        phase.timing.admitted.observe(step_start - start)
 
-    def _for(self, request: AdmissionRequest) -> tuple[_Phase, _Phase]:
+    def _select_phases(self, request: AdmissionRequest) -> tuple[_Phase, _Phase]:
         key = (request.info.group, request.info.plural, request.operation, request.subresource)
-        found = self._selected.get(key)
-        if found is None:
-            if len(self._selected) >= MAX_CACHED_SELECTIONS:  # most of them belong to custom resources that are gone
-                self._selected.clear()
-            concerned = [
+        phases = self._phase_cache.get(key)
+        if phases is None:
+            if len(self._phase_cache) >= MAX_CACHED_SELECTIONS:  # most of them belong to custom resources that are gone
+                self._phase_cache.clear()
+            applicable = [
                 plugin
-                for plugin in self._all
-                if plugin not in self._idle
+                for plugin in self._all_plugins
+                if plugin not in self._unconfigured
                 and key[2] in plugin.operations
                 and (plugin.handles is None or key[:2] in plugin.handles)
                 and (plugin.subresources is None or key[3] in plugin.subresources)
             ]
-            mutating = [(one.mutate, one.name) for one in concerned if type(one).mutate is not Plugin.mutate]
-            validating = [(one.validate, one.name) for one in concerned if type(one).validate is not Plugin.validate]
-            found = self._selected[key] = (_phase(ADMIT, key[2], mutating), _phase(VALIDATE, key[2], validating))
-        return found
+            mutating = [
+                (plugin.mutate, plugin.name) for plugin in applicable if type(plugin).mutate is not Plugin.mutate
+            ]
+            validating = [
+                (plugin.validate, plugin.name) for plugin in applicable if type(plugin).validate is not Plugin.validate
+            ]
+            phases = self._phase_cache[key] = (
+                _build_phase(ADMIT, key[2], mutating),
+                _build_phase(VALIDATE, key[2], validating),
+            )
+        return phases
 
 
-def _phase(step: str, operation: Operation, plugins: Iterable[tuple[Step, str]]) -> _Phase:
-    steps = tuple((plugin, timing(name, step, operation.value)) for plugin, name in plugins)
-    return _Phase(steps, timing("", step, operation.value))
+def _build_phase(step: str, operation: Operation, plugins: Iterable[tuple[Step, str]]) -> _Phase:
+    steps = tuple((plugin, get_latency_metric(name, step, operation.value)) for plugin, name in plugins)
+    return _Phase(steps, get_latency_metric("", step, operation.value))
 
 
-def admission_denied(request: AdmissionRequest, why: object) -> StatusError:
+def admission_denied(request: AdmissionRequest, reason: object) -> StatusError:
     """Returns a 403 error naming the request's object. A `reason` that is already a 403 is returned as is."""
-    if isinstance(why, StatusError):
-        if why.code == 403:
-            return why
-        why = why.message
+    if isinstance(reason, StatusError):
+        if reason.code == 403:
+            return reason
+        reason = reason.message
     metadata = (request.obj or {}).get("metadata") or {}
     name = request.name or metadata.get("name") or metadata.get("generateName") or "Unknown"
-    return errors.forbidden(request.info.plural, request.info.group, str(name), why)
+    return errors.forbidden(request.info.plural, request.info.group, str(name), reason)
 
 
-SECONDS = (0.005, 0.025, 0.1, 0.5, 1.0, 2.5)
+LATENCY_BUCKETS = (0.005, 0.025, 0.1, 0.5, 1.0, 2.5)
 ADMIT, VALIDATE = "admit", "validate"
 
 
 class AdmissionLatency(Struct, frozen=True):
     """Latency histograms of one plugin, or of a whole admission phase, for one operation."""
 
-    passed: Distribution
-    refused: Distribution
+    admitted: Distribution
+    rejected: Distribution
 
 
 #: Keyed by (plugin name, phase, operation). An empty name stands for the whole phase.
 _timings: dict[tuple[str, str, str], AdmissionLatency] = {}
 
 
-def timing(name: str, step: str, operation: str) -> AdmissionLatency:
-    return _timings.setdefault((name, step, operation), AdmissionLatency(Distribution(SECONDS), Distribution(SECONDS)))
+def get_latency_metric(name: str, step: str, operation: str) -> AdmissionLatency:
+    return _timings.setdefault(
+        (name, step, operation), AdmissionLatency(Distribution(LATENCY_BUCKETS), Distribution(LATENCY_BUCKETS))
+    )
 
 
-@publish
-def families() -> Iterator[Family]:
-    steps = Family("apiserver_admission_step_admission_duration_seconds", "histogram", "Admission phase latency")
-    plugins = Family("apiserver_admission_controller_admission_duration_seconds", "histogram", "Plugin latency")
-    for (name, *about), one in list(_timings.items()):
-        for rejected, distribution in (("false", one.passed), ("true", one.refused)):
+@register_collector
+def collect_metrics() -> Iterator[MetricFamily]:
+    steps = MetricFamily("apiserver_admission_step_admission_duration_seconds", "histogram", "Admission phase latency")
+    plugins = MetricFamily("apiserver_admission_controller_admission_duration_seconds", "histogram", "Plugin latency")
+    for (name, *label_values), latency in list(_timings.items()):
+        for rejected, distribution in (("false", latency.admitted), ("true", latency.rejected)):
             if not any(distribution.counts):
                 continue
-            labels = labelled(("type", "operation", "rejected"), (*about, rejected))
+            labels = format_labels(("type", "operation", "rejected"), (*label_values, rejected))
             if name:
                 plugins.add_distribution(f'name="{name}",{labels}', distribution)
             else:

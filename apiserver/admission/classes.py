@@ -7,10 +7,10 @@ from apimachinery import Obj, errors
 from apimachinery.fields import quote
 from apimachinery.resources import ResourceInfo
 from apiserver.admission.chain import CORE, PODS, Plugin, admission_denied
-from apiserver.admission.tolerations import merge, tolerations_of
+from apiserver.admission.tolerations import merge_tolerations, tolerations_of
 from apiserver.interfaces import AdmissionRequest, Operation
-from kinds.core.persistent_volume import CLASS_ANNOTATION, class_of
-from kinds.podspec.resources import amounts
+from kinds.core.persistent_volume import CLASS_ANNOTATION, storage_class_of
+from kinds.podspec.resources import parse_resource_list
 from kinds.resources import require
 from kinds.storage.classes import DEFAULT_CLASS_ANNOTATIONS, newest_default
 
@@ -30,22 +30,27 @@ class _DefaultClass(Plugin):
     field: ClassVar[str]
     annotation: ClassVar[str]
     classes: ClassVar[ResourceInfo]
-    marks: ClassVar[tuple[str, ...]]
+    default_annotations: ClassVar[tuple[str, ...]]
 
     async def mutate(self, request: AdmissionRequest) -> None:
         spec = request.new.setdefault("spec", {})
         annotations = request.new["metadata"].get("annotations") or {}
         if self.annotation in annotations or spec.get(self.field) is not None:
             return
-        if chosen := newest_default(self._objects.list(self.classes), *self.marks):
-            spec[self.field] = chosen
+        if default_class := newest_default(self._objects.list(self.classes), *self.default_annotations):
+            spec[self.field] = default_class
 
 
 class DefaultStorageClass(_DefaultClass):
     """Assigns the default StorageClass to a new PVC that names none."""
 
     handles = frozenset({(CORE, "persistentvolumeclaims")})
-    field, annotation, classes, marks = "storageClassName", CLASS_ANNOTATION, STORAGE_CLASSES, DEFAULT_CLASS_ANNOTATIONS
+    field, annotation, classes, default_annotations = (
+        "storageClassName",
+        CLASS_ANNOTATION,
+        STORAGE_CLASSES,
+        DEFAULT_CLASS_ANNOTATIONS,
+    )
 
 
 class DefaultIngressClass(_DefaultClass):
@@ -53,7 +58,10 @@ class DefaultIngressClass(_DefaultClass):
 
     handles = frozenset({("networking.k8s.io", "ingresses")})
     field, annotation = "ingressClassName", "kubernetes.io/ingress.class"
-    classes, marks = require("networking.k8s.io/v1", "ingressclasses"), ("ingressclass.kubernetes.io/is-default-class",)
+    classes, default_annotations = (
+        require("networking.k8s.io/v1", "ingressclasses"),
+        ("ingressclass.kubernetes.io/is-default-class",),
+    )
 
 
 class StorageObjectInUseProtection(Plugin):
@@ -64,10 +72,10 @@ class StorageObjectInUseProtection(Plugin):
 
     async def mutate(self, request: AdmissionRequest) -> None:
         metadata = request.new["metadata"]
-        wanted = FINALIZERS[request.info.group, request.info.plural]
-        present = metadata.get("finalizers") or []
-        if wanted not in present:
-            metadata["finalizers"] = [*present, wanted]
+        finalizer = FINALIZERS[request.info.group, request.info.plural]
+        finalizers = metadata.get("finalizers") or []
+        if finalizer not in finalizers:
+            metadata["finalizers"] = [*finalizers, finalizer]
 
 
 class PersistentVolumeClaimResize(Plugin):
@@ -79,14 +87,16 @@ class PersistentVolumeClaimResize(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         assert request.old is not None
         claims = (((claim.get("spec") or {}).get("resources") or {}) for claim in (request.new, request.old))
-        new, old = (amounts(resources.get("requests")).get("storage") for resources in claims)
+        new, old = (parse_resource_list(resources.get("requests")).get("storage") for resources in claims)
         if new is None or (old is not None and not new > old):
             return
         if (request.old.get("status") or {}).get("phase") != "Bound":
             raise admission_denied(request, "Only bound persistent volume claims can be expanded")
-        name = class_of(request.new)
-        stored = self._objects.get(STORAGE_CLASSES, "", name) if name and name == class_of(request.old) else None
-        if stored is None or not stored.get("allowVolumeExpansion"):
+        name = storage_class_of(request.new)
+        storage_class = (
+            self._objects.get(STORAGE_CLASSES, "", name) if name and name == storage_class_of(request.old) else None
+        )
+        if storage_class is None or not storage_class.get("allowVolumeExpansion"):
             raise admission_denied(
                 request,
                 "only dynamically provisioned pvc can be resized and "
@@ -95,7 +105,7 @@ class PersistentVolumeClaimResize(Plugin):
 
 
 #: Used by the control plane's own pods.
-SYSTEM = ("system-node-critical", "system-cluster-critical")
+SYSTEM_PRIORITY_CLASSES = ("system-node-critical", "system-cluster-critical")
 PRIORITY_CLASSES = require("scheduling.k8s.io/v1", "priorityclasses")
 
 
@@ -113,23 +123,24 @@ class Priority(Plugin):
             return
         spec = request.obj.setdefault("spec", {})
         if request.operation is Operation.UPDATE:
-            before = (request.old or {}).get("spec") or {}
+            old_spec = (request.old or {}).get("spec") or {}
             for key in ("priority", "preemptionPolicy"):
-                if spec.get(key) is None and before.get(key) is not None:
-                    spec[key] = before[key]
+                if spec.get(key) is None and old_spec.get(key) is not None:
+                    spec[key] = old_spec[key]
             return
         name, value, policy = await self._resolve(request, spec.get("priorityClassName") or "")
-        given, given_policy = spec.get("priority"), spec.get("preemptionPolicy")
-        if given is not None and given != value:
+        pod_priority = spec.get("priority")
+        pod_policy = spec.get("preemptionPolicy")
+        if pod_priority is not None and pod_priority != value:
             raise admission_denied(
                 request,
-                f"the integer value of priority ({given}) must not be provided in pod spec; "
+                f"the integer value of priority ({pod_priority}) must not be provided in pod spec; "
                 f"priority admission controller computed {value} from the given PriorityClass name",
             )
-        if policy and given_policy is not None and given_policy != policy:
+        if policy and pod_policy is not None and pod_policy != policy:
             raise admission_denied(
                 request,
-                f"the string value of PreemptionPolicy ({given_policy}) must not be provided in pod spec; "
+                f"the string value of PreemptionPolicy ({pod_policy}) must not be provided in pod spec; "
                 f"priority admission controller computed {policy} from the given PriorityClass name",
             )
         if name:
@@ -140,29 +151,36 @@ class Priority(Plugin):
 
     async def validate(self, request: AdmissionRequest) -> None:
         if request.operation is Operation.DELETE:
-            if request.info.plural == "priorityclasses" and (request.old or {})["metadata"]["name"] in SYSTEM:
+            if (
+                request.info.plural == "priorityclasses"
+                and (request.old or {})["metadata"]["name"] in SYSTEM_PRIORITY_CLASSES
+            ):
                 raise admission_denied(request, "this is a system priority class and cannot be deleted")
             return
         if request.info.plural != "priorityclasses" or not request.new.get("globalDefault"):
             return
-        name = (self._default() or {"metadata": {"name": ""}})["metadata"]["name"]
+        name = (self._default_class() or {"metadata": {"name": ""}})["metadata"]["name"]
         if name and (request.operation is Operation.CREATE or name != request.new["metadata"].get("name")):
             raise admission_denied(
                 request, f"PriorityClass {name} is already marked as default. Only one default can exist"
             )
 
     async def _resolve(self, request: AdmissionRequest, name: str) -> tuple[str, int, str]:
-        found = await self._objects.find(PRIORITY_CLASSES, "", name) if name else self._default()
-        if found is None and name:
+        priority_class = await self._objects.find(PRIORITY_CLASSES, "", name) if name else self._default_class()
+        if priority_class is None and name:
             raise admission_denied(request, f"no PriorityClass with name {name} was found")
-        if found is None:
+        if priority_class is None:
             return "", 0, "PreemptLowerPriority"
-        return found["metadata"]["name"], found["value"], found.get("preemptionPolicy") or ""
+        return priority_class["metadata"]["name"], priority_class["value"], priority_class.get("preemptionPolicy") or ""
 
-    def _default(self) -> Obj | None:
+    def _default_class(self) -> Obj | None:
         """The default PriorityClass. A race can leave several; then the lowest counts."""
-        defaults = [one for one in self._objects.list(PRIORITY_CLASSES) if one.get("globalDefault")]
-        return min(defaults, key=lambda one: int(one["value"]), default=None)
+        defaults = [
+            priority_class
+            for priority_class in self._objects.list(PRIORITY_CLASSES)
+            if priority_class.get("globalDefault")
+        ]
+        return min(defaults, key=lambda priority_class: int(priority_class["value"]), default=None)
 
 
 class RuntimeClass(Plugin):
@@ -173,12 +191,12 @@ class RuntimeClass(Plugin):
 
     async def mutate(self, request: AdmissionRequest) -> None:
         spec = request.new.setdefault("spec", {})
-        runtime = await self._find(request, spec)
+        runtime = await self._get_runtime_class(request, spec)
         if runtime is None:
             return
         overhead = (runtime.get("overhead") or {}).get("podFixed")
         if runtime.get("overhead") is not None:
-            if spec.get("overhead") and amounts(spec["overhead"]) != amounts(overhead):
+            if spec.get("overhead") and parse_resource_list(spec["overhead"]) != parse_resource_list(overhead):
                 raise admission_denied(
                     request, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
                 )
@@ -198,28 +216,28 @@ class RuntimeClass(Plugin):
         if selector:
             spec["nodeSelector"] = selector
         if scheduling.get("tolerations") or spec.get("tolerations"):
-            spec["tolerations"] = merge((*tolerations_of(spec), *tolerations_of(scheduling)))
+            spec["tolerations"] = merge_tolerations((*tolerations_of(spec), *tolerations_of(scheduling)))
 
     async def validate(self, request: AdmissionRequest) -> None:
         spec = request.new["spec"]
-        runtime = await self._find(request, spec)
+        runtime = await self._get_runtime_class(request, spec)
         overhead = (runtime or {}).get("overhead")
         if overhead is None:
             if spec.get("overhead") is not None:
-                why = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
-                raise admission_denied(request, why)
-        elif amounts(overhead.get("podFixed")) != amounts(spec.get("overhead")):
+                reason = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
+                raise admission_denied(request, reason)
+        elif parse_resource_list(overhead.get("podFixed")) != parse_resource_list(spec.get("overhead")):
             raise admission_denied(
                 request, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
             )
 
-    async def _find(self, request: AdmissionRequest, spec: dict[str, Any]) -> Obj | None:
+    async def _get_runtime_class(self, request: AdmissionRequest, spec: dict[str, Any]) -> Obj | None:
         name = spec.get("runtimeClassName")
         if name is None:
             return None
         if not name:
             raise errors.bad_request("resource name may not be empty")
-        found = await self._objects.find(require("node.k8s.io/v1", "runtimeclasses"), "", name)
-        if found is None:
+        runtime_class = await self._objects.find(require("node.k8s.io/v1", "runtimeclasses"), "", name)
+        if runtime_class is None:
             raise admission_denied(request, f"pod rejected: RuntimeClass {quote(name)} not found")
-        return found
+        return runtime_class

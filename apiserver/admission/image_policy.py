@@ -30,14 +30,14 @@ class ImagePolicy(StrictConfig, frozen=True):
     retryBackoff: int = 0
     defaultAllow: bool = False
 
-    def seconds(self, field: str, default: float, scale: float = 1.0, most: float = 1800.0) -> float:
+    def duration_seconds(self, field: str, default: float, scale: float = 1.0, maximum: float = 1800.0) -> float:
         """Returns a duration field in seconds. Raises ValueError if it is out of range."""
-        given = getattr(self, field)
-        if given in (0, -1):
-            return 0.0 if given else default
-        if not 0 < given * scale <= most:
-            raise ValueError(f"imagePolicy.{field}: {given} is not between 1 and {most / scale:.0f}")
-        return float(given * scale)
+        value = getattr(self, field)
+        if value in (0, -1):
+            return 0.0 if value else default
+        if not 0 < value * scale <= maximum:
+            raise ValueError(f"imagePolicy.{field}: {value} is not between 1 and {maximum / scale:.0f}")
+        return float(value * scale)
 
 
 class ImageReviewStatus(Struct):
@@ -49,44 +49,46 @@ class ImageReviewStatus(Struct):
 class ImagePolicyWebhook(Plugin):
     handles = PODS
     subresources = frozenset({"", "ephemeralcontainers"})
-    is_default = False
+    enabled_by_default = False
     lacks_configuration = True
 
-    def __init__(self, parts: PluginDependencies) -> None:
-        super().__init__(parts)
-        self._known: TtlCache[ImageReviewStatus] = TtlCache(parts.clock)
+    def __init__(self, dependencies: PluginDependencies) -> None:
+        super().__init__(dependencies)
+        self._cache: TtlCache[ImageReviewStatus] = TtlCache(dependencies.clock)
 
     def configure(self, data: bytes) -> None:
-        chosen = decode_part(data, "imagePolicy", ImagePolicy)
-        self._is_open = chosen.defaultAllow
-        self._remembered = chosen.seconds("denyTTL", 30.0), chosen.seconds("allowTTL", 300.0)
-        pause = chosen.seconds("retryBackoff", 0.5, 0.001, 300.0)
-        self._client = ReviewClient(chosen.kubeConfigFile, self._clock, TIMEOUT_SECONDS, pause)
+        config = decode_part(data, "imagePolicy", ImagePolicy)
+        self._default_allow = config.defaultAllow
+        self._cache_ttls = config.duration_seconds("denyTTL", 30.0), config.duration_seconds("allowTTL", 300.0)
+        backoff = config.duration_seconds("retryBackoff", 0.5, 0.001, 300.0)
+        self._client = ReviewClient(config.kubeConfigFile, self._clock, TIMEOUT_SECONDS, backoff)
         self.lacks_configuration = False
 
     async def validate(self, request: AdmissionRequest) -> None:
         pod = request.new
         fields = ("ephemeralContainers",) if request.subresource else ("containers", "initContainers")
-        images = [{"image": one.get("image", "")} for field in fields for one in pod["spec"].get(field) or ()]
+        images = [
+            {"image": container.get("image", "")} for field in fields for container in pod["spec"].get(field) or ()
+        ]
         annotations = pod["metadata"].get("annotations") or {}
         policy_annotations = {key: value for key, value in annotations.items() if DOMAIN in key}
         spec = {"containers": images, "annotations": policy_annotations, "namespace": request.namespace}
-        status = self._known.get(spec)
+        status = self._cache.get(spec)
         if status is None:
             review = {"apiVersion": "imagepolicy.k8s.io/v1alpha1", "kind": "ImageReview", "spec": spec}
             try:
-                status = await self._client.ask(review, ImageReviewStatus)
+                status = await self._client.send_review(review, ImageReviewStatus)
             except WebhookError as error:
                 log.warning("image policy webhook request failed: %s", error)
-                if not self._is_open:
+                if not self._default_allow:
                     raise admission_denied(request, error) from None
                 request.annotations[f"imagepolicywebhook{DOMAIN}failed-open"] = "true"
                 return
-            self._known.put(spec, status, self._remembered[status.allowed])
+            self._cache.put(spec, status, self._cache_ttls[status.allowed])
         for name, value in status.auditAnnotations.items():
             request.annotations[f"imagepolicywebhook{DOMAIN}{name}"] = value
         if not status.allowed:
-            denied = f"image policy webhook backend denied one or more images: {status.reason}"
+            message = f"image policy webhook backend denied one or more images: {status.reason}"
             raise admission_denied(
-                request, denied if status.reason else "one or more images rejected by webhook backend"
+                request, message if status.reason else "one or more images rejected by webhook backend"
             )

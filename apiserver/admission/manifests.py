@@ -25,7 +25,7 @@ from apiserver.webhooks.credentials import WebhookCredentials
 from apiserver.webhooks.matching import REGISTRATION
 from component_base.clock import Clock
 from kinds import write_strategy
-from kinds.admissionregistration.webhook_configuration import RESERVED, STATIC_MANIFEST_SUFFIX
+from kinds.admissionregistration.webhook_configuration import RESERVED_NAME_MESSAGE, STATIC_MANIFEST_SUFFIX
 from kinds.resources import require
 from kinds.validation import validate_create
 from serving import config_file
@@ -41,7 +41,7 @@ KINDS = {
 }
 
 #: Plugins whose configuration has no `kind`, by its only field.
-OLD = {"imagePolicy": "ImagePolicyWebhook", "podNodeSelectorPluginConfig": "PodNodeSelector"}
+LEGACY_CONFIG_KEYS = {"imagePolicy": "ImagePolicyWebhook", "podNodeSelectorPluginConfig": "PodNodeSelector"}
 
 
 class PluginConfiguration(config_file.StrictConfig, frozen=True):
@@ -74,86 +74,93 @@ def configure(plugins: Iterable[Plugin], file: str, clock: Clock) -> dict[str, s
 
     Returns the static manifest directories, keyed by plugin name. Raises OSError, or ValueError naming the file.
     """
-    directories, named = {}, {plugin.name: plugin for plugin in plugins}
+    directories = {}
+    plugins_by_name = {plugin.name: plugin for plugin in plugins}
     try:
-        for part in _parts(Path(file).read_bytes(), Path(file).name):
-            data = orjson.dumps(part.configuration)
-            if part.configuration is None and part.path:
-                data = (Path(file).parent / part.path).read_bytes()
-            plugin = named.pop(part.name, None)  # the first section for a plugin wins
+        for section in _parse_sections(Path(file).read_bytes(), Path(file).name):
+            data = orjson.dumps(section.configuration)
+            if section.configuration is None and section.path:
+                data = (Path(file).parent / section.path).read_bytes()
+            plugin = plugins_by_name.pop(section.name, None)  # the first section for a plugin wins
             if data == b"null":
                 continue
             if plugin is None or (plugin.name not in KINDS and type(plugin).configure is Plugin.configure):
-                log.warning("--%s: ignoring the configuration of plugin %s", FLAG, part.name)
+                log.warning("--%s: ignoring the configuration of plugin %s", FLAG, section.name)
             elif plugin.name not in KINDS:
                 plugin.configure(data)
             else:
-                chosen = config_file.decode(data, KINDS[plugin.name], ("v1",), ManifestConfiguration)
-                if chosen.kubeConfigFile and isinstance(plugin, Webhooks):
-                    plugin.callers = WebhookCredentials(chosen.kubeConfigFile, clock)
-                directories[plugin.name] = chosen.staticManifestsDir
+                config = config_file.decode(data, KINDS[plugin.name], ("v1",), ManifestConfiguration)
+                if config.kubeConfigFile and isinstance(plugin, Webhooks):
+                    plugin.credentials = WebhookCredentials(config.kubeConfigFile, clock)
+                directories[plugin.name] = config.staticManifestsDir
     except (StatusError, ValueError) as error:
         raise ValueError(f"--{FLAG}: {file}: {error}") from None
     return {name: directory for name, directory in directories.items() if directory}
 
 
-def _parts(data: bytes, file: str) -> Sequence[PluginConfiguration]:
+def _parse_sections(data: bytes, file: str) -> Sequence[PluginConfiguration]:
     """Returns the per-plugin sections of a file. A legacy file has no `kind` and is itself a plugin's configuration."""
-    given = yaml_body.parse(data)[0]
-    if isinstance(given, dict) and "kind" not in given and (old := [OLD[key] for key in given if key in OLD]):
-        return [PluginConfiguration(name, file) for name in old]
+    document = yaml_body.parse(data)[0]
+    if (
+        isinstance(document, dict)
+        and "kind" not in document
+        and (legacy_plugins := [LEGACY_CONFIG_KEYS[key] for key in document if key in LEGACY_CONFIG_KEYS])
+    ):
+        return [PluginConfiguration(name, file) for name in legacy_plugins]
     versions = "v1", "apiserver.k8s.io/v1alpha1"
     return config_file.decode(data, "AdmissionConfiguration", versions, AdmissionConfiguration).plugins
 
 
-def follow(plugin: Plugin, folder: str, clock: Clock) -> Callable[[], Coroutine[Any, Any, None]]:
+def watch_manifests(plugin: Plugin, directory: str, clock: Clock) -> Callable[[], Coroutine[Any, Any, None]]:
     """Loads a manifest directory into the plugin's `listeners`, and returns a task function that reloads it on change.
 
     Raises OSError, or ValueError naming the file. If a reload fails, the previous objects stay in effect.
     """
-    followed = ReloadableFile(FLAG, folder, "manifest_admission", clock, plugin=plugin.name)
-    present: dict[tuple[str, str], Obj] = {}
+    reloadable = ReloadableFile(FLAG, directory, "manifest_admission", clock, plugin=plugin.name)
+    loaded: dict[tuple[str, str], Obj] = {}
 
-    def use(content: bytes) -> None:
-        found = read(orjson.loads(content), plugin.listeners)
-        for key in sorted(present.keys() | found.keys()):
-            old, new = present.pop(key, None), found.get(key)
+    def load(content: bytes) -> None:
+        objects = parse_manifests(orjson.loads(content), plugin.listeners)
+        for key in sorted(loaded.keys() | objects.keys()):
+            old = loaded.pop(key, None)
+            new = objects.get(key)
             if old != new:
                 plugin.listeners[key[0]](old, new)
-        present.update(found)
+        loaded.update(objects)
 
-    async def changed(content: bytes) -> None:
-        use(content)
+    async def on_change(content: bytes) -> None:
+        load(content)
 
-    followed.first(use)
-    return partial(followed.run, changed)
+    reloadable.load_initial(load)
+    return partial(reloadable.run, on_change)
 
 
-def read(files: Mapping[str, str], plurals: Iterable[str]) -> dict[tuple[str, str], Obj]:
+def parse_manifests(files: Mapping[str, str], plurals: Iterable[str]) -> dict[tuple[str, str], Obj]:
     """Parses and validates manifests into objects keyed by (plural, name). Raises ValueError naming the file."""
     kinds = {info.kind: info for info in (require(API_VERSION, plural) for plural in plurals)}
-    found: dict[tuple[str, str], Obj] = {}
-    places: dict[tuple[str, str], str] = {}
+    objects: dict[tuple[str, str], Obj] = {}
+    source_files: dict[tuple[str, str], str] = {}
     for file, text in files.items():
         try:
             for document in yaml_body.split(text):
-                value, repeated = yaml_body.parse(document.encode())
-                for one in _items(value):
-                    if one["apiVersion"] != API_VERSION or one["kind"] not in kinds:
-                        raise ValueError(f"{one['kind']} is not one of {', '.join(kinds)} in {API_VERSION}")
-                    info = kinds[one["kind"]]
-                    obj = _checked(info, decode_value(info, one, repeated))
+                value, duplicates = yaml_body.parse(document.encode())
+                for item in _items(value):
+                    if item["apiVersion"] != API_VERSION or item["kind"] not in kinds:
+                        raise ValueError(f"{item['kind']} is not one of {', '.join(kinds)} in {API_VERSION}")
+                    info = kinds[item["kind"]]
+                    obj = _default_and_validate(info, decode_value(info, item, duplicates))
                     key = info.plural, obj["metadata"]["name"]
-                    if key in found:
-                        raise ValueError(f"{info.kind} {quote(key[1])} is also in {places[key]}")
-                    found[key], places[key] = obj, file
+                    if key in objects:
+                        raise ValueError(f"{info.kind} {quote(key[1])} is also in {source_files[key]}")
+                    objects[key] = obj
+                    source_files[key] = file
         except (StatusError, ValueError) as error:
             raise ValueError(f"{file}: {error}") from None
-    names = {name for plural, name in found if not plural.endswith("bindings")}
-    for key, obj in found.items():
+    names = {name for plural, name in objects if not plural.endswith("bindings")}
+    for key, obj in objects.items():
         if (policy := (obj.get("spec") or {}).get("policyName", "")) and policy not in names:
-            raise ValueError(f"{places[key]}: {quote(key[1])} binds {quote(policy)}, which no manifest defines")
-    return found
+            raise ValueError(f"{source_files[key]}: {quote(key[1])} binds {quote(policy)}, which no manifest defines")
+    return objects
 
 
 def _items(value: Any) -> Iterator[Obj]:
@@ -163,25 +170,26 @@ def _items(value: Any) -> Iterator[Obj]:
     if not kind.endswith("List"):
         yield value
         return
-    items, head = value.get("items") or [], {"apiVersion": value["apiVersion"], "kind": kind.removesuffix("List")}
-    for one in items if isinstance(items, list) else [items]:
-        yield from _items({**head, **one} if isinstance(one, dict) else one)
+    items = value.get("items") or []
+    type_meta = {"apiVersion": value["apiVersion"], "kind": kind.removesuffix("List")}
+    for item in items if isinstance(items, list) else [items]:
+        yield from _items({**type_meta, **item} if isinstance(item, dict) else item)
 
 
-def _checked(info: ResourceInfo, decoded: Decoded) -> Obj:
+def _default_and_validate(info: ResourceInfo, decoded: Decoded) -> Obj:
     """The object with its defaults. Raises ValueError, or StatusError as the API would."""
-    if decoded.findings:
-        raise ValueError(f"strict decoding error: {', '.join(decoded.findings)}")
+    if decoded.strict_errors:
+        raise ValueError(f"strict decoding error: {', '.join(decoded.strict_errors)}")
     obj = decoded.obj
     write_strategy.apply_defaults(info, obj)
     name = (obj.get("metadata") or {}).get("name") or ""
-    if problems := [one for one in validate_create(info, obj) if one.detail != RESERVED]:
-        raise errors.invalid(info.group, info.kind, name, problems)
+    if field_errors := [error for error in validate_create(info, obj) if error.detail != RESERVED_NAME_MESSAGE]:
+        raise errors.invalid(info.group, info.kind, name, field_errors)
     if not name.endswith(STATIC_MANIFEST_SUFFIX):
         raise ValueError(f"the name {quote(name)} must end with {quote(STATIC_MANIFEST_SUFFIX)}")
     spec = obj.get("spec") or {}
-    needs = [f"spec.{field}" for field in ("paramKind", "paramRef") if field in spec]
-    needs += ["clientConfig.service" for hook in obj.get("webhooks") or () if "service" in hook["clientConfig"]]
-    if needs:
-        raise ValueError(f"{quote(name)} has {needs[0]}, which is not supported in static manifests")
+    unsupported = [f"spec.{field}" for field in ("paramKind", "paramRef") if field in spec]
+    unsupported += ["clientConfig.service" for hook in obj.get("webhooks") or () if "service" in hook["clientConfig"]]
+    if unsupported:
+        raise ValueError(f"{quote(name)} has {unsupported[0]}, which is not supported in static manifests")
     return {**obj, "metadata": {"name": name}}

@@ -10,46 +10,46 @@ from apimachinery import Obj
 from apimachinery.fields import quote
 from apiserver.admission import mirror_pods
 from apiserver.admission.certificates import csr_subject
-from apiserver.admission.chain import CORE, WITH_DELETIONS, Plugin, PluginDependencies, admission_denied
+from apiserver.admission.chain import CORE, WRITE_OPERATIONS, Plugin, PluginDependencies, admission_denied
 from apiserver.authz import references
-from apiserver.authz.node import LEASE_NAMESPACE, NODE_PREFIX, node_of
+from apiserver.authz.node import LEASE_NAMESPACE, NODE_PREFIX, node_identity
 from apiserver.interfaces import AdmissionRequest, Attributes, Operation
 from component_base.pki import common_name
 from kinds.resources import require
 
 NODE_SIGNERS = ("kubernetes.io/kubelet-serving", "kubernetes.io/kube-apiserver-client-kubelet")
 Check = Callable[[str, AdmissionRequest], Awaitable[None]]
-RESTRICTED = "node-restriction.kubernetes.io"
+RESTRICTED_LABEL_DOMAIN = "node-restriction.kubernetes.io"
 _KUBELET_LABELS = """\
 kubernetes.io/hostname topology.kubernetes.io/zone topology.kubernetes.io/region
 failure-domain.beta.kubernetes.io/zone failure-domain.beta.kubernetes.io/region beta.kubernetes.io/instance-type
 node.kubernetes.io/instance-type kubernetes.io/os kubernetes.io/arch beta.kubernetes.io/os beta.kubernetes.io/arch"""
 KUBELET_LABELS = frozenset(_KUBELET_LABELS.split())
-OWN_NAMESPACES = ("kubelet.kubernetes.io", "node.kubernetes.io")
-KUBERNETES = ("kubernetes.io", "k8s.io")
+KUBELET_LABEL_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
+KUBERNETES_LABEL_DOMAINS = ("kubernetes.io", "k8s.io")
 
 
 class NodeRestriction(Plugin):
-    operations = WITH_DELETIONS
+    operations = WRITE_OPERATIONS
     subresources = None
 
-    def __init__(self, parts: PluginDependencies) -> None:
-        super().__init__(parts)
+    def __init__(self, dependencies: PluginDependencies) -> None:
+        super().__init__(dependencies)
         self._checks: dict[tuple[str, str], Check] = {
-            (CORE, "pods"): self._pod,
-            (CORE, "nodes"): self._node,
-            (CORE, "persistentvolumeclaims"): self._claim,
-            (CORE, "serviceaccounts"): self._service_account,
-            ("coordination.k8s.io", "leases"): self._lease,
-            ("storage.k8s.io", "csinodes"): self._csi_node,
-            ("resource.k8s.io", "resourceslices"): self._slice,
-            ("certificates.k8s.io", "certificatesigningrequests"): self._signing_request,
-            ("certificates.k8s.io", "podcertificaterequests"): self._pod_certificate,
+            (CORE, "pods"): self._admit_pod,
+            (CORE, "nodes"): self._admit_node,
+            (CORE, "persistentvolumeclaims"): self._admit_pvc_status,
+            (CORE, "serviceaccounts"): self._admit_service_account,
+            ("coordination.k8s.io", "leases"): self._admit_lease,
+            ("storage.k8s.io", "csinodes"): self._admit_csi_node,
+            ("resource.k8s.io", "resourceslices"): self._admit_resource_slice,
+            ("certificates.k8s.io", "certificatesigningrequests"): self._admit_csr,
+            ("certificates.k8s.io", "podcertificaterequests"): self._admit_pod_certificate_request,
         }
 
     async def mutate(self, request: AdmissionRequest) -> None:
         """Checks a kubelet's request. Runs in the mutating phase, as upstream does, but changes nothing."""
-        node, is_node = node_of(request.user)
+        node, is_node = node_identity(request.user)
         if not is_node:
             return
         if not node:
@@ -60,13 +60,13 @@ class NodeRestriction(Plugin):
 
     # -- Pods
 
-    async def _pod(self, node: str, request: AdmissionRequest) -> None:
+    async def _admit_pod(self, node: str, request: AdmissionRequest) -> None:
         if request.subresource == "status":
             mirror_pods.check_status(node, request)
         elif request.subresource == "eviction":
             if request.operation is not Operation.CREATE:
                 raise admission_denied(request, f"unexpected operation {request.operation.value}")
-            pod = await self._existing("pods", request.namespace, request.name)
+            pod = await self._get_required("pods", request.namespace, request.name)
             if pod["spec"].get("nodeName") != node:
                 raise admission_denied(request, f"node {node} can only evict pods with spec.nodeName set to itself")
         elif request.subresource:
@@ -78,37 +78,37 @@ class NodeRestriction(Plugin):
             stored = self._objects.get(require("v1", "nodes"), "", node)
             mirror_pods.check_create(node, request, stored)
         elif request.operation is Operation.DELETE:
-            pod = request.old or await self._existing("pods", request.namespace, request.name)
+            pod = request.old or await self._get_required("pods", request.namespace, request.name)
             if pod["spec"].get("nodeName") != node:
                 raise admission_denied(
                     request, f"node {quote(node)} can only delete pods with spec.nodeName set to itself"
                 )
         else:
-            why = f"node {quote(node)} can only create and delete mirror pods"
-            raise admission_denied(request, f"unexpected operation {quote(request.operation.value)}, {why}")
+            reason = f"node {quote(node)} can only create and delete mirror pods"
+            raise admission_denied(request, f"unexpected operation {quote(request.operation.value)}, {reason}")
 
-    async def _existing(self, plural: str, namespace: str, name: str) -> Obj:
-        return await self._objects.needed(require("v1", plural), namespace, name)
+    async def _get_required(self, plural: str, namespace: str, name: str) -> Obj:
+        return await self._objects.get_or_raise(require("v1", plural), namespace, name)
 
     # -- The kubelet's own node
 
-    async def _node(self, node: str, request: AdmissionRequest) -> None:
-        if (name := _written_name(request)) != node:
+    async def _admit_node(self, node: str, request: AdmissionRequest) -> None:
+        if (name := _object_name(request)) != node:
             raise admission_denied(request, f"node {quote(node)} is not allowed to modify node {quote(name)}")
         if request.obj is not None:
             check_node(node, request)
 
-    async def _lease(self, node: str, request: AdmissionRequest) -> None:
+    async def _admit_lease(self, node: str, request: AdmissionRequest) -> None:
         if request.namespace != LEASE_NAMESPACE:
             raise admission_denied(request, f"can only access leases in the {quote(LEASE_NAMESPACE)} system namespace")
-        if _written_name(request) != node:
+        if _object_name(request) != node:
             raise admission_denied(request, "can only access node lease with the same name as the requesting node")
 
-    async def _csi_node(self, node: str, request: AdmissionRequest) -> None:
-        if _written_name(request) != node:
+    async def _admit_csi_node(self, node: str, request: AdmissionRequest) -> None:
+        if _object_name(request) != node:
             raise admission_denied(request, "can only access CSINode with the same name as the requesting node")
 
-    async def _slice(self, node: str, request: AdmissionRequest) -> None:
+    async def _admit_resource_slice(self, node: str, request: AdmissionRequest) -> None:
         if request.operation is Operation.UPDATE:
             return
         subject = request.obj if request.operation is Operation.CREATE else request.old
@@ -118,7 +118,7 @@ class NodeRestriction(Plugin):
                 request, f"can only {verb} ResourceSlice with the same NodeName as the requesting node"
             )
 
-    async def _signing_request(self, node: str, request: AdmissionRequest) -> None:
+    async def _admit_csr(self, node: str, request: AdmissionRequest) -> None:
         spec = (request.obj or {}).get("spec") or {}
         if request.operation is not Operation.CREATE or spec.get("signerName") not in NODE_SIGNERS:
             return
@@ -127,16 +127,16 @@ class NodeRestriction(Plugin):
 
     # -- Objects used by the node's pods
 
-    async def _claim(self, node: str, request: AdmissionRequest) -> None:
+    async def _admit_pvc_status(self, node: str, request: AdmissionRequest) -> None:
         if request.subresource != "status":
             raise admission_denied(request, "may only update PVC status")
         if request.operation is not Operation.UPDATE:
             raise admission_denied(request, f"unexpected operation {quote(request.operation.value)}")
-        if _fixed_part_of_claim(request.obj) != _fixed_part_of_claim(request.old):
-            why = "is not allowed to update fields other than status.quantity and status.conditions"
-            raise admission_denied(request, f"node {quote(node)} {why}")
+        if _immutable_pvc_fields(request.obj) != _immutable_pvc_fields(request.old):
+            reason = "is not allowed to update fields other than status.quantity and status.conditions"
+            raise admission_denied(request, f"node {quote(node)} {reason}")
 
-    async def _service_account(self, node: str, request: AdmissionRequest) -> None:
+    async def _admit_service_account(self, node: str, request: AdmissionRequest) -> None:
         if request.operation is not Operation.CREATE or request.subresource != "token":
             return
         spec = (request.obj or {}).get("spec") or {}
@@ -145,7 +145,7 @@ class NodeRestriction(Plugin):
             raise admission_denied(request, "node requested token not bound to a pod")
         if not bound.get("uid"):
             raise admission_denied(request, "node requested token with a pod binding without a uid")
-        pod = await self._existing("pods", request.namespace, bound["name"])
+        pod = await self._get_required("pods", request.namespace, bound["name"])
         if pod["metadata"].get("uid") != bound["uid"]:
             raise admission_denied(
                 request,
@@ -160,57 +160,64 @@ class NodeRestriction(Plugin):
         if len(audiences) > 1:
             raise admission_denied(request, "node may only request 0 or 1 audiences")
         audience = audiences[0] if audiences else ""
-        if self._pod_names_audience(pod, audience):
+        if self._pod_references_audience(pod, audience):
             return
-        about = f"audience {quote(audience)}", "tokens for this audience"
-        await self._require_permission(request, "request-serviceaccounts-token-audience", audience, *about)
+        descriptions = f"audience {quote(audience)}", "tokens for this audience"
+        await self._require_permission(request, "request-serviceaccounts-token-audience", audience, *descriptions)
 
     async def _require_permission(
-        self, request: AdmissionRequest, verb: str, what: str, named: str, wanted: str
+        self, request: AdmissionRequest, verb: str, resource: str, description: str, credential: str
     ) -> None:
         """Requires permission for an audience or signer that the pod spec does not name; RBAC lists it as
         a resource.
         """
-        place = {"namespace": request.namespace, "name": request.name}
-        if not await self._allowed(Attributes(request.user, verb, version="v1", resource=what, **place)):
-            lack = f"{request.user.name} is not authorized to request {wanted}"
-            raise admission_denied(request, f"{named} not found in pod spec volume, {lack}")
+        target = {"namespace": request.namespace, "name": request.name}
+        if not await self._is_authorized(Attributes(request.user, verb, version="v1", resource=resource, **target)):
+            reason = f"{request.user.name} is not authorized to request {credential}"
+            raise admission_denied(request, f"{description} not found in pod spec volume, {reason}")
 
-    async def _pod_certificate(self, node: str, request: AdmissionRequest) -> None:
+    async def _admit_pod_certificate_request(self, node: str, request: AdmissionRequest) -> None:
         if request.operation is not Operation.CREATE or request.subresource:
             raise admission_denied(request, f"unexpected operation {request.operation.value}")
         spec = (request.obj or {}).get("spec") or {}
-        pod = await self._existing("pods", request.namespace, spec.get("podName") or "")
-        if pod["spec"].get("nodeName") != node or references.MIRROR in (pod["metadata"].get("annotations") or {}):
+        pod = await self._get_required("pods", request.namespace, spec.get("podName") or "")
+        if pod["spec"].get("nodeName") != node or references.MIRROR_POD_ANNOTATION in (
+            pod["metadata"].get("annotations") or {}
+        ):
             raise admission_denied(
                 request, f"node {quote(node)} can only request certificates for the API's pods that run on it"
             )
-        account = await self._existing(
+        account = await self._get_required(
             "serviceaccounts", request.namespace, pod["spec"].get("serviceAccountName") or ""
         )
-        for kind, obj in (("node", await self._existing("nodes", "", node)), ("pod", pod), ("serviceAccount", account)):
-            for field, part in ((f"{kind}Name", "name"), (f"{kind}UID", "uid")):
-                given, known_as = spec.get(field) or "", obj["metadata"][part]
-                if given != known_as:
+        for kind, obj in (
+            ("node", await self._get_required("nodes", "", node)),
+            ("pod", pod),
+            ("serviceAccount", account),
+        ):
+            for field, metadata_key in ((f"{kind}Name", "name"), (f"{kind}UID", "uid")):
+                actual = spec.get(field) or ""
+                expected = obj["metadata"][metadata_key]
+                if actual != expected:
                     raise admission_denied(
-                        request, f"spec.{field} is {quote(given)}, but {quote(known_as)} for the running pod"
+                        request, f"spec.{field} is {quote(actual)}, but {quote(expected)} for the running pod"
                     )
         signer = spec.get("signerName") or ""
         for volume in pod["spec"].get("volumes") or ():
             for source in (volume.get("projected") or {}).get("sources") or ():
                 if (source.get("podCertificate") or {}).get("signerName") == signer:
                     return
-        about = f"signer {quote(signer)}", "certificates from this signer"
-        await self._require_permission(request, "request-podcertificate-signer", signer, *about)
+        descriptions = f"signer {quote(signer)}", "certificates from this signer"
+        await self._require_permission(request, "request-podcertificate-signer", signer, *descriptions)
 
-    def _pod_names_audience(self, pod: Obj, audience: str) -> bool:
+    def _pod_references_audience(self, pod: Obj, audience: str) -> bool:
         for volume in pod["spec"].get("volumes") or ():
             for source in (volume.get("projected") or {}).get("sources") or ():
                 token = source.get("serviceAccountToken")
                 if token is not None and (token.get("audience") or "") == audience:
                     return True
             driver = self._csi_driver(pod, volume)
-            if driver and self._driver_asks_for(driver, audience):
+            if driver and self._driver_requests_audience(driver, audience):
                 return True
         return False
 
@@ -218,35 +225,35 @@ class NodeRestriction(Plugin):
         """The CSI driver of a volume, which the pod names directly or through a claim."""
         if volume.get("csi"):
             return str(volume["csi"].get("driver") or "")
-        claim = (volume.get("persistentVolumeClaim") or {}).get("claimName")
+        pvc_name = (volume.get("persistentVolumeClaim") or {}).get("claimName")
         if volume.get("ephemeral"):
-            claim = f"{pod['metadata']['name']}-{volume['name']}"
-        if not claim:
+            pvc_name = f"{pod['metadata']['name']}-{volume['name']}"
+        if not pvc_name:
             return ""
-        stored = self._objects.get(require("v1", "persistentvolumeclaims"), pod["metadata"]["namespace"], claim)
-        name = ((stored or {}).get("spec") or {}).get("volumeName")
-        bound = self._objects.get(require("v1", "persistentvolumes"), "", name) if name else None
-        return str((((bound or {}).get("spec") or {}).get("csi") or {}).get("driver") or "")
+        pvc = self._objects.get(require("v1", "persistentvolumeclaims"), pod["metadata"]["namespace"], pvc_name)
+        name = ((pvc or {}).get("spec") or {}).get("volumeName")
+        pv = self._objects.get(require("v1", "persistentvolumes"), "", name) if name else None
+        return str((((pv or {}).get("spec") or {}).get("csi") or {}).get("driver") or "")
 
-    def _driver_asks_for(self, driver: str, audience: str) -> bool:
-        stored = self._objects.get(require("storage.k8s.io/v1", "csidrivers"), "", driver)
-        requests = ((stored or {}).get("spec") or {}).get("tokenRequests") or ()
-        return any((one.get("audience") or "") == audience for one in requests)
+    def _driver_requests_audience(self, driver: str, audience: str) -> bool:
+        csi_driver = self._objects.get(require("storage.k8s.io/v1", "csidrivers"), "", driver)
+        requests = ((csi_driver or {}).get("spec") or {}).get("tokenRequests") or ()
+        return any((token_request.get("audience") or "") == audience for token_request in requests)
 
 
-def _written_name(request: AdmissionRequest) -> str:
+def _object_name(request: AdmissionRequest) -> str:
     if request.operation is Operation.CREATE:
         return str((request.obj or {}).get("metadata", {}).get("name", ""))
     return request.name
 
 
-def _fixed_part_of_claim(claim: Obj | None) -> dict[str, Any]:
+def _immutable_pvc_fields(pvc: Obj | None) -> dict[str, Any]:
     """The fields of a claim that a node must not change."""
-    claim = claim or {}
+    pvc = pvc or {}
     mutable = ("capacity", "conditions", "allocatedResourceStatuses", "allocatedResources")
-    metadata = {k: v for k, v in (claim.get("metadata") or {}).items() if k not in ("resourceVersion", "managedFields")}
-    status = {key: value for key, value in (claim.get("status") or {}).items() if key not in mutable}
-    return {**claim, "metadata": metadata, "status": status}
+    metadata = {k: v for k, v in (pvc.get("metadata") or {}).items() if k not in ("resourceVersion", "managedFields")}
+    status = {key: value for key, value in (pvc.get("status") or {}).items() if key not in mutable}
+    return {**pvc, "metadata": metadata, "status": status}
 
 
 def check_node(node: str, request: AdmissionRequest) -> None:
@@ -255,28 +262,37 @@ def check_node(node: str, request: AdmissionRequest) -> None:
     It may set descriptive labels, but not reserved labels that steer scheduling. It may not change taints or
     ownerReferences, nor set a pod CIDR, which every other node would route to it.
     """
-    new, old, me = request.new, request.old or {"metadata": {}}, f"node {quote(node)}"
-    after, before = (one.get("spec") or {} for one in (new, old))
+    new = request.new
+    old = request.old or {"metadata": {}}
+    subject = f"node {quote(node)}"
+    new_spec, old_spec = (obj.get("spec") or {} for obj in (new, old))
     # Upstream lets nodes set their pod CIDRs, although its kubelet never does.
-    if any((after.get(field) or None) != (before.get(field) or None) for field in ("podCIDR", "podCIDRs")):
-        raise admission_denied(request, f"{me} is not allowed to set podCIDR, which the controller manager assigns")
+    if any((new_spec.get(field) or None) != (old_spec.get(field) or None) for field in ("podCIDR", "podCIDRs")):
+        raise admission_denied(
+            request, f"{subject} is not allowed to set podCIDR, which the controller manager assigns"
+        )
     if request.old is not None:
-        fixed = {"taints": (after, before), "ownerReferences": (new["metadata"], old["metadata"])}
-        for field, (now, then) in fixed.items():
-            if (now.get(field) or None) != (then.get(field) or None):
-                raise admission_denied(request, f"{me} is not allowed to modify {field}")
-    labels, labels_before = (one["metadata"].get("labels") or {} for one in (new, old))
+        immutable = {"taints": (new_spec, old_spec), "ownerReferences": (new["metadata"], old["metadata"])}
+        for field, (new_parent, old_parent) in immutable.items():
+            if (new_parent.get(field) or None) != (old_parent.get(field) or None):
+                raise admission_denied(request, f"{subject} is not allowed to modify {field}")
+    labels, labels_before = (obj["metadata"].get("labels") or {} for obj in (new, old))
     changed = {key for key in {*labels, *labels_before} if labels.get(key) != labels_before.get(key)}
-    others = {key for key in changed if key not in KUBELET_LABELS and not _within(key, *OWN_NAMESPACES)}
+    non_kubelet_labels = {
+        key for key in changed if key not in KUBELET_LABELS and not _in_label_domain(key, *KUBELET_LABEL_DOMAINS)
+    }
     forbidden_labels = [
-        key for key in changed if _within(key, RESTRICTED) or (key in others and _within(key, *KUBERNETES))
+        key
+        for key in changed
+        if _in_label_domain(key, RESTRICTED_LABEL_DOMAIN)
+        or (key in non_kubelet_labels and _in_label_domain(key, *KUBERNETES_LABEL_DOMAINS))
     ]
     if forbidden_labels:
         raise admission_denied(
-            request, f"{me} is not allowed to set the following labels: {', '.join(sorted(forbidden_labels))}"
+            request, f"{subject} is not allowed to set the following labels: {', '.join(sorted(forbidden_labels))}"
         )
 
 
-def _within(key: str, *domains: str) -> bool:
+def _in_label_domain(key: str, *domains: str) -> bool:
     namespace, slash, _ = key.partition("/")
     return bool(slash) and any(f".{namespace}".endswith(f".{domain}") for domain in domains)

@@ -17,7 +17,7 @@ class DenyServiceExternalIPs(Plugin):
     """Denies new `externalIPs` on a Service, which would let it take over any IP address."""
 
     handles = frozenset({(CORE, "services")})
-    is_default = False
+    enabled_by_default = False
 
     async def validate(self, request: AdmissionRequest) -> None:
         new, old = (((obj or {}).get("spec") or {}).get("externalIPs") or () for obj in (request.obj, request.old))
@@ -31,10 +31,10 @@ log = logging.getLogger(__name__)
 class AlwaysAdmit(Plugin):
     """Admits every request. Deprecated; for testing clients."""
 
-    is_default = False
+    enabled_by_default = False
 
-    def __init__(self, parts: PluginDependencies) -> None:
-        super().__init__(parts)
+    def __init__(self, dependencies: PluginDependencies) -> None:
+        super().__init__(dependencies)
         log.warning("the admission plugin %s is deprecated: remove it from --enable-admission-plugins", self.name)
 
 
@@ -55,31 +55,34 @@ class AlwaysPullImages(Plugin):
     """Forces imagePullPolicy to Always, so that a pod without credentials cannot run a cached private image."""
 
     handles = PODS
-    is_default = False
+    enabled_by_default = False
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        for _, holder, field in _policies(request):
-            holder[field] = ALWAYS
+        for _, parent, field in _pull_policy_fields(request):
+            parent[field] = ALWAYS
 
     async def validate(self, request: AdmissionRequest) -> None:
-        wrong = [
-            not_supported(place.child(field), holder.get(field) or "", (ALWAYS,))
-            for place, holder, field in _policies(request)
-            if holder.get(field) != ALWAYS
+        field_errors = [
+            not_supported(path.child(field), parent.get(field) or "", (ALWAYS,))
+            for path, parent, field in _pull_policy_fields(request)
+            if parent.get(field) != ALWAYS
         ]
-        if wrong:
-            raise admission_denied(request, aggregate(wrong))
+        if field_errors:
+            raise admission_denied(request, aggregate(field_errors))
 
 
-def _policies(request: AdmissionRequest) -> Iterator[tuple[Path, Obj, str]]:
+def _pull_policy_fields(request: AdmissionRequest) -> Iterator[tuple[Path, Obj, str]]:
     """Each pull policy of the pod: path, object, name of the field. Nothing if an update brings no new image."""
     containers = list(each_container(request.new.get("spec") or {}, SPEC))
     if request.operation is Operation.UPDATE:
-        before = {one.get("image") for one, _ in each_container((request.old or {}).get("spec") or {}, SPEC)}
-        if all(container.get("image") in before for container, _ in containers):
+        old_images = {
+            old_container.get("image")
+            for old_container, _ in each_container((request.old or {}).get("spec") or {}, SPEC)
+        }
+        if all(container.get("image") in old_images for container, _ in containers):
             return
-    for container, place in containers:
-        yield place, container, "imagePullPolicy"
+    for container, path in containers:
+        yield path, container, "imagePullPolicy"
     for index, volume in enumerate((request.new.get("spec") or {}).get("volumes") or ()):
         if volume.get("image") is not None:
             yield Path("spec", "volumes").index(index).child("image"), volume["image"], "pullPolicy"
@@ -89,32 +92,35 @@ class OwnerReferencesPermissionEnforcement(Plugin):
     """Protects ownerReferences, so that a user who may not delete an object cannot have it garbage-collected."""
 
     subresources = None
-    is_default = False
+    enabled_by_default = False
 
     async def validate(self, request: AdmissionRequest) -> None:
         metadata = ((obj or {}).get("metadata") or {} for obj in (request.obj, request.old))
-        new, old = (list(one.get("ownerReferences") or ()) for one in metadata)
+        new, old = (list(entry.get("ownerReferences") or ()) for entry in metadata)
         if new == old:
             return
         if request.operation is Operation.UPDATE:
-            info, place = request.info, {"namespace": request.namespace, "name": request.name}
-            attributes = Attributes(request.user, "delete", "", info.group, info.version, info.plural, **place)
-            if not await self._allowed(attributes):
+            info = request.info
+            target = {"namespace": request.namespace, "name": request.name}
+            attributes = Attributes(request.user, "delete", "", info.group, info.version, info.plural, **target)
+            if not await self._is_authorized(attributes):
                 raise admission_denied(request, "cannot set an ownerRef on a resource you can't delete")
-        known = {one.get("uid") for one in old if one.get("blockOwnerDeletion")}
-        blocking = [one for one in new if one.get("blockOwnerDeletion") and one.get("uid") not in known]
-        anything = Attributes(request.user, "update", "", ALL, ALL, ALL, "finalizers", name=ALL)
-        if blocking and not await self._allowed(anything):
+        already_blocking = {entry.get("uid") for entry in old if entry.get("blockOwnerDeletion")}
+        blocking = [
+            entry for entry in new if entry.get("blockOwnerDeletion") and entry.get("uid") not in already_blocking
+        ]
+        wildcard_attributes = Attributes(request.user, "update", "", ALL, ALL, ALL, "finalizers", name=ALL)
+        if blocking and not await self._is_authorized(wildcard_attributes):
             for owner in blocking:
                 await self._check_blocking(request, owner)
 
     async def _check_blocking(self, request: AdmissionRequest, owner: dict[str, Any]) -> None:
         group, version = split_api_version(owner.get("apiVersion") or "")
         info = self._catalog.find_kind(group, version, owner.get("kind") or "")
-        start = "cannot set blockOwnerDeletion"
+        prefix = "cannot set blockOwnerDeletion"
         if info is None:
             raise admission_denied(
-                request, f"{start} in this case because cannot find RESTMapping for the owner's kind"
+                request, f"{prefix} in this case because cannot find RESTMapping for the owner's kind"
             )
         attributes = Attributes(
             request.user,
@@ -126,7 +132,7 @@ class OwnerReferencesPermissionEnforcement(Plugin):
             namespace=request.namespace if info.namespaced else "",
             name=owner.get("name") or "",
         )
-        if not await self._allowed(attributes):
+        if not await self._is_authorized(attributes):
             raise admission_denied(
-                request, f"{start} if an ownerReference refers to a resource you can't set finalizers on"
+                request, f"{prefix} if an ownerReference refers to a resource you can't set finalizers on"
             )

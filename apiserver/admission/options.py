@@ -28,7 +28,7 @@ from component_base.flags import FlagSet
 log = logging.getLogger(__name__)
 
 #: Upstream's plugins except EventRateLimit, in upstream's order. Plain names are accepted by the flags but do nothing.
-ORDER: tuple[type[Plugin] | str, ...] = (
+ALL_ORDERED_PLUGINS: tuple[type[Plugin] | str, ...] = (
     optional_plugins.AlwaysAdmit,
     namespaces.NamespaceAutoProvision,
     namespaces.NamespaceLifecycle,
@@ -72,7 +72,7 @@ ORDER: tuple[type[Plugin] | str, ...] = (
 )
 
 
-def declare(flags: FlagSet) -> None:
+def add_flags(flags: FlagSet) -> None:
     flags.strings("enable-admission-plugins", (), "admission plugins to enable in addition to the defaults")
     flags.strings("disable-admission-plugins", (), "admission plugins to disable, even if enabled by default")
     flags.string("admission-control-config-file", "", "path to an AdmissionConfiguration file")
@@ -80,35 +80,48 @@ def declare(flags: FlagSet) -> None:
     flags.integer("default-unreachable-toleration-seconds", 300, "how long pods stay on a node that is unreachable")
 
 
-def build(parts: PluginDependencies, rbac: RbacIndex | None) -> Chain:
+def build(dependencies: PluginDependencies, rbac: RbacIndex | None) -> Chain:
     """Builds the admission chain from the flags. `rbac` is None if RBAC is not an authorization mode.
 
     Raises OSError, or ValueError naming the invalid flag.
     """
-    values, clock = parts.values, parts.clock
-    makers = dict((one, None) if isinstance(one, str) else (one.name, one) for one in ORDER)
-    enabled = {*values["enable-admission-plugins"], *(name for name, one in makers.items() if one and one.is_default)}
+    values = dependencies.values
+    clock = dependencies.clock
+    factories = dict(
+        (plugin, None) if isinstance(plugin, str) else (plugin.name, plugin) for plugin in ALL_ORDERED_PLUGINS
+    )
+    enabled = {
+        *values["enable-admission-plugins"],
+        *(name for name, plugin in factories.items() if plugin and plugin.enabled_by_default),
+    }
     for flag in ("enable-admission-plugins", "disable-admission-plugins"):
-        if unknown := [name for name in values[flag] if name not in makers]:
-            raise ValueError(f"--{flag}: unknown plugin {unknown[0]!r}; valid plugins: {', '.join(makers)}")
+        if unknown := [name for name in values[flag] if name not in factories]:
+            raise ValueError(f"--{flag}: unknown plugin {unknown[0]!r}; valid plugins: {', '.join(factories)}")
     for name in values["enable-admission-plugins"]:
-        if makers[name] is None:
+        if factories[name] is None:
             log.warning("the admission plugin %s is not implemented and has no effect", name)
     enabled -= set(values["disable-admission-plugins"])
-    plugins = [make(parts) for name, make in makers.items() if make is not None and name in enabled]
-    always: list[Plugin] = [ClaimStatusRights(parts), certificates.PodCertificateSigning(parts), AuthorRights(parts)]
+    plugins = [factory(dependencies) for name, factory in factories.items() if factory is not None and name in enabled]
+    always: list[Plugin] = [
+        ClaimStatusRights(dependencies),
+        certificates.PodCertificateSigning(dependencies),
+        AuthorRights(dependencies),
+    ]
     if rbac is not None:
-        always.append(EscalationCheck(parts.authorizer, rbac))
-    chain, awake = Chain(plugins, clock, always), set[str]()
+        always.append(EscalationCheck(dependencies.authorizer, rbac))
+    chain = Chain(plugins, clock, always)
+    always_active = set[str]()
     if file := values["admission-control-config-file"]:
         from apiserver.admission import manifests  # lazy import: rarely needed
 
         directories = manifests.configure(plugins, file, clock)
         chain.background = [
-            manifests.follow(one, directories[one.name], clock) for one in plugins if one.name in directories
+            manifests.watch_manifests(plugin, directories[plugin.name], clock)
+            for plugin in plugins
+            if plugin.name in directories
         ]
-        awake = {*directories, ResourceQuota.name}  # it can deny requests even if no quota exists
-    if lacking := [one.name for one in plugins if one.lacks_configuration]:
-        raise ValueError(f"--enable-admission-plugins: {lacking[0]} requires --admission-control-config-file")
-    chain.follow(parts.objects, awake)
+        always_active = {*directories, ResourceQuota.name}  # it can deny requests even if no quota exists
+    if unconfigured := [plugin.name for plugin in plugins if plugin.lacks_configuration]:
+        raise ValueError(f"--enable-admission-plugins: {unconfigured[0]} requires --admission-control-config-file")
+    chain.watch_plugin_configs(dependencies.objects, always_active)
     return chain

@@ -17,11 +17,11 @@ from apiserver.authn.service_account import split_username
 from apiserver.authz.denial import forbidden as denied
 from apiserver.interfaces import AccessDecision, AdmissionRequest, Attributes, Operation, User, authorize_or_deny
 from apiserver.registry import admin_access
-from kinds.parts.fields import same
+from kinds.parts.fields import semantic_equal
 
 GROUP = "resource.k8s.io"
 _STATUS = Path("status")
-_DEVICE = ("driver", "pool", "device", "shareID")
+_DEVICE_KEY_FIELDS = ("driver", "pool", "device", "shareID")
 
 
 class ClaimStatusRights(Plugin):
@@ -35,57 +35,68 @@ class ClaimStatusRights(Plugin):
         """Checks admin access, binding and driver permissions. Raises StatusError 422 naming the fields,
         like upstream.
         """
-        new, old = request.new.get("status") or {}, (request.old or {}).get("status") or {}
-        found = await admin_access.problems_of_status(self._objects, request.namespace, new, old)
+        new = request.new.get("status") or {}
+        old = (request.old or {}).get("status") or {}
+        field_errors = await admin_access.validate_status_update(self._objects, request.namespace, new, old)
         attributes = Attributes(
             request.user, request.verb, "", GROUP, request.info.version, "resourceclaims", "status", request.namespace
         )
-        found += [*await self._binding(attributes, new, old), *await self._devices(attributes, new, old)]
-        if found:
-            raise errors.invalid(GROUP, "ResourceClaim", request.name, found)
+        field_errors += [
+            *await self._check_binding_permission(attributes, new, old),
+            *await self._check_driver_permissions(attributes, new, old),
+        ]
+        if field_errors:
+            raise errors.invalid(GROUP, "ResourceClaim", request.name, field_errors)
 
-    async def _binding(self, attributes: Attributes, new: Obj, old: Obj) -> list[FieldError]:
-        if all(same(new.get(field), old.get(field)) for field in ("allocation", "reservedFor")):
+    async def _check_binding_permission(self, attributes: Attributes, new: Obj, old: Obj) -> list[FieldError]:
+        if all(semantic_equal(new.get(field), old.get(field)) for field in ("allocation", "reservedFor")):
             return []
-        denial = await self._refusal(replace(attributes, subresource="binding", namespace=""))
+        denial = await self._authorization_error(replace(attributes, subresource="binding", namespace=""))
         if denial is None:
             return []
         needed = f'requires resource="resourceclaims/binding", verb="{attributes.verb}" permission'
         detail = f"changing status.allocation or status.reservedFor {needed}: {denial.message}"
         return [forbidden(_STATUS.child("allocation"), detail)]
 
-    async def _devices(self, attributes: Attributes, new: Obj, old: Obj) -> list[FieldError]:
+    async def _check_driver_permissions(self, attributes: Attributes, new: Obj, old: Obj) -> list[FieldError]:
         if not new.get("allocation"):  # without an allocation there are no devices to report on
             return []
-        places = ["associated-node", "arbitrary-node"]
-        if not runs_on(attributes.user, allocated_node(new["allocation"])):
-            places.remove("associated-node")
-        verbs = [f"{place}:{attributes.verb}" for place in places]
-        found = []
+        node_scopes = ["associated-node", "arbitrary-node"]
+        if not is_associated_with_node(attributes.user, allocated_node(new["allocation"])):
+            node_scopes.remove("associated-node")
+        verbs = [f"{node_scope}:{attributes.verb}" for node_scope in node_scopes]
+        field_errors = []
         for driver in sorted(changed_drivers(new, old)):
             failures: list[str] = []
             for verb in verbs:
-                denial = await self._refusal(replace(attributes, verb=verb, subresource="driver", name=driver))
+                denial = await self._authorization_error(
+                    replace(attributes, verb=verb, subresource="driver", name=driver)
+                )
                 if denial is None:
                     break
                 failures.append(denial.message)
             else:
                 needed = f'requires resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" permission'
-                found.append(forbidden(_STATUS.child("devices"), f"changing status.devices {needed}: {failures[0]}"))
-        return found
+                field_errors.append(
+                    forbidden(_STATUS.child("devices"), f"changing status.devices {needed}: {failures[0]}")
+                )
+        return field_errors
 
-    async def _refusal(self, question: Attributes) -> StatusError | None:
-        verdict, reason = await authorize_or_deny(self._authorizer, question)
-        return None if verdict is AccessDecision.ALLOW else denied(question, reason)
+    async def _authorization_error(self, attributes: Attributes) -> StatusError | None:
+        decision, reason = await authorize_or_deny(self._authorizer, attributes)
+        return None if decision is AccessDecision.ALLOW else denied(attributes, reason)
 
 
 def changed_drivers(new: Obj, old: Obj) -> set[str]:
     """The names of the drivers whose device status differs between the two objects."""
     before, after = (
-        {tuple(str(one.get(field) or "") for field in _DEVICE): one for one in status.get("devices") or ()}
+        {
+            tuple(str(device.get(field) or "") for field in _DEVICE_KEY_FIELDS): device
+            for device in status.get("devices") or ()
+        }
         for status in (old, new)
     )
-    return {key[0] for key in before.keys() | after.keys() if not same(before.get(key), after.get(key))}
+    return {key[0] for key in before.keys() | after.keys() if not semantic_equal(before.get(key), after.get(key))}
 
 
 def allocated_node(allocation: Obj) -> str:
@@ -96,6 +107,6 @@ def allocated_node(allocation: Obj) -> str:
     return ""
 
 
-def runs_on(user: User, node: str) -> bool:
+def is_associated_with_node(user: User, node: str) -> bool:
     """Whether the user is the service account of a pod on that node, as its token says."""
     return bool(node) and split_username(user.name) is not None and user.extra.get(NODE_NAME) == (node,)

@@ -9,24 +9,24 @@ from apiserver.admission.chain import PODS, Plugin, PluginDependencies, admissio
 from apiserver.authz import references
 from apiserver.interfaces import AdmissionRequest, Operation
 from component_base.flags import parse_boolean
-from component_base.rng import suffix
+from component_base.rng import random_suffix
 from kinds.resources import require
 
-ACCOUNTS = require("v1", "serviceaccounts")
+SERVICE_ACCOUNTS = require("v1", "serviceaccounts")
 DEFAULT_ACCOUNT = "default"
 TOKEN_MOUNT_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
-VOLUME = "kube-api-access"
+TOKEN_VOLUME_PREFIX = "kube-api-access"
 ENFORCE_ANNOTATION = "kubernetes.io/enforce-mountable-secrets"
-ATTEMPTS = 10  # to find the default account, which a controller creates a moment after its namespace
+LOOKUP_ATTEMPTS = 10  # to find the default account, which a controller creates a moment after its namespace
 
 
 class ServiceAccount(Plugin):
     handles = PODS
     subresources = frozenset({"", "ephemeralcontainers"})
 
-    def __init__(self, parts: PluginDependencies) -> None:
-        super().__init__(parts)
-        self._rng = parts.rng
+    def __init__(self, dependencies: PluginDependencies) -> None:
+        super().__init__(dependencies)
+        self._rng = dependencies.rng
 
     async def mutate(self, request: AdmissionRequest) -> None:
         if request.subresource or request.operation is not Operation.CREATE:
@@ -38,19 +38,23 @@ class ServiceAccount(Plugin):
         spec = pod.setdefault("spec", {})
         name = spec.get("serviceAccountName") or DEFAULT_ACCOUNT
         spec["serviceAccountName"] = spec["serviceAccount"] = name
-        account = await self._account(request, name)
-        chosen = (one.get("automountServiceAccountToken") for one in (spec, account))  # the pod overrides
-        if next((one for one in chosen if one is not None), True):
+        account = await self._get_service_account(request, name)
+        automount_settings = (
+            source.get("automountServiceAccountToken") for source in (spec, account)
+        )  # the pod overrides
+        if next((setting for setting in automount_settings if setting is not None), True):
             self._mount_token(spec)
         if not spec.get("imagePullSecrets") and account.get("imagePullSecrets"):
-            spec["imagePullSecrets"] = [{"name": one.get("name", "")} for one in account["imagePullSecrets"]]
+            spec["imagePullSecrets"] = [
+                {"name": reference.get("name", "")} for reference in account["imagePullSecrets"]
+            ]
 
     async def validate(self, request: AdmissionRequest) -> None:
         pod = request.new
         if request.operation is Operation.UPDATE and request.subresource == "ephemeralcontainers":
-            account = await self._account(request, pod["spec"].get("serviceAccountName") or "")
+            account = await self._get_service_account(request, pod["spec"].get("serviceAccountName") or "")
             if enforces_secrets(account):
-                limit_secrets(request, account, pod["spec"].get("ephemeralContainers") or (), {})
+                check_secret_references(request, account, pod["spec"].get("ephemeralContainers") or (), {})
             return
         if request.subresource or request.operation is not Operation.CREATE:
             return
@@ -59,34 +63,36 @@ class ServiceAccount(Plugin):
             return
         name = pod["spec"].get("serviceAccountName")
         if not name:
-            why = f"no service account specified for pod {request.namespace}/{pod['metadata'].get('name', '')}"
-            raise admission_denied(request, why)
-        account = await self._account(request, name)
+            message = f"no service account specified for pod {request.namespace}/{pod['metadata'].get('name', '')}"
+            raise admission_denied(request, message)
+        account = await self._get_service_account(request, name)
         if enforces_secrets(account):
             spec = pod["spec"]
-            limit_secrets(request, account, (*(spec.get("initContainers") or ()), *spec["containers"]), spec)
+            check_secret_references(request, account, (*(spec.get("initContainers") or ()), *spec["containers"]), spec)
 
-    async def _account(self, request: AdmissionRequest, name: str) -> Obj:
-        found = self._objects.get(ACCOUNTS, request.namespace, name)
-        if found is not None:
-            return found
-        failed = f"error looking up service account {request.namespace}/{name}"
-        for attempt in range(ATTEMPTS if name == DEFAULT_ACCOUNT else 1):
+    async def _get_service_account(self, request: AdmissionRequest, name: str) -> Obj:
+        account = self._objects.get(SERVICE_ACCOUNTS, request.namespace, name)
+        if account is not None:
+            return account
+        prefix = f"error looking up service account {request.namespace}/{name}"
+        for attempt in range(LOOKUP_ATTEMPTS if name == DEFAULT_ACCOUNT else 1):
             if attempt:
                 await self._clock.sleep(self._rng.uniform(0.1, 0.2))
             try:
-                found = await self._objects.get_latest(ACCOUNTS, request.namespace, name)
+                account = await self._objects.get_latest(SERVICE_ACCOUNTS, request.namespace, name)
             except StatusError as error:
-                raise admission_denied(request, f"{failed}: {error.message}") from error
-            if found is not None:
-                return found
-        absent = not_found("serviceaccount", "", name).message
-        raise admission_denied(request, f"{failed}: {absent}")
+                raise admission_denied(request, f"{prefix}: {error.message}") from error
+            if account is not None:
+                return account
+        detail = not_found("serviceaccount", "", name).message
+        raise admission_denied(request, f"{prefix}: {detail}")
 
     def _mount_token(self, spec: dict[str, Any]) -> None:
         volumes = spec.get("volumes") or []
-        present = next((one["name"] for one in volumes if one.get("name", "").startswith(f"{VOLUME}-")), "")
-        name = present or f"{VOLUME}-{suffix(self._rng)}"
+        existing_name = next(
+            (volume["name"] for volume in volumes if volume.get("name", "").startswith(f"{TOKEN_VOLUME_PREFIX}-")), ""
+        )
+        name = existing_name or f"{TOKEN_VOLUME_PREFIX}-{random_suffix(self._rng)}"
         mounted = False
         for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
             mounts = container.get("volumeMounts") or []
@@ -95,18 +101,18 @@ class ServiceAccount(Plugin):
             mount = {"name": name, "readOnly": True, "mountPath": TOKEN_MOUNT_PATH}
             container["volumeMounts"] = [*mounts, mount]
             mounted = True
-        if mounted and not present:
+        if mounted and not existing_name:
             spec["volumes"] = [*volumes, {"name": name, "projected": token_volume()}]
 
 
 def token_volume() -> dict[str, Any]:
     """Returns the projected kube-api-access volume source, fully defaulted: defaulting does not run after admission."""
     namespace = {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}
-    authority = {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}
+    root_ca = {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}
     return {
         "sources": [
             {"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}},
-            {"configMap": authority},
+            {"configMap": root_ca},
             {"downwardAPI": {"items": [namespace]}},
         ],
         "defaultMode": 0o644,
@@ -114,7 +120,7 @@ def token_volume() -> dict[str, Any]:
 
 
 def is_mirror(pod: Obj) -> bool:
-    return references.MIRROR in (pod.get("metadata", {}).get("annotations") or {})
+    return references.MIRROR_POD_ANNOTATION in (pod.get("metadata", {}).get("annotations") or {})
 
 
 def check_mirror(request: AdmissionRequest, pod: Obj) -> None:
@@ -122,7 +128,7 @@ def check_mirror(request: AdmissionRequest, pod: Obj) -> None:
     spec = pod.get("spec") or {}
     if spec.get("serviceAccountName"):
         raise admission_denied(request, "a mirror pod may not reference service accounts")
-    if references.names(pod, "secrets"):
+    if references.referenced_names(pod, "secrets"):
         raise admission_denied(request, "a mirror pod may not reference secrets")
     for volume in spec.get("volumes") or ():
         for source in (volume.get("projected") or {}).get("sources") or ():
@@ -138,15 +144,17 @@ def enforces_secrets(account: Obj) -> bool:
         return False
 
 
-def limit_secrets(request: AdmissionRequest, account: Obj, containers: Iterable[Obj], spec: Obj) -> None:
+def check_secret_references(request: AdmissionRequest, account: Obj, containers: Iterable[Obj], spec: Obj) -> None:
     """Denies containers, volumes and imagePullSecrets that use Secrets that the ServiceAccount does not list."""
-    found = (one for container in containers for one in references.of_container(container))
-    used = {name for kind, name in found if kind == "secrets" and name}
+    referenced = (reference for container in containers for reference in references.container_references(container))
+    used = {name for kind, name in referenced if kind == "secrets" and name}
     used |= {volume["secret"].get("secretName") for volume in spec.get("volumes") or () if volume.get("secret")}
-    lacking = used - {one.get("name") for one in account.get("secrets") or ()}
-    pulls, own = ({one.get("name") for one in holder.get("imagePullSecrets") or ()} for holder in (spec, account))
-    if lacking := lacking | (pulls - own):
-        names = ", ".join(map(str, lacking))
+    unlisted = used - {reference.get("name") for reference in account.get("secrets") or ()}
+    pod_pull_secrets, account_pull_secrets = (
+        {reference.get("name") for reference in holder.get("imagePullSecrets") or ()} for holder in (spec, account)
+    )
+    if unlisted := unlisted | (pod_pull_secrets - account_pull_secrets):
+        names = ", ".join(map(str, unlisted))
         raise admission_denied(
             request, f"service account {account['metadata']['name']} does not reference the secrets {names}"
         )

@@ -24,24 +24,28 @@ class DefaultTolerationSeconds(Plugin):
 
     handles = PODS
 
-    def __init__(self, parts: PluginDependencies) -> None:
-        super().__init__(parts)
-        self._seconds = {
-            NOT_READY: parts.values["default-not-ready-toleration-seconds"],
-            UNREACHABLE: parts.values["default-unreachable-toleration-seconds"],
+    def __init__(self, dependencies: PluginDependencies) -> None:
+        super().__init__(dependencies)
+        self._toleration_seconds = {
+            NOT_READY: dependencies.values["default-not-ready-toleration-seconds"],
+            UNREACHABLE: dependencies.values["default-unreachable-toleration-seconds"],
         }
 
     async def mutate(self, request: AdmissionRequest) -> None:
         spec = request.new.setdefault("spec", {})
-        present: list[dict[str, Any]] = spec.get("tolerations") or []
-        borne = {one.get("key") or "" for one in present if one.get("effect") in ("NoExecute", "", None)}
+        existing: list[dict[str, Any]] = spec.get("tolerations") or []
+        tolerated_keys = {
+            toleration.get("key") or ""
+            for toleration in existing
+            if toleration.get("effect") in ("NoExecute", "", None)
+        }
         added = [
             {"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds}
-            for key, seconds in self._seconds.items()
-            if not borne & {key, ""}
+            for key, seconds in self._toleration_seconds.items()
+            if not tolerated_keys & {key, ""}
         ]
         if added:
-            spec["tolerations"] = [*present, *added]
+            spec["tolerations"] = [*existing, *added]
 
 
 class ExtendedResourceToleration(Plugin):
@@ -51,7 +55,7 @@ class ExtendedResourceToleration(Plugin):
     """
 
     handles = PODS
-    is_default = False
+    enabled_by_default = False
 
     async def mutate(self, request: AdmissionRequest) -> None:
         spec = request.new.setdefault("spec", {})
@@ -61,11 +65,11 @@ class ExtendedResourceToleration(Plugin):
             for name in (container.get("resources") or {}).get("requests") or ()
             if is_extended(name)
         }
-        present = spec.get("tolerations") or []
+        existing = spec.get("tolerations") or []
         known = frozenset(tolerations_of(spec)) if requested else ()
-        wanted = [Toleration(name, "Exists", effect="NoSchedule") for name in sorted(requested)]
-        if added := [one for one in wanted if one not in known]:
-            spec["tolerations"] = [*present, *msgspec.to_builtins(added)]
+        required = [Toleration(name, "Exists", effect="NoSchedule") for name in sorted(requested)]
+        if added := [toleration for toleration in required if toleration not in known]:
+            spec["tolerations"] = [*existing, *msgspec.to_builtins(added)]
 
 
 class Toleration(node_matching.Toleration, frozen=True):
@@ -74,7 +78,7 @@ class Toleration(node_matching.Toleration, frozen=True):
 
 
 #: Key, effect, operator and value.
-_Place = tuple[str, str, str, str]
+_TolerationKey = tuple[str, str, str, str]
 
 
 class TolerationSet:
@@ -82,48 +86,60 @@ class TolerationSet:
 
     def __init__(self, tolerations: Iterable[Toleration]) -> None:
         self._all = frozenset(tolerations)
-        self._longest: dict[_Place, float] = {}
-        for one in self._all:
-            place = _place(one)
-            self._longest[place] = max(_seconds(one), self._longest.get(place, -inf))
+        self._max_seconds: dict[_TolerationKey, float] = {}
+        for toleration in self._all:
+            key = _toleration_key(toleration)
+            self._max_seconds[key] = max(_effective_seconds(toleration), self._max_seconds.get(key, -inf))
 
-    def covers(self, one: Toleration) -> bool:
+    def covers(self, toleration: Toleration) -> bool:
         """Returns whether the set has an equal or broader toleration.
 
         Allow-list entries are not validated: a value with `Exists`, or tolerationSeconds without `NoExecute`, is
         ignored.
         """
-        if one in self._all or self.exceeds(one):
+        if toleration in self._all or self.has_broader(toleration):
             return True
-        return one.operator in ("Equal", "Exists") and self._longest.get(_place(one), -inf) >= _seconds(one)
+        return toleration.operator in ("Equal", "Exists") and self._max_seconds.get(
+            _toleration_key(toleration), -inf
+        ) >= _effective_seconds(toleration)
 
-    def exceeds(self, one: Toleration) -> bool:
+    def has_broader(self, toleration: Toleration) -> bool:
         """Returns whether the set has a strictly broader toleration."""
-        own, seconds = _place(one), _seconds(one)
-        if one.operator in ("Equal", "Exists") and self._longest.get(own, -inf) > seconds:
+        own_key = _toleration_key(toleration)
+        seconds = _effective_seconds(toleration)
+        if toleration.operator in ("Equal", "Exists") and self._max_seconds.get(own_key, -inf) > seconds:
             return True
-        return any(place != own and self._longest.get(place, -inf) >= seconds for place in _wider(one))
+        return any(key != own_key and self._max_seconds.get(key, -inf) >= seconds for key in _broader_keys(toleration))
 
 
-def _place(one: Toleration) -> _Place:
-    return one.key, one.effect, one.operator, "" if one.operator == "Exists" else one.value
+def _toleration_key(toleration: Toleration) -> _TolerationKey:
+    return (
+        toleration.key,
+        toleration.effect,
+        toleration.operator,
+        "" if toleration.operator == "Exists" else toleration.value,
+    )
 
 
-def _seconds(one: Toleration) -> float:
-    return inf if one.tolerationSeconds is None or one.effect != "NoExecute" else one.tolerationSeconds
+def _effective_seconds(toleration: Toleration) -> float:
+    return (
+        inf
+        if toleration.tolerationSeconds is None or toleration.effect != "NoExecute"
+        else toleration.tolerationSeconds
+    )
 
 
-def _wider(one: Toleration) -> Iterator[_Place]:
+def _broader_keys(toleration: Toleration) -> Iterator[_TolerationKey]:
     """Yields the index keys that may cover a toleration.
 
     An empty key or effect matches all, and an empty operator means `Equal`.
     """
-    for effect in (one.effect, ""):
-        yield one.key, effect, "Exists", ""
+    for effect in (toleration.effect, ""):
+        yield toleration.key, effect, "Exists", ""
         yield "", effect, "Exists", ""
-        if one.operator == "Equal":
-            yield one.key, effect, "Equal", one.value
-            yield one.key, effect, "", one.value
+        if toleration.operator == "Equal":
+            yield toleration.key, effect, "Equal", toleration.value
+            yield toleration.key, effect, "", toleration.value
 
 
 def tolerations_of(holder: Obj) -> list[Toleration]:
@@ -131,15 +147,15 @@ def tolerations_of(holder: Obj) -> list[Toleration]:
     return msgspec.convert(holder.get("tolerations") or [], list[Toleration])
 
 
-def merge(tolerations: Iterable[Toleration]) -> list[dict[str, Any]]:
+def merge_tolerations(tolerations: Iterable[Toleration]) -> list[dict[str, Any]]:
     """Returns the tolerations as JSON objects, without duplicates and without any that a broader one covers."""
-    listed = dict.fromkeys(tolerations)
-    wider = TolerationSet(listed)
-    return msgspec.to_builtins([one for one in listed if not wider.exceeds(one)])
+    unique = dict.fromkeys(tolerations)
+    index = TolerationSet(unique)
+    return msgspec.to_builtins([toleration for toleration in unique if not index.has_broader(toleration)])
 
 
-DEFAULTS = "scheduler.alpha.kubernetes.io/defaultTolerations"
-ALLOWED = "scheduler.alpha.kubernetes.io/tolerationsWhitelist"
+DEFAULT_TOLERATIONS_ANNOTATION = "scheduler.alpha.kubernetes.io/defaultTolerations"
+WHITELIST_ANNOTATION = "scheduler.alpha.kubernetes.io/tolerationsWhitelist"
 
 #: Added to pods that request CPU or memory: they may run on nodes that are short of memory, as in upstream.
 MEMORY_PRESSURE = Toleration("node.kubernetes.io/memory-pressure", "Exists", effect="NoSchedule")
@@ -158,44 +174,48 @@ class PodTolerationRestriction(Plugin):
     """Applies the default and allowed tolerations from a namespace's annotations. Off by default, as in upstream."""
 
     handles = PODS
-    is_default = False
+    enabled_by_default = False
     _default: Sequence[Toleration] = ()
-    _allowed_everywhere: Sequence[Toleration] = ()
+    _cluster_whitelist: Sequence[Toleration] = ()
 
     def configure(self, data: bytes) -> None:
         group = "podtolerationrestriction.admission.k8s.io"
-        chosen = decode(data, "Configuration", ("v1alpha1",), Configuration, group)
-        for name, listed in (("default", chosen.default), ("whitelist", chosen.whitelist)):
-            if wrong := placement.tolerations(listed, Path(name)):
-                raise ValueError(aggregate(wrong))
-        self._default = tolerations_of({"tolerations": chosen.default})
-        self._allowed_everywhere = tolerations_of({"tolerations": chosen.whitelist})
+        config = decode(data, "Configuration", ("v1alpha1",), Configuration, group)
+        for name, listed in (("default", config.default), ("whitelist", config.whitelist)):
+            if field_errors := placement.validate_tolerations(listed, Path(name)):
+                raise ValueError(aggregate(field_errors))
+        self._default = tolerations_of({"tolerations": config.default})
+        self._cluster_whitelist = tolerations_of({"tolerations": config.whitelist})
 
     async def mutate(self, request: AdmissionRequest) -> None:
         added: list[Toleration] = []
         if request.operation is Operation.CREATE:
-            added += await self._annotated(request, DEFAULTS, self._default)
+            added += await self._namespace_tolerations(request, DEFAULT_TOLERATIONS_ANNOTATION, self._default)
         if resources.qos_class(request.new) != resources.BEST_EFFORT:
             added.append(MEMORY_PRESSURE)
         if added:
             spec = request.new.setdefault("spec", {})
-            spec["tolerations"] = merge([*tolerations_of(spec), *added])
+            spec["tolerations"] = merge_tolerations([*tolerations_of(spec), *added])
 
     async def validate(self, request: AdmissionRequest) -> None:
-        present = tolerations_of(request.new["spec"])
-        allowed = await self._annotated(request, ALLOWED, self._allowed_everywhere) if present else []
-        if allowed and not all(map(TolerationSet(allowed).covers, present)):
-            scope = "cluster" if allowed is self._allowed_everywhere else "namespace"
-            whose = "pod tolerations (possibly merged with namespace default tolerations)"
-            raise errors.bad_request(f"{whose} conflict with its {scope} whitelist")
+        existing = tolerations_of(request.new["spec"])
+        allowed = (
+            await self._namespace_tolerations(request, WHITELIST_ANNOTATION, self._cluster_whitelist)
+            if existing
+            else []
+        )
+        if allowed and not all(map(TolerationSet(allowed).covers, existing)):
+            scope = "cluster" if allowed is self._cluster_whitelist else "namespace"
+            subject = "pod tolerations (possibly merged with namespace default tolerations)"
+            raise errors.bad_request(f"{subject} conflict with its {scope} whitelist")
 
-    async def _annotated(
-        self, request: AdmissionRequest, annotation: str, without: Sequence[Toleration]
+    async def _namespace_tolerations(
+        self, request: AdmissionRequest, annotation: str, default: Sequence[Toleration]
     ) -> Sequence[Toleration]:
         namespace = await find_namespace(self._objects, request.namespace)
         text = (namespace["metadata"].get("annotations") or {}).get(annotation)
         if not text:
-            return without if text is None else []
+            return default if text is None else []
         try:
             return msgspec.json.decode(text, type=list[Toleration])
         except msgspec.DecodeError as error:

@@ -5,7 +5,7 @@ from typing import Any
 import orjson
 
 from apimachinery import Obj, errors
-from apimachinery.decode import typed
+from apimachinery.decode import decode_typed
 from apimachinery.fields import Path, invalid
 from apimachinery.gvk import GroupVersionKind
 from apimachinery.resources import ResourceInfo
@@ -19,17 +19,18 @@ from kinds import write_strategy
 
 async def objects_in_version(info: ResourceInfo, request: AdmissionRequest) -> tuple[Obj | None, Obj | None]:
     """Returns the request's new and old object, converted to the API version of `info`."""
-    obj, old = request.obj, request.old
+    obj = request.obj
+    old = request.old
     if request.kind is not None:
         return obj, old
-    named = {"kind": request.info.kind, "apiVersion": request.info.api_version}
+    type_meta = {"kind": request.info.kind, "apiVersion": request.info.api_version}
     return (
-        None if obj is None else await convert_to_version({**obj, **named}, info),
-        None if old is None else await convert_to_version({**old, **named}, info),
+        None if obj is None else await convert_to_version({**obj, **type_meta}, info),
+        None if old is None else await convert_to_version({**old, **type_meta}, info),
     )
 
 
-def selects(selector: Selector, request: AdmissionRequest) -> bool:
+def matches_object_selector(selector: Selector, request: AdmissionRequest) -> bool:
     """Whether the selector matches the labels of the new or of the old object."""
     if selector.is_everything:
         return True
@@ -38,7 +39,7 @@ def selects(selector: Selector, request: AdmissionRequest) -> bool:
     )
 
 
-async def in_namespace(selector: Selector, request: AdmissionRequest, objects: Objects) -> bool:
+async def matches_namespace_selector(selector: Selector, request: AdmissionRequest, objects: Objects) -> bool:
     """Whether the selector matches the request's namespace, or the Namespace it is about. Raises StatusError 404."""
     is_namespace = request.info.group_resource == "namespaces"
     if selector.is_everything or not (request.namespace or is_namespace):
@@ -52,7 +53,9 @@ def labels_of(obj: Obj | None) -> dict[str, str]:
     return ((obj or {}).get("metadata") or {}).get("labels") or {}
 
 
-async def replace(request: AdmissionRequest, info: ResourceInfo, patched: Any, strict: bool = False) -> None:
+async def replace_request_object(
+    request: AdmissionRequest, info: ResourceInfo, patched: Any, strict: bool = False
+) -> None:
     """Replaces the request's object by the patched one, which is in `info`'s version. Raises StatusError 500 for an
     object of another kind or version, and if `strict` for unknown fields.
 
@@ -60,16 +63,16 @@ async def replace(request: AdmissionRequest, info: ResourceInfo, patched: Any, s
     """
     assert request.obj is not None
     try:
-        decoded = typed(GroupVersionKind(*(request.kind or info.gvk)), patched)
+        decoded = decode_typed(GroupVersionKind(*(request.kind or info.gvk)), patched)
     except DecodeError as error:
         raise errors.internal(error) from None
     if strict and decoded.unknown:
         raise errors.internal(f"strict decoding error: {', '.join(decoded.unknown)}")
     new = decoded.obj
     if request.kind is None:
-        for name, own in (("kind", info.kind), ("apiVersion", info.api_version)):
-            if new.setdefault(name, own) != own:
-                raise errors.internal(invalid(Path(name), new[name], f"must be {own}"))
+        for name, expected in (("kind", info.kind), ("apiVersion", info.api_version)):
+            if new.setdefault(name, expected) != expected:
+                raise errors.internal(invalid(Path(name), new[name], f"must be {expected}"))
         write_strategy.apply_defaults(info, new)
         new = await convert_to_version(new, request.info)
     request.obj.clear()
@@ -95,17 +98,17 @@ class ReinvocationState:
 
     def __init__(self) -> None:
         self.called: set[tuple[str, str, int]] = set()
-        self.due: set[tuple[str, str, int]] = set()
-        self.output = b""
+        self.to_reinvoke: set[tuple[str, str, int]] = set()
+        self.last_output = b""
 
     def begin(self, request: AdmissionRequest) -> None:
-        if request.again and self.output != encoded(request.obj):
+        if request.is_reinvocation and self.last_output != canonical_json(request.obj):
             self.reinvoke_all()
 
     def reinvoke_all(self) -> None:
-        self.due |= self.called
+        self.to_reinvoke |= self.called
         self.called.clear()
 
 
-def encoded(obj: Obj | None) -> bytes:
+def canonical_json(obj: Obj | None) -> bytes:
     return orjson.dumps(obj, option=orjson.OPT_SORT_KEYS)

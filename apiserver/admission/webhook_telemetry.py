@@ -12,7 +12,7 @@ from apiserver.webhooks.matching import Webhook
 from component_base.metric_types import Counter, DurationHistogram
 
 _PREFIX, _LABELS = "apiserver_admission_webhook_", ("name", "type", "operation")
-_seconds = DurationHistogram(
+_latency = DurationHistogram(
     f"{_PREFIX}admission_duration_seconds",
     "Admission webhook latency in seconds",
     (*_LABELS, "rejected"),
@@ -30,7 +30,7 @@ failed_open = Counter(f"{_PREFIX}fail_open_count", "Webhook calls that failed op
 def observe(name: str, kind: str, operation: str, seconds: float, code: int, error_type: str) -> None:
     """Records the metrics of one webhook call. `error_type` is the rejection's error type, or "" if it was admitted."""
     rejected = "true" if error_type else "false"
-    _seconds.observe(seconds, name, kind, operation, rejected)
+    _latency.observe(seconds, name, kind, operation, rejected)
     _requests.add(name, kind, operation, str(code), rejected)
     if error_type:
         _rejections.add(name, kind, operation, error_type, str(code))
@@ -40,19 +40,20 @@ MUTATING, VALIDATING = "mutation.webhook.admission.k8s.io/", "validating.webhook
 PATCH, FAILED_OPEN = "patch.webhook.admission.k8s.io/", "failed-open."
 
 
-def _place(request: AdmissionRequest, index: int) -> str:
-    return f"round_{int(request.again)}_index_{index}"
+def _annotation_suffix(request: AdmissionRequest, index: int) -> str:
+    return f"round_{int(request.is_reinvocation)}_index_{index}"
 
 
-def note_failure(request: AdmissionRequest, prefix: str, index: int, hook: Webhook) -> None:
+def annotate_failed_open(request: AdmissionRequest, prefix: str, index: int, hook: Webhook) -> None:
     """Notes that a webhook could not be called, and that its failurePolicy let the request pass."""
-    request.annotations.setdefault(f"{FAILED_OPEN}{prefix}{_place(request, index)}", hook.name)
+    request.annotations.setdefault(f"{FAILED_OPEN}{prefix}{_annotation_suffix(request, index)}", hook.name)
 
 
-def note_mutation(request: AdmissionRequest, index: int, hook: Webhook, patch: bytes, changed: bool) -> None:
-    place, annotations = _place(request, index), request.annotations
-    named: dict[str, Any] = {"configuration": hook.configuration, "webhook": hook.name}
-    annotations.setdefault(f"{MUTATING}{place}", orjson.dumps({**named, "mutated": changed}).decode())
+def annotate_mutation(request: AdmissionRequest, index: int, hook: Webhook, patch: bytes, changed: bool) -> None:
+    suffix = _annotation_suffix(request, index)
+    annotations = request.annotations
+    webhook_ref: dict[str, Any] = {"configuration": hook.configuration, "webhook": hook.name}
+    annotations.setdefault(f"{MUTATING}{suffix}", orjson.dumps({**webhook_ref, "mutated": changed}).decode())
     if changed:
-        annotation = {**named, "patch": orjson.loads(patch), "patchType": "JSONPatch"}
-        annotations.setdefault(f"{PATCH}{place}", orjson.dumps(annotation).decode())
+        annotation = {**webhook_ref, "patch": orjson.loads(patch), "patchType": "JSONPatch"}
+        annotations.setdefault(f"{PATCH}{suffix}", orjson.dumps(annotation).decode())

@@ -13,13 +13,13 @@ import orjson
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apiserver.aggregation.availability import AGGREGATOR
+from apiserver.aggregation.availability import AGGREGATOR_USER
 from apiserver.aggregation.backends import AggregatedServer, APIServiceIndex
 from apiserver.aggregation.forwarding import BackendTransport, BackendUnreachableError
 from apiserver.discovery.serve import from_legacy
 from apiserver.openapi.documents import V2Fragment
 from apiserver.openapi.schemas import reachable, references
-from apiserver.openapi.v2_document import mark
+from apiserver.openapi.v2_document import hash_definition
 from component_base.clock import Clock
 
 log = logging.getLogger(__name__)
@@ -29,8 +29,8 @@ DISCOVERY_TIMEOUT_SECONDS = 5.0
 RETRY_SECONDS, REFRESH_SECONDS = 0.5, 60.0
 CURRENT, STALE = "Current", "Stale"
 _NO_KIND = {"group": "", "version": "", "kind": ""}
-_FORM = "application/json;g=apidiscovery.k8s.io;v={};as=APIGroupDiscoveryList"
-_ACCEPT = {"accept": f"{_FORM.format('v2')},{_FORM.format('v2beta1')},application/json"}
+_MEDIA_TYPE = "application/json;g=apidiscovery.k8s.io;v={};as=APIGroupDiscoveryList"
+_ACCEPT = {"accept": f"{_MEDIA_TYPE.format('v2')},{_MEDIA_TYPE.format('v2beta1')},application/json"}
 
 
 class RemoteDiscovery:
@@ -41,14 +41,14 @@ class RemoteDiscovery:
         self._transport = transport
         self._clock = clock
         self._documents: dict[tuple[str, str], Obj] = {}
-        self._fetched = 0
+        self._update_count = 0
 
     @property
     def generation(self) -> int:
-        return self._backends.generation + self._fetched
+        return self._backends.generation + self._update_count
 
     def order(self, groups: list[tuple[str, list[str]]]) -> list[tuple[str, list[str]]]:
-        return self._backends.order(groups)
+        return self._backends.sort_groups(groups)
 
     def version(self, group: str, version: str) -> Obj | None:
         """Returns a group version's aggregated discovery entry, or None if it is served locally."""
@@ -58,66 +58,70 @@ class RemoteDiscovery:
 
     async def run(self) -> None:
         """Refreshes the cache forever, with one task per server, since a server may hang."""
-        reading: dict[AggregatedServer, asyncio.Task[None]] = {}
+        tasks: dict[AggregatedServer, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             while True:
                 self._backends.changed.clear()
                 backends = self._backends.all()
-                for one in reading.keys() - backends:
-                    reading.pop(one).cancel()
-                reading |= {one: group.create_task(self._follow(one)) for one in backends if one not in reading}
+                for backend in tasks.keys() - backends:
+                    tasks.pop(backend).cancel()
+                tasks |= {
+                    backend: group.create_task(self._refresh_loop(backend))
+                    for backend in backends
+                    if backend not in tasks
+                }
                 await self._backends.changed.wait()
 
-    async def _follow(self, backend: AggregatedServer) -> None:
-        pause = RETRY_SECONDS
+    async def _refresh_loop(self, backend: AggregatedServer) -> None:
+        backoff = RETRY_SECONDS
         while True:
-            is_read = await self._refresh(backend)
-            await self._clock.sleep(REFRESH_SECONDS if is_read else pause)
-            pause = RETRY_SECONDS if is_read else min(2 * pause, REFRESH_SECONDS)
+            succeeded = await self._refresh(backend)
+            await self._clock.sleep(REFRESH_SECONDS if succeeded else backoff)
+            backoff = RETRY_SECONDS if succeeded else min(2 * backoff, REFRESH_SECONDS)
 
     async def _refresh(self, backend: AggregatedServer) -> bool:
         key = (backend.group, backend.version)
-        before = self._documents.get(key)
-        found: Obj = {**(before or {"version": backend.version}), "freshness": STALE}
+        previous = self._documents.get(key)
+        document: Obj = {**(previous or {"version": backend.version}), "freshness": STALE}
         if backend.available:
             try:
-                found = await self._fetch(backend)
+                document = await self._fetch(backend)
             except (BackendUnreachableError, StatusError, ValueError) as error:
                 log.info("discovery of the APIService %s: %s", backend.name, error)
             except (KeyError, TypeError, AttributeError) as error:
                 log.warning("APIService %s returned an invalid discovery document: %r", backend.name, error)
-        if found != before:
-            self._documents[key] = found
-            self._fetched += 1
-        return bool(found["freshness"] == CURRENT)
+        if document != previous:
+            self._documents[key] = document
+            self._update_count += 1
+        return bool(document["freshness"] == CURRENT)
 
     async def _fetch(self, backend: AggregatedServer) -> Obj:
         """Raises BackendUnreachableError, StatusError, or ValueError if the response is not a discovery document."""
-        response = await self._transport.get(backend, "/apis", AGGREGATOR, DISCOVERY_TIMEOUT_SECONDS, _ACCEPT)
+        response = await self._transport.get(backend, "/apis", AGGREGATOR_USER, DISCOVERY_TIMEOUT_SECONDS, _ACCEPT)
         if response.status_code == 200:
-            body = _object(response.content)
+            body = _parse_json_object(response.content)
             for group in body.get("items") or ():
                 if (group.get("metadata") or {}).get("name") == backend.group:
-                    for one in group.get("versions") or ():
-                        if one.get("version") == backend.version:
-                            for resource in one.get("resources") or ():
+                    for version in group.get("versions") or ():
+                        if version.get("version") == backend.version:
+                            for resource in version.get("resources") or ():
                                 # clients reject entries without it
                                 resource.setdefault("responseKind", _NO_KIND)
-                            return {**one, "freshness": CURRENT}
-        response = await self._transport.get(backend, backend.path, AGGREGATOR, DISCOVERY_TIMEOUT_SECONDS)
+                            return {**version, "freshness": CURRENT}
+        response = await self._transport.get(backend, backend.path, AGGREGATOR_USER, DISCOVERY_TIMEOUT_SECONDS)
         if response.status_code != 200:
             raise ValueError(f"{backend.path} returned HTTP {response.status_code}")
-        return from_legacy(backend.group, backend.version, _object(response.content))
+        return from_legacy(backend.group, backend.version, _parse_json_object(response.content))
 
 
-def _object(data: bytes) -> Obj:
-    found = orjson.loads(data)
-    if not isinstance(found, dict):
+def _parse_json_object(data: bytes) -> Obj:
+    document = orjson.loads(data)
+    if not isinstance(document, dict):
         raise ValueError("the document is not a JSON object")
-    return found
+    return document
 
 
-OPENAPI_SECONDS = 10.0
+OPENAPI_TIMEOUT_SECONDS = 10.0
 REFERENCE, PARAMETER = "#/definitions/", "#/parameters/"
 
 
@@ -129,21 +133,21 @@ class RemoteOpenApi:
     def __init__(self, backends: APIServiceIndex, transport: BackendTransport) -> None:
         self._backends = backends
         self._transport = transport
-        self._kept: dict[tuple[str, int, str], bytes] = {}
+        self._cache: dict[tuple[str, int, str], bytes] = {}
         self._generation = -1
 
-    def answers(self, group: str, version: str) -> bool:
+    def serves(self, group: str, version: str) -> bool:
         return self._backends.find(group, version) is not None
 
     async def index(self) -> Obj:
         """Entries for the paths of `/openapi/v3`."""
-        found: Obj = {}
-        for path, document in (await self._all("/openapi/v3")).items():
+        entries: Obj = {}
+        for path, document in (await self._fetch_all("/openapi/v3")).items():
             name = path.strip("/")
             entry = (orjson.loads(document).get("paths") or {}).get(name)
             if isinstance(entry, dict):
-                found[name] = entry
-        return found
+                entries[name] = entry
+        return entries
 
     async def v3(self, group: str, version: str) -> bytes:
         """Returns the OpenAPI v3 document of a group version, or b"" if its server has none."""
@@ -152,80 +156,81 @@ class RemoteOpenApi:
 
     async def v2(self) -> dict[str, bytes]:
         """Returns the OpenAPI v2 documents of all responding servers, keyed by group version path."""
-        return await self._all("/openapi/v2")
+        return await self._fetch_all("/openapi/v2")
 
-    def part(self, known: Mapping[str, int], documents: Mapping[str, bytes]) -> V2Fragment:
+    def v2_fragment(self, known: Mapping[str, int], documents: Mapping[str, bytes]) -> V2Fragment:
         """Returns the paths and definitions to merge from the `v2` documents. `known` maps local
         definitions to hashes.
         """
-        return added(known, ((path, orjson.loads(document)) for path, document in documents.items()))
+        return merge_v2_documents(known, ((path, orjson.loads(document)) for path, document in documents.items()))
 
-    async def _all(self, path: str) -> dict[str, bytes]:
-        backends = [one for one in self._backends.all() if one.available]
-        found = await asyncio.gather(*(self._fetch(one, path) for one in backends))
-        return {one.path: document for one, document in zip(backends, found, strict=True) if document}
+    async def _fetch_all(self, path: str) -> dict[str, bytes]:
+        backends = [backend for backend in self._backends.all() if backend.available]
+        documents = await asyncio.gather(*(self._fetch(backend, path) for backend in backends))
+        return {backend.path: document for backend, document in zip(backends, documents, strict=True) if document}
 
     async def _fetch(self, backend: AggregatedServer, path: str) -> bytes:
         if self._generation != self._backends.generation:
-            self._kept.clear()
+            self._cache.clear()
             self._generation = self._backends.generation
         key = (backend.server_name, backend.port, path)
-        if key in self._kept:
-            return self._kept[key]
+        if key in self._cache:
+            return self._cache[key]
         try:
             accept = {"accept": "application/json"}
-            response = await self._transport.get(backend, path, AGGREGATOR, OPENAPI_SECONDS, accept)
+            response = await self._transport.get(backend, path, AGGREGATOR_USER, OPENAPI_TIMEOUT_SECONDS, accept)
             if response.status_code != 200:
                 raise ValueError(f"{path} returned HTTP {response.status_code}")
-            _object(response.content)
+            _parse_json_object(response.content)
         except (BackendUnreachableError, StatusError, ValueError) as error:
             log.info("OpenAPI of the APIService %s: %s", backend.name, error)
             return b""
-        self._kept[key] = response.content
+        self._cache[key] = response.content
         return response.content
 
 
-def added(known: Mapping[str, int], others: Iterable[tuple[str, Obj]]) -> V2Fragment:
+def merge_v2_documents(known: Mapping[str, int], others: Iterable[tuple[str, Obj]]) -> V2Fragment:
     """Collects paths, and the definitions they refer to, from each of `others`: (path prefix, document).
 
     A definition is renamed if a different one has its name already. The names of shared parameters are made from their
     contents.
     """
-    found = V2Fragment({}, {}, {})
-    marks = dict(known)
+    fragment = V2Fragment({}, {}, {})
+    hashes = dict(known)
     for prefix, document in others:
-        taken = {
+        paths = {
             path: item for path, item in (document.get("paths") or {}).items() if f"{path}/".startswith(f"{prefix}/")
         }
         shared = document.get("parameters") or {}
-        used = {name: shared[name] for name in references(taken, PARAMETER) if name in shared}
-        needed = reachable(document.get("definitions") or {}, references([taken, used], REFERENCE))
-        names = {name: _free_name(name, mark(definition), marks) for name, definition in needed.items()}
+        used = {name: shared[name] for name in references(paths, PARAMETER) if name in shared}
+        needed = reachable(document.get("definitions") or {}, references([paths, used], REFERENCE))
+        names = {name: _unique_name(name, hash_definition(definition), hashes) for name, definition in needed.items()}
         renamed = {name: new for name, new in names.items() if name != new}
         for name, definition in needed.items():
-            if names[name] not in marks:
-                marks[names[name]] = mark(definition)
-                found.definitions[names[name]] = _renamed(definition, renamed)
-        for path, item in taken.items():
-            found.paths.setdefault(path, _renamed(item, renamed))
-        for name, described in used.items():
-            found.parameters.setdefault(name, _renamed(described, renamed))
-    return found
+            if names[name] not in hashes:
+                hashes[names[name]] = hash_definition(definition)
+                fragment.definitions[names[name]] = _rename_references(definition, renamed)
+        for path, item in paths.items():
+            fragment.paths.setdefault(path, _rename_references(item, renamed))
+        for name, parameter in used.items():
+            fragment.parameters.setdefault(name, _rename_references(parameter, renamed))
+    return fragment
 
 
-def _free_name(name: str, own: int, marks: Mapping[str, int]) -> str:
-    number, candidate = 1, name
-    while marks.get(candidate, own) != own:
+def _unique_name(name: str, definition_hash: int, hashes: Mapping[str, int]) -> str:
+    number = 1
+    candidate = name
+    while hashes.get(candidate, definition_hash) != definition_hash:
         number += 1
         candidate = f"{name}_v{number}"
     return candidate
 
 
-def _renamed(value: Any, names: dict[str, str]) -> Any:
+def _rename_references(value: Any, names: dict[str, str]) -> Any:
     if names and isinstance(value, list):
-        return [_renamed(one, names) for one in value]
+        return [_rename_references(child, names) for child in value]
     if not names or not isinstance(value, dict):
         return value
-    found = {key: _renamed(one, names) for key, one in value.items()}
-    before, _, name = str(value.get("$ref", "")).partition(REFERENCE)
-    return found | {"$ref": REFERENCE + names[name]} if name in names and not before else found
+    result = {key: _rename_references(child, names) for key, child in value.items()}
+    prefix, _, name = str(value.get("$ref", "")).partition(REFERENCE)
+    return result | {"$ref": REFERENCE + names[name]} if name in names and not prefix else result

@@ -12,29 +12,31 @@ from apimachinery.errors import StatusError
 from apiserver.aggregation.backends import AggregatedServer
 from apiserver.interfaces import User
 from apiserver.proxy import forward
-from apiserver.proxy.forward import Headers, join, until_disconnect
-from apiserver.proxy.target import DIAL_SECONDS, ProxyTarget, TlsClients
+from apiserver.proxy.forward import Headers, proxy_upgrade, until_disconnect
+from apiserver.proxy.target import DIAL_TIMEOUT_SECONDS, ProxyTarget, TlsClients
 from apiserver.request.exchange import TEXT, HttpExchange
 from apiserver.request.request_info import uri_of
-from apiserver.webhooks.service_resolver import Address, ServiceResolver, describe
+from apiserver.webhooks.service_resolver import Address, ServiceResolver, describe_dial_error
 from component_base import server_trust
-from component_base.late_httpx import httpx
+from component_base.lazy_httpx import httpx
 from component_base.size_limits import read_response
 from serving.byte_streams import BackendStream, dial
 from serving.client_certificates import RequestHeaderConfig
 
-_OPTIONS = [(b"x-content-type-options", b"nosniff")]
+_NOSNIFF_HEADERS = [(b"x-content-type-options", b"nosniff")]
 
 
 class AggregatorProxy:
     def __init__(
-        self, transport: BackendTransport, believed: RequestHeaderConfig, reject_redirects: bool = True
+        self, transport: BackendTransport, header_config: RequestHeaderConfig, reject_redirects: bool = True
     ) -> None:
         """`header_config` names the front-proxy identity headers; they are stripped from the client's request."""
         self._transport = transport
         self._reject_redirects = reject_redirects
-        self._names = frozenset(name.encode() for name in (*believed.username, *believed.uid, *believed.group))
-        self._prefixes = tuple(prefix.encode() for prefix in believed.extra_prefix)
+        self._names = frozenset(
+            name.encode() for name in (*header_config.username, *header_config.uid, *header_config.group)
+        )
+        self._prefixes = tuple(prefix.encode() for prefix in header_config.extra_prefix)
 
     async def __call__(self, backend: AggregatedServer, exchange: HttpExchange) -> None:
         """Forwards a request that is authenticated and authorised; headers tell the other server who the user is."""
@@ -46,53 +48,59 @@ class AggregatorProxy:
             await respond_unavailable(exchange, "service unavailable")
             return
         headers = exchange.scope["headers"]
-        exchange.scope = {**exchange.scope, "headers": [one for one in headers if not self._claims(one[0].lower())]}
+        exchange.scope = {
+            **exchange.scope,
+            "headers": [header for header in headers if not self._is_identity_header(header[0].lower())],
+        }
         if exchange.on_begin is not None:
             exchange.on_begin()  # the other server does the work of a watch from here on
         target = ProxyTarget(address.host, address.port, path=uri_of(exchange.scope))
         try:
             if exchange.scope.get("extensions", {}).get("skiff.upgrade") is not None:
-                far = await self._transport.open(backend, address)
+                backend_stream = await self._transport.open(backend, address)
                 exchange.started = True
-                await join(far, exchange.scope, target, identity(exchange.user))
+                await proxy_upgrade(backend_stream, exchange.scope, target, identity_headers(exchange.user))
             else:
                 await self._forward(backend, target, exchange)
         except BackendUnreachableError as error:
             await respond_unavailable(exchange, f"error trying to reach service: {error}")
 
-    def _claims(self, name: bytes) -> bool:
+    def _is_identity_header(self, name: bytes) -> bool:
         """Whether the header would tell the other server who the user is."""
         return name in self._names or name.startswith(self._prefixes)
 
     async def _forward(self, backend: AggregatedServer, target: ProxyTarget, exchange: HttpExchange) -> None:
         client = await self._transport.client(backend)
-        request = forward.request_to(client, target, exchange.scope, exchange.receive, identity(exchange.user))
+        request = forward.build_request(
+            client, target, exchange.scope, exchange.receive, identity_headers(exchange.user)
+        )
         request.extensions["sni_hostname"] = backend.server_name
         try:
             response = await client.send(request, stream=True)
         except (httpx.TransportError, OSError) as error:
-            raise BackendUnreachableError(describe(error, target.authority, backend.server_name)) from error
+            raise BackendUnreachableError(describe_dial_error(error, target.authority, backend.server_name)) from error
         if self._reject_redirects and 300 <= response.status_code < 400 and "location" in response.headers:
             # Clients would follow it with their credentials, to a host that the backend chooses.
             await response.aclose()
             message = b"the backend attempted to redirect this request, which is not permitted\n"
-            await exchange.answer(502, message, TEXT, _OPTIONS)
+            await exchange.respond(502, message, TEXT, _NOSNIFF_HEADERS)
             return
-        exchange.started, exchange.status = True, response.status_code
+        exchange.started = True
+        exchange.status = response.status_code
 
         async def send(message: MutableMapping[str, Any]) -> None:
             if message["type"] == "http.response.start":
-                message["headers"] = [*message["headers"], *exchange.marks]
+                message["headers"] = [*message["headers"], *exchange.flow_control_headers]
             await exchange.send(message)
 
         try:
-            await until_disconnect(exchange.receive, forward.relay(response, send))
+            await until_disconnect(exchange.receive, forward.relay_response(response, send))
         finally:
             await response.aclose()
 
 
-async def respond_unavailable(exchange: HttpExchange, why: str) -> None:
-    await exchange.answer(503, f"{why}\n".encode(), TEXT, _OPTIONS)
+async def respond_unavailable(exchange: HttpExchange, message: str) -> None:
+    await exchange.respond(503, f"{message}\n".encode(), TEXT, _NOSNIFF_HEADERS)
 
 
 #: Longer than the pause between two health checks, so that they share a connection: a new one costs a TLS handshake.
@@ -105,15 +113,17 @@ class BackendUnreachableError(Exception):
     """The extension API server did not respond; the message gives the cause."""
 
 
-def identity(user: User) -> Headers:
+def identity_headers(user: User) -> Headers:
     """Returns the X-Remote-* headers that identify the user to servers that trust the front-proxy certificate."""
-    found = [("X-Remote-User", user.name), *([("X-Remote-Uid", user.uid)] if user.uid else [])]
-    found += [("X-Remote-Group", group) for group in user.groups]
-    found += [(f"X-Remote-Extra-{escaped(key)}", value) for key, values in user.extra.items() for value in values]
-    return [(name.encode(), value.encode()) for name, value in found]
+    headers = [("X-Remote-User", user.name), *([("X-Remote-Uid", user.uid)] if user.uid else [])]
+    headers += [("X-Remote-Group", group) for group in user.groups]
+    headers += [
+        (f"X-Remote-Extra-{escape_header_key(key)}", value) for key, values in user.extra.items() for value in values
+    ]
+    return [(name.encode(), value.encode()) for name, value in headers]
 
 
-def escaped(key: str) -> str:
+def escape_header_key(key: str) -> str:
     """Percent-encodes what a header name cannot hold; the other server decodes it."""
     return quote(key, safe="!#$&'*+^`|")
 
@@ -124,8 +134,8 @@ class BackendTransport(TlsClients):
     def __init__(self, services: ServiceResolver, certificate: str, key: str) -> None:
         """`certificate` and `key` are files, both or none."""
         self._services = services
-        self._pair = (certificate, key) if certificate and key else ()
-        super().__init__(self._pair, IDLE_SECONDS)
+        self._key_pair = (certificate, key) if certificate and key else ()
+        super().__init__(self._key_pair, IDLE_SECONDS)
 
     def resolve(self, backend: AggregatedServer) -> Address:
         """Resolves the APIService's Service to an address. Raises StatusError."""
@@ -135,21 +145,21 @@ class BackendTransport(TlsClients):
         """Returns the HTTP client for streaming requests. Raises `BackendUnreachableError` if the CA bundle is not
         valid PEM.
         """
-        return (await self._to(backend))[1]
+        return (await self._context_and_client(backend))[1]
 
     async def open(self, backend: AggregatedServer, address: Address) -> BackendStream:
         """Opens a raw TLS connection for an upgrade request. Raises `BackendUnreachableError`."""
-        context, _ = await self._to(backend)
+        context, _ = await self._context_and_client(backend)
         try:
-            async with asyncio.timeout(DIAL_SECONDS):
+            async with asyncio.timeout(DIAL_TIMEOUT_SECONDS):
                 return await dial(address.host, address.port, context, backend.server_name)
         except TimeoutError:
             raise BackendUnreachableError(f"dial tcp {address.authority}: i/o timeout") from None
         except OSError as error:
-            raise BackendUnreachableError(describe(error, address.authority, backend.server_name)) from error
+            raise BackendUnreachableError(describe_dial_error(error, address.authority, backend.server_name)) from error
 
     async def get(
-        self, backend: AggregatedServer, path: str, user: User, seconds: float, headers: Mapping[str, str] | None = None
+        self, backend: AggregatedServer, path: str, user: User, timeout: float, headers: Mapping[str, str] | None = None
     ) -> httpx.Response:
         """Sends a GET as `user` and reads the whole, size-limited response. Raises `BackendUnreachableError` or
         StatusError.
@@ -157,27 +167,29 @@ class BackendTransport(TlsClients):
         address = self.resolve(backend)
         client = await self.client(backend)
         url = f"https://{address.authority}{path}"
-        sent = [*identity(user), *((k.encode(), v.encode()) for k, v in (headers or {}).items())]
+        request_headers = [*identity_headers(user), *((k.encode(), v.encode()) for k, v in (headers or {}).items())]
         extensions = {"sni_hostname": backend.server_name}
-        request = client.build_request("GET", url, headers=sent, extensions=extensions)
+        request = client.build_request("GET", url, headers=request_headers, extensions=extensions)
         try:
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(timeout):
                 return await read_response(await client.send(request, stream=True), MAX_DOCUMENT_BYTES)
         except TimeoutError:
             raise BackendUnreachableError(f'Get "{url}": context deadline exceeded') from None
         except (httpx.RequestError, OSError) as error:
             raise BackendUnreachableError(
-                f'Get "{url}": {describe(error, address.authority, backend.server_name)}'
+                f'Get "{url}": {describe_dial_error(error, address.authority, backend.server_name)}'
             ) from error
 
-    async def _to(self, backend: AggregatedServer) -> tuple[ssl.SSLContext, httpx.AsyncClient]:
+    async def _context_and_client(self, backend: AggregatedServer) -> tuple[ssl.SSLContext, httpx.AsyncClient]:
         def context() -> ssl.SSLContext:
-            ssl_context = server_trust.context(backend.authority) if backend.verify else server_trust.unverified()
-            if self._pair:
-                ssl_context.load_cert_chain(*self._pair)
+            ssl_context = (
+                server_trust.client_context(backend.ca_bundle) if backend.verify else server_trust.insecure_context()
+            )
+            if self._key_pair:
+                ssl_context.load_cert_chain(*self._key_pair)
             return ssl_context
 
         try:
-            return await self._tls((backend.authority, backend.verify, backend.server_name), context)
+            return await self._get_or_create((backend.ca_bundle, backend.verify, backend.server_name), context)
         except (OSError, ValueError) as error:
             raise BackendUnreachableError(f"unable to load root certificates: {error}") from error

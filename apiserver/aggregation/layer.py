@@ -8,7 +8,7 @@ from apiserver.aggregation.availability import AvailabilityController
 from apiserver.aggregation.backends import APIServiceIndex, AutoRegisterController
 from apiserver.aggregation.discovery_and_openapi import RemoteDiscovery, RemoteOpenApi
 from apiserver.aggregation.forwarding import AggregatorProxy, BackendTransport
-from apiserver.authn.options import header_names
+from apiserver.authn.options import request_header_config
 from apiserver.catalog import Catalog
 from apiserver.interfaces import Objects
 from apiserver.request.exchange import HttpExchange
@@ -24,17 +24,18 @@ class Aggregation:
     ) -> None:
         """Raises OSError if a certificate file of the front proxy is missing."""
         self._backends = APIServiceIndex(objects)
-        certificate, key = values["proxy-client-cert-file"], values["proxy-client-key-file"]
+        certificate = values["proxy-client-cert-file"]
+        key = values["proxy-client-key-file"]
         self._transport = BackendTransport(services, certificate, key)
         reject_redirects = values["aggregator-reject-forwarding-redirect"]
-        self._forward = AggregatorProxy(self._transport, header_names(values), reject_redirects)
+        self._forward = AggregatorProxy(self._transport, request_header_config(values), reject_redirects)
         self._availability = AvailabilityController(objects, self._backends, self._transport, clock)
         self._registration = AutoRegisterController(objects, catalog, clock)
         self.registered = self._registration.complete
         self.discovery = RemoteDiscovery(self._backends, self._transport, clock)
         self.openapi = RemoteOpenApi(self._backends, self._transport)
 
-    def elsewhere(self, exchange: HttpExchange) -> Callable[[HttpExchange], Awaitable[None]] | None:
+    def proxy_handler(self, exchange: HttpExchange) -> Callable[[HttpExchange], Awaitable[None]] | None:
         """Returns a handler that proxies the request to an extension API server, or None if it is served locally."""
         target = exchange.target
         backend = self._backends.for_path(exchange.path, target.group, target.version, target.resource)
@@ -42,11 +43,11 @@ class Aggregation:
 
     def start(self, is_first: bool) -> list[asyncio.Task[None]]:
         """Starts the background tasks. Only the first worker process runs the APIService controllers."""
-        running = [spawn(self.discovery.run(), "read the discovery of APIServices")]
+        tasks = [spawn(self.discovery.run(), "read the discovery of APIServices")]
         if is_first:
-            running.append(spawn(self._registration.run(), "register local APIServices"))
-            running.append(spawn(self._availability.run(), "check APIService availability"))
-        return running
+            tasks.append(spawn(self._registration.run(), "register local APIServices"))
+            tasks.append(spawn(self._availability.run(), "check APIService availability"))
+        return tasks
 
     async def close(self) -> None:
         await self._transport.close()

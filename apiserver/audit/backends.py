@@ -25,7 +25,7 @@ from component_base.token_buckets import TokenBuckets
 log = logging.getLogger(__name__)
 
 #: Webhook request timeout, attempts per batch, and backoff multiplier.
-TIMEOUT_SECONDS, TRIES, BACKOFF_FACTOR = 30.0, 5, 1.5
+TIMEOUT_SECONDS, MAX_ATTEMPTS, BACKOFF_FACTOR = 30.0, 5, 1.5
 #: High enough that a slow webhook, or a one-minute outage, loses no events.
 MAX_BATCHES_IN_FLIGHT = 100
 #: When the apiserver stops, waiting Events have this long to be written.
@@ -43,9 +43,11 @@ class Truncation(Struct, frozen=True):
     def encode(self, event: Obj) -> bytes | None:
         data = orjson.dumps(event)
         if len(data) > self.max_event and ("requestObject" in event or "responseObject" in event):
-            bare = {name: value for name, value in event.items() if name not in ("requestObject", "responseObject")}
-            bare["annotations"] = {**event.get("annotations", {}), "audit.k8s.io/truncated": "true"}
-            data = orjson.dumps(bare)
+            truncated = {
+                name: value for name, value in event.items() if name not in ("requestObject", "responseObject")
+            }
+            truncated["annotations"] = {**event.get("annotations", {}), "audit.k8s.io/truncated": "true"}
+            data = orjson.dumps(truncated)
         return data if len(data) <= self.max_event else None
 
 
@@ -58,42 +60,42 @@ class LogBackend:
         self._file = file
         self._truncation = truncation
         self._is_strict = is_strict
-        self._tidying: asyncio.Task[None] | None = None
+        self._cleanup_task: asyncio.Task[None] | None = None
 
-    def take(self, event: Obj) -> bool:
+    def process_event(self, event: Obj) -> bool:
         """Writes an audit event. Returns False if it is lost in strict mode, which rejects a request not
         yet started.
         """
-        data = encoded(event, self._truncation, self.name)
+        data = encode_event(event, self._truncation, self.name)
         return (data is not None and self._write([data])) or not self._is_strict
 
     def _write(self, events: Sequence[bytes]) -> bool:
-        before = self._file.full
+        before = self._file.last_rotated
         try:
             self._file.write(b"".join(event + b"\n" for event in events))
         except OSError as error:
             ERRORS.add(self.name)
             log.error("audit log: failed to write event: %s", error)
             return False
-        if self._file.full is not before and (self._tidying is None or self._tidying.done()):
-            self._tidying = spawn(asyncio.to_thread(self._file.tidy), "tidy the audit log")
+        if self._file.last_rotated is not before and (self._cleanup_task is None or self._cleanup_task.done()):
+            self._cleanup_task = spawn(asyncio.to_thread(self._file.clean_up_backups), "tidy the audit log")
         return True
 
     async def send(self, batch: Sequence[bytes]) -> None:
         self._write(batch)
 
     async def close(self) -> None:
-        if self._tidying is not None:
-            await asyncio.wait([self._tidying])
+        if self._cleanup_task is not None:
+            await asyncio.wait([self._cleanup_task])
         self._file.close()
 
 
 class BatchOptions(Struct, frozen=True):
     """Audit batching settings. `per_second` and `burst` throttle batches; 0 means no limit."""
 
-    buffer: int
-    most: int
-    wait: float
+    buffer_size: int
+    max_size: int
+    max_wait: float
     per_second: float = 0.0
     burst: int = 0
 
@@ -104,78 +106,81 @@ class BufferedBackend:
 
     name: str
     send: Callable[[Sequence[bytes]], Coroutine[None, None, None]]
-    end: Callable[[], Awaitable[None]]
+    close_delegate: Callable[[], Awaitable[None]]
     truncation: Truncation | None
     options: BatchOptions
     clock: Clock
 
     def __post_init__(self) -> None:
-        self._waiting: deque[bytes] = deque()
-        self._news = asyncio.Event()
-        self._full = asyncio.Event()
-        self._pace = TokenBuckets(self.options.per_second, self.options.burst, 1)
-        self._running: asyncio.Task[None] | None = None
-        self._sending: set[asyncio.Task[None]] = set()
+        self._buffer: deque[bytes] = deque()
+        self._has_events = asyncio.Event()
+        self._batch_full = asyncio.Event()
+        self._throttle = TokenBuckets(self.options.per_second, self.options.burst, 1)
+        self._task: asyncio.Task[None] | None = None
+        self._send_tasks: set[asyncio.Task[None]] = set()
 
-    def take(self, event: Obj) -> bool:
-        data = encoded(event, self.truncation, self.name)
+    def process_event(self, event: Obj) -> bool:
+        data = encode_event(event, self.truncation, self.name)
         if data is None:
             return True
-        if len(self._waiting) >= self.options.buffer:
+        if len(self._buffer) >= self.options.buffer_size:
             ERRORS.add(self.name)
-            log.error("audit %s: dropping event, buffer is full (%d events)", self.name, len(self._waiting))
+            log.error("audit %s: dropping event, buffer is full (%d events)", self.name, len(self._buffer))
             return True
-        self._waiting.append(data)
-        self._news.set()
-        if len(self._waiting) >= self.options.most:
-            self._full.set()
-        if self._running is None:
-            self._running = spawn(self._run(), f"audit {self.name}")
+        self._buffer.append(data)
+        self._has_events.set()
+        if len(self._buffer) >= self.options.max_size:
+            self._batch_full.set()
+        if self._task is None:
+            self._task = spawn(self._run(), f"audit {self.name}")
         return True
 
     async def _run(self) -> None:
         while True:
-            await self._news.wait()
-            if len(self._waiting) < self.options.most:
-                self._full.clear()
-                await wait_at_most(self.options.wait, self._full, self.clock)
-            while self.options.per_second and not self._pace.take("", self.clock.monotonic()):
+            await self._has_events.wait()
+            if len(self._buffer) < self.options.max_size:
+                self._batch_full.clear()
+                await wait_at_most(self.options.max_wait, self._batch_full, self.clock)
+            while self.options.per_second and not self._throttle.take("", self.clock.monotonic()):
                 await self.clock.sleep(1 / self.options.per_second)
-            if len(self._sending) >= MAX_BATCHES_IN_FLIGHT:
-                await asyncio.wait(self._sending, return_when=asyncio.FIRST_COMPLETED)
+            if len(self._send_tasks) >= MAX_BATCHES_IN_FLIGHT:
+                await asyncio.wait(self._send_tasks, return_when=asyncio.FIRST_COMPLETED)
             self._send()
 
     def _send(self) -> None:
-        task = spawn(self.send(self._batch()), f"send audit {self.name}")
-        self._sending.add(task)
-        task.add_done_callback(self._sending.discard)
+        task = spawn(self.send(self._next_batch()), f"send audit {self.name}")
+        self._send_tasks.add(task)
+        task.add_done_callback(self._send_tasks.discard)
 
-    def _batch(self) -> list[bytes]:
+    def _next_batch(self) -> list[bytes]:
         """The next batch: at least one Event, then as many as fit."""
-        found: list[bytes] = []
-        size, most = 0, self.truncation.max_batch if self.truncation else 0
-        while self._waiting and len(found) < self.options.most:
-            size += len(self._waiting[0])
-            if found and most and size > most:
+        batch: list[bytes] = []
+        size = 0
+        max_bytes = self.truncation.max_batch if self.truncation else 0
+        while self._buffer and len(batch) < self.options.max_size:
+            size += len(self._buffer[0])
+            if batch and max_bytes and size > max_bytes:
                 break
-            found.append(self._waiting.popleft())
-        if not self._waiting:
-            self._news.clear()
-        return found
+            batch.append(self._buffer.popleft())
+        if not self._buffer:
+            self._has_events.clear()
+        return batch
 
     async def close(self) -> None:
         """Flushes buffered events and closes the backend. Call it after the last event."""
-        if self._running is not None:
-            self._running.cancel()
-            await asyncio.wait([self._running])
-        while self._waiting:
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait([self._task])
+        while self._buffer:
             self._send()
-        late = (await asyncio.wait(self._sending, timeout=FLUSH_TIMEOUT_SECONDS))[1] if self._sending else ()
-        for one in late:
-            one.cancel()
-        if late:
-            log.error("audit %s: %d batches of events were lost at shutdown", self.name, len(late))
-        await self.end()
+        unfinished = (
+            (await asyncio.wait(self._send_tasks, timeout=FLUSH_TIMEOUT_SECONDS))[1] if self._send_tasks else ()
+        )
+        for task in unfinished:
+            task.cancel()
+        if unfinished:
+            log.error("audit %s: %d batches of events were lost at shutdown", self.name, len(unfinished))
+        await self.close_delegate()
 
 
 class WebhookBackend:
@@ -183,10 +188,10 @@ class WebhookBackend:
 
     name = "webhook"
 
-    def __init__(self, path: str, first_pause: float, clock: Clock) -> None:
+    def __init__(self, path: str, initial_backoff: float, clock: Clock) -> None:
         """Raises ValueError naming the file and what is wrong in it."""
         self._server = KubeconfigWebhook(path, clock, TIMEOUT_SECONDS)
-        self._first_pause = first_pause
+        self._initial_backoff = initial_backoff
         self._clock = clock
         self.close = self._server.close
 
@@ -195,7 +200,7 @@ class WebhookBackend:
             VERSION.encode(),
             b",".join(batch),
         )
-        for attempt in range(TRIES):
+        for attempt in range(MAX_ATTEMPTS):
             try:
                 response = await self._server.post(body)
                 if response.is_success:
@@ -203,13 +208,13 @@ class WebhookBackend:
                 problem = f"{response.url} returned HTTP {response.status_code}"
             except WebhookError as error:
                 problem = str(error)
-            if attempt + 1 < TRIES:
-                await self._clock.sleep(self._first_pause * BACKOFF_FACTOR**attempt)
+            if attempt + 1 < MAX_ATTEMPTS:
+                await self._clock.sleep(self._initial_backoff * BACKOFF_FACTOR**attempt)
         ERRORS.add(self.name, by=len(batch))
         log.error("audit webhook: %d events are lost: %s", len(batch), problem)
 
 
-def encoded(event: Obj, truncation: Truncation | None, plugin: str) -> bytes | None:
+def encode_event(event: Obj, truncation: Truncation | None, plugin: str) -> bytes | None:
     """The Event as JSON; None if it is too big without its bodies, or cannot be encoded: that is counted."""
     try:
         data = truncation.encode(event) if truncation else orjson.dumps(event)

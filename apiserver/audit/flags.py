@@ -6,7 +6,7 @@ MODES = ("batch", "blocking", "blocking-strict")
 MAX_EVENT_BYTES, MAX_BATCH_BYTES = 100 * 1024, 10 * 1024 * 1024
 
 
-def declare(flags: FlagSet) -> None:
+def add_flags(flags: FlagSet) -> None:
     flags.string("audit-policy-file", "", "path to the audit policy; if unset, auditing is disabled")
     flags.string("audit-log-path", "", "path to the audit log; - means standard output")
     flags.integer("audit-log-maxage", 366, "maximum days to retain old audit logs; 0 means no limit", minimum=0)

@@ -42,44 +42,44 @@ class RotationPolicy:
 
 
 class RotatedFile:
-    def __init__(self, path: Path, keeping: RotationPolicy, clock: Clock) -> None:
+    def __init__(self, path: Path, rotation: RotationPolicy, clock: Clock) -> None:
         """Raises OSError if it cannot be written."""
         self._path = path
-        self._keeping = keeping
+        self._rotation = rotation
         self._clock = clock
         self._fd, self._inode = self._open()
         #: A file that was just rotated, for `clean_up_backups` to compress.
-        self.full: Path | None = None
+        self.last_rotated: Path | None = None
 
     def _open(self) -> tuple[int, int]:
         """Opens the file readable for its owner only: it may contain secrets."""
         self._path.parent.mkdir(parents=True, exist_ok=True)
         fd = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        self._is_torn = False
+        self._has_partial_line = False
         return fd, os.fstat(fd).st_ino
 
-    def make_room(self, length: int) -> int:
+    def rotate_if_needed(self, length: int) -> int:
         """Rotates the file if `length` more bytes do not fit. Returns the descriptor to append to. Raises OSError."""
-        limit = self._keeping.max_size * MEGABYTE
+        limit = self._rotation.max_size * MEGABYTE
         try:
-            found = os.stat(self._path)
+            stat = os.stat(self._path)
         except FileNotFoundError:
-            found = None
-        if found is None or found.st_ino != self._inode:  # another process has rotated the file
+            stat = None
+        if stat is None or stat.st_ino != self._inode:  # another process has rotated the file
             self._reopen()
-            found = os.fstat(self._fd)
-        if limit and found.st_size and found.st_size + length > limit:
-            self._exchange()
+            stat = os.fstat(self._fd)
+        if limit and stat.st_size and stat.st_size + length > limit:
+            self._rotate()
         return self._fd
 
     def write(self, line: bytes) -> None:
         """Appends a line, rotating the file first if needed. Raises OSError."""
-        self.make_room(len(line))
-        if self._is_torn:  # the disk was full in the middle of a line
+        self.rotate_if_needed(len(line))
+        if self._has_partial_line:  # the disk was full in the middle of a line
             line = b"\n" + line
         written = os.write(self._fd, line)
-        self._is_torn = written != len(line)
-        if self._is_torn:
+        self._has_partial_line = written != len(line)
+        if self._has_partial_line:
             raise OSError(f"{self._path}: only {written} of {len(line)} bytes could be written")
 
     def _reopen(self) -> None:
@@ -87,13 +87,13 @@ class RotatedFile:
         self._fd, self._inode = self._open()
         os.close(old)
 
-    def _exchange(self) -> None:
+    def _rotate(self) -> None:
         """Rotates the file. A lock on the full file makes sure that only one process does."""
         fcntl.flock(self._fd, fcntl.LOCK_EX)
         try:
             if self._path.stat().st_ino == self._inode:
-                self.full = self._backup_name()
-                self._path.rename(self.full)
+                self.last_rotated = self._backup_name()
+                self._path.rename(self.last_rotated)
         except FileNotFoundError:
             pass  # another process has renamed it and not created the new one yet
         finally:
@@ -101,38 +101,39 @@ class RotatedFile:
         self._reopen()
 
     def _backup_name(self) -> Path:
-        moment = datetime.fromtimestamp(self._clock.now(), UTC)
+        timestamp = datetime.fromtimestamp(self._clock.now(), UTC)
         while True:
-            stamp = moment.strftime("%Y-%m-%dT%H-%M-%S.") + f"{moment.microsecond // 1000:03d}"
+            stamp = timestamp.strftime("%Y-%m-%dT%H-%M-%S.") + f"{timestamp.microsecond // 1000:03d}"
             name = self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")
             if not name.exists():
                 return name
-            moment += timedelta(milliseconds=1)
+            timestamp += timedelta(milliseconds=1)
 
-    def tidy(self) -> None:
+    def clean_up_backups(self) -> None:
         """Compresses full files and removes those that are too old or too many. Slow: not for the event loop."""
         backups = self._backups()
-        keeping = self._keeping
+        rotation = self._rotation
         for index, (stamp, path) in enumerate(backups):
             age = self._clock.now() - stamp
-            if (keeping.max_backups and index >= keeping.max_backups) or (
-                keeping.max_age and age > keeping.max_age * 86400
+            if (rotation.max_backups and index >= rotation.max_backups) or (
+                rotation.max_age and age > rotation.max_age * 86400
             ):
                 path.unlink(missing_ok=True)
-            elif keeping.compress and path.suffix != ".gz":
+            elif rotation.compress and path.suffix != ".gz":
                 _compress(path)
 
     def _backups(self) -> list[tuple[float, Path]]:
         """Rotated files with their times, newest first."""
-        found = []
-        stem, suffix = f"{self._path.stem}-", self._path.suffix
+        backups = []
+        stem = f"{self._path.stem}-"
+        suffix = self._path.suffix
         for path in self._path.parent.iterdir():
             name = path.name.removesuffix(".gz")
             stamp = name[len(stem) : len(name) - len(suffix)]
             if name.startswith(stem) and name.endswith(suffix) and _STAMP.fullmatch(stamp):
-                moment = datetime.strptime(stamp + "000", "%Y-%m-%dT%H-%M-%S.%f").replace(tzinfo=UTC)
-                found.append((moment.timestamp(), path))
-        return sorted(found, reverse=True)
+                timestamp = datetime.strptime(stamp + "000", "%Y-%m-%dT%H-%M-%S.%f").replace(tzinfo=UTC)
+                backups.append((timestamp.timestamp(), path))
+        return sorted(backups, reverse=True)
 
     def close(self) -> None:
         os.close(self._fd)
@@ -141,11 +142,12 @@ class RotatedFile:
 class BrokeredFile(RotatedFile):
     """A log that the supervisor opens and rotates. While the supervisor is down, the open file keeps growing."""
 
-    def __init__(self, broker: str, path: Path, keeping: RotationPolicy, clock: Clock) -> None:
+    def __init__(self, broker: str, path: Path, rotation: RotationPolicy, clock: Clock) -> None:
         self._broker = broker
-        self._next_length, self._retry_at = 0, float("-inf")
+        self._next_length = 0
+        self._retry_at = float("-inf")
         self._timeout = BROKER_START_SECONDS
-        super().__init__(path, keeping, clock)
+        super().__init__(path, rotation, clock)
         self._timeout = BROKER_SECONDS
 
     def _open(self) -> tuple[int, int]:
@@ -156,12 +158,13 @@ class BrokeredFile(RotatedFile):
             _, descriptors, _, _ = socket.recv_fds(connection, 1, 1)
         if not descriptors:
             raise OSError(f"the supervisor cannot open {self._path}")
-        self._is_torn = False
+        self._has_partial_line = False
         self._opened_as = os.readlink(f"/proc/self/fd/{descriptors[0]}")
         return descriptors[0], os.fstat(descriptors[0]).st_ino
 
-    def make_room(self, length: int) -> int:
-        size, limit = os.fstat(self._fd).st_size, self._keeping.max_size * MEGABYTE
+    def rotate_if_needed(self, length: int) -> int:
+        size = os.fstat(self._fd).st_size
+        limit = self._rotation.max_size * MEGABYTE
         is_full = limit and size and size + length > limit
         was_renamed = os.readlink(f"/proc/self/fd/{self._fd}") != self._opened_as
         if (is_full or was_renamed) and self._clock.monotonic() >= self._retry_at:
@@ -175,25 +178,25 @@ class BrokeredFile(RotatedFile):
 
 
 def _compress(path: Path) -> None:
-    packed = path.with_name(path.name + ".gz")
-    half = packed.with_name(packed.name + ".part")
-    fd = os.open(half, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+    compressed_path = path.with_name(path.name + ".gz")
+    partial_path = compressed_path.with_name(compressed_path.name + ".part")
+    fd = os.open(partial_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with path.open("rb") as source, open(fd, "wb") as raw, gzip.GzipFile(fileobj=raw, mode="wb") as target:
         shutil.copyfileobj(source, target)
-    half.rename(packed)
+    partial_path.rename(compressed_path)
     path.unlink()
 
 
 class StandardOutput:
     """Writes the audit log to stdout, for `--audit-log-path=-`."""
 
-    full = None
+    last_rotated = None
 
     def write(self, line: bytes) -> None:
         sys.stdout.buffer.write(line)
         sys.stdout.buffer.flush()
 
-    def tidy(self) -> None:
+    def clean_up_backups(self) -> None:
         """Does nothing: stdout has no rotated files."""
 
     def close(self) -> None:

@@ -41,29 +41,29 @@ def build(values: Values, clock: Clock) -> Auditing | None:
     if not path or not (values["audit-log-path"] or values["audit-webhook-config-file"]):
         return None
     try:
-        chosen = policy.load(Path(path).read_text())
+        audit_policy = policy.load(Path(path).read_text())
     except ValueError as error:
         raise ValueError(f"--audit-policy-file: loading audit policy file: {error}: from file {path}") from None
     backends: list[LogBackend | BufferedBackend] = []
     if values["audit-log-path"]:
-        backends.append(_log(values, clock))
+        backends.append(_build_log_backend(values, clock))
     if values["audit-webhook-config-file"]:
         hook = WebhookBackend(values["audit-webhook-config-file"], values["audit-webhook-initial-backoff"], clock)
         backends.append(BufferedBackend("webhook", hook.send, hook.close, *_batching(values, "webhook"), clock))
-    return Auditing(chosen, tuple(backends))
+    return Auditing(audit_policy, tuple(backends))
 
 
-def _log(values: Values, clock: Clock) -> LogBackend | BufferedBackend:
+def _build_log_backend(values: Values, clock: Clock) -> LogBackend | BufferedBackend:
     path = values["audit-log-path"]
     size, age, backups = (values[f"audit-log-{name}"] for name in ("maxsize", "maxage", "maxbackup"))
-    keeping = RotationPolicy(size, age, backups, values["audit-log-compress"])
+    rotation = RotationPolicy(size, age, backups, values["audit-log-compress"])
     file: StandardOutput | RotatedFile
     if path == "-":
         file = StandardOutput()
     elif broker := os.environ.get(BROKER_VARIABLE):
-        file = BrokeredFile(broker, Path(path), keeping, clock)
+        file = BrokeredFile(broker, Path(path), rotation, clock)
     else:
-        file = RotatedFile(Path(path), keeping, clock)
+        file = RotatedFile(Path(path), rotation, clock)
     mode = values["audit-log-mode"]
     truncation, options = _batching(values, "log")
     backend = LogBackend(file, truncation, mode == "blocking-strict")
@@ -73,10 +73,16 @@ def _log(values: Values, clock: Clock) -> LogBackend | BufferedBackend:
 
 
 def _batching(values: Values, name: str) -> tuple[Truncation | None, BatchOptions]:
-    def of(option: str) -> Any:
+    def flag_value(option: str) -> Any:
         return values[f"audit-{name}-{option}"]
 
-    truncation = Truncation(of("truncate-max-event-size"), of("truncate-max-batch-size"))
-    pace = (of("batch-throttle-qps"), of("batch-throttle-burst")) if of("batch-throttle-enable") else ()
-    options = BatchOptions(of("batch-buffer-size"), of("batch-max-size"), of("batch-max-wait"), *pace)
-    return truncation if of("truncate-enabled") else None, options
+    truncation = Truncation(flag_value("truncate-max-event-size"), flag_value("truncate-max-batch-size"))
+    throttle = (
+        (flag_value("batch-throttle-qps"), flag_value("batch-throttle-burst"))
+        if flag_value("batch-throttle-enable")
+        else ()
+    )
+    options = BatchOptions(
+        flag_value("batch-buffer-size"), flag_value("batch-max-size"), flag_value("batch-max-wait"), *throttle
+    )
+    return truncation if flag_value("truncate-enabled") else None, options

@@ -63,8 +63,8 @@ class GroupResources(Struct, frozen=True):
             return True
         if self.resourceNames and attributes.name not in self.resourceNames:
             return False
-        whole = f"{attributes.resource}/{attributes.subresource}" if attributes.subresource else attributes.resource
-        patterns = {"*", whole, f"{attributes.resource}/*", f"*/{attributes.subresource}"}
+        full_name = f"{attributes.resource}/{attributes.subresource}" if attributes.subresource else attributes.resource
+        patterns = {"*", full_name, f"{attributes.resource}/*", f"*/{attributes.subresource}"}
         return not patterns.isdisjoint(self.resources)
 
 
@@ -96,13 +96,13 @@ class AuditRule(Struct, frozen=True):
         if self.namespaces or self.resources:
             if not attributes.resource or (self.namespaces and attributes.namespace not in self.namespaces):
                 return False
-            return not self.resources or any(one.matches(attributes) for one in self.resources)
+            return not self.resources or any(group_resources.matches(attributes) for group_resources in self.resources)
         if self.nonResourceURLs:
             return not attributes.resource and any(path_covers(spec, attributes.path) for spec in self.nonResourceURLs)
         return True
 
 
-class _File(Struct, frozen=True):
+class _PolicyFile(Struct, frozen=True):
     apiVersion: Literal["audit.k8s.io/v1"]
     kind: Literal["Policy"]
     rules: Annotated[tuple[AuditRule, ...], Meta(min_length=1)]
@@ -113,26 +113,32 @@ class _File(Struct, frozen=True):
 
 class AuditPolicy(Struct, frozen=True):
     rules: tuple[tuple[AuditRule, AuditDecision], ...]
-    otherwise: AuditDecision
+    default: AuditDecision
 
     def decide(self, user: User | None, attributes: Attributes) -> AuditDecision:
         """Returns the audit level and omitted stages of the first matching rule. Unmatched requests are not logged."""
-        return next((decision for rule, decision in self.rules if rule.matches(user, attributes)), self.otherwise)
+        return next((decision for rule, decision in self.rules if rule.matches(user, attributes)), self.default)
 
 
 def load(text: str) -> AuditPolicy:
     """Parses a policy file, YAML or JSON. Raises ValueError that names the first error and its place."""
     try:
-        given = yaml.safe_load(text)
-        found = msgspec.convert(given, _File)
+        document = yaml.safe_load(text)
+        parsed = msgspec.convert(document, _PolicyFile)
     except (yaml.YAMLError, msgspec.ValidationError) as error:
         raise ValueError(f"failed decoding: {error}") from None
-    for place, part, shape in [("the file", given, _File), *(("a rule", rule, AuditRule) for rule in given["rules"])]:
-        if unknown := part.keys() - set(shape.__struct_fields__):  # only a warning, as in upstream
-            log.warning("audit policy: unknown fields in %s are ignored: %s", place, ", ".join(map(str, unknown)))
-    everywhere, omits = found.omitStages or frozenset(), bool(found.omitManagedFields)
+    for location, section, struct_type in [
+        ("the file", document, _PolicyFile),
+        *(("a rule", rule, AuditRule) for rule in document["rules"]),
+    ]:
+        if unknown := section.keys() - set(struct_type.__struct_fields__):  # only a warning, as in upstream
+            log.warning("audit policy: unknown fields in %s are ignored: %s", location, ", ".join(map(str, unknown)))
+    omitted_stages = parsed.omitStages or frozenset()
+    policy_omits = bool(parsed.omitManagedFields)
     rules = []
-    for rule in found.rules:
-        own = omits if rule.omitManagedFields is None else rule.omitManagedFields
-        rules.append((rule, AuditDecision(LEVELS[rule.level], everywhere | (rule.omitStages or frozenset()), own)))
-    return AuditPolicy(tuple(rules), AuditDecision(Level.NONE, everywhere, omits))
+    for rule in parsed.rules:
+        rule_omits = policy_omits if rule.omitManagedFields is None else rule.omitManagedFields
+        rules.append(
+            (rule, AuditDecision(LEVELS[rule.level], omitted_stages | (rule.omitStages or frozenset()), rule_omits))
+        )
+    return AuditPolicy(tuple(rules), AuditDecision(Level.NONE, omitted_stages, policy_omits))

@@ -18,7 +18,7 @@ from apiserver.interfaces import Attributes, User
 MAX_USER_AGENT = 1024
 TRUNCATED = "...TRUNCATED"
 #: Annotations with this prefix show an object's contents, so they are logged only when its body is.
-PATCHES = "patch.webhook.admission.k8s.io/"
+PATCH_ANNOTATION_PREFIX = "patch.webhook.admission.k8s.io/"
 NO_STATUS: Obj = {"metadata": {}, "status": "Success", "message": "Connection closed early", "code": 200}
 #: Stores an Event; returns False if that failed. The caller may change the objects in the Event afterwards.
 EventSink = Callable[[Obj], bool]
@@ -30,41 +30,44 @@ class AuditRecord:
 
     decision: AuditDecision
     user: User | None
-    known: Obj
-    asked: Attributes
+    base_fields: Obj
+    attributes: Attributes
     #: Gives the present time.
     now: Callable[[], float]
-    take: EventSink
+    sink: EventSink
     impersonated: User | None = None
     #: The verb that allowed that, if it is one for constrained impersonation.
     constraint: str = ""
     annotations: dict[str, str] = field(default_factory=dict)
     #: The response's Status, without its own kind and version.
     status: Obj | None = None
-    is_answered: bool = False
+    response_started: bool = False
 
     def __post_init__(self) -> None:
         self.level = self.decision.level
-        self._reference = _reference(self.asked)
-        self._received = self.now()
-        self._body, self._answer = b"", b""
+        self._object_ref = _reference(self.attributes)
+        self._received_at = self.now()
+        self._request_body = b""
+        self._response_body = b""
 
     # -- Data that arrive while the request is processed
 
     def record_request_object(self, obj: Obj) -> None:
         """Notes the object in the request's body, and its name if the URL has none."""
         metadata = obj.get("metadata") or {}
-        if self._reference is not None:
+        if self._object_ref is not None:
             for field in ("namespace", "name", "uid", "resourceVersion"):
-                self._reference[field] = self._reference[field] or metadata.get(field)
+                self._object_ref[field] = self._object_ref[field] or metadata.get(field)
         if self.level >= Level.REQUEST:
-            self._body = orjson.dumps(_without_managed_fields(obj) if self.decision.omits_managed_fields else obj)
+            self._request_body = orjson.dumps(
+                _without_managed_fields(obj) if self.decision.omits_managed_fields else obj
+            )
 
     def record_request_patch(self, body: bytes) -> None:
         """Records a patch as the request object. Skips a non-JSON patch, which would corrupt the log line."""
         if self.level >= Level.REQUEST:
             with contextlib.suppress(orjson.JSONDecodeError):
-                self._body = orjson.dumps(orjson.loads(body))
+                self._request_body = orjson.dumps(orjson.loads(body))
 
     def record_response_object(self, body: bytes) -> None:
         """Records the JSON response body, if the audit level is RequestResponse."""
@@ -74,12 +77,12 @@ class AuditRecord:
             body = orjson.dumps(_without_managed_fields(orjson.loads(body)))
         elif b"\n" in body:  # a line break between values; inside strings it is escaped
             body = orjson.dumps(orjson.loads(body))
-        self._answer = body
+        self._response_body = body
 
     @property
     def needs_response_body(self) -> bool:
         """Whether the audit level includes the response body and it has not been recorded yet."""
-        return self.level is Level.REQUEST_RESPONSE and not self._answer
+        return self.level is Level.REQUEST_RESPONSE and not self._response_body
 
     # -- Writing Events
 
@@ -87,38 +90,40 @@ class AuditRecord:
         """Emits the audit event for a stage, unless the policy omits it. Returns False if it could not be stored."""
         if self.level is Level.NONE or stage in self.decision.omitted:
             return True
-        return self.take(self._event(stage))
+        return self.sink(self._event(stage))
 
     def _event(self, stage: str) -> Obj:
-        known = self.known
+        base_fields = self.base_fields
         event: Obj = {
             "kind": "Event",
             "apiVersion": VERSION,
             "level": LEVEL_NAMES[self.level],
-            "auditID": known["auditID"],
+            "auditID": base_fields["auditID"],
             "stage": stage,
-            "requestURI": known["requestURI"],
-            "verb": known["verb"],
-            "user": {} if self.user is None else self.user.info(),
+            "requestURI": base_fields["requestURI"],
+            "verb": base_fields["verb"],
+            "user": {} if self.user is None else self.user.to_user_info(),
         }
         if self.impersonated is not None:
-            event["impersonatedUser"] = self.impersonated.info()
+            event["impersonatedUser"] = self.impersonated.to_user_info()
             if self.constraint:
                 event["authenticationMetadata"] = {"impersonationConstraint": self.constraint}
-        event |= {name: known[name] for name in ("sourceIPs", "userAgent") if known[name]}
-        if self._reference is not None:
-            event["objectRef"] = {name: value for name, value in self._reference.items() if value}
+        event |= {name: base_fields[name] for name in ("sourceIPs", "userAgent") if base_fields[name]}
+        if self._object_ref is not None:
+            event["objectRef"] = {name: value for name, value in self._object_ref.items() if value}
         if self.status is not None:
             event["responseStatus"] = self.status
-        if self._body:
-            event["requestObject"] = orjson.Fragment(self._body)
-        if self._answer:
-            event["responseObject"] = orjson.Fragment(self._answer)
-        event["requestReceivedTimestamp"] = timestamps.format_micro(self._received)
-        event["stageTimestamp"] = timestamps.format_micro(self._received if stage == RECEIVED else self.now())
+        if self._request_body:
+            event["requestObject"] = orjson.Fragment(self._request_body)
+        if self._response_body:
+            event["responseObject"] = orjson.Fragment(self._response_body)
+        event["requestReceivedTimestamp"] = timestamps.format_micro(self._received_at)
+        event["stageTimestamp"] = timestamps.format_micro(self._received_at if stage == RECEIVED else self.now())
         annotations = self.annotations
         if self.level < Level.REQUEST:
-            annotations = {key: value for key, value in annotations.items() if not key.startswith(PATCHES)}
+            annotations = {
+                key: value for key, value in annotations.items() if not key.startswith(PATCH_ANNOTATION_PREFIX)
+            }
         if annotations:
             event["annotations"] = annotations
         return event
@@ -139,7 +144,7 @@ def _reference(attributes: Attributes) -> Obj | None:
     }
 
 
-def head_of(audit_id: str, uri: str, verb: str, headers: Mapping[str, str], peer: str | None) -> Obj:
+def base_event_fields(audit_id: str, uri: str, verb: str, headers: Mapping[str, str], peer: str | None) -> Obj:
     """The fields of an Event from the request's head; `peer` is the address at the connection's other end."""
     agent = headers.get("user-agent", "")
     return {
@@ -154,14 +159,14 @@ def head_of(audit_id: str, uri: str, verb: str, headers: Mapping[str, str], peer
 def source_ips(headers: Mapping[str, str], peer: str | None) -> list[str]:
     """Returns the event's sourceIPs, from the client to the last proxy. All but the last can be forged."""
     forwarded_for = headers.get("x-forwarded-for", "").split("\n")[0].split(",")
-    found = [address for one in forwarded_for if (address := _address(one))]
-    real = _address(headers.get("x-real-ip", "").split("\n")[0])
-    if real and real not in found:
-        found.append(real)
+    addresses = [address for entry in forwarded_for if (address := _address(entry))]
+    real_ip = _address(headers.get("x-real-ip", "").split("\n")[0])
+    if real_ip and real_ip not in addresses:
+        addresses.append(real_ip)
     last = _address(peer or "")
-    if last and (not found or found[-1] != last):
-        found.append(last)
-    return found
+    if last and (not addresses or addresses[-1] != last):
+        addresses.append(last)
+    return addresses
 
 
 def _address(text: str) -> str:

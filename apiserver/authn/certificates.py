@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from apiserver.interfaces import Credentials, User
 from component_base.metric_types import DurationHistogram
-from serving.client_certificates import ClientCaPool, RequestHeaderConfig, user_of
+from serving.client_certificates import ClientCaPool, RequestHeaderConfig, user_from_certificate
 
 _HOUR, _DAY = 3600, 86400
 #: The remaining lifetime of client certificates when they are used: alerts warn of those that nobody renews.
@@ -30,7 +30,7 @@ class X509Authenticator:
             return None
         certificate = self._pool.verify(credentials.client_certificate, credentials.client_chain)
         _lifetimes.observe(certificate.not_valid_after_utc.timestamp() - self._pool.clock.now())
-        return user_of(certificate, credentials.client_certificate)
+        return user_from_certificate(certificate, credentials.client_certificate)
 
 
 class RequestHeaderAuthenticator(Struct, frozen=True):
@@ -41,11 +41,12 @@ class RequestHeaderAuthenticator(Struct, frozen=True):
     """
 
     pool: ClientCaPool
-    names: RequestHeaderConfig
+    header_config: RequestHeaderConfig
     is_first: bool = True
 
     async def authenticate(self, credentials: Credentials) -> User | None:
-        der, headers = credentials.client_certificate, credentials.headers
-        if der is None or bool(self.names.named(headers)) != self.is_first:
+        der = credentials.client_certificate
+        headers = credentials.headers
+        if der is None or bool(self.header_config.user_name(headers)) != self.is_first:
             return None
-        return self.names.user(self.pool.verify(der, credentials.client_chain), headers)
+        return self.header_config.user(self.pool.verify(der, credentials.client_chain), headers)

@@ -50,19 +50,19 @@ class TokenAuthenticator(Protocol):
 class TokenChain:
     """Tries token authenticators in order until one accepts. Their errors are raised only if none does."""
 
-    def __init__(self, members: Sequence[TokenAuthenticator]) -> None:
-        self._members = tuple(members)
+    def __init__(self, authenticators: Sequence[TokenAuthenticator]) -> None:
+        self._authenticators = tuple(authenticators)
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
         failures: list[str] = []
-        for member in self._members:
+        for authenticator in self._authenticators:
             try:
-                identity = await member.authenticate_token(token, audiences)
-            except InvalidTokenError as refused:
-                failures += refused.reasons
+                identity = await authenticator.authenticate_token(token, audiences)
+            except InvalidTokenError as error:
+                failures += error.reasons
                 continue
             if identity is not None:
-                return replace(identity, user=with_group(identity.user))
+                return replace(identity, user=with_authenticated_group(identity.user))
         if failures:
             raise InvalidTokenError(*failures)
         return None
@@ -73,10 +73,10 @@ class AudienceAgnosticAuthenticator:
 
     def __init__(self, tokens: TokenAuthenticator, audiences: Sequence[str]) -> None:
         self._tokens = tokens
-        self._own = frozenset(audiences)
+        self._api_audiences = frozenset(audiences)
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
-        shared = tuple(one for one in audiences if one in self._own)
+        shared = tuple(audience for audience in audiences if audience in self._api_audiences)
         if audiences and not shared:
             return None
         return await self._tokens.authenticate_token(token, shared)
@@ -89,7 +89,7 @@ class BearerToken:
         self._tokens = tokens
 
     async def authenticate(self, credentials: Credentials) -> User | None:
-        token = bearer(credentials.headers.get("authorization", "")) or credentials.websocket_token
+        token = parse_bearer_token(credentials.headers.get("authorization", "")) or credentials.websocket_token
         if not token:
             return None
         identity = await self._tokens.authenticate_token(token, ())
@@ -102,7 +102,7 @@ class BearerToken:
 class RequestAuthenticator:
     """Authenticates every request, falling back to the anonymous user where allowed. Raises StatusError 401."""
 
-    members: Sequence[Authenticator]
+    authenticators: Sequence[Authenticator]
     tokens: TokenAuthenticator
     anonymous: bool = True
     #: The only paths for which anonymous requests are allowed; None: all.
@@ -110,33 +110,33 @@ class RequestAuthenticator:
 
     async def authenticate(self, credentials: Credentials) -> User | None:
         failures: dict[str, None] = {}
-        for member in self.members:
+        for authenticator in self.authenticators:
             try:
-                user = await member.authenticate(credentials)
+                user = await authenticator.authenticate(credentials)
             except (
                 InvalidTokenError,
                 ClientCertificateError,
-            ) as refusal:  # a later authenticator may still accept the client
-                failures[str(refusal)] = None
+            ) as error:  # a later authenticator may still accept the client
+                failures[str(error)] = None
                 continue
             if user is not None:
-                return with_group(user)
+                return with_authenticated_group(user)
         if failures:
             log.info("Unable to authenticate the request: %s", ", ".join(failures))
-        is_open = self.anonymous_paths is None or credentials.path in self.anonymous_paths
-        if failures or not self.anonymous or not is_open:
+        is_anonymous_path = self.anonymous_paths is None or credentials.path in self.anonymous_paths
+        if failures or not self.anonymous or not is_anonymous_path:
             raise errors.unauthorized()
         return ANONYMOUS
 
 
-def with_group(user: User) -> User:
+def with_authenticated_group(user: User) -> User:
     """Adds system:authenticated to the groups of every user except the anonymous one."""
     if user.name == ANONYMOUS.name or AUTHENTICATED in user.groups or UNAUTHENTICATED in user.groups:
         return user
     return replace(user, groups=(*user.groups, AUTHENTICATED))
 
 
-def bearer(header: str) -> str:
+def parse_bearer_token(header: str) -> str:
     """The token of an Authorization header, the first if there are several; "" for another scheme."""
     scheme, _, rest = header.partition("\n")[0].strip().partition(" ")
     return rest.strip().split(" ", 1)[0] if scheme.lower() == "bearer" else ""

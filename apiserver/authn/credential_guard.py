@@ -22,7 +22,8 @@ class CredentialGuard:
 
     def denial(self, attributes: Attributes) -> str:
         """Returns why a request is denied, or "" if the authorizers decide."""
-        user, revoked = attributes.user, self._revocations.current
+        user = attributes.user
+        revoked = self._revocations.current
         # Kubelets and extension servers verify certificates themselves, and then send a SubjectAccessReview.
         if revoked.entries and revoked.revokes(user):
             return "the credential was revoked"

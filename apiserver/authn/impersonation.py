@@ -14,7 +14,7 @@ from apimachinery import errors
 from apimachinery.errors import StatusError
 from apimachinery.fields import quote
 from apimachinery.names import dns1123_subdomain
-from apiserver.authn.chain import UNAUTHENTICATED, with_group
+from apiserver.authn.chain import UNAUTHENTICATED, with_authenticated_group
 from apiserver.authn.service_account import group_names, split_username
 from apiserver.authz.denial import forbidden
 from apiserver.interfaces import ANONYMOUS, AccessDecision, Attributes, Authorizer, User, authorize_or_deny
@@ -23,7 +23,7 @@ EXTRA_PREFIX = "impersonate-extra-"
 AUTHENTICATION_GROUP = "authentication.k8s.io"
 MASTERS, NODES, NODE_PREFIX = "system:masters", "system:nodes", "system:node:"
 #: The mode of agents that act as the node on which they run.
-ASSOCIATED = "associated-node"
+ASSOCIATED_NODE_MODE = "associated-node"
 NODE_NAME = "authentication.kubernetes.io/node-name"
 NODE_KEYS = "authentication.kubernetes.io/associated-node-keys"
 
@@ -46,15 +46,15 @@ def requested_user(headers: Mapping[str, str]) -> User | None:
     return User(user, groups, uid, extra)
 
 
-def modes(requester: User, want: User) -> Iterator[str]:
+def constrained_modes(requester: User, requested: User) -> Iterator[str]:
     """Yields the constrained impersonation modes that could cover the requested user, narrowest first (KEP-5284)."""
-    only_name = not (want.groups or want.uid or want.extra)
-    if node := node_name(want.name):
+    only_name = not (requested.groups or requested.uid or requested.extra)
+    if node := node_name(requested.name):
         if only_name and split_username(requester.name) and requester.extra.get(NODE_NAME) == (node,):
-            yield ASSOCIATED
+            yield ASSOCIATED_NODE_MODE
         if only_name:
             yield "arbitrary-node"
-    elif split_username(want.name):
+    elif split_username(requested.name):
         if only_name:
             yield "serviceaccount"
     else:
@@ -67,22 +67,23 @@ def node_name(user: str) -> str:
     return name if name != user and not dns1123_subdomain(name) else ""
 
 
-def required_permissions(requester: User, want: User, mode: str = "") -> list[Attributes]:
+def required_permissions(requester: User, requested: User, mode: str = "") -> list[Attributes]:
     """Returns the authorization checks that an impersonation must pass; without `mode`, for the legacy verb."""
     verb, group = (f"impersonate:{mode}", AUTHENTICATION_GROUP) if mode else ("impersonate", "")
-    ask = partial(Attributes, requester, verb, version="v1")
-    account, node = split_username(want.name), node_name(want.name) if mode else ""
+    make_check = partial(Attributes, requester, verb, version="v1")
+    account = split_username(requested.name)
+    node = node_name(requested.name) if mode else ""
     if node:
-        checks = [ask(group=group, resource="nodes", name="*" if mode == ASSOCIATED else node)]
+        checks = [make_check(group=group, resource="nodes", name="*" if mode == ASSOCIATED_NODE_MODE else node)]
     elif account is not None:
-        checks = [ask(group=group, resource="serviceaccounts", namespace=account[0], name=account[1])]
+        checks = [make_check(group=group, resource="serviceaccounts", namespace=account[0], name=account[1])]
     else:
-        checks = [ask(group=group, resource="users", name=want.name)]
-    if want.uid:
-        checks.append(ask(group=AUTHENTICATION_GROUP, resource="uids", name=want.uid))
-    checks += [ask(group=group, resource="groups", name=one) for one in want.groups]
-    for key, values in want.extra.items():
-        extras = partial(ask, group=AUTHENTICATION_GROUP, resource="userextras", subresource=key)
+        checks = [make_check(group=group, resource="users", name=requested.name)]
+    if requested.uid:
+        checks.append(make_check(group=AUTHENTICATION_GROUP, resource="uids", name=requested.uid))
+    checks += [make_check(group=group, resource="groups", name=group_name) for group_name in requested.groups]
+    for key, values in requested.extra.items():
+        extras = partial(make_check, group=AUTHENTICATION_GROUP, resource="userextras", subresource=key)
         checks += [extras(name=value) for value in values]
     return checks
 
@@ -92,55 +93,56 @@ async def impersonate(request: Attributes, headers: Mapping[str, str], authorize
 
     Raises StatusError 400 or 403.
     """
-    want = requested_user(headers)
-    if want is None:
+    requested = requested_user(headers)
+    if requested is None:
         return request.user, ""
-    first: StatusError | None = None
-    for mode in (*modes(request.user, want), ""):
+    first_error: StatusError | None = None
+    for mode in (*constrained_modes(request.user, requested), ""):
         try:
-            await _allowed(request, want, mode, authorizer)
-        except StatusError as refusal:
-            first = first or refusal
+            await _authorize_mode(request, requested, mode, authorizer)
+        except StatusError as error:
+            first_error = first_error or error
         else:
-            return impersonated_user(want, mode), f"impersonate:{mode}" if mode else ""
-    assert first is not None
-    raise first
+            return impersonated_user(requested, mode), f"impersonate:{mode}" if mode else ""
+    assert first_error is not None
+    raise first_error
 
 
-async def _allowed(request: Attributes, want: User, mode: str, authorizer: Authorizer) -> None:
+async def _authorize_mode(request: Attributes, requested: User, mode: str, authorizer: Authorizer) -> None:
     """Checks all permissions that impersonation in `mode` needs. Raises StatusError 403."""
     requester = request.user
-    if mode == ASSOCIATED:  # one permission covers an agent's pods on all nodes
+    if mode == ASSOCIATED_NODE_MODE:  # one permission covers an agent's pods on all nodes
         requester = replace(requester, extra={NODE_KEYS: tuple(sorted(requester.extra))})
-    checks = required_permissions(requester, want, mode)
+    checks = required_permissions(requester, requested, mode)
     if mode:
         checks.insert(0, replace(request, user=requester, verb=f"impersonate-on:{mode}:{request.verb}"))
     for attributes in checks:
-        verdict, reason = await authorize_or_deny(authorizer, attributes)
-        if verdict is not AccessDecision.ALLOW:
+        decision, reason = await authorize_or_deny(authorizer, attributes)
+        if decision is not AccessDecision.ALLOW:
             raise forbidden(attributes, reason)
-    if mode and (problem := _never(want)):
+    if mode and (problem := _constraint_violation(requested)):
         raise forbidden(checks[0], problem)
 
 
-def _never(want: User) -> str:
+def _constraint_violation(requested: User) -> str:
     """Why this user can never be impersonated in a constrained mode, "" if that is possible."""
-    if MASTERS in want.groups or "" in want.groups:
+    if MASTERS in requested.groups or "" in requested.groups:
         return f"constrained impersonation does not allow the group {MASTERS} or an empty group name"
-    for key, values in want.extra.items():
+    for key, values in requested.extra.items():
         domain, _, path = key.partition("/")
         if not path or dns1123_subdomain(domain) or key != key.lower() or not all(values):
             return f"constrained impersonation does not allow the extra {quote(key)}: it needs a domain and a value"
     return ""
 
 
-def impersonated_user(want: User, mode: str) -> User:
+def impersonated_user(requested: User, mode: str) -> User:
     """The impersonated user, with the groups that such a user always has."""
-    account, groups = split_username(want.name), list(want.groups)
+    account = split_username(requested.name)
+    groups = list(requested.groups)
     if account is not None and not groups:
         groups = list(group_names(account[0]))
-    elif mode and node_name(want.name):
+    elif mode and node_name(requested.name):
         groups = [NODES]
-    if want.name == ANONYMOUS.name and UNAUTHENTICATED not in groups:
+    if requested.name == ANONYMOUS.name and UNAUTHENTICATED not in groups:
         groups.append(UNAUTHENTICATED)
-    return with_group(User(want.name, tuple(groups), want.uid, want.extra))
+    return with_authenticated_group(User(requested.name, tuple(groups), requested.uid, requested.extra))

@@ -17,7 +17,7 @@ from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base.clock import Clock
 from component_base.ttl_cache import TtlCache
 from kinds.resources import require
-from kubeclient.contracts.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, TOKEN, read
+from kubeclient.contracts.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, TOKEN_PATTERN, parse_token
 
 log = logging.getLogger(__name__)
 
@@ -37,16 +37,16 @@ class TokenFile:
                     continue
                 self._add(row, f"{path}:{number}")
 
-    def _add(self, row: Sequence[str], where: str) -> None:
+    def _add(self, row: Sequence[str], location: str) -> None:
         fields = [value.strip() for value in row]
         if len(fields) < 3 or not fields[1]:
-            raise ValueError(f"{where}: a line needs at least the three columns token,user,uid")
+            raise ValueError(f"{location}: a line needs at least the three columns token,user,uid")
         if not fields[0]:
-            log.warning("%s: skipping line with an empty token", where)
+            log.warning("%s: skipping line with an empty token", location)
             return
         digest = hashlib.sha256(fields[0].encode()).digest()
         if digest in self._users:
-            log.warning("%s: duplicate token overrides an earlier line", where)
+            log.warning("%s: duplicate token overrides an earlier line", location)
         groups = tuple(group.strip() for group in fields[3].split(",") if group.strip()) if len(fields) > 3 else ()
         self._users[digest] = User(fields[1], groups, fields[2])
 
@@ -68,21 +68,21 @@ class BootstrapTokens:
         self._secrets = require("v1", "secrets")
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
-        match = TOKEN.fullmatch(token)
+        match = TOKEN_PATTERN.fullmatch(token)
         if match is None:
             return None
-        identifier, password = match.groups()
-        secret = self._objects.get(self._secrets, NAMESPACE, PREFIX + identifier)
+        token_id, token_secret = match.groups()
+        secret = self._objects.get(self._secrets, NAMESPACE, PREFIX + token_id)
         if secret is None or secret.get("type") != SECRET_TYPE or "deletionTimestamp" in secret["metadata"]:
             return None
-        found = read(secret.get("data"))
-        is_right = found.identifier == identifier and hmac.compare_digest(found.secret.encode(), password.encode())
-        if not is_right or "authentication" not in found.usages or found.is_over(self._clock.now()):
+        stored = parse_token(secret.get("data"))
+        matches = stored.identifier == token_id and hmac.compare_digest(stored.secret.encode(), token_secret.encode())
+        if not matches or "authentication" not in stored.usages or stored.is_expired(self._clock.now()):
             return None
-        if not all(map(GROUP.fullmatch, found.groups)):  # others are not allowed for bootstrap tokens
+        if not all(map(GROUP.fullmatch, stored.groups)):  # others are not allowed for bootstrap tokens
             return None
-        groups = tuple(sorted({BASE_GROUP, *found.groups}))
-        return TokenIdentity(User(f"system:bootstrap:{identifier}", groups), tuple(audiences))
+        groups = tuple(sorted({BASE_GROUP, *stored.groups}))
+        return TokenIdentity(User(f"system:bootstrap:{token_id}", groups), tuple(audiences))
 
 
 VERSIONS = ("v1", "v1beta1")
@@ -105,35 +105,33 @@ class TokenReviewStatus(Struct, frozen=True):
 class TokenWebhook:
     """Authenticates tokens by sending a TokenReview to a webhook. Caches results, even rejections, for `ttl`."""
 
-    def __init__(
-        self, client: ReviewClient, version: str, audiences: Sequence[str], clock: Clock, seconds: float
-    ) -> None:
+    def __init__(self, client: ReviewClient, version: str, audiences: Sequence[str], clock: Clock, ttl: float) -> None:
         self._client = client
         self._version = version
-        self._own = tuple(audiences)
-        self._seconds = seconds
-        self._known: TtlCache[TokenIdentity | InvalidTokenError] = TtlCache(clock)
+        self._api_audiences = tuple(audiences)
+        self._ttl = ttl
+        self._cache: TtlCache[TokenIdentity | InvalidTokenError] = TtlCache(clock)
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
-        wanted = tuple(audiences) or self._own
-        found = self._known.get((token, wanted))
-        if found is None:
+        requested = tuple(audiences) or self._api_audiences
+        result = self._cache.get((token, requested))
+        if result is None:
             try:
-                spec = {"token": token, **({"audiences": wanted} if wanted else {})}
+                spec = {"token": token, **({"audiences": requested} if requested else {})}
                 review = {"apiVersion": f"authentication.k8s.io/{self._version}", "kind": "TokenReview", "spec": spec}
-                status = await self._client.ask(review, TokenReviewStatus)
+                status = await self._client.send_review(review, TokenReviewStatus)
             except WebhookError as error:
                 # not cached: the server may recover before the next request
                 raise InvalidTokenError(str(error)) from None
-            found = review_result(status, wanted, self._own)
-            self._known.put((token, wanted), found, self._seconds)
-        if isinstance(found, InvalidTokenError):
-            raise InvalidTokenError(*found.reasons)  # re-raising the cached error would grow its traceback
-        return found
+            result = review_result(status, requested, self._api_audiences)
+            self._cache.put((token, requested), result, self._ttl)
+        if isinstance(result, InvalidTokenError):
+            raise InvalidTokenError(*result.reasons)  # re-raising the cached error would grow its traceback
+        return result
 
 
 def review_result(
-    status: TokenReviewStatus, wanted: tuple[str, ...], own: tuple[str, ...]
+    status: TokenReviewStatus, requested: tuple[str, ...], api_audiences: tuple[str, ...]
 ) -> TokenIdentity | InvalidTokenError:
     """The result of a TokenReview for the requested audiences.
 
@@ -141,8 +139,8 @@ def review_result(
     """
     if not status.authenticated:
         return InvalidTokenError(status.error or "invalid bearer token")
-    shared = tuple(one for one in wanted if one in (status.audiences or own))
-    if wanted and not shared:
+    shared = tuple(audience for audience in requested if audience in (status.audiences or api_audiences))
+    if requested and not shared:
         return InvalidTokenError("the token is for other audiences")
     user = status.user
     return TokenIdentity(User(user.username, user.groups, user.uid, user.extra), shared)

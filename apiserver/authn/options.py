@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from apiserver.authn.oidc.options import OidcAuthenticator
 
 
-def declare(flags: FlagSet) -> None:
-    which = "treat requests without credentials as system:anonymous; disabled in AlwaysAllow mode"
-    flags.boolean("anonymous-auth", True, which)
+def add_flags(flags: FlagSet) -> None:
+    anonymous_help = "treat requests without credentials as system:anonymous; disabled in AlwaysAllow mode"
+    flags.boolean("anonymous-auth", True, anonymous_help)
     flags.string("client-ca-file", "", "CA bundle that verifies client certificates; the common name is the user")
     flags.string("requestheader-client-ca-file", "", "CA bundle that verifies front-proxy client certificates")
     flags.strings("requestheader-allowed-names", (), "allowed front-proxy common names; empty allows any")
@@ -59,9 +59,9 @@ def declare(flags: FlagSet) -> None:
     flags.mapping("oidc-required-claim", {}, "claims that a token must have, with their values")
 
 
-def issuers(values: Values, clock: Clock) -> "OidcAuthenticator | None":
+def build_oidc(values: Values, clock: Clock) -> "OidcAuthenticator | None":
     """The issuers of OpenID Connect; None if no flag names any. Raises OSError, or ValueError that names the flag."""
-    if not values["authentication-config"] and not any(values.given(name) for name in values if name[:5] == "oidc-"):
+    if not values["authentication-config"] and not any(values.is_set(name) for name in values if name[:5] == "oidc-"):
         return None
     from apiserver.authn.oidc.options import (
         OidcAuthenticator,  # lazy import: CEL is slow to load
@@ -71,48 +71,52 @@ def issuers(values: Values, clock: Clock) -> "OidcAuthenticator | None":
 
 
 def build(
-    values: Values, objects: Objects, clock: Clock, issued: "OidcAuthenticator | None" = None
+    values: Values, objects: Objects, clock: Clock, oidc: "OidcAuthenticator | None" = None
 ) -> RequestAuthenticator:
     """Builds the authenticator chain from the flags. Raises FileNotFoundError or ValueError naming a bad file."""
-    members: list[Authenticator] = []
+    authenticators: list[Authenticator] = []
     if values["requestheader-client-ca-file"]:
         pool = ClientCaPool(values["requestheader-client-ca-file"], clock)
-        members.append(RequestHeaderAuthenticator(pool, header_names(values)))
+        authenticators.append(RequestHeaderAuthenticator(pool, request_header_config(values)))
     if values["client-ca-file"]:
-        members.append(X509Authenticator(ClientCaPool(values["client-ca-file"], clock)))
-    tokens = TokenChain(token_members(values, objects, clock, issued))
-    members.append(BearerToken(tokens))
-    members += [replace(one, is_first=False) for one in members if isinstance(one, RequestHeaderAuthenticator)]
-    chosen = issued.anonymous if issued is not None else None
-    if chosen is None:
+        authenticators.append(X509Authenticator(ClientCaPool(values["client-ca-file"], clock)))
+    tokens = TokenChain(build_token_authenticators(values, objects, clock, oidc))
+    authenticators.append(BearerToken(tokens))
+    authenticators += [
+        replace(entry, is_first=False) for entry in authenticators if isinstance(entry, RequestHeaderAuthenticator)
+    ]
+    anonymous = oidc.anonymous if oidc is not None else None
+    if anonymous is None:
         # anonymous clients and wrong passwords would get full access
-        is_open = "AlwaysAllow" in values["authorization-mode"]
-        return RequestAuthenticator(members, tokens, values["anonymous-auth"] and not is_open)
-    paths = frozenset(one.path for one in chosen.conditions) if chosen.conditions else None
-    return RequestAuthenticator(members, tokens, chosen.enabled, paths)
+        always_allow = "AlwaysAllow" in values["authorization-mode"]
+        return RequestAuthenticator(authenticators, tokens, values["anonymous-auth"] and not always_allow)
+    paths = frozenset(entry.path for entry in anonymous.conditions) if anonymous.conditions else None
+    return RequestAuthenticator(authenticators, tokens, anonymous.enabled, paths)
 
 
-def token_members(
-    values: Values, objects: Objects, clock: Clock, issued: "OidcAuthenticator | None" = None
+def build_token_authenticators(
+    values: Values, objects: Objects, clock: Clock, oidc: "OidcAuthenticator | None" = None
 ) -> list[TokenAuthenticator]:
-    members: list[TokenAuthenticator] = []
+    authenticators: list[TokenAuthenticator] = []
     if values["token-auth-file"]:
-        members.append(AudienceAgnosticAuthenticator(TokenFile(values["token-auth-file"]), audiences(values)))
+        authenticators.append(AudienceAgnosticAuthenticator(TokenFile(values["token-auth-file"]), audiences(values)))
     if values["service-account-key-file"]:
-        verification = [key for path in values["service-account-key-file"] for key in jwt.load_public_keys(path)]
+        public_keys = [key for path in values["service-account-key-file"] for key in jwt.load_public_keys(path)]
         accepted = values["service-account-issuer"], audiences(values)
-        members.append(ServiceAccountTokens(verification, *accepted, objects, clock, values["service-account-lookup"]))
+        authenticators.append(
+            ServiceAccountTokens(public_keys, *accepted, objects, clock, values["service-account-lookup"])
+        )
     if values["enable-bootstrap-token-auth"]:
-        members.append(AudienceAgnosticAuthenticator(BootstrapTokens(objects, clock), audiences(values)))
-    if issued is not None:
-        members.append(AudienceAgnosticAuthenticator(issued, audiences(values)))
+        authenticators.append(AudienceAgnosticAuthenticator(BootstrapTokens(objects, clock), audiences(values)))
+    if oidc is not None:
+        authenticators.append(AudienceAgnosticAuthenticator(oidc, audiences(values)))
     if path := values["authentication-token-webhook-config-file"]:
         version = values["authentication-token-webhook-version"]
         if version not in VERSIONS:
             raise ValueError(f"--authentication-token-webhook-version: {version!r} is not one of {', '.join(VERSIONS)}")
-        seconds = values["authentication-token-webhook-cache-ttl"]
-        members.append(TokenWebhook(ReviewClient(path, clock), version, audiences(values), clock, seconds))
-    return members
+        ttl = values["authentication-token-webhook-cache-ttl"]
+        authenticators.append(TokenWebhook(ReviewClient(path, clock), version, audiences(values), clock, ttl))
+    return authenticators
 
 
 def audiences(values: Values) -> tuple[str, ...]:
@@ -120,7 +124,7 @@ def audiences(values: Values) -> tuple[str, ...]:
     return tuple(values["api-audiences"] or values["service-account-issuer"][:1])
 
 
-def header_names(values: Values) -> RequestHeaderConfig:
+def request_header_config(values: Values) -> RequestHeaderConfig:
     username = tuple(name.lower() for name in values["requestheader-username-headers"])
     uid = tuple(name.lower() for name in values["requestheader-uid-headers"])
     group = tuple(name.lower() for name in values["requestheader-group-headers"])

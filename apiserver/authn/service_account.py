@@ -27,11 +27,11 @@ log = logging.getLogger(__name__)
 
 LEGACY_ISSUER = "kubernetes/serviceaccount"
 PREFIX = "system:serviceaccount:"
-ALL_ACCOUNTS = "system:serviceaccounts"
+ALL_SERVICE_ACCOUNTS_GROUP = "system:serviceaccounts"
 LEEWAY = 60.0  # seconds by which clocks may differ, as in upstream
 LAST_USED_LABEL = "kubernetes.io/legacy-token-last-used"
 INVALID_SINCE_LABEL = "kubernetes.io/legacy-token-invalid-since"
-_CLAIM = "kubernetes.io/serviceaccount/"
+_LEGACY_CLAIM_PREFIX = "kubernetes.io/serviceaccount/"
 _stale = Counter("serviceaccount_stale_tokens_total", "Uses of stale projected ServiceAccount tokens")
 _EXTRA = "authentication.kubernetes.io/"
 
@@ -41,7 +41,7 @@ def username(namespace: str, name: str) -> str:
 
 
 def group_names(namespace: str) -> tuple[str, str]:
-    return ALL_ACCOUNTS, f"{ALL_ACCOUNTS}:{namespace}"
+    return ALL_SERVICE_ACCOUNTS_GROUP, f"{ALL_SERVICE_ACCOUNTS_GROUP}:{namespace}"
 
 
 def split_username(text: str) -> tuple[str, str] | None:
@@ -60,7 +60,7 @@ class ServiceAccountTokens:
     Without `lookup`, legacy tokens stay valid after their Secret is deleted.
     """
 
-    verification: Sequence[jwt.VerificationKey]
+    public_keys: Sequence[jwt.VerificationKey]
     issuers: Sequence[str]
     #: The API audiences.
     audiences: Sequence[str]
@@ -72,71 +72,73 @@ class ServiceAccountTokens:
         parsed = jwt.parse(token)
         if parsed is None or parsed.claims.get("iss") not in (*self.issuers, LEGACY_ISSUER):
             return None
-        if not jwt.verified(parsed, self.verification):
+        if not jwt.is_signed_by_any(parsed, self.public_keys):
             raise InvalidTokenError("invalid signature")
         claims = parsed.claims
-        own = strings(claims.get("aud")) or tuple(self.audiences)
+        token_audiences = claim_strings(claims.get("aud")) or tuple(self.audiences)
         requested = tuple(audiences) or tuple(self.audiences)
-        shared = tuple(audience for audience in requested if audience in own)
+        shared = tuple(audience for audience in requested if audience in token_audiences)
         if not shared:
-            raise InvalidTokenError(f"the token is for the audiences {', '.join(own)}, not for {', '.join(requested)}")
+            raise InvalidTokenError(
+                f"the token is for the audiences {', '.join(token_audiences)}, not for {', '.join(requested)}"
+            )
         if claims["iss"] == LEGACY_ISSUER:
-            user = await self._kept(token, claims)
+            user = await self._validate_legacy_token(token, claims)
         else:
-            user = await self._requested(claims)
+            user = await self._validate_bound_token(claims)
         return TokenIdentity(user, shared)
 
-    async def _requested(self, claims: Mapping[str, Any]) -> User:
+    async def _validate_bound_token(self, claims: Mapping[str, Any]) -> User:
         """The user of a token from TokenRequest."""
         check_times(claims, self.clock.now())
         private = claims.get("kubernetes.io")
         private = private if isinstance(private, dict) else {}
-        namespace, account = str(private.get("namespace", "")), _reference(private.get("serviceaccount"))
+        namespace = str(private.get("namespace", ""))
+        account = _reference(private.get("serviceaccount"))
         if account is None:
             raise InvalidTokenError("the token names no service account")
-        await self._check("serviceaccounts", namespace, account)
+        await self._check_bound_object("serviceaccounts", namespace, account)
         extra: dict[str, tuple[str, ...]] = {}
-        pod, node = _reference(private.get("pod")), _reference(private.get("node"))
+        pod = _reference(private.get("pod"))
+        node = _reference(private.get("node"))
         secret = _reference(private.get("secret"))
         if secret is not None:
-            await self._check("secrets", namespace, secret)
+            await self._check_bound_object("secrets", namespace, secret)
         if pod is not None:
-            await self._check("pods", namespace, pod)
+            await self._check_bound_object("pods", namespace, pod)
             extra |= {f"{_EXTRA}pod-name": (pod.name,), f"{_EXTRA}pod-uid": (pod.uid,)}
         if node is not None:
             if pod is None:
-                await self._check("nodes", "", node)
+                await self._check_bound_object("nodes", "", node)
             extra[f"{_EXTRA}node-name"] = (node.name,)
             if node.uid:
                 extra[f"{_EXTRA}node-uid"] = (node.uid,)
         if claims.get("jti"):
             extra[CREDENTIAL_ID] = (f"JTI={claims['jti']}",)
-        if (late := self.clock.now() - (private.get("warnafter") or inf)) > 0:
+        if (stale_seconds := self.clock.now() - (private.get("warnafter") or inf)) > 0:
             _stale.add()
-            log.info(
-                "%s/%s uses a stale token, past its refresh time by %d s", namespace, account.name, late
-            )
+            log.info("%s/%s uses a stale token, past its refresh time by %d s", namespace, account.name, stale_seconds)
         return User(username(namespace, account.name), group_names(namespace), account.uid, extra)
 
-    async def _check(self, plural: str, namespace: str, wanted: "Reference") -> None:
+    async def _check_bound_object(self, plural: str, namespace: str, reference: "Reference") -> None:
         """Rejects tokens whose account or bound object is gone, or has been replaced by another of its name."""
         info = require("v1", plural)
-        found = self.objects.get(info, namespace, wanted.name)
-        if found is None or found["metadata"].get("uid") != wanted.uid:
-            found = await self.objects.get_latest(info, namespace, wanted.name)  # a new pod's token must work at once
-        deleted = found["metadata"].get("deletionTimestamp") if found is not None else None
+        obj = self.objects.get(info, namespace, reference.name)
+        if obj is None or obj["metadata"].get("uid") != reference.uid:
+            obj = await self.objects.get_latest(info, namespace, reference.name)  # a new pod's token must work at once
+        deleted = obj["metadata"].get("deletionTimestamp") if obj is not None else None
         if (
-            found is None
-            or found["metadata"].get("uid") != wanted.uid
+            obj is None
+            or obj["metadata"].get("uid") != reference.uid
             or (deleted is not None and timestamps.parse(deleted) < self.clock.now() - LEEWAY)
         ):
-            raise InvalidTokenError(f"token invalidated: {plural} {wanted.name} ({wanted.uid}) was deleted")
+            raise InvalidTokenError(f"token invalidated: {plural} {reference.name} ({reference.uid}) was deleted")
 
-    async def _kept(self, token: str, claims: Mapping[str, Any]) -> User:
+    async def _validate_legacy_token(self, token: str, claims: Mapping[str, Any]) -> User:
         """The user of a token that is kept in a Secret."""
         subject = str(claims.get("sub") or "")
         namespace, secret_name, name, uid = (
-            str(claims.get(_CLAIM + key) or "")
+            str(claims.get(_LEGACY_CLAIM_PREFIX + key) or "")
             for key in ("namespace", "secret.name", "service-account.name", "service-account.uid")
         )
         if split_username(subject) != (namespace, name) or not secret_name or not uid:
@@ -151,7 +153,7 @@ class ServiceAccountTokens:
             actual = account["metadata"].get("uid", "")
             if actual != uid:
                 raise InvalidTokenError(f"ServiceAccount UID ({actual}) does not match claim ({uid})")
-            await self._note_use(secret)
+            await self._update_last_used_label(secret)
             if (secret["metadata"].get("labels") or {}).get(INVALID_SINCE_LABEL):
                 raise InvalidTokenError(
                     f"the token in secret {namespace}/{secret_name} has been marked invalid: request a new one, or "
@@ -168,9 +170,10 @@ class ServiceAccountTokens:
             raise InvalidTokenError("Token does not match server's copy")
         return secret
 
-    async def _note_use(self, secret: Obj) -> None:
+    async def _update_last_used_label(self, secret: Obj) -> None:
         """Notes once a day that the token was used, so that administrators see which Secrets are still needed."""
-        metadata, now = secret["metadata"], self.clock.now()
+        metadata = secret["metadata"]
+        now = self.clock.now()
         today, tomorrow = (timestamps.format(moment)[:10] for moment in (now, now + 86400))
         if (metadata.get("labels") or {}).get(LAST_USED_LABEL) in (today, tomorrow):
             return
@@ -200,18 +203,19 @@ def _reference(claim: object) -> Reference | None:
     return Reference(str(claim.get("name") or ""), str(claim.get("uid") or ""))
 
 
-def check_times(claims: Mapping[str, Any], now: float, after_end: float = LEEWAY) -> None:
+def check_times(claims: Mapping[str, Any], now: float, expiry_leeway: float = LEEWAY) -> None:
     """Raises `InvalidTokenError` before a JWT's `nbf`, or `expiry_leeway` seconds past its `exp`."""
-    begins, ends = claims.get("nbf") or 0, claims.get("exp") or 0
-    if not isinstance(begins, int | float) or not isinstance(ends, int | float):
+    not_before = claims.get("nbf") or 0
+    expires_at = claims.get("exp") or 0
+    if not isinstance(not_before, int | float) or not isinstance(expires_at, int | float):
         raise InvalidTokenError("nbf and exp must be numbers")
-    if now + LEEWAY < begins:
+    if now + LEEWAY < not_before:
         raise InvalidTokenError("the token is not valid yet")
-    if now - after_end > ends:
+    if now - expiry_leeway > expires_at:
         raise InvalidTokenError("the token has expired")
 
 
-def strings(value: object) -> tuple[str, ...]:
+def claim_strings(value: object) -> tuple[str, ...]:
     """Returns the values of a JWT claim that may be a string or a list of strings."""
     if isinstance(value, str):
         return (value,)

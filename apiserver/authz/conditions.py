@@ -17,35 +17,37 @@ _REQUEST = types.struct("kubernetes.SubjectAccessReviewSpec")
 
 @lru_cache(maxsize=1)
 def _environment() -> Environment:
-    text, texts = types.STRING, types.list_of(types.STRING)
-    resource, path = types.struct("kubernetes.ResourceAttributes"), types.struct("kubernetes.NonResourceAttributes")
+    string = types.STRING
+    string_list = types.list_of(types.STRING)
+    resource = types.struct("kubernetes.ResourceAttributes")
+    path = types.struct("kubernetes.NonResourceAttributes")
     fields, labels = (types.struct(f"kubernetes.{name}SelectorAttributes") for name in ("Field", "Label"))
     requirement = types.struct("kubernetes.SelectorRequirement")
-    selector: dict[str, Type] = {"rawSelector": text, "requirements": types.list_of(requirement)}
+    selector: dict[str, Type] = {"rawSelector": string, "requirements": types.list_of(requirement)}
     structs: dict[str, dict[str, Type]] = {
         _REQUEST.name: {
             "resourceAttributes": resource,
             "nonResourceAttributes": path,
-            "user": text,
-            "groups": texts,
-            "extra": types.map_of(text, texts),
-            "uid": text,
+            "user": string,
+            "groups": string_list,
+            "extra": types.map_of(string, string_list),
+            "uid": string,
         },
-        resource.name: {**dict.fromkeys(RESOURCE_FIELDS, text), "fieldSelector": fields, "labelSelector": labels},
-        path.name: {"path": text, "verb": text},
+        resource.name: {**dict.fromkeys(RESOURCE_FIELDS, string), "fieldSelector": fields, "labelSelector": labels},
+        path.name: {"path": string, "verb": string},
         fields.name: selector,
         labels.name: selector,
-        requirement.name: {"key": text, "operator": text, "values": texts},
+        requirement.name: {"key": string, "operator": string, "values": string_list},
     }
-    known = {name: types.fields(**members) for name, members in structs.items()}
-    return Environment({"request": _REQUEST}, ObjectTypes(known))
+    object_types = {name: types.fields(**members) for name, members in structs.items()}
+    return Environment({"request": _REQUEST}, ObjectTypes(object_types))
 
 
 class Conditions:
-    def __init__(self, texts: Sequence[str]) -> None:
+    def __init__(self, expressions: Sequence[str]) -> None:
         """Compiles the expressions. Raises ValueError if one is invalid or not boolean."""
         try:
-            self._programs = [_environment().compile(text) for text in texts]
+            self._programs = [_environment().compile(text) for text in expressions]
         except CelCompileError as error:
             raise ValueError(f"compilation failed: {error}") from None
         for program in self._programs:
@@ -57,19 +59,19 @@ class Conditions:
 
         Raises ValueError for an evaluation error, unless another condition is false.
         """
-        wrong = []
+        failures = []
         budget = Budget(MATCH_CONDITIONS_BUDGET)
         # Absent fields are empty, so that expressions can use them.
-        found: dict[str, Any] = {"user": "", "groups": [], "uid": "", "extra": {}, **spec}
+        request: dict[str, Any] = {"user": "", "groups": [], "uid": "", "extra": {}, **spec}
         if (attributes := spec.get("resourceAttributes")) is not None:
-            found["resourceAttributes"] = dict.fromkeys(RESOURCE_FIELDS, "") | attributes
-        seen = {"request": found}
+            request["resourceAttributes"] = dict.fromkeys(RESOURCE_FIELDS, "") | attributes
+        variables = {"request": request}
         for program in self._programs:
             try:
-                if program.run(seen, budget) is False:
+                if program.run(variables, budget) is False:
                     return False
             except CelError as error:
-                wrong.append(f"cel evaluation error: expression '{program.text}' resulted in error: {error}")
-        if wrong:
-            raise ValueError(aggregate(wrong))
+                failures.append(f"cel evaluation error: expression '{program.text}' resulted in error: {error}")
+        if failures:
+            raise ValueError(aggregate(failures))
         return True

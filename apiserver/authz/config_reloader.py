@@ -27,35 +27,40 @@ class ConfiguredAuthorizers:
         #: The previous authorizers. In-flight requests may still use them, so they are closed at the next reload.
         self._replaced: Sequence[Authorizer] = ()
         self._file = ReloadableFile(FLAG, path, "authorization", clock)
-        target.members = self._file.first(self._made)
+        target.authorizers = self._file.load_initial(self._build_authorizers)
 
-    def _made(self, content: bytes) -> tuple[Authorizer, ...]:
+    def _build_authorizers(self, content: bytes) -> tuple[Authorizer, ...]:
         """Builds the authorizers from the file's content. Raises ValueError."""
-        found = configuration.parse(content).authorizers
-        return tuple(_webhook(one.webhook, self._clock) if one.webhook else self._built_in[one.type] for one in found)
+        entries = configuration.parse(content).authorizers
+        return tuple(
+            _build_webhook(entry.webhook, self._clock) if entry.webhook else self._built_in[entry.type]
+            for entry in entries
+        )
 
     async def run(self) -> None:
         """Reloads `--authorization-config` whenever it changes. Runs forever."""
-        await self._file.run(self.use)
+        await self._file.run(self.reload)
 
-    async def use(self, content: bytes) -> None:
+    async def reload(self, content: bytes) -> None:
         """Replaces the authorizers. Raises ValueError for an invalid file, and keeps the earlier ones."""
-        members = self._made(content)
-        unused, self._replaced, self._target.members = self._replaced, self._target.members, members
-        for one in unused:
-            if isinstance(one, WebhookAuthorizer):
-                await one.client.close()
+        authorizers = self._build_authorizers(content)
+        unused = self._replaced
+        self._replaced = self._target.authorizers
+        self._target.authorizers = authorizers
+        for authorizer in unused:
+            if isinstance(authorizer, WebhookAuthorizer):
+                await authorizer.client.close()
 
 
-def _webhook(chosen: Webhook, clock: Clock) -> WebhookAuthorizer:
-    client = ReviewClient(chosen.connectionInfo.kubeConfigFile, clock, parse_duration(chosen.timeout))
-    texts = [one.expression for one in chosen.matchConditions]
+def _build_webhook(config: Webhook, clock: Clock) -> WebhookAuthorizer:
+    client = ReviewClient(config.connectionInfo.kubeConfigFile, clock, parse_duration(config.timeout))
+    expressions = [entry.expression for entry in config.matchConditions]
     return WebhookAuthorizer(
         client,
-        chosen.subjectAccessReviewVersion,
+        config.subjectAccessReviewVersion,
         clock,
-        parse_duration(chosen.authorizedTTL) if chosen.cacheAuthorizedRequests else 0.0,
-        parse_duration(chosen.unauthorizedTTL) if chosen.cacheUnauthorizedRequests else 0.0,
-        AccessDecision.DENY if chosen.failurePolicy == "Deny" else AccessDecision.NO_OPINION,
-        Conditions(texts) if texts else None,
+        parse_duration(config.authorizedTTL) if config.cacheAuthorizedRequests else 0.0,
+        parse_duration(config.unauthorizedTTL) if config.cacheUnauthorizedRequests else 0.0,
+        AccessDecision.DENY if config.failurePolicy == "Deny" else AccessDecision.NO_OPINION,
+        Conditions(expressions) if expressions else None,
     )

@@ -68,8 +68,8 @@ class Authorizer(StrictConfig, frozen=True):
     def __post_init__(self) -> None:
         if (self.type == "Webhook") is (self.webhook is None):
             raise ValueError("webhook is required when type=Webhook, and only then allowed")
-        if wrong := names.dns1123_subdomain(self.name):
-            raise ValueError(f"authorizer name is invalid: {', '.join(wrong)}")
+        if messages := names.dns1123_subdomain(self.name):
+            raise ValueError(f"authorizer name is invalid: {', '.join(messages)}")
 
 
 class AuthorizationConfiguration(StrictConfig, frozen=True):
@@ -78,8 +78,10 @@ class AuthorizationConfiguration(StrictConfig, frozen=True):
     authorizers: Annotated[tuple[Authorizer, ...], Meta(min_length=1)]
 
     def __post_init__(self) -> None:
-        types = [one.type for one in self.authorizers if one.type != "Webhook"]
-        if len(set(types)) < len(types) or len({one.name for one in self.authorizers}) < len(self.authorizers):
+        types = [authorizer.type for authorizer in self.authorizers if authorizer.type != "Webhook"]
+        if len(set(types)) < len(types) or len({authorizer.name for authorizer in self.authorizers}) < len(
+            self.authorizers
+        ):
             raise ValueError("authorizers: names must be unique, and only the Webhook type may be repeated")
 
 

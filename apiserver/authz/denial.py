@@ -10,11 +10,11 @@ _HTML = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
 
 def forbidden(attributes: Attributes, reason: str = "") -> StatusError:
     """Returns the 403 error for a request that no authorizer allowed."""
-    what = f"path {quote(attributes.path)}"
+    target = f"path {quote(attributes.path)}"
     if attributes.resource:
         resource = f"{attributes.resource}/{attributes.subresource}" if attributes.subresource else attributes.resource
-        where = f"in the namespace {quote(attributes.namespace)}" if attributes.namespace else "at the cluster scope"
-        what = f"resource {quote(resource)} in API group {quote(attributes.group)} {where}"
-    text = f"User {quote(attributes.user.name)} cannot {attributes.verb} {what}".translate(_HTML)
-    why = f"{text}: {reason}" if reason else text
-    return errors.forbidden(attributes.resource, attributes.group, attributes.name, why)
+        scope = f"in the namespace {quote(attributes.namespace)}" if attributes.namespace else "at the cluster scope"
+        target = f"resource {quote(resource)} in API group {quote(attributes.group)} {scope}"
+    text = f"User {quote(attributes.user.name)} cannot {attributes.verb} {target}".translate(_HTML)
+    message = f"{text}: {reason}" if reason else text
+    return errors.forbidden(attributes.resource, attributes.group, attributes.name, message)

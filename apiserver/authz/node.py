@@ -16,10 +16,14 @@ from kinds.rbac.rules import AccessRule
 NODES_GROUP = "system:nodes"
 NODE_PREFIX = "system:node:"
 LEASE_NAMESPACE = "kube-node-lease"
-_READS, _CHANGES, _WRITES_ONE = ("get", "list", "watch"), ("update", "patch"), ("get", "update", "patch", "delete")
+_READ_VERBS, _UPDATE_VERBS, _SINGLE_OBJECT_VERBS = (
+    ("get", "list", "watch"),
+    ("update", "patch"),
+    ("get", "update", "patch", "delete"),
+)
 
 
-def node_of(user: User) -> tuple[str, bool]:
+def node_identity(user: User) -> tuple[str, bool]:
     """The node's name ("" if unknown), and whether the user is a node."""
     if not user.name.startswith(NODE_PREFIX) or NODES_GROUP not in user.groups:
         return "", False
@@ -34,7 +38,7 @@ class NodeAuthorizer:
         self._rules = tuple(rules)
 
     async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
-        node, is_node = node_of(attributes.user)
+        node, is_node = node_identity(attributes.user)
         if not is_node:
             return AccessDecision.NO_OPINION, ""
         if node and self._allows(node, attributes):
@@ -42,56 +46,68 @@ class NodeAuthorizer:
         return AccessDecision.NO_OPINION, f"no relationship found between node '{node}' and this object"
 
     def _allows(self, node: str, attributes: Attributes) -> bool:
-        verb, part, is_own = attributes.verb, attributes.subresource, attributes.name == node
+        verb = attributes.verb
+        subresource = attributes.subresource
+        is_own = attributes.name == node
         match attributes.group, attributes.resource:
             case "", "secrets" | "configmaps":
-                return verb in _READS and not part and attributes.namespace != "" and self._related(node, attributes)
-            case "", "persistentvolumeclaims" if part == "status":
-                return verb in _CHANGES and self._related(node, attributes)
+                return (
+                    verb in _READ_VERBS
+                    and not subresource
+                    and attributes.namespace != ""
+                    and self._is_related(node, attributes)
+                )
+            case "", "persistentvolumeclaims" if subresource == "status":
+                return verb in _UPDATE_VERBS and self._is_related(node, attributes)
             case (
                 ("", "persistentvolumeclaims" | "persistentvolumes")
                 | ("resource.k8s.io", "resourceclaims")
                 | ("storage.k8s.io", "volumeattachments")
             ):
-                return verb == "get" and not part and self._related(node, attributes)
+                return verb == "get" and not subresource and self._is_related(node, attributes)
             case "", "serviceaccounts":
-                return (verb, part) in (("get", ""), ("create", "token")) and self._related(node, attributes)
+                return (verb, subresource) in (("get", ""), ("create", "token")) and self._is_related(node, attributes)
             case "coordination.k8s.io", "leases":
-                return attributes.namespace == LEASE_NAMESPACE and _writes_one(verb, is_own)
+                return attributes.namespace == LEASE_NAMESPACE and _allows_own_object(verb, is_own)
             case "storage.k8s.io", "csinodes":
-                return not part and _writes_one(verb, is_own)
+                return not subresource and _allows_own_object(verb, is_own)
             case "resource.k8s.io", "resourceslices":
                 if verb in ("list", "watch", "deletecollection"):
-                    return not part and selects(attributes.field_selector, "spec.nodeName", node)
-                return not part and (verb == "create" or (verb in _WRITES_ONE and self._related(node, attributes)))
+                    return not subresource and requires_field_value(attributes.field_selector, "spec.nodeName", node)
+                return not subresource and (
+                    verb == "create" or (verb in _SINGLE_OBJECT_VERBS and self._is_related(node, attributes))
+                )
             case "", "nodes":
-                if part:
-                    return part == "status" and verb in _CHANGES
-                return verb in ("create", *_CHANGES) or (verb in _READS and is_own)
+                if subresource:
+                    return subresource == "status" and verb in _UPDATE_VERBS
+                return verb in ("create", *_UPDATE_VERBS) or (verb in _READ_VERBS and is_own)
             case "", "pods":
-                if part:
-                    return (part == "status" and verb in _CHANGES) or (part, verb) == ("eviction", "create")
-                if verb in ("list", "watch") and selects(attributes.field_selector, "spec.nodeName", node):
+                if subresource:
+                    return (subresource == "status" and verb in _UPDATE_VERBS) or (subresource, verb) == (
+                        "eviction",
+                        "create",
+                    )
+                if verb in ("list", "watch") and requires_field_value(attributes.field_selector, "spec.nodeName", node):
                     return True
-                return verb in ("create", "delete") or (verb in _READS and self._related(node, attributes))
+                return verb in ("create", "delete") or (verb in _READ_VERBS and self._is_related(node, attributes))
             case "certificates.k8s.io", "podcertificaterequests":
                 if verb in ("list", "watch"):
-                    return not part and selects(attributes.field_selector, "spec.nodeName", node)
-                return not part and (verb == "create" or (verb == "get" and self._related(node, attributes)))
+                    return not subresource and requires_field_value(attributes.field_selector, "spec.nodeName", node)
+                return not subresource and (verb == "create" or (verb == "get" and self._is_related(node, attributes)))
         return any(rule.allows(attributes) for rule in self._rules)
 
-    def _related(self, node: str, attributes: Attributes) -> bool:
-        return attributes.name != "" and self._graph.related(
+    def _is_related(self, node: str, attributes: Attributes) -> bool:
+        return attributes.name != "" and self._graph.is_related(
             node, attributes.resource, attributes.namespace, attributes.name
         )
 
 
-def _writes_one(verb: str, is_own: bool) -> bool:
+def _allows_own_object(verb: str, is_own: bool) -> bool:
     """Allows access to the object named after the node, and any create: NodeRestriction checks that name."""
-    return verb == "create" or (verb in _WRITES_ONE and is_own)
+    return verb == "create" or (verb in _SINGLE_OBJECT_VERBS and is_own)
 
 
-def selects(field_selector: str, field: str, value: str) -> bool:
+def requires_field_value(field_selector: str, field: str, value: str) -> bool:
     """Whether the selector matches only objects whose `field` is `value`."""
     try:
         return (field, "=", value) in selectors.parse_fields(field_selector).requirements
@@ -100,12 +116,12 @@ def selects(field_selector: str, field: str, value: str) -> bool:
 
 
 #: Kinds whose objects name their node in `spec.nodeName`, with their groups.
-_OF_ONE_NODE = {
+_NODE_BOUND_RESOURCES = {
     "volumeattachments": "storage.k8s.io",
     "resourceslices": "resource.k8s.io",
     "podcertificaterequests": "certificates.k8s.io",
 }
-_CLAIMS = "persistentvolumeclaims"
+_PVCS = "persistentvolumeclaims"
 
 
 class NodeGraph:
@@ -117,51 +133,54 @@ class NodeGraph:
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
-        self._troubles = ErrorIsolator("find what pods need")
-        self._claim_of_volume: dict[str, tuple[str, str]] = {}
-        self._secrets_of_volume: dict[str, set[tuple[str, str]]] = {}
-        self._volumes_of_secret: dict[tuple[str, str], set[str]] = {}
+        self._error_isolator = ErrorIsolator("find what pods need")
+        self._pvc_by_pv: dict[str, tuple[str, str]] = {}
+        self._secrets_by_pv: dict[str, set[tuple[str, str]]] = {}
+        self._pvs_by_secret: dict[tuple[str, str], set[str]] = {}
         objects.on_change(resources.require("v1", "persistentvolumes"), self._volume_changed)
 
-    def related(self, node: str, kind: str, namespace: str, name: str) -> bool:
-        if kind in _OF_ONE_NODE:
-            info = resources.require(f"{_OF_ONE_NODE[kind]}/v1", kind)
-            found = self._objects.get(info, namespace, name) if info.namespaced == bool(namespace) else None
-            return found is not None and (found.get("spec") or {}).get("nodeName") == node
+    def is_related(self, node: str, kind: str, namespace: str, name: str) -> bool:
+        if kind in _NODE_BOUND_RESOURCES:
+            info = resources.require(f"{_NODE_BOUND_RESOURCES[kind]}/v1", kind)
+            obj = self._objects.get(info, namespace, name) if info.namespaced == bool(namespace) else None
+            return obj is not None and (obj.get("spec") or {}).get("nodeName") == node
         if kind == "persistentvolumes":
-            claim = self._claim_of_volume.get(name)
-            return claim is not None and self.related(node, _CLAIMS, *claim)
+            claim = self._pvc_by_pv.get(name)
+            return claim is not None and self.is_related(node, _PVCS, *claim)
         # The names of ephemeral volumes' PVCs do not appear in the pod.
-        words = (name, "ephemeral") if kind == _CLAIMS else (name,)
-        if namespace and (kind, namespace, name) in self._needs(node, namespace, words):
+        substrings = (name, "ephemeral") if kind == _PVCS else (name,)
+        if namespace and (kind, namespace, name) in self._pod_references(node, namespace, substrings):
             return True
-        if kind == "secrets" and (volumes := self._volumes_of_secret.get((namespace, name))):
-            claims = {(_CLAIMS, *self._claim_of_volume[volume]) for volume in volumes}
-            return not claims.isdisjoint(self._needs(node, "", ("persistentVolumeClaim", "ephemeral")))
+        if kind == "secrets" and (volumes := self._pvs_by_secret.get((namespace, name))):
+            claims = {(_PVCS, *self._pvc_by_pv[volume]) for volume in volumes}
+            return not claims.isdisjoint(self._pod_references(node, "", ("persistentVolumeClaim", "ephemeral")))
         return False
 
-    def _needs(self, node: str, namespace: str, words: Sequence[str]) -> Iterator[Reference]:
+    def _pod_references(self, node: str, namespace: str, substrings: Sequence[str]) -> Iterator[Reference]:
         """Yields the node's pods that contain one of `substrings`, and the objects they reference."""
-        for pod in self._objects.having(resources.require("v1", "pods"), namespace, "spec.nodeName", node, words):
-            metadata, found = pod["metadata"], set()
+        for pod in self._objects.list_by_field(
+            resources.require("v1", "pods"), namespace, "spec.nodeName", node, substrings
+        ):
+            metadata = pod["metadata"]
+            referenced = set()
             yield "pods", metadata["namespace"], metadata["name"]
-            with self._troubles.of(f"{metadata['namespace']}/{metadata['name']}"):  # may be malformed
-                found = references.of_pod(pod)
-            yield from found
+            with self._error_isolator.isolate(f"{metadata['namespace']}/{metadata['name']}"):  # may be malformed
+                referenced = references.pod_references(pod)
+            yield from referenced
 
     def _volume_changed(self, old: Obj | None, new: Obj | None) -> None:
         name = (new or old or {})["metadata"]["name"]
-        for secret in self._secrets_of_volume.pop(name, set()):
-            volumes = self._volumes_of_secret[secret]
+        for secret in self._secrets_by_pv.pop(name, set()):
+            volumes = self._pvs_by_secret[secret]
             volumes.discard(name)
             if not volumes:
-                del self._volumes_of_secret[secret]
-        self._claim_of_volume.pop(name, None)
-        claim, secrets = references.of_volume(new) if new is not None else (None, set())
+                del self._pvs_by_secret[secret]
+        self._pvc_by_pv.pop(name, None)
+        claim, secrets = references.pv_references(new) if new is not None else (None, set())
         if claim is None:
             return
-        self._claim_of_volume[name] = claim
+        self._pvc_by_pv[name] = claim
         if secrets:
-            self._secrets_of_volume[name] = secrets
+            self._secrets_by_pv[name] = secrets
             for secret in secrets:
-                self._volumes_of_secret.setdefault(secret, set()).add(name)
+                self._pvs_by_secret.setdefault(secret, set()).add(name)

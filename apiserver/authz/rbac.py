@@ -18,7 +18,7 @@ from apimachinery.resources import ResourceInfo
 from apiserver.interfaces import AccessDecision, Attributes, Objects, User
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
-from component_base.free_memory import empty_at_rest
+from component_base.free_memory import clear_when_idle
 from kinds.rbac.rules import AccessRule
 from kinds.resources import require
 
@@ -58,8 +58,8 @@ class RbacIndex:
 
     def grants(self, user: User, namespace: str) -> Iterator[Grant]:
         """Yields the bindings that apply to a user in a namespace, ClusterRoleBindings first, as in upstream."""
-        for where in ("", namespace) if namespace else ("",):
-            by_subject = self._grants.get(where)
+        for scope in ("", namespace) if namespace else ("",):
+            by_subject = self._grants.get(scope)
             if not by_subject:
                 continue
             for key in (("User", user.name), *(("Group", group) for group in user.groups)):
@@ -77,14 +77,14 @@ class RbacIndex:
 
     def rules_for(self, user: User, namespace: str) -> tuple[list[AccessRule], list[str]]:
         """All rules that apply to the user there, and errors such as missing roles."""
-        found: list[AccessRule] = []
-        problems: list[str] = []
+        rules: list[AccessRule] = []
+        resolution_errors: list[str] = []
         for grant in self.grants(user, namespace):
             try:
-                found += self.rules_of(grant.role_kind, grant.namespace, grant.role_name)
+                rules += self.rules_of(grant.role_kind, grant.namespace, grant.role_name)
             except StatusError as error:
-                problems.append(error.message)
-        return found, problems
+                resolution_errors.append(error.message)
+        return rules, resolution_errors
 
     def _role_changed(self, old: Obj | None, new: Obj | None) -> None:
         self.generation += 1
@@ -93,7 +93,7 @@ class RbacIndex:
         if new is None:
             self._rules.pop(key, None)
         else:
-            self._rules[key] = tuple(AccessRule.of(rule) for rule in new.get("rules") or ())
+            self._rules[key] = tuple(AccessRule.from_policy_rule(rule) for rule in new.get("rules") or ())
 
     def _binding_changed(self, old: Obj | None, new: Obj | None) -> None:
         self.generation += 1
@@ -101,7 +101,8 @@ class RbacIndex:
             if binding is None:
                 continue
             metadata = binding["metadata"]
-            namespace, name = metadata.get("namespace", ""), metadata["name"]
+            namespace = metadata.get("namespace", "")
+            name = metadata["name"]
             by_subject = self._grants.setdefault(namespace, {})
             for subject in binding.get("subjects") or ():
                 key = subject_key(subject, namespace)
@@ -121,8 +122,8 @@ class RbacDecision(Struct, frozen=True):
     """A cached RBAC decision: allowed for all resource names, or only for those in `reasons_by_name`."""
 
     reason: str
-    named: Mapping[str, str]
-    problems: str
+    reasons_by_name: Mapping[str, str]
+    denial_reason: str
 
 
 class RbacAuthorizer:
@@ -135,9 +136,9 @@ class RbacAuthorizer:
         self.index = index
         self._generation = -1
         self._decisions: dict[tuple[object, ...], RbacDecision] = {}
-        empty_at_rest(self._forget)
+        clear_when_idle(self._clear_cache)
 
-    def _forget(self) -> None:
+    def _clear_cache(self) -> None:
         self._decisions.clear()
 
     async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
@@ -153,32 +154,33 @@ class RbacAuthorizer:
         decision = self._decisions.get(key)
         if decision is None:
             decision = self._decisions[key] = self._decide(attributes)
-        if reason := decision.reason or decision.named.get(attributes.name):
+        if reason := decision.reason or decision.reasons_by_name.get(attributes.name):
             return AccessDecision.ALLOW, reason
-        return AccessDecision.NO_OPINION, decision.problems
+        return AccessDecision.NO_OPINION, decision.denial_reason
 
     def _decide(self, attributes: Attributes) -> RbacDecision:
-        problems: list[str] = []
-        named: dict[str, str] = {}
+        resolution_errors: list[str] = []
+        reasons_by_name: dict[str, str] = {}
         for grant in self.index.grants(attributes.user, attributes.namespace):
             try:
                 rules = self.index.rules_of(grant.role_kind, grant.namespace, grant.role_name)
             except StatusError as error:
-                problems.append(error.message)
+                resolution_errors.append(error.message)
                 continue
             for rule in rules:
-                if not rule.allows_some(attributes):
+                if not rule.allows_any_name(attributes):
                     continue
                 if not rule.names or attributes.is_path:
-                    return RbacDecision(f"RBAC: allowed by {grant}", named, "")
+                    return RbacDecision(f"RBAC: allowed by {grant}", reasons_by_name, "")
                 for name in rule.names:
-                    named.setdefault(name, f"RBAC: allowed by {grant}")
-        return RbacDecision("", named, f"RBAC: {aggregate(problems)}" if problems else "")
+                    reasons_by_name.setdefault(name, f"RBAC: allowed by {grant}")
+        return RbacDecision("", reasons_by_name, f"RBAC: {aggregate(resolution_errors)}" if resolution_errors else "")
 
 
 def subject_key(subject: Mapping[str, Any], binding_namespace: str) -> SubjectKey | None:
     """Returns the index key of a binding's subject; a ServiceAccount maps to its system:serviceaccount: user name."""
-    kind, name = subject.get("kind"), subject.get("name", "")
+    kind = subject.get("kind")
+    name = subject.get("name", "")
     if kind in ("User", "Group"):
         return kind, name
     namespace = subject.get("namespace") or binding_namespace
@@ -188,7 +190,8 @@ def subject_key(subject: Mapping[str, Any], binding_namespace: str) -> SubjectKe
 
 
 def subject_text(subject: Mapping[str, Any], binding_namespace: str) -> str:
-    kind, name = subject.get("kind", ""), subject.get("name", "")
+    kind = subject.get("kind", "")
+    name = subject.get("name", "")
     if kind == "ServiceAccount":
         name = f"{name}/{subject.get('namespace') or binding_namespace}"
     return f"{kind} {quote(name)}"
@@ -200,7 +203,7 @@ def rbac_resource(plural: str) -> ResourceInfo:
 
 log = logging.getLogger(__name__)
 
-SETTLE_SECONDS = 0.02  # many roles arrive together at start; waiting shortly lets one pass serve them all
+DEBOUNCE_SECONDS = 0.02  # many roles arrive together at start; waiting shortly lets one pass serve them all
 RETRY_SECONDS = 5.0
 
 
@@ -210,49 +213,53 @@ class ClusterRoleAggregationController:
     def __init__(self, objects: Objects, clock: Clock) -> None:
         self._objects = objects
         self._clock = clock
-        self._troubles = ErrorIsolator("aggregate roles")
+        self._error_isolator = ErrorIsolator("aggregate roles")
         self._roles = rbac_resource("clusterroles")
         self._changed = asyncio.Event()
         #: Selectors of all aggregated roles; None until a sync completes. Roles that match none are ignored.
         self._selectors: list[selectors.Selector] | None = None
-        objects.on_change(self._roles, self._note)
+        objects.on_change(self._roles, self._on_role_change)
 
-    def _note(self, old: Obj | None, new: Obj | None) -> None:
-        if self._matters(old) != self._matters(new):
+    def _on_role_change(self, old: Obj | None, new: Obj | None) -> None:
+        if self._relevant_fields(old) != self._relevant_fields(new):
             self._changed.set()
 
-    def _matters(self, role: Obj | None) -> tuple[Any, ...]:
+    def _relevant_fields(self, role: Obj | None) -> tuple[Any, ...]:
         if role is None:
             return ()
-        labels, rule = role["metadata"].get("labels"), role.get("aggregationRule")
-        takes_part = rule or self._selectors is None or any(one.matches(labels) for one in self._selectors)
-        return (labels, role.get("rules"), rule) if takes_part else ()
+        labels = role["metadata"].get("labels")
+        rule = role.get("aggregationRule")
+        is_relevant = rule or self._selectors is None or any(selector.matches(labels) for selector in self._selectors)
+        return (labels, role.get("rules"), rule) if is_relevant else ()
 
     async def run(self) -> None:
         """Re-aggregates whenever a relevant ClusterRole changes. Runs forever."""
         while True:
             await self._changed.wait()
-            await self._clock.sleep(SETTLE_SECONDS)
+            await self._clock.sleep(DEBOUNCE_SECONDS)
             self._changed.clear()
             try:
-                await self.gather()
+                await self.sync()
             except StatusError as error:
                 log.warning("cannot write an aggregated ClusterRole: %s; trying again", error.message)
                 self._changed.set()
                 await self._clock.sleep(RETRY_SECONDS)
 
-    async def gather(self) -> None:
+    async def sync(self) -> None:
         """Updates all aggregated roles."""
-        roles, self._selectors, found = self._objects.list(self._roles), None, list[selectors.Selector]()
-        for role in [one for one in roles if one.get("aggregationRule")]:
-            name, rules = role["metadata"]["name"], None
-            with self._troubles.of(name):
-                found += map(selectors.from_label_selector, role["aggregationRule"].get("clusterRoleSelectors") or ())
+        roles, self._selectors, all_selectors = self._objects.list(self._roles), None, list[selectors.Selector]()
+        for role in [candidate for candidate in roles if candidate.get("aggregationRule")]:
+            name = role["metadata"]["name"]
+            rules = None
+            with self._error_isolator.isolate(name):
+                all_selectors += map(
+                    selectors.from_label_selector, role["aggregationRule"].get("clusterRoleSelectors") or ()
+                )
                 rules = aggregated_rules(role, roles)
             if rules is not None and rules != (role.get("rules") or []):
                 await self._write(name, rules)
             await asyncio.sleep(0)  # yield to requests: each iteration scans all roles
-        self._selectors = found
+        self._selectors = all_selectors
 
     async def _write(self, name: str, rules: list[Obj]) -> None:
         def change(current: Obj) -> Obj | None:
@@ -270,10 +277,14 @@ def aggregated_rules(role: Obj, roles: Sequence[Obj]) -> list[Obj]:
 
     Nested aggregated roles are recomputed: otherwise roles that select each other would keep stale rules forever.
     """
-    unseen = {one["metadata"]["name"]: one for one in roles if one["metadata"]["name"] != role["metadata"]["name"]}
+    unseen = {
+        cluster_role["metadata"]["name"]: cluster_role
+        for cluster_role in roles
+        if cluster_role["metadata"]["name"] != role["metadata"]["name"]
+    }
 
-    def rules_of(one: Obj) -> Iterator[Obj]:
-        for selector in map(selectors.from_label_selector, one["aggregationRule"].get("clusterRoleSelectors") or ()):
+    def rules_of(parent: Obj) -> Iterator[Obj]:
+        for selector in map(selectors.from_label_selector, parent["aggregationRule"].get("clusterRoleSelectors") or ()):
             for name in sorted(unseen):
                 if name in unseen and selector.matches(unseen[name]["metadata"].get("labels")):
                     other = unseen.pop(name)

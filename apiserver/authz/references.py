@@ -6,7 +6,7 @@ The node authorizer lets the pod's node read them.
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-MIRROR = "kubernetes.io/config.mirror"
+MIRROR_POD_ANNOTATION = "kubernetes.io/config.mirror"
 
 #: kind, namespace, name; kinds are plurals of resources
 Reference = tuple[str, str, str]
@@ -30,45 +30,52 @@ _VOLUME_SECRETS: dict[str, tuple[str, ...]] = {
 _VOLUME_SECRETS["csi"] = ("nodePublishSecretRef", "nodeStageSecretRef", "nodeExpandSecretRef")
 
 
-def of_pod(pod: Mapping[str, Any]) -> set[Reference]:
+def pod_references(pod: Mapping[str, Any]) -> set[Reference]:
     """Returns the objects that a pod references, as (resource, namespace, name).
 
     Empty for mirror pods: a node must not gain permissions through a pod that it created itself.
     """
-    metadata, spec = pod["metadata"], pod.get("spec") or {}
-    if MIRROR in (metadata.get("annotations") or {}):
+    metadata = pod["metadata"]
+    spec = pod.get("spec") or {}
+    if MIRROR_POD_ANNOTATION in (metadata.get("annotations") or {}):
         return set()
     namespace = metadata["namespace"]
-    found = {(kind, namespace, name) for kind, name in _of_spec(metadata["name"], spec) if name}
+    references = {(kind, namespace, name) for kind, name in _spec_references(metadata["name"], spec) if name}
     status = pod.get("status") or {}
-    chosen = {entry["name"]: entry.get("resourceClaimName") for entry in status.get("resourceClaimStatuses") or ()}
+    generated_claims = {
+        entry["name"]: entry.get("resourceClaimName") for entry in status.get("resourceClaimStatuses") or ()
+    }
     for claim in spec.get("resourceClaims") or ():
-        name = claim.get("resourceClaimName") or chosen.get(claim["name"])
+        name = claim.get("resourceClaimName") or generated_claims.get(claim["name"])
         if name:
-            found.add(("resourceclaims", namespace, name))
+            references.add(("resourceclaims", namespace, name))
     extended = (status.get("extendedResourceClaimStatus") or {}).get("resourceClaimName")
     if extended:
-        found.add(("resourceclaims", namespace, extended))
-    return found
+        references.add(("resourceclaims", namespace, extended))
+    return references
 
 
-def names(pod: Mapping[str, Any], kind: str) -> set[str]:
+def referenced_names(pod: Mapping[str, Any], kind: str) -> set[str]:
     """The names of objects of one kind in the pod's spec; also for mirror pods."""
-    return {name for found, name in _of_spec(pod["metadata"].get("name", ""), pod["spec"]) if found == kind and name}
+    return {
+        name
+        for resource, name in _spec_references(pod["metadata"].get("name", ""), pod["spec"])
+        if resource == kind and name
+    }
 
 
-def _of_spec(pod_name: str, spec: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def _spec_references(pod_name: str, spec: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     yield "serviceaccounts", spec.get("serviceAccountName") or ""
-    for pull in spec.get("imagePullSecrets") or ():
-        yield "secrets", pull.get("name") or ""
+    for pull_secret in spec.get("imagePullSecrets") or ():
+        yield "secrets", pull_secret.get("name") or ""
     for key in ("initContainers", "containers", "ephemeralContainers"):
         for container in spec.get(key) or ():
-            yield from of_container(container)
+            yield from container_references(container)
     for volume in spec.get("volumes") or ():
-        yield from _of_volume(pod_name, volume)
+        yield from _volume_references(pod_name, volume)
 
 
-def of_container(container: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def container_references(container: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     for source in container.get("envFrom") or ():
         yield "secrets", (source.get("secretRef") or {}).get("name") or ""
         yield "configmaps", (source.get("configMapRef") or {}).get("name") or ""
@@ -78,7 +85,7 @@ def of_container(container: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
             yield "configmaps", (source.get("configMapKeyRef") or {}).get("name") or ""
 
 
-def _of_volume(pod_name: str, volume: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def _volume_references(pod_name: str, volume: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     for source, key in _POD_VOLUME_SECRETS.items():
         if volume.get(source):
             yield "secrets", _name(volume[source].get(key))
@@ -91,13 +98,13 @@ def _of_volume(pod_name: str, volume: Mapping[str, Any]) -> Iterator[tuple[str, 
         yield "persistentvolumeclaims", f"{pod_name}-{volume['name']}"
 
 
-def of_volume(volume: Mapping[str, Any]) -> tuple[tuple[str, str] | None, set[tuple[str, str]]]:
+def pv_references(volume: Mapping[str, Any]) -> tuple[tuple[str, str] | None, set[tuple[str, str]]]:
     """Returns the (namespace, name) of a PersistentVolume's PVC, and of the Secrets needed to mount it."""
     spec = volume.get("spec") or {}
     claim = spec.get("claimRef")
     if not claim:
         return None, set()
-    bound = (claim.get("namespace") or "", claim.get("name") or "")
+    pvc_key = (claim.get("namespace") or "", claim.get("name") or "")
     secrets = set()
     for source, keys in _VOLUME_SECRETS.items():
         for key in keys if spec.get(source) else ():
@@ -105,8 +112,8 @@ def of_volume(volume: Mapping[str, Any]) -> tuple[tuple[str, str] | None, set[tu
             name = _name(value)
             namespace = value.get("namespace") if isinstance(value, Mapping) else spec[source].get("secretNamespace")
             if name:
-                secrets.add((namespace or bound[0], name))
-    return bound, secrets
+                secrets.add((namespace or pvc_key[0], name))
+    return pvc_key, secrets
 
 
 def _name(value: object) -> str:

@@ -38,19 +38,19 @@ class WebhookAuthorizer:
     client: ReviewClient
     version: str
     clock: Clock
-    allowed_seconds: float
-    refused_seconds: float
+    authorized_ttl: float
+    unauthorized_ttl: float
     on_error: AccessDecision = AccessDecision.NO_OPINION
     conditions: "Conditions | None" = None
 
     def __post_init__(self) -> None:
-        self._known: TtlCache[AccessReviewStatus] = TtlCache(self.clock)
+        self._cache: TtlCache[AccessReviewStatus] = TtlCache(self.clock)
 
     async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
         """Returns the webhook's decision and reason. Raises `AuthorizerError` if the webhook or a
         condition fails.
         """
-        spec = spec_of(attributes)
+        spec = access_review_spec(attributes)
         if self.conditions is not None:
             try:
                 if not self.conditions.match(spec):
@@ -59,56 +59,58 @@ class WebhookAuthorizer:
                 raise AuthorizerError(str(error), self.on_error) from None
         if self.version == "v1beta1" and "groups" in spec:
             spec["group"] = spec.pop("groups")
-        status = self._known.get(spec)
+        status = self._cache.get(spec)
         if status is None:
             body = {"apiVersion": f"authorization.k8s.io/{self.version}", "kind": "SubjectAccessReview", "spec": spec}
             try:
-                status = await self.client.ask(body, AccessReviewStatus)
+                status = await self.client.send_review(body, AccessReviewStatus)
             except WebhookError as error:
                 log.warning("authorization webhook request failed: %s", error)
                 raise AuthorizerError(str(error), self.on_error) from None
-            self._known.put(spec, status, self.allowed_seconds if status.allowed else self.refused_seconds)
+            self._cache.put(spec, status, self.authorized_ttl if status.allowed else self.unauthorized_ttl)
         if status.denied:
             if status.allowed:
-                both = "webhook subject access review returned both allow and deny response"
-                raise AuthorizerError(both, AccessDecision.DENY, status.reason)
+                message = "webhook subject access review returned both allow and deny response"
+                raise AuthorizerError(message, AccessDecision.DENY, status.reason)
             return AccessDecision.DENY, status.reason
         return (AccessDecision.ALLOW if status.allowed else AccessDecision.NO_OPINION), status.reason
 
 
-def spec_of(attributes: Attributes) -> Obj:
+def access_review_spec(attributes: Attributes) -> Obj:
     """The `spec` of a SubjectAccessReview in version v1."""
     user = attributes.user
     extra = {key: list(values) for key, values in user.extra.items()}
-    more = {"groups": list(user.groups), "uid": user.uid, "extra": extra}
-    spec = {"user": user.name, **{key: value for key, value in more.items() if value}}
+    optional = {"groups": list(user.groups), "uid": user.uid, "extra": extra}
+    spec = {"user": user.name, **{key: value for key, value in optional.items() if value}}
     if attributes.is_path:
         return {**spec, "nonResourceAttributes": {"path": attributes.path, "verb": attributes.verb}}
-    found: Obj = {field: value for field in RESOURCE_FIELDS if (value := getattr(attributes, field))}
-    if fields := _fields(attributes.field_selector):
-        found["fieldSelector"] = {"requirements": fields}
-    if labels := _labels(attributes.label_selector):
-        found["labelSelector"] = {"requirements": labels}
-    return {**spec, "resourceAttributes": found}
+    resource_attributes: Obj = {field: value for field in RESOURCE_FIELDS if (value := getattr(attributes, field))}
+    if fields := _field_requirements(attributes.field_selector):
+        resource_attributes["fieldSelector"] = {"requirements": fields}
+    if labels := _label_requirements(attributes.label_selector):
+        resource_attributes["labelSelector"] = {"requirements": labels}
+    return {**spec, "resourceAttributes": resource_attributes}
 
 
-def _fields(text: str) -> list[Obj]:
+def _field_requirements(text: str) -> list[Obj]:
     """Converts a field selector to requirements. An invalid one is omitted, which broadens the check."""
     try:
         parsed = selectors.parse_fields(text).requirements
     except ValueError:
         return []
-    return [{"key": one.field, "operator": _OPERATORS[one.operator], "values": [one.value]} for one in parsed]
+    return [{"key": term.field, "operator": _OPERATORS[term.operator], "values": [term.value]} for term in parsed]
 
 
-def _labels(text: str) -> list[Obj]:
+def _label_requirements(text: str) -> list[Obj]:
     """Converts a label selector to requirements, omitting numeric comparisons, which the API cannot express."""
     try:
         parsed = selectors.parse_labels(text).requirements
     except ValueError:
         return []
-    found: list[Obj] = []
-    for one in parsed:
-        if operator := _OPERATORS.get(one.operator):
-            found.append({"key": one.key, "operator": operator, **({"values": list(one.values)} if one.values else {})})
-    return found
+    requirements: list[Obj] = []
+    for term in parsed:
+        if operator := _OPERATORS.get(term.operator):
+            requirements.append(
+                {"key": term.key, "operator": operator, **({"values": list(term.values)} if term.values else {})}
+            )
+    return requirements

@@ -6,7 +6,7 @@ from typing import Protocol
 import orjson
 
 from apimachinery import Obj, errors
-from apimachinery.content_cache import trimmed
+from apimachinery.content_cache import compact_bytes
 from apimachinery.gvk import join_api_version
 from apimachinery.resources import ResourceInfo, SubresourceInfo
 from apiserver.catalog import Catalog
@@ -18,9 +18,9 @@ _AGGREGATED = "apidiscovery.k8s.io"
 class Discovery:
     """The discovery handler. Each encoded document is cached until the served resources change."""
 
-    def __init__(self, catalog: Catalog, server_address: str, others: "ExtensionDiscovery | None" = None) -> None:
+    def __init__(self, catalog: Catalog, server_address: str, extensions: "ExtensionDiscovery | None" = None) -> None:
         self._catalog = catalog
-        self._others = others
+        self._extensions = extensions
         self._address = server_address
         self._cache: dict[tuple[str, str], tuple[bytes, str]] = {}
         self._generation = (-1, -1)
@@ -41,49 +41,50 @@ class Discovery:
         version = aggregated_version(exchange.headers.get("accept", "")) if len(parts) == 1 else ""
         body, etag = self._document(path, parts, version)
         if not version:
-            exchange.choose()
-            await exchange.answer_json(200, body)
+            exchange.negotiate()
+            await exchange.respond_json(200, body)
             return True
         content = f"application/json;g={_AGGREGATED};v={version};as=APIGroupDiscoveryList"
         extra = [(b"etag", f'"{etag}"'.encode()), (b"vary", b"Accept"), (b"cache-control", b"public")]
         if exchange.headers.get("if-none-match", "").strip('"') == etag:
-            await exchange.answer(304, b"", content, extra)
+            await exchange.respond(304, b"", content, extra)
         else:
-            await exchange.answer(200, body + b"\n", content, extra)
+            await exchange.respond(200, body + b"\n", content, extra)
         return True
 
     def groups(self) -> "Groups":
         """Returns all API groups with their versions in discovery order, including aggregated APIs."""
         served = self._catalog.groups()
-        return self._others.order(served) if self._others else served
+        return self._extensions.order(served) if self._extensions else served
 
     def _document(self, path: str, parts: list[str], version: str) -> tuple[bytes, str]:
-        generation = (self._catalog.generation, self._others.generation if self._others else 0)
+        generation = (self._catalog.generation, self._extensions.generation if self._extensions else 0)
         if self._generation != generation:
             self._cache.clear()
             self._generation = generation
-        found = self._cache.get((path, version))
-        if found is None:
-            body = trimmed(orjson.dumps(self._build(parts, version)))
-            found = self._cache[path, version] = (body, hashlib.sha512(body).hexdigest().upper())
-        return found
+        cached = self._cache.get((path, version))
+        if cached is None:
+            body = compact_bytes(orjson.dumps(self._build(parts, version)))
+            cached = self._cache[path, version] = (body, hashlib.sha512(body).hexdigest().upper())
+        return cached
 
     def _build(self, parts: list[str], version: str) -> Obj:
-        legacy, served = parts[0] == "api", self.groups()
+        legacy = parts[0] == "api"
+        served = self.groups()
         if version:
-            return aggregated(self._catalog, served, self._others, legacy, version)
+            return aggregated_document(self._catalog, served, self._extensions, legacy, version)
         if len(parts) == 1 and legacy:
             addresses = [{"clientCIDR": "0.0.0.0/0", "serverAddress": self._address}]
             return {"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": addresses}
         if len(parts) == 1:
-            groups = [_group(name, versions) for name, versions in served if name]
+            groups = [_api_group(name, versions) for name, versions in served if name]
             return {"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}
         if len(parts) == 2 and not legacy:  # the caller has found the group
-            return {"kind": "APIGroup", "apiVersion": "v1", **_group(parts[1], dict(served)[parts[1]])}
-        found = resource_list(self._catalog, "" if legacy else parts[1], parts[-1])
-        if found is None:
+            return {"kind": "APIGroup", "apiVersion": "v1", **_api_group(parts[1], dict(served)[parts[1]])}
+        document = resource_list(self._catalog, "" if legacy else parts[1], parts[-1])
+        if document is None:
             raise errors.path_not_found()
-        return found
+        return document
 
 
 def aggregated_version(accept: str) -> str:
@@ -117,9 +118,9 @@ class ExtensionDiscovery(Protocol):
         """Returns a group version's aggregated discovery entry, or None if it is served locally."""
 
 
-def _group(name: str, versions: list[str]) -> Obj:
-    listed = [{"groupVersion": join_api_version(name, version), "version": version} for version in versions]
-    return {"name": name, "versions": listed, "preferredVersion": listed[0]}
+def _api_group(name: str, versions: list[str]) -> Obj:
+    entries = [{"groupVersion": join_api_version(name, version), "version": version} for version in versions]
+    return {"name": name, "versions": entries, "preferredVersion": entries[0]}
 
 
 def resource_list(catalog: Catalog, name: str, version: str) -> Obj | None:
@@ -127,18 +128,18 @@ def resource_list(catalog: Catalog, name: str, version: str) -> Obj | None:
     if not catalog.has_group_version(name, version):
         return None
     resources: list[Obj] = []
-    for info in sorted(catalog.of(name, version), key=lambda one: one.plural):
-        resources.append(_resource(info))
+    for info in sorted(catalog.resources_in(name, version), key=lambda item: item.plural):
+        resources.append(_api_resource(info))
         # In upstream's order: custom resources have `status` before `scale`.
-        inside = sorted(info.subresources, key=lambda one: one.name, reverse=info.custom is not None)
-        resources += [_subresource(info, one) for one in inside]
-    head = {"kind": "APIResourceList", **({"apiVersion": "v1"} if name else {})}
-    return {**head, "groupVersion": join_api_version(name, version), "resources": resources}
+        subresources = sorted(info.subresources, key=lambda item: item.name, reverse=info.custom is not None)
+        resources += [_api_subresource(info, item) for item in subresources]
+    type_meta = {"kind": "APIResourceList", **({"apiVersion": "v1"} if name else {})}
+    return {**type_meta, "groupVersion": join_api_version(name, version), "resources": resources}
 
 
-def _resource(info: ResourceInfo) -> Obj:
+def _api_resource(info: ResourceInfo) -> Obj:
     hidden = ("create", "update", "patch") if info.custom is not None and info.custom.terminating else ()
-    described: Obj = {
+    entry: Obj = {
         "name": info.plural,
         "singularName": info.singular,
         "namespaced": info.namespaced,
@@ -146,30 +147,37 @@ def _resource(info: ResourceInfo) -> Obj:
         "verbs": [verb for verb in info.verbs if verb not in hidden],
     }
     if info.short_names:
-        described["shortNames"] = list(info.short_names)
+        entry["shortNames"] = list(info.short_names)
     if info.categories:
-        described["categories"] = list(info.categories)
+        entry["categories"] = list(info.categories)
     if info.storage_version_hash:
-        described["storageVersionHash"] = info.storage_version_hash
-    return described
+        entry["storageVersionHash"] = info.storage_version_hash
+    return entry
 
 
-def _subresource(info: ResourceInfo, one: SubresourceInfo) -> Obj:
-    described: Obj = {"name": f"{info.plural}/{one.name}", "singularName": "", "namespaced": info.namespaced}
-    if (one.group, one.version) != (info.group, info.version):
-        described["group"], described["version"] = one.group, one.version
-    return described | {"kind": one.kind, "verbs": list(one.verbs)}
+def _api_subresource(info: ResourceInfo, subresource: SubresourceInfo) -> Obj:
+    entry: Obj = {"name": f"{info.plural}/{subresource.name}", "singularName": "", "namespaced": info.namespaced}
+    if (subresource.group, subresource.version) != (info.group, info.version):
+        entry["group"] = subresource.group
+        entry["version"] = subresource.version
+    return entry | {"kind": subresource.kind, "verbs": list(subresource.verbs)}
 
 
-def aggregated(catalog: Catalog, served: Groups, others: ExtensionDiscovery | None, legacy: bool, version: str) -> Obj:
+def aggregated_document(
+    catalog: Catalog, served: Groups, extensions: ExtensionDiscovery | None, legacy: bool, version: str
+) -> Obj:
     """Builds the aggregated discovery document: all groups (with `legacy`, the core group) and their resources."""
     items = []
     for name, versions in served:
         if bool(name) is legacy:
             continue
         metadata: Obj = {"name": name} if name else {}
-        listed = [(others.version(name, one) if others else None) or _version(catalog, name, one) for one in versions]
-        items.append({"metadata": metadata, "versions": listed})
+        entries = [
+            (extensions.version(name, version_name) if extensions else None)
+            or _version_discovery(catalog, name, version_name)
+            for version_name in versions
+        ]
+        items.append({"metadata": metadata, "versions": entries})
     return {
         "kind": "APIGroupDiscoveryList",
         "apiVersion": f"apidiscovery.k8s.io/{version}",
@@ -178,27 +186,31 @@ def aggregated(catalog: Catalog, served: Groups, others: ExtensionDiscovery | No
     }
 
 
-def _version(catalog: Catalog, name: str, version: str) -> Obj:
+def _version_discovery(catalog: Catalog, name: str, version: str) -> Obj:
     """For built-in resources, group and version are empty if they equal those of the list."""
-    listed = resource_list(catalog, name, version) or {}
+    entries = resource_list(catalog, name, version) or {}
     group_version = ("", "") if catalog.is_builtin_version(name, version) else (name, version)
-    return {**from_legacy(*group_version, listed), "version": version}
+    return {**from_legacy(*group_version, entries), "version": version}
 
 
 def from_legacy(group: str, version: str, resource_list: Obj) -> Obj:
     """Converts an APIResourceList to an entry of aggregated discovery."""
-    found: dict[str, Obj] = {}
-    for one in resource_list.get("resources") or ():
-        plural, _, sub = one["name"].partition("/")
-        kind = {"group": one.get("group") or group, "version": one.get("version") or version, "kind": one.get("kind")}
-        scope = "Namespaced" if one.get("namespaced") else "Cluster"
+    entries: dict[str, Obj] = {}
+    for resource in resource_list.get("resources") or ():
+        plural, _, sub = resource["name"].partition("/")
+        kind = {
+            "group": resource.get("group") or group,
+            "version": resource.get("version") or version,
+            "kind": resource.get("kind"),
+        }
+        scope = "Namespaced" if resource.get("namespaced") else "Cluster"
         if sub:
-            parent = found.setdefault(plural, {"resource": plural, "scope": scope})
-            entry = {"subresource": sub, "responseKind": kind, "verbs": one.get("verbs") or []}
+            parent = entries.setdefault(plural, {"resource": plural, "scope": scope})
+            entry = {"subresource": sub, "responseKind": kind, "verbs": resource.get("verbs") or []}
             parent.setdefault("subresources", []).append(entry)
             continue
-        entry = found.setdefault(plural, {"resource": plural})
-        entry |= {"responseKind": kind, "scope": scope, "singularResource": one.get("singularName") or ""}
-        entry["verbs"] = one.get("verbs") or []
-        entry |= {key: one[key] for key in ("shortNames", "categories") if one.get(key)}
-    return {"version": version, "resources": list(found.values()), "freshness": "Current"}
+        entry = entries.setdefault(plural, {"resource": plural})
+        entry |= {"responseKind": kind, "scope": scope, "singularResource": resource.get("singularName") or ""}
+        entry["verbs"] = resource.get("verbs") or []
+        entry |= {key: resource[key] for key in ("shortNames", "categories") if resource.get(key)}
+    return {"version": version, "resources": list(entries.values()), "freshness": "Current"}

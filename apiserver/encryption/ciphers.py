@@ -23,7 +23,7 @@ from apimachinery import names
 from skiff_pb.kms import service_pb2 as pb
 
 #: Prefix of encrypted values in etcd.
-ENCRYPTED = b"k8s:enc:"
+ENCRYPTED_PREFIX = b"k8s:enc:"
 _GCM_NONCE, _BLOCK, _BOX_NONCE, _BOX_TAG, _INFO = 12, 16, 24, 16, 32
 _TOO_SHORT = "the stored data was shorter than the required size"
 
@@ -33,9 +33,9 @@ class TransformError(Exception):
 
 
 class Cipher(Protocol):
-    def seal(self, plain: bytes, place: bytes) -> bytes: ...
+    def seal(self, plaintext: bytes, etcd_key: bytes) -> bytes: ...
 
-    def open(self, sealed: bytes, place: bytes) -> bytes:
+    def open(self, ciphertext: bytes, etcd_key: bytes) -> bytes:
         """Decrypts a stored value. Raises `TransformError` on failure."""
 
 
@@ -45,15 +45,15 @@ class AesGcm:
     def __init__(self, key: bytes) -> None:
         self._cipher = AESGCM(key)
 
-    def seal(self, plain: bytes, place: bytes) -> bytes:
+    def seal(self, plaintext: bytes, etcd_key: bytes) -> bytes:
         nonce = os.urandom(_GCM_NONCE)
-        return nonce + self._cipher.encrypt(nonce, plain, place)
+        return nonce + self._cipher.encrypt(nonce, plaintext, etcd_key)
 
-    def open(self, sealed: bytes, place: bytes) -> bytes:
-        if len(sealed) < _GCM_NONCE:
+    def open(self, ciphertext: bytes, etcd_key: bytes) -> bytes:
+        if len(ciphertext) < _GCM_NONCE:
             raise TransformError(_TOO_SHORT)
         try:
-            return self._cipher.decrypt(sealed[:_GCM_NONCE], sealed[_GCM_NONCE:], place)
+            return self._cipher.decrypt(ciphertext[:_GCM_NONCE], ciphertext[_GCM_NONCE:], etcd_key)
         except InvalidTag:
             raise TransformError("cipher: message authentication failed") from None
 
@@ -64,20 +64,21 @@ class AesCbc:
     def __init__(self, key: bytes) -> None:
         self._algorithm = algorithms.AES(key)
 
-    def seal(self, plain: bytes, place: bytes) -> bytes:
-        vector = os.urandom(_BLOCK)
-        padder, encryptor = PKCS7(8 * _BLOCK).padder(), BlockCipher(self._algorithm, modes.CBC(vector)).encryptor()
-        return vector + encryptor.update(padder.update(plain) + padder.finalize()) + encryptor.finalize()
+    def seal(self, plaintext: bytes, etcd_key: bytes) -> bytes:
+        iv = os.urandom(_BLOCK)
+        padder = PKCS7(8 * _BLOCK).padder()
+        encryptor = BlockCipher(self._algorithm, modes.CBC(iv)).encryptor()
+        return iv + encryptor.update(padder.update(plaintext) + padder.finalize()) + encryptor.finalize()
 
-    def open(self, sealed: bytes, place: bytes) -> bytes:
-        if len(sealed) < 2 * _BLOCK:
+    def open(self, ciphertext: bytes, etcd_key: bytes) -> bytes:
+        if len(ciphertext) < 2 * _BLOCK:
             raise TransformError(_TOO_SHORT)
-        if len(sealed) % _BLOCK:
+        if len(ciphertext) % _BLOCK:
             raise TransformError("the stored data is not a multiple of the block size")
-        decryptor = BlockCipher(self._algorithm, modes.CBC(sealed[:_BLOCK])).decryptor()
+        decryptor = BlockCipher(self._algorithm, modes.CBC(ciphertext[:_BLOCK])).decryptor()
         unpadder = PKCS7(8 * _BLOCK).unpadder()
         try:
-            return unpadder.update(decryptor.update(sealed[_BLOCK:]) + decryptor.finalize()) + unpadder.finalize()
+            return unpadder.update(decryptor.update(ciphertext[_BLOCK:]) + decryptor.finalize()) + unpadder.finalize()
         except ValueError:
             raise TransformError("invalid padding on input") from None
 
@@ -90,16 +91,16 @@ class SecretBox:
 
         self._box = secret.SecretBox(key)
 
-    def seal(self, plain: bytes, place: bytes) -> bytes:
-        return bytes(self._box.encrypt(plain))
+    def seal(self, plaintext: bytes, etcd_key: bytes) -> bytes:
+        return bytes(self._box.encrypt(plaintext))
 
-    def open(self, sealed: bytes, place: bytes) -> bytes:
+    def open(self, ciphertext: bytes, etcd_key: bytes) -> bytes:
         from nacl.exceptions import CryptoError
 
-        if len(sealed) < _BOX_NONCE + _BOX_TAG:
+        if len(ciphertext) < _BOX_NONCE + _BOX_TAG:
             raise TransformError(_TOO_SHORT)
         try:
-            return self._box.decrypt(sealed)
+            return self._box.decrypt(ciphertext)
         except CryptoError:
             raise TransformError("output array was not large enough for encryption") from None
 
@@ -116,14 +117,14 @@ class SeededAesGcm:
     def _derive(self, info: bytes) -> AesGcm:
         return AesGcm(HKDFExpand(SHA256(), 32, info).derive(self._seed))
 
-    def seal(self, plain: bytes, place: bytes) -> bytes:
+    def seal(self, plaintext: bytes, etcd_key: bytes) -> bytes:
         info = os.urandom(_INFO)
-        return info + self._derive(info).seal(plain, place)
+        return info + self._derive(info).seal(plaintext, etcd_key)
 
-    def open(self, sealed: bytes, place: bytes) -> bytes:
-        if len(sealed) < _INFO:
+    def open(self, ciphertext: bytes, etcd_key: bytes) -> bytes:
+        if len(ciphertext) < _INFO:
             raise TransformError(_TOO_SHORT)
-        return self._derive(sealed[:_INFO]).open(sealed[_INFO:], place)
+        return self._derive(ciphertext[:_INFO]).open(ciphertext[_INFO:], etcd_key)
 
 
 _MAX_KEY_ID_BYTES, _MAX_DEK_BYTES, _MAX_ANNOTATION_BYTES = 1024, 1024, 32 * 1024
@@ -145,7 +146,7 @@ class EncryptedDek(msgspec.Struct, frozen=True):
         """Validates the fields and builds an encrypted DEK. Raises `TransformError` if one is missing or too large."""
         if not 0 < len(source) <= _MAX_DEK_BYTES:
             raise TransformError(f"encrypted DEK source has {len(source)} bytes, and not 1 to {_MAX_DEK_BYTES}")
-        if problem := key_id_problem(key_id):
+        if problem := validate_key_id(key_id):
             raise TransformError(f"failed to validate key id: {problem}")
         for name in annotations:
             if "." not in name or names.dns1123_subdomain(name):
@@ -158,10 +159,10 @@ class EncryptedDek(msgspec.Struct, frozen=True):
 class DekNotCachedError(Exception):
     """A value's data encryption key is not cached; the KMS plugin must decrypt it first."""
 
-    def __init__(self, provider: "KmsEnvelopeProvider", wrapped: EncryptedDek) -> None:
+    def __init__(self, provider: "KmsEnvelopeProvider", encrypted_dek: EncryptedDek) -> None:
         super().__init__(provider.name)
         self.provider = provider
-        self.wrapped = wrapped
+        self.encrypted_dek = encrypted_dek
 
 
 class KmsEnvelopeProvider:
@@ -169,62 +170,65 @@ class KmsEnvelopeProvider:
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self.prefix = b"%bkms:v2:%b:" % (ENCRYPTED, name.encode())
+        self.prefix = b"%bkms:v2:%b:" % (ENCRYPTED_PREFIX, name.encode())
         #: The key for new values.
         self.current: EncryptedDek | None = None
         self._cipher: Cipher | None = None
         #: The plugin has failed for too long, so its key may have changed in the meantime.
         self.is_expired = False
-        self._known: dict[EncryptedDek, Cipher] = {}
+        self._dek_cache: dict[EncryptedDek, Cipher] = {}
 
-    def learn(self, wrapped: EncryptedDek, key: bytes) -> Cipher:
+    def cache_dek(self, encrypted_dek: EncryptedDek, key: bytes) -> Cipher:
         """Caches a decrypted DEK and returns its cipher."""
-        if len(self._known) >= _MAX_CACHED_DEKS:
-            del self._known[next(iter(self._known))]
-        cipher = self._known[wrapped] = SeededAesGcm(key) if wrapped.is_seed else AesGcm(key)
+        if len(self._dek_cache) >= _MAX_CACHED_DEKS:
+            del self._dek_cache[next(iter(self._dek_cache))]
+        cipher = self._dek_cache[encrypted_dek] = SeededAesGcm(key) if encrypted_dek.is_seed else AesGcm(key)
         return cipher
 
-    def use(self, wrapped: EncryptedDek, seed: bytes) -> None:
+    def set_current_dek(self, encrypted_dek: EncryptedDek, seed: bytes) -> None:
         """Sets the DEK seed with which new values are encrypted."""
-        self._cipher, self.current = self.learn(wrapped, seed), wrapped
+        self._cipher = self.cache_dek(encrypted_dek, seed)
+        self.current = encrypted_dek
 
-    def seal(self, plain: bytes, place: bytes) -> bytes:
+    def seal(self, plaintext: bytes, etcd_key: bytes) -> bytes:
         current = self.current
         if current is None or self._cipher is None:
             raise TransformError(f"the KMS provider {self.name} has no data encryption key yet")
         if self.is_expired:
-            raise TransformError(f'encryptedDEKSource with keyID hash "{hashed(current.key_id)}" expired')
-        found = pb.EncryptedObject(
-            encryptedData=self._cipher.seal(plain, place),
+            raise TransformError(f'encryptedDEKSource with keyID hash "{hash_key_id(current.key_id)}" expired')
+        envelope = pb.EncryptedObject(
+            encryptedData=self._cipher.seal(plaintext, etcd_key),
             keyID=current.key_id,
             encryptedDEKSource=current.source,
             annotations=dict(current.annotations),
             encryptedDEKSourceType=_SEEDED,
         )
-        return found.SerializeToString()
+        return envelope.SerializeToString()
 
-    def open(self, sealed: bytes, place: bytes) -> tuple[bytes, bool]:
+    def open(self, ciphertext: bytes, etcd_key: bytes) -> tuple[bytes, bool]:
         """Decrypts a value, and returns it with whether its key is stale. Raises `DekNotCachedError` if its DEK is not
         cached.
         """
         try:
-            found = pb.EncryptedObject.FromString(sealed)
+            envelope = pb.EncryptedObject.FromString(ciphertext)
         except DecodeError as error:
             raise TransformError(str(error)) from None
-        kind = found.encryptedDEKSourceType
+        kind = envelope.encryptedDEKSourceType
         if kind not in (pb.AES_GCM_KEY, _SEEDED):
             raise TransformError(f"unknown encryptedDEKSourceType: {kind}")
-        if not found.encryptedData:
+        if not envelope.encryptedData:
             raise TransformError("encrypted data is empty")
-        wrapped = EncryptedDek.of(found.encryptedDEKSource, found.keyID, found.annotations, kind == _SEEDED)
-        cipher = self._known.get(wrapped)
+        encrypted_dek = EncryptedDek.of(
+            envelope.encryptedDEKSource, envelope.keyID, envelope.annotations, kind == _SEEDED
+        )
+        cipher = self._dek_cache.get(encrypted_dek)
         if cipher is None:
-            raise DekNotCachedError(self, wrapped)
-        is_old = self.current is None or not wrapped.is_seed or wrapped.key_id != self.current.key_id
-        return cipher.open(found.encryptedData, place), is_old
+            raise DekNotCachedError(self, encrypted_dek)
+        is_stale = self.current is None or not encrypted_dek.is_seed or encrypted_dek.key_id != self.current.key_id
+        return cipher.open(envelope.encryptedData, etcd_key), is_stale
 
 
-def key_id_problem(key_id: str) -> str:
+def validate_key_id(key_id: str) -> str:
     if not key_id:
         return "keyID is empty"
     size = len(key_id.encode())
@@ -233,6 +237,6 @@ def key_id_problem(key_id: str) -> str:
     )
 
 
-def hashed(key_id: str) -> str:
+def hash_key_id(key_id: str) -> str:
     """Returns the SHA-256 hash of a KMS key ID, for logs and metrics."""
     return f"sha256:{hashlib.sha256(key_id.encode()).hexdigest()}" if key_id else ""

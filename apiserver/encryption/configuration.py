@@ -13,12 +13,12 @@ from component_base.durations import parse_duration
 from serving import config_file
 from serving.config_file import StrictConfig
 
-Text = Annotated[str, Meta(min_length=1)]
-_NO_API = ("apiserveripinfo", "serviceipallocations", "servicenodeportallocations")
+NonEmptyStr = Annotated[str, Meta(min_length=1)]
+_NON_REST_RESOURCES = ("apiserveripinfo", "serviceipallocations", "servicenodeportallocations")
 
 
 class Key(StrictConfig, frozen=True):
-    name: Text
+    name: NonEmptyStr
     #: Base64.
     secret: str
 
@@ -54,11 +54,11 @@ class Kms(StrictConfig, frozen=True):
     def __post_init__(self) -> None:
         if self.apiVersion == "v1":
             raise ValueError("KMS v1 is deprecated and not supported here: use apiVersion v2")
-        if self.seconds <= 0:
+        if self.timeout_seconds <= 0:
             raise ValueError("timeout should be a positive value")
 
     @property
-    def seconds(self) -> float:
+    def timeout_seconds(self) -> float:
         return parse_duration(self.timeout)
 
 
@@ -86,17 +86,24 @@ class Resources(StrictConfig, frozen=True):
     providers: Annotated[tuple[ProviderConfiguration, ...], Meta(min_length=1)]
 
     def __post_init__(self) -> None:
-        pairs = {split(resource) for resource in self.resources}
+        pairs = {split_resource(resource) for resource in self.resources}
         for resource in self.resources:
-            group, plural = split(resource)
-            if resource != resource.lower() or resource == "*" or resource in _NO_API or group == "extensions":
+            group, plural = split_resource(resource)
+            if (
+                resource != resource.lower()
+                or resource == "*"
+                or resource in _NON_REST_RESOURCES
+                or group == "extensions"
+            ):
                 raise ValueError(f"{quote(resource)} cannot be encrypted; use *.* for all resources")
             if group == "events.k8s.io":
                 raise ValueError("events.events.k8s.io are stored as events of the core group: name those")
             if group == "*" and plural != "*":
                 raise ValueError(f"{quote(resource)}: encrypting the same resource across groups is not supported")
-        wide = {group for group, plural in pairs if plural == "*"}
-        overlap = len(pairs) > 1 and ("*" in wide or any(plural != "*" and group in wide for group, plural in pairs))
+        wildcard_groups = {group for group, plural in pairs if plural == "*"}
+        overlap = len(pairs) > 1 and (
+            "*" in wildcard_groups or any(plural != "*" and group in wildcard_groups for group, plural in pairs)
+        )
         if overlap or len(pairs) < len(self.resources):
             raise ValueError("resources of the same list must not overlap")
 
@@ -107,15 +114,17 @@ class EncryptionConfiguration(StrictConfig, frozen=True):
     resources: Annotated[tuple[Resources, ...], Meta(min_length=1)]
 
     def __post_init__(self) -> None:
-        plugins = [one.kms.name for entry in self.resources for one in entry.providers if one.kms is not None]
+        plugins = [
+            provider.kms.name for entry in self.resources for provider in entry.providers if provider.kms is not None
+        ]
         if len(set(plugins)) < len(plugins):
             raise ValueError("the names of KMS providers must be unique")
         earlier: set[str] = set()
         for entry in self.resources:
             for resource in entry.resources:
-                for wider in (f"*.{split(resource)[0]}", "*.*"):
-                    if wider in earlier:
-                        raise ValueError(f"resource {quote(resource)} is masked by earlier rule {quote(wider)}")
+                for wildcard in (f"*.{split_resource(resource)[0]}", "*.*"):
+                    if wildcard in earlier:
+                        raise ValueError(f"resource {quote(resource)} is masked by earlier rule {quote(wildcard)}")
                 earlier.add(resource)
 
 
@@ -124,7 +133,7 @@ def parse(data: bytes) -> EncryptionConfiguration:
     return config_file.decode(data, "EncryptionConfiguration", ("v1",), EncryptionConfiguration)
 
 
-def split(resource: str) -> tuple[str, str]:
+def split_resource(resource: str) -> tuple[str, str]:
     """Splits a resource such as `deployments.apps` into (group, plural)."""
     plural, _, group = resource.partition(".")
     return group, plural

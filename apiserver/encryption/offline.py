@@ -7,7 +7,7 @@ import orjson
 
 from apimachinery import Obj
 from apiserver.encryption.ciphers import TransformError
-from apiserver.encryption.key_manager import EncryptionManager, declare
+from apiserver.encryption.key_manager import EncryptionManager, add_flags
 from apiserver.encryption.store import plain_json, resource_of
 from component_base.clock import SystemClock
 from component_base.flags import FlagSet
@@ -18,7 +18,7 @@ __all__ = ["decode_stored", "resource_of"]
 async def decode_stored(items: Iterable[tuple[bytes, bytes]], encryption_config: Path | None) -> dict[str, Obj]:
     """Decrypts and decodes (key, value) pairs of the datastore. Returns objects by key. Raises ValueError, OSError."""
     flags = FlagSet("apiserver", "")
-    declare(flags)
+    add_flags(flags)
     encryption = EncryptionManager(
         flags.parse([f"--encryption-provider-config={encryption_config or ''}"]), SystemClock()
     )

@@ -4,8 +4,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
 from apimachinery.fields import aggregate
-from apiserver.encryption.ciphers import ENCRYPTED, AesCbc, AesGcm, Cipher, SecretBox, TransformError
-from apiserver.encryption.configuration import EncryptionConfiguration, Keys, Kms, split
+from apiserver.encryption.ciphers import ENCRYPTED_PREFIX, AesCbc, AesGcm, Cipher, SecretBox, TransformError
+from apiserver.encryption.configuration import EncryptionConfiguration, Keys, Kms, split_resource
 from apiserver.encryption.configuration import ProviderConfiguration as Configured
 
 #: Upstream's error message.
@@ -18,10 +18,10 @@ class EncryptionProvider(Protocol):
     @property
     def prefix(self) -> bytes: ...
 
-    def seal(self, plain: bytes, place: bytes) -> bytes:
+    def seal(self, plaintext: bytes, etcd_key: bytes) -> bytes:
         """Encrypts a value. Raises `TransformError` if there is no valid key."""
 
-    def open(self, sealed: bytes, place: bytes) -> tuple[bytes, bool]:
+    def open(self, ciphertext: bytes, etcd_key: bytes) -> tuple[bytes, bool]:
         """Decrypts a value, and returns it with whether it should be rewritten with a newer key. Raises
         `TransformError`.
         """
@@ -32,33 +32,33 @@ class Identity:
 
     prefix = b""
 
-    def seal(self, plain: bytes, place: bytes) -> bytes:
-        return plain
+    def seal(self, plaintext: bytes, etcd_key: bytes) -> bytes:
+        return plaintext
 
-    def open(self, sealed: bytes, place: bytes) -> tuple[bytes, bool]:
-        if sealed.startswith(ENCRYPTED):
+    def open(self, ciphertext: bytes, etcd_key: bytes) -> tuple[bytes, bool]:
+        if ciphertext.startswith(ENCRYPTED_PREFIX):
             raise TransformError(_ENCRYPTED_ALREADY)
-        return sealed, False
+        return ciphertext, False
 
 
 class LocalKeys:
     """A provider whose keys are in the configuration file. Each value is prefixed with its key's name."""
 
     def __init__(self, name: str, cipher: Callable[[bytes], Cipher], keys: Keys) -> None:
-        self.prefix = b"%b%b:v1:" % (ENCRYPTED, name.encode())
+        self.prefix = b"%b%b:v1:" % (ENCRYPTED_PREFIX, name.encode())
         self._family = "Secretbox" if cipher is SecretBox else "AES"
         self._ciphers = tuple((f"{key.name}:".encode(), cipher(key.raw())) for key in keys.keys)
 
-    def seal(self, plain: bytes, place: bytes) -> bytes:
+    def seal(self, plaintext: bytes, etcd_key: bytes) -> bytes:
         name, cipher = self._ciphers[0]
-        return name + cipher.seal(plain, place)
+        return name + cipher.seal(plaintext, etcd_key)
 
-    def open(self, sealed: bytes, place: bytes) -> tuple[bytes, bool]:
+    def open(self, ciphertext: bytes, etcd_key: bytes) -> tuple[bytes, bool]:
         reasons = []
         for position, (name, cipher) in enumerate(self._ciphers):
-            if sealed.startswith(name):
+            if ciphertext.startswith(name):
                 try:
-                    return cipher.open(sealed[len(name) :], place), position > 0
+                    return cipher.open(ciphertext[len(name) :], etcd_key), position > 0
                 except TransformError as error:  # two keys may have one name
                     reasons.append(str(error))
         missing = f"no matching key was found for the provided {self._family} transformer"
@@ -68,37 +68,37 @@ class LocalKeys:
 class Providers:
     """The providers of one resource."""
 
-    def __init__(self, members: Sequence[EncryptionProvider]) -> None:
-        self._members = tuple(members)
+    def __init__(self, providers: Sequence[EncryptionProvider]) -> None:
+        self._providers = tuple(providers)
         #: Whether unencrypted values can be read.
-        self.reads_plain = any(not member.prefix for member in members)
+        self.reads_plain = any(not provider.prefix for provider in providers)
 
     def name_of(self, value: bytes) -> str:
         """The provider that encrypted a stored value, by the name that metrics use."""
-        for member in self._members:
-            if value.startswith(member.prefix):
-                return member.prefix.decode() or "identity"
+        for provider in self._providers:
+            if value.startswith(provider.prefix):
+                return provider.prefix.decode() or "identity"
         return "unknown"
 
-    def seal(self, plain: bytes, place: bytes) -> bytes:
-        first = self._members[0]
-        return first.prefix + first.seal(plain, place)
+    def seal(self, plaintext: bytes, etcd_key: bytes) -> bytes:
+        first = self._providers[0]
+        return first.prefix + first.seal(plaintext, etcd_key)
 
-    def open(self, value: bytes, place: bytes) -> tuple[bytes, bool]:
+    def open(self, value: bytes, etcd_key: bytes) -> tuple[bytes, bool]:
         """Decrypts a value with the provider matching its prefix; returns it with whether it is stale. Raises
         `TransformError`.
         """
         reasons = []
-        for position, member in enumerate(self._members):
-            if not value.startswith(member.prefix):
+        for position, provider in enumerate(self._providers):
+            if not value.startswith(provider.prefix):
                 continue
             try:
-                plain, is_old = member.open(value[len(member.prefix) :], place)
+                plaintext, is_stale = provider.open(value[len(provider.prefix) :], etcd_key)
             except TransformError as error:
-                if member.prefix:
+                if provider.prefix:
                     reasons.append(str(error))
                 continue
-            return plain, is_old or position > 0
+            return plaintext, is_stale or position > 0
         raise TransformError(aggregate(reasons) if reasons else "no matching prefix found")
 
 
@@ -108,36 +108,38 @@ PLAIN = Providers([Identity()])
 class ProvidersByResource:
     """Which providers each resource has, by (group, plural); `*` stands for all."""
 
-    def __init__(self, chosen: Mapping[tuple[str, str], Providers]) -> None:
-        self._chosen = dict(chosen)
-        self.is_empty = not chosen
-        self.reads_all_plain = all(one.reads_plain for one in self._chosen.values())
+    def __init__(self, by_resource: Mapping[tuple[str, str], Providers]) -> None:
+        self._by_resource = dict(by_resource)
+        self.is_empty = not by_resource
+        self.reads_all_plain = all(providers.reads_plain for providers in self._by_resource.values())
 
-    def of(self, group: str, plural: str) -> Providers | None:
+    def for_resource(self, group: str, plural: str) -> Providers | None:
         """Returns the encryption providers of a resource, or None if it is not encrypted."""
         for key in ((group, plural), (group, "*"), ("*", "*")):
-            if found := self._chosen.get(key):
-                return found
+            if providers := self._by_resource.get(key):
+                return providers
         return None
 
 
-def build(configuration: EncryptionConfiguration, plugin: Callable[[Kms], EncryptionProvider]) -> ProvidersByResource:
+def build(
+    configuration: EncryptionConfiguration, kms_factory: Callable[[Kms], EncryptionProvider]
+) -> ProvidersByResource:
     """Builds the providers of each resource. A resource listed in several entries gets all their
     providers, in order.
     """
-    members: dict[tuple[str, str], list[EncryptionProvider]] = {}
+    by_resource: dict[tuple[str, str], list[EncryptionProvider]] = {}
     for entry in configuration.resources:
-        providers = [_provider(one, plugin) for one in entry.providers]
+        providers = [_build_provider(config, kms_factory) for config in entry.providers]
         for resource in entry.resources:
-            members.setdefault(split(resource), []).extend(providers)
-    return ProvidersByResource({key: Providers(found) for key, found in members.items()})
+            by_resource.setdefault(split_resource(resource), []).extend(providers)
+    return ProvidersByResource({key: Providers(chain) for key, chain in by_resource.items()})
 
 
-def _provider(one: Configured, plugin: Callable[[Kms], EncryptionProvider]) -> EncryptionProvider:
-    if one.kms is not None:
-        return plugin(one.kms)
-    if one.aesgcm is not None:
-        return LocalKeys("aesgcm", AesGcm, one.aesgcm)
-    if one.aescbc is not None:
-        return LocalKeys("aescbc", AesCbc, one.aescbc)
-    return LocalKeys("secretbox", SecretBox, one.secretbox) if one.secretbox is not None else Identity()
+def _build_provider(config: Configured, kms_factory: Callable[[Kms], EncryptionProvider]) -> EncryptionProvider:
+    if config.kms is not None:
+        return kms_factory(config.kms)
+    if config.aesgcm is not None:
+        return LocalKeys("aesgcm", AesGcm, config.aesgcm)
+    if config.aescbc is not None:
+        return LocalKeys("aescbc", AesCbc, config.aescbc)
+    return LocalKeys("secretbox", SecretBox, config.secretbox) if config.secretbox is not None else Identity()

@@ -50,88 +50,96 @@ class ActiveEncryption(Protocol):
     @property
     def rules(self) -> ProvidersByResource: ...
 
-    async def unlock(self, locked: DekNotCachedError) -> None:
+    async def fetch_dek(self, missing: DekNotCachedError) -> None:
         """Fetches the missing DEK from its KMS plugin. Raises `TransformError`."""
 
 
 class EncryptedStore(EtcdClient):
-    def __init__(self, endpoints: Sequence[str], tls: ClientTls | None, clock: Clock, chosen: ActiveEncryption) -> None:
+    def __init__(
+        self, endpoints: Sequence[str], tls: ClientTls | None, clock: Clock, encryption: ActiveEncryption
+    ) -> None:
         super().__init__(endpoints, tls, clock)
-        self._chosen = chosen
+        self._encryption = encryption
 
     async def get(self, key: bytes) -> KeyValue | None:
         """Reads and decrypts one key. Raises RpcError DATA_LOSS if the value cannot be decrypted or decoded."""
-        found = await super().get(key)
-        return found if found is None or self._is_plain(found) else await self._opened(found)
+        result = await super().get(key)
+        return result if result is None or self._is_plain(result) else await self._decode(result)
 
     async def range(self, key: bytes, range_end: bytes = b"", **options: Any) -> RangeResult:
-        found = await super().range(key, range_end, **options)
-        if options.get("keys_only") or all(map(self._is_plain, found.kvs)):
-            return found
-        return msgspec.structs.replace(found, kvs=[await self._opened_or_marked(kv) for kv in found.kvs])
+        result = await super().range(key, range_end, **options)
+        if options.get("keys_only") or all(map(self._is_plain, result.kvs)):
+            return result
+        return msgspec.structs.replace(result, kvs=[await self._decode_or_mark(kv) for kv in result.kvs])
 
-    def swap(self, key: bytes, value: bytes | None, expected: int, lease: int = 0) -> Coroutine[None, None, int]:
+    def compare_and_swap(
+        self, key: bytes, value: bytes | None, expected: int, lease: int = 0
+    ) -> Coroutine[None, None, int]:
         if value is not None and (providers := self._providers(key)) is not None:
             try:
                 value = providers.seal(value, key)
             except TransformError as error:
-                _count(key, "Unknown", "to_storage", "unknown")
+                _record_operation(key, "Unknown", "to_storage", "unknown")
                 raise RpcError(Code.UNAVAILABLE, str(error)) from None
-            _count(key, "OK", "to_storage", providers.name_of(value))
-        return super().swap(key, value, expected, lease)
+            _record_operation(key, "OK", "to_storage", providers.name_of(value))
+        return super().compare_and_swap(key, value, expected, lease)
 
     async def watch(
         self, key: bytes, range_end: bytes = b"", start_revision: int = 0
     ) -> AsyncGenerator[list[KeyValue], None]:
         async with contextlib.aclosing(super().watch(key, range_end, start_revision)) as changes:
             async for kvs in changes:
-                for number, kv in enumerate(kvs):
+                for index, kv in enumerate(kvs):
                     if not (self._is_plain(kv) or kv.is_deleted):
-                        kvs[number] = await self._opened_or_marked(kv)
+                        kvs[index] = await self._decode_or_mark(kv)
                 yield kvs
 
-    async def is_outdated(self, key: bytes) -> bool:
+    async def is_stale(self, key: bytes) -> bool:
         """Whether an unchanged value must be written again: because it is not encrypted, is encrypted with an old key,
         or its key was removed after it had been read.
         """
         providers = self._providers(key)
-        found = await super().get(key) if providers is not None else None
-        if found is None:
+        result = await super().get(key) if providers is not None else None
+        if result is None:
             return False
         try:
-            _, is_old = await self._decrypt(found)
+            _, needs_rewrite = await self._decrypt(result)
         except TransformError:
             return True
-        return is_old
+        return needs_rewrite
 
     # -- One value
 
     def _providers(self, key: bytes) -> Providers | None:
         """None for keys outside the registry: other programs and upstream's apiservers use them, too."""
-        rules = self._chosen.rules
-        return None if rules.is_empty or not key.startswith(b"/registry/") else rules.of(*resource_of(key.decode()))
+        rules = self._encryption.rules
+        return (
+            None
+            if rules.is_empty or not key.startswith(b"/registry/")
+            else rules.for_resource(*resource_of(key.decode()))
+        )
 
     def _is_plain(self, kv: KeyValue) -> bool:
         """Returns whether a value needs neither decryption nor conversion, which is the common case."""
-        is_json = kv.value.startswith(b"{") and self._chosen.rules.reads_all_plain
-        return is_json and _to_convert(kv.key, kv.value) is None
+        is_json = kv.value.startswith(b"{") and self._encryption.rules.reads_all_plain
+        return is_json and _resource_needing_conversion(kv.key, kv.value) is None
 
-    async def _opened(self, kv: KeyValue) -> KeyValue:
+    async def _decode(self, kv: KeyValue) -> KeyValue:
         try:
-            plain, _ = await self._decrypt(kv)
-            plain = _converted(kv.key, plain)
+            plaintext, _ = await self._decrypt(kv)
+            plaintext = _to_json(kv.key, plaintext)
         except TransformError as error:
             raise RpcError(Code.DATA_LOSS, str(error)) from None
-        return msgspec.structs.replace(kv, value=plain)
+        return msgspec.structs.replace(kv, value=plaintext)
 
-    async def _opened_or_marked(self, kv: KeyValue) -> KeyValue:
+    async def _decode_or_mark(self, kv: KeyValue) -> KeyValue:
         """Decodes a value, or marks it as unreadable so that it does not fail the whole list or watch."""
         try:
-            plain, _ = await self._decrypt(kv)
-            plain = _converted(kv.key, plain)
+            plaintext, _ = await self._decrypt(kv)
+            plaintext = _to_json(kv.key, plaintext)
         except TransformError as error:
-            plain = UNREADABLE + str(error).encode()
-        return msgspec.structs.replace(kv, value=plain)
+            plaintext = UNREADABLE + str(error).encode()
+        return msgspec.structs.replace(kv, value=plaintext)
 
     async def _decrypt(self, kv: KeyValue) -> tuple[bytes, bool]:
         providers = self._providers(kv.key)
@@ -139,49 +147,51 @@ class EncryptedStore(EtcdClient):
             return PLAIN.open(kv.value, kv.key)
         status = "Unknown"
         try:
-            found = await _open(self._chosen, providers, kv.key, kv.value)
+            result = await _decrypt_fetching_dek(self._encryption, providers, kv.key, kv.value)
             status = "OK"
-            return found
+            return result
         finally:
-            _count(kv.key, status, "from_storage", providers.name_of(kv.value))
+            _record_operation(kv.key, status, "from_storage", providers.name_of(kv.value))
 
 
-async def plain_json(key: bytes, value: bytes, chosen: ActiveEncryption) -> bytes:
+async def plain_json(key: bytes, value: bytes, encryption: ActiveEncryption) -> bytes:
     """Returns a value from a snapshot of the datastore as JSON. Raises TransformError."""
-    providers = chosen.rules.of(*resource_of(key.decode())) or PLAIN
-    plain, _ = await _open(chosen, providers, key, value)
-    return _converted(key, plain)
+    providers = encryption.rules.for_resource(*resource_of(key.decode())) or PLAIN
+    plaintext, _ = await _decrypt_fetching_dek(encryption, providers, key, value)
+    return _to_json(key, plaintext)
 
 
-async def _open(chosen: ActiveEncryption, providers: Providers, key: bytes, value: bytes) -> tuple[bytes, bool]:
+async def _decrypt_fetching_dek(
+    encryption: ActiveEncryption, providers: Providers, key: bytes, value: bytes
+) -> tuple[bytes, bool]:
     try:
         return providers.open(value, key)
-    except DekNotCachedError as locked:
-        await chosen.unlock(locked)
+    except DekNotCachedError as missing:
+        await encryption.fetch_dek(missing)
     try:
         return providers.open(value, key)
-    except DekNotCachedError as locked:
-        raise TransformError(f"the DEK of {locked} was evicted from the cache") from None
+    except DekNotCachedError as missing:
+        raise TransformError(f"the DEK of {missing} was evicted from the cache") from None
 
 
-def _count(key: bytes, status: str, kind: str, provider: str) -> None:
+def _record_operation(key: bytes, status: str, kind: str, provider: str) -> None:
     group, plural = resource_of(key.decode())
     _OPERATIONS.add(f"{plural}.{group}" if group else plural, status, kind, provider)
 
 
-def _to_convert(key: bytes, value: bytes) -> ResourceInfo | None:
+def _resource_needing_conversion(key: bytes, value: bytes) -> ResourceInfo | None:
     """Returns the built-in resource of a value that is not in our own encoding, otherwise None."""
     stored = _STORED.get(resource_of(key.decode(errors="replace"))) if key.startswith(b"/registry/") else None
     if stored is None:
         return None
-    info, head = stored
+    info, prefix = stored
     # Upstream's JSON can begin like ours, but always ends with a newline.
-    return None if value.startswith(head) and value.endswith(b"}") else info
+    return None if value.startswith(prefix) and value.endswith(b"}") else info
 
 
-def _converted(key: bytes, value: bytes) -> bytes:
+def _to_json(key: bytes, value: bytes) -> bytes:
     """Returns a decrypted value as JSON. Raises TransformError if a part of a built-in object would be lost."""
-    if (info := _to_convert(key, value)) is not None:
+    if (info := _resource_needing_conversion(key, value)) is not None:
         try:
             return orjson.dumps(codec.decode(info, value))
         except codec.StorageDecodeError as error:
@@ -195,8 +205,8 @@ def _converted(key: bytes, value: bytes) -> bytes:
 def resource_of(key: str) -> tuple[str, str]:
     """(group, plural) of the object with this key; ("", "") for keys that hold no object."""
     first, _, rest = key.removeprefix(_ROOT).partition("/")
-    found = _PREFIXES.get(_ROOT + first)
-    if found is None:
+    result = _PREFIXES.get(_ROOT + first)
+    if result is None:
         second = rest.partition("/")[0]
-        found = _PREFIXES.get(f"{_ROOT}{first}/{second}") or ((first, second) if "." in first else ("", ""))
-    return found
+        result = _PREFIXES.get(f"{_ROOT}{first}/{second}") or ((first, second) if "." in first else ("", ""))
+    return result

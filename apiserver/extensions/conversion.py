@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 #: As in upstream.
 TIMEOUT_SECONDS = 30.0
-_KNOWN = ("v1", "v1beta1")
+_REVIEW_VERSIONS = ("v1", "v1beta1")
 
 
 class Converter:
@@ -26,23 +26,27 @@ class Converter:
         """Converts custom resources to the version `target` and prunes them. Raises StatusError 500 if the webhook
         fails.
         """
-        to_convert = [one for one in objs if one["apiVersion"] != target.api_version]
+        to_convert = [obj for obj in objs if obj["apiVersion"] != target.api_version]
         if not to_convert:
             return list(objs)
-        what = f"conversion webhook for {to_convert[0]['apiVersion']}, Kind={to_convert[0]['kind']}"
+        description = f"conversion webhook for {to_convert[0]['apiVersion']}, Kind={to_convert[0]['kind']}"
         try:
-            converted = iter(await self._ask(conversion, target, to_convert, what))
+            converted = iter(await self._call_webhook(conversion, target, to_convert, description))
         except WebhookError as error:
             raise errors.internal(str(error)) from error
-        return [one if one["apiVersion"] == target.api_version else next(converted) for one in objs]
+        return [obj if obj["apiVersion"] == target.api_version else next(converted) for obj in objs]
 
-    async def _ask(self, conversion: Obj, target: "CustomVersion", objs: Sequence[Obj], what: str) -> list[Obj]:
+    async def _call_webhook(
+        self, conversion: Obj, target: "CustomVersion", objs: Sequence[Obj], description: str
+    ) -> list[Obj]:
         webhook = conversion["webhook"]
-        spoken = [one for one in webhook.get("conversionReviewVersions") or () if one in _KNOWN]
-        if not spoken:
+        supported = [
+            version for version in webhook.get("conversionReviewVersions") or () if version in _REVIEW_VERSIONS
+        ]
+        if not supported:
             raise WebhookError("no supported conversion review versions")
         uid = str(uuid.uuid4())
-        api_version = f"apiextensions.k8s.io/{spoken[0]}"
+        api_version = f"apiextensions.k8s.io/{supported[0]}"
         body = {
             "kind": "ConversionReview",
             "apiVersion": api_version,
@@ -50,21 +54,24 @@ class Converter:
         }
         try:
             response = await self._client.call(parse_client_config(webhook["clientConfig"]), body, TIMEOUT_SECONDS)
-            converted = _objects(response, api_version, uid)
+            converted = _parse_response(response, api_version, uid)
         except WebhookError as error:
-            raise WebhookError(f"{what} failed: {error}") from error
+            raise WebhookError(f"{description} failed: {error}") from error
         if len(converted) != len(objs):
-            raise WebhookError(f"{what} returned {len(converted)} objects, expected {len(objs)}")
+            raise WebhookError(f"{description} returned {len(converted)} objects, expected {len(objs)}")
         return [
-            _checked(one, was, target, what, f" object at index {index}" if len(objs) > 1 else " object")
-            for index, (one, was) in enumerate(zip(converted, objs, strict=True))
+            _validate_converted(
+                obj, original, target, description, f" object at index {index}" if len(objs) > 1 else " object"
+            )
+            for index, (obj, original) in enumerate(zip(converted, objs, strict=True))
         ]
 
 
-def _objects(answer: Obj, api_version: str, uid: str) -> list[Any]:
-    response, is_strict = answer.get("response"), api_version.endswith("/v1")
-    if is_strict and (answer.get("kind"), answer.get("apiVersion")) != ("ConversionReview", api_version):
-        got = f"{answer.get('apiVersion', '')}, Kind={answer.get('kind', '')}"
+def _parse_response(review: Obj, api_version: str, uid: str) -> list[Any]:
+    response = review.get("response")
+    is_strict = api_version.endswith("/v1")
+    if is_strict and (review.get("kind"), review.get("apiVersion")) != ("ConversionReview", api_version):
+        got = f"{review.get('apiVersion', '')}, Kind={review.get('kind', '')}"
         raise WebhookError(f"expected webhook response of {api_version}, Kind=ConversionReview, got {got}")
     if not isinstance(response, dict):
         raise WebhookError("no response provided")
@@ -78,45 +85,50 @@ def _objects(answer: Obj, api_version: str, uid: str) -> list[Any]:
     return response.get("convertedObjects") or []
 
 
-def _checked(made: Any, was: Obj, target: "CustomVersion", what: str, which: str) -> Obj:
+def _validate_converted(
+    converted: Any, original: Obj, target: "CustomVersion", description: str, object_label: str
+) -> Obj:
     """The converted object with the original's metadata: a webhook may change only labels and annotations."""
-    head = f"{what} returned invalid{' converted' if 'index' in which else ''}{which}"
-    if not isinstance(made, dict):
-        raise WebhookError(f"{head}: invalid type")
-    if made.get("apiVersion") != target.api_version:
-        got = made.get("apiVersion", "")
-        raise WebhookError(f"{head}: invalid groupVersion (expected {target.api_version}, received {got})")
-    if made.get("kind") != was["kind"]:
-        raise WebhookError(f"{head}: invalid kind (expected {was['kind']}, received {made.get('kind', '')})")
-    metadata = made.get("metadata")
+    prefix = f"{description} returned invalid{' converted' if 'index' in object_label else ''}{object_label}"
+    if not isinstance(converted, dict):
+        raise WebhookError(f"{prefix}: invalid type")
+    if converted.get("apiVersion") != target.api_version:
+        got = converted.get("apiVersion", "")
+        raise WebhookError(f"{prefix}: invalid groupVersion (expected {target.api_version}, received {got})")
+    if converted.get("kind") != original["kind"]:
+        raise WebhookError(
+            f"{prefix}: invalid kind (expected {original['kind']}, received {converted.get('kind', '')})"
+        )
+    metadata = converted.get("metadata")
     if not isinstance(metadata, dict):
-        raise WebhookError(f"{head}: missing metadata in converted object")
-    for name, word in (("name", "name"), ("namespace", "namespace"), ("uid", "UID")):
-        expected, got = was["metadata"].get(name) or "", metadata.get(name) or ""
+        raise WebhookError(f"{prefix}: missing metadata in converted object")
+    for name, label in (("name", "name"), ("namespace", "namespace"), ("uid", "UID")):
+        expected = original["metadata"].get(name) or ""
+        got = metadata.get(name) or ""
         if expected != got:
-            raise WebhookError(f"{head}: must have the same {word}: {expected} != {got}")
-    restored = {**made, "metadata": _metadata(metadata, was["metadata"], head)}
+            raise WebhookError(f"{prefix}: must have the same {label}: {expected} != {got}")
+    restored = {**converted, "metadata": _restore_metadata(metadata, original["metadata"], prefix)}
     try:
         return target.prune(restored, DecodeReport())
     except DecodeError as error:
-        raise WebhookError(f"{head}: {error}") from error
+        raise WebhookError(f"{prefix}: {error}") from error
 
 
-def _metadata(made: Obj, was: Obj, head: str) -> Obj:
-    result = dict(was)
+def _restore_metadata(converted: Obj, original: Obj, prefix: str) -> Obj:
+    result = dict(original)
     for name in ("labels", "annotations"):
-        given = made.get(name)
-        if given in (None, {}):
+        values = converted.get(name)
+        if values in (None, {}):
             result.pop(name, None)
             continue
-        if not isinstance(given, dict):
-            raise WebhookError(f"{head}: invalid metadata.{name} in converted object")
-        for key, value in given.items():
+        if not isinstance(values, dict):
+            raise WebhookError(f"{prefix}: invalid metadata.{name} in converted object")
+        for key, value in values.items():
             if not isinstance(value, str):
-                raise WebhookError(f"{head}: metadata.{name}[{key}] must be a string in converted object")
-        if given != (was.get(name) or {}):
-            judge = rules.labels if name == "labels" else rules.valid_annotations
-            if found := [*judge(given, Path("metadata", name))]:
-                raise WebhookError(f"{head}: {aggregate(found)}")
-        result[name] = given
+                raise WebhookError(f"{prefix}: metadata.{name}[{key}] must be a string in converted object")
+        if values != (original.get(name) or {}):
+            validate = rules.validate_labels if name == "labels" else rules.validate_annotations
+            if field_errors := [*validate(values, Path("metadata", name))]:
+                raise WebhookError(f"{prefix}: {aggregate(field_errors)}")
+        result[name] = values
     return result

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import orjson
 
 from apimachinery import Obj
-from apimachinery.conditions import is_true
+from apimachinery.conditions import is_condition_true
 from apimachinery.gvk import version_rank
 from apimachinery.resources import STORAGE_ROOT, ResourceInfo, SubresourceInfo
 from apiserver.catalog import Catalog
@@ -38,21 +38,21 @@ class CRDRegistry:
     finds every CRD established by then.
     """
 
-    def __init__(self, feed: Reflector, catalog: Catalog, converter: Converter) -> None:
-        self._feed = feed
+    def __init__(self, reflector: Reflector, catalog: Catalog, converter: Converter) -> None:
+        self._reflector = reflector
         self._catalog = catalog
         self._converter = converter
         self._installed: dict[str, ServedCRD] = {}
-        feed.cache(CRDS).listen(self._hear)
+        reflector.cache(CRDS).listen(self._on_crd_change)
 
     def get(self, name: str) -> ServedCRD | None:
         """Returns the CRD with this name, or None if it is not served."""
         return self._installed.get(name)
 
-    def _hear(self, change: Change) -> None:
+    def _on_crd_change(self, change: Change) -> None:
         obj = change.entry.peek()
         name = obj["metadata"]["name"]
-        if change.type == DELETED or not is_true(obj, "Established"):
+        if change.type == DELETED or not is_condition_true(obj, "Established"):
             self._remove(name)
             return
         try:
@@ -62,75 +62,85 @@ class CRDRegistry:
 
     def _install(self, obj: Obj, data: bytes) -> None:
         name = obj["metadata"]["name"]
-        known = self._installed.get(name)
+        existing = self._installed.get(name)
         crd = ServedCRD(obj, data)
-        if crd.resources[crd.storage].etcd_prefix in _OWN_PREFIXES:
+        if crd.resources[crd.storage_version].etcd_prefix in _BUILTIN_PREFIXES:
             return  # it shares storage with a built-in resource, whose objects would be deleted with the CRD
         # As in upstream, a CRD cannot add kinds to a built-in group version.
-        crd.served = [one for one in crd.served if not self._catalog.is_builtin_version(crd.group, one)]
-        if known is not None and known.signature == crd.signature:
-            known.data = data
-            crd = known
+        crd.served_versions = [
+            entry for entry in crd.served_versions if not self._catalog.is_builtin_version(crd.group, entry)
+        ]
+        if existing is not None and existing.signature == crd.signature:
+            existing.data = data
+            crd = existing
         else:
             self._remove(name)
             self._add(crd)
-        terminating = bool(obj["metadata"].get("deletionTimestamp")) or is_true(obj, "Terminating")
+        terminating = bool(obj["metadata"].get("deletionTimestamp")) or is_condition_true(obj, "Terminating")
         for version in crd.versions.values():
             if version.terminating != terminating:
                 version.terminating = terminating
-                self._catalog.changed()  # the verbs in discovery change
+                self._catalog.notify_changed()  # the verbs in discovery change
 
-    def _add(self, made: ServedCRD) -> None:
-        self._installed[made.name] = made
-        if made.by_webhook:
-            for version in made.versions.values():
-                version.convert = functools.partial(self._converter.convert, made.conversion, version)
-            for name, info in made.resources.items():
-                self._feed.serve(info, name, functools.partial(self._cache, made, name))
+    def _add(self, crd: ServedCRD) -> None:
+        self._installed[crd.name] = crd
+        if crd.uses_webhook:
+            for version in crd.versions.values():
+                version.convert = functools.partial(self._converter.convert, crd.conversion, version)
+            for name, info in crd.resources.items():
+                self._reflector.register_custom_resource(info, name, functools.partial(self._create_cache, crd, name))
         else:
-            self._feed.serve(made.resources[made.storage], "", functools.partial(self._cache, made, ""))
-        for name in made.served:
-            self._catalog.add(made.resources[name])
-        if self._feed.ready.is_set():
+            self._reflector.register_custom_resource(
+                crd.resources[crd.storage_version], "", functools.partial(self._create_cache, crd, "")
+            )
+        for name in crd.served_versions:
+            self._catalog.add(crd.resources[name])
+        if self._reflector.ready.is_set():
             # Makes the cache now, so that every apiserver has the history from here on, whichever one a client watches.
-            self._feed.cache(made.resources[made.storage])
+            self._reflector.cache(crd.resources[crd.storage_version])
 
     def _remove(self, name: str) -> None:
-        known = self._installed.pop(name, None)
-        if known is None:
+        existing = self._installed.pop(name, None)
+        if existing is None:
             return
-        for version in known.served:
-            self._catalog.remove(known.resources[version])
-        self._feed.forget(next(iter(known.resources.values())))
+        for version in existing.served_versions:
+            self._catalog.remove(existing.resources[version])
+        self._reflector.unregister_custom_resource(next(iter(existing.resources.values())))
 
-    def _cache(self, made: ServedCRD, view: str, drop: DiscardCache) -> ResourceCache:
+    def _create_cache(self, crd: ServedCRD, view: str, drop: DiscardCache) -> ResourceCache:
         """`view` is the version to which a webhook converts; "": one cache has all objects as they are stored."""
-        prefix = f"{made.resources[made.storage].etcd_prefix}/"
+        prefix = f"{crd.resources[crd.storage_version].etcd_prefix}/"
         if view:
-            values = functools.partial(self._values, made, view)
-            cache: ResourceCache = ConvertedCache(prefix, Indexer(extra=made.versions[view].selectable), values, drop)
+            values = functools.partial(self._convert_values, crd, view)
+            cache: ResourceCache = ConvertedCache(prefix, Indexer(extra=crd.versions[view].selectable), values, drop)
         else:
-            prepare = functools.partial(versions.prepare, made.versions[made.storage])
-            cache = ResourceCache(prefix, Indexer(extra=made.selectable), prepare)
+            prepare = functools.partial(versions.prepare, crd.versions[crd.storage_version])
+            cache = ResourceCache(prefix, Indexer(extra=crd.selectable), prepare)
         # New defaults and pruning change objects without an event, so clients must relist.
-        cache.floor = self._feed.cache(CRDS).entries[made.name].revision
+        cache.oldest_revision = self._reflector.cache(CRDS).entries[crd.name].revision
         return cache
 
-    async def _values(self, made: ServedCRD, name: str, values: Sequence[bytes]) -> list[bytes]:
+    async def _convert_values(self, crd: ServedCRD, name: str, values: Sequence[bytes]) -> list[bytes]:
         """Converts stored values to the cache's version; values of other versions go through the webhook."""
-        version = made.versions[name]
-        gone = {index: value for index, value in enumerate(values) if value.startswith(UNREADABLE)}
-        stored = [] if gone else [orjson.loads(value) for value in values]
-        gone |= {
-            index: text for index, one in enumerate(stored) if (text := versions.removed_version_marker(version, one))
+        version = crd.versions[name]
+        unreadable = {index: value for index, value in enumerate(values) if value.startswith(UNREADABLE)}
+        stored = [] if unreadable else [orjson.loads(value) for value in values]
+        unreadable |= {
+            index: text
+            for index, stored_obj in enumerate(stored)
+            if (text := versions.removed_version_marker(version, stored_obj))
         }
-        if gone:
-            rest = iter(await self._values(made, name, [v for index, v in enumerate(values) if index not in gone]))
-            return [gone.get(index) or next(rest) for index in range(len(values))]
-        objs = await self._converter.convert(made.conversion, version, [version.read(one) for one in stored])
+        if unreadable:
+            converted = iter(
+                await self._convert_values(crd, name, [v for index, v in enumerate(values) if index not in unreadable])
+            )
+            return [unreadable.get(index) or next(converted) for index in range(len(values))]
+        objs = await self._converter.convert(
+            crd.conversion, version, [version.read(stored_obj) for stored_obj in stored]
+        )
         return [
-            value if obj == was else encoding.for_storage(obj)
-            for value, obj, was in zip(values, objs, stored, strict=True)
+            value if obj == original else encoding.for_storage(obj)
+            for value, obj, original in zip(values, objs, stored, strict=True)
         ]
 
 
@@ -139,7 +149,7 @@ _VERBS = ("delete", "deletecollection", "get", "list", "patch", "create", "updat
 
 CRDS = require("apiextensions.k8s.io/v1", "customresourcedefinitions")
 _STATUS_VERBS = ("get", "patch", "update")
-_OWN_PREFIXES = frozenset(info.etcd_prefix for info in RESOURCES)
+_BUILTIN_PREFIXES = frozenset(info.etcd_prefix for info in RESOURCES)
 
 
 class ServedCRD:
@@ -147,7 +157,8 @@ class ServedCRD:
 
     def __init__(self, obj: Obj, data: bytes) -> None:
         self.data = data
-        spec, metadata = obj["spec"], obj["metadata"]
+        spec = obj["spec"]
+        metadata = obj["metadata"]
         self.name: str = metadata["name"]
         self.group: str = spec["group"]
         self.names: Obj = (obj.get("status") or {}).get("acceptedNames") or {}
@@ -156,44 +167,51 @@ class ServedCRD:
         # The signature changes whenever a part of the CRD that affects serving does.
         names = orjson.dumps(self.names, option=orjson.OPT_SORT_KEYS).decode()
         self.signature = f"{metadata.get('uid')} {metadata.get('generation')} {names}"
-        self.by_webhook = self.conversion.get("strategy") == "Webhook" and len(spec["versions"]) > 1
-        self.storage = next(one["name"] for one in spec["versions"] if one.get("storage"))
-        self.served = [one["name"] for one in spec["versions"] if one.get("served")]
-        self.versions: Mapping[str, CustomVersion] = {one["name"]: self._version(spec, one) for one in spec["versions"]}
-        every = tuple(map(self._resource, self.versions.values()))
-        for one in self.versions.values():
-            one.versions, one.resources = self.versions, every
-        self.selectable = tuple(dict.fromkeys(path for one in self.versions.values() for path in one.selectable))
-        self.resources = {one.version: one for one in every if one.version in (*self.served, self.storage)}
+        self.uses_webhook = self.conversion.get("strategy") == "Webhook" and len(spec["versions"]) > 1
+        self.storage_version = next(entry["name"] for entry in spec["versions"] if entry.get("storage"))
+        self.served_versions = [entry["name"] for entry in spec["versions"] if entry.get("served")]
+        self.versions: Mapping[str, CustomVersion] = {
+            entry["name"]: self._build_version(spec, entry) for entry in spec["versions"]
+        }
+        all_resources = tuple(map(self._build_resource_info, self.versions.values()))
+        for entry in self.versions.values():
+            entry.versions = self.versions
+            entry.resources = all_resources
+        self.selectable = tuple(dict.fromkeys(path for entry in self.versions.values() for path in entry.selectable))
+        self.resources = {
+            entry.version: entry
+            for entry in all_resources
+            if entry.version in (*self.served_versions, self.storage_version)
+        }
 
-    def _version(self, spec: Obj, version: Obj) -> CustomVersion:
+    def _build_version(self, spec: Obj, version: Obj) -> CustomVersion:
         from kinds.custom.version import CustomVersion
 
         name: str = version["name"]
-        slim = {key: value for key, value in version.items() if key != "schema"}
-        found = CustomVersion(
+        without_schema = {key: value for key, value in version.items() if key != "schema"}
+        custom_version = CustomVersion(
             self.group,
             self.names["kind"],
-            slim,
+            without_schema,
             lambda: schema_of(self.data, name),
             hashlib.sha256(f"{self.signature} {name}".encode()).hexdigest()[:32],
             bool(spec.get("preserveUnknownFields")),
         )
         if version.get("deprecated"):
-            found.deprecation = version.get("deprecationWarning") or self._deprecation(spec, name)
-        return found
+            custom_version.deprecation = version.get("deprecationWarning") or self._deprecation_warning(spec, name)
+        return custom_version
 
-    def _deprecation(self, spec: Obj, name: str) -> str:
+    def _deprecation_warning(self, spec: Obj, name: str) -> str:
         kind = spec["names"]["kind"]
         text = f"{self.group}/{name} {kind} is deprecated"
-        better = [
-            one["name"]
-            for one in spec["versions"]
-            if one.get("served") and not one.get("deprecated") and version_rank(one["name"]) < version_rank(name)
+        newer = [
+            entry["name"]
+            for entry in spec["versions"]
+            if entry.get("served") and not entry.get("deprecated") and version_rank(entry["name"]) < version_rank(name)
         ]
-        return f"{text}; use {self.group}/{min(better, key=version_rank)} {kind}" if better else text
+        return f"{text}; use {self.group}/{min(newer, key=version_rank)} {kind}" if newer else text
 
-    def _resource(self, version: CustomVersion) -> ResourceInfo:
+    def _build_resource_info(self, version: CustomVersion) -> ResourceInfo:
         names = self.names
         subresources = []
         if version.has_status:
@@ -213,7 +231,7 @@ class ServedCRD:
             subresources=tuple(subresources),
             list_kind=names.get("listKind") or "",
             storage_group=self.group,
-            storage_version=self.storage,
+            storage_version=self.storage_version,
             etcd_prefix=f"{STORAGE_ROOT}/{self.group}/{names['plural']}",
             custom=version,
             strategy=version.strategy,
@@ -221,7 +239,7 @@ class ServedCRD:
 
 
 def schema_of(data: bytes, version: str) -> Obj | None:
-    for one in orjson.loads(data)["spec"]["versions"]:
-        if one["name"] == version:
-            return (one.get("schema") or {}).get("openAPIV3Schema")
+    for entry in orjson.loads(data)["spec"]["versions"]:
+        if entry["name"] == version:
+            return (entry.get("schema") or {}).get("openAPIV3Schema")
     return None

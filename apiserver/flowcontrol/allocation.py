@@ -20,20 +20,21 @@ class LevelSettings:
     """
 
     def __init__(self, obj: Obj) -> None:
-        metadata, spec = obj["metadata"], obj["spec"]
+        metadata = obj["metadata"]
+        spec = obj["spec"]
         self.name: str = metadata["name"]
         self.uid: str = metadata.get("uid") or ""
         self.exempt: bool = spec.get("type") == "Exempt"
-        part = spec.get("exempt" if self.exempt else "limited") or {}
-        shares = part.get("nominalConcurrencyShares")
+        config = spec.get("exempt" if self.exempt else "limited") or {}
+        shares = config.get("nominalConcurrencyShares")
         self.shares = (0 if self.exempt else DEFAULT_SHARES) if shares is None else int(shares)
-        self.lendable_percent = int(part.get("lendablePercent") or 0)
-        self.borrowing_percent: int | None = part.get("borrowingLimitPercent")
-        self.shape = QueuingConfig()
-        response = part.get("limitResponse") or {}
+        self.lendable_percent = int(config.get("lendablePercent") or 0)
+        self.borrowing_percent: int | None = config.get("borrowingLimitPercent")
+        self.queuing = QueuingConfig()
+        response = config.get("limitResponse") or {}
         if not self.exempt and response.get("type") == "Queue":
             queuing = response.get("queuing") or {}
-            self.shape = QueuingConfig(
+            self.queuing = QueuingConfig(
                 queuing.get("queues") or 64, queuing.get("handSize") or 8, queuing.get("queueLengthLimit") or 50
             )
 
@@ -42,21 +43,23 @@ class SeatLimits(Struct, frozen=True):
     """A level's share of the server's seats: nominal, minimum and maximum."""
 
     nominal: int
-    least: int
-    most: int
+    minimum: int
+    maximum: int
 
 
-def nominal(server: int, levels: Sequence[LevelSettings]) -> dict[str, SeatLimits]:
-    total = sum(one.shares for one in levels) or 1
-    found = {}
-    for one in levels:
-        seats = math.ceil(server * one.shares / total)
-        lendable = half_away_from_zero(seats * one.lendable_percent / 100)
+def compute_nominal_limits(server_seats: int, levels: Sequence[LevelSettings]) -> dict[str, SeatLimits]:
+    total = sum(level.shares for level in levels) or 1
+    limits = {}
+    for level in levels:
+        seats = math.ceil(server_seats * level.shares / total)
+        lendable = half_away_from_zero(seats * level.lendable_percent / 100)
         borrowing = (
-            server if one.borrowing_percent is None else half_away_from_zero(seats * one.borrowing_percent / 100)
+            server_seats
+            if level.borrowing_percent is None
+            else half_away_from_zero(seats * level.borrowing_percent / 100)
         )
-        found[one.name] = SeatLimits(seats, seats - lendable, seats + borrowing)
-    return found
+        limits[level.name] = SeatLimits(seats, seats - lendable, seats + borrowing)
+    return limits
 
 
 class SeatDemand(Struct):
@@ -71,53 +74,63 @@ class SeatDemand(Struct):
         self.smoothed = max(envelope, SMOOTHING * self.smoothed + (1 - SMOOTHING) * envelope)
 
 
-def current(
-    server: int, levels: Sequence[LevelSettings], seats: Mapping[str, SeatLimits], demands: Mapping[str, SeatDemand]
+def compute_current_limits(
+    server_seats: int,
+    levels: Sequence[LevelSettings],
+    seats: Mapping[str, SeatLimits],
+    demands: Mapping[str, SeatDemand],
 ) -> dict[str, int]:
     """The seat limits of all levels that have one, until the next adjustment."""
-    left = server
+    remaining = server_seats
     lower: dict[str, int] = {}
-    for one in levels:
-        held, demand = seats[one.name], demands[one.name]
-        if one.exempt:
-            left -= max(held.least, demand.highest)
+    for level in levels:
+        limits = seats[level.name]
+        demand = demands[level.name]
+        if level.exempt:
+            remaining -= max(limits.minimum, demand.highest)
         else:
-            lower[one.name] = max(held.least, min(held.nominal, demand.highest))
-    least = sum(seats[name].least for name in lower)
-    wanted = sum(lower.values())
-    if left <= least:
-        return {name: seats[name].least for name in lower}
-    if left <= wanted:
-        part = (left - least) / (wanted - least)
+            lower[level.name] = max(limits.minimum, min(limits.nominal, demand.highest))
+    total_minimum = sum(seats[name].minimum for name in lower)
+    total_demand = sum(lower.values())
+    if remaining <= total_minimum:
+        return {name: seats[name].minimum for name in lower}
+    if remaining <= total_demand:
+        fraction = (remaining - total_minimum) / (total_demand - total_minimum)
         return {
-            name: seats[name].least + half_away_from_zero((floor - seats[name].least) * part)
+            name: seats[name].minimum + half_away_from_zero((floor - seats[name].minimum) * fraction)
             for name, floor in lower.items()
         }
     targets = {name: max(float(floor), demands[name].smoothed) for name, floor in lower.items()}
-    return _fair(float(left), {name: (float(lower[name]), float(seats[name].most), targets[name]) for name in lower})
+    return _allocate_proportionally(
+        float(remaining), {name: (float(lower[name]), float(seats[name].maximum), targets[name]) for name in lower}
+    )
 
 
-def _fair(server: float, items: Mapping[str, tuple[float, float, float]]) -> dict[str, int]:
+def _allocate_proportionally(server_seats: float, items: Mapping[str, tuple[float, float, float]]) -> dict[str, int]:
     """Gives each item the same fraction of its target, within its bounds (lower, upper), and so all seats."""
 
-    def given(fraction: float) -> dict[str, float]:
+    def allocate(fraction: float) -> dict[str, float]:
         return {name: min(high, max(low, fraction * target)) for name, (low, high, target) in items.items()}
 
-    low, high = 0.0, 1.0
-    while sum(given(high).values()) < min(server, sum(one[1] for one in items.values())) - 1e-9 and high < 1e12:
+    low = 0.0
+    high = 1.0
+    while (
+        sum(allocate(high).values()) < min(server_seats, sum(bounds[1] for bounds in items.values())) - 1e-9
+        and high < 1e12
+    ):
         high *= 2
     for _ in range(64):
         middle = (low + high) / 2
-        if sum(given(middle).values()) < server:
+        if sum(allocate(middle).values()) < server_seats:
             low = middle
         else:
             high = middle
-    return {name: half_away_from_zero(value) for name, value in given(high).items()}
+    return {name: half_away_from_zero(value) for name, value in allocate(high).items()}
 
 
-def most_seats(seats: SeatLimits, shape: QueuingConfig) -> int:
+def max_seats_per_request(seats: SeatLimits, queuing: QueuingConfig) -> int:
     """Returns the maximum seats for one request: a small share of the priority level that one flow's
     queues can carry.
     """
     limit = math.ceil(0.15 * seats.nominal)
-    return max(1, min(limit, seats.nominal // shape.hand) if shape.hand else limit)
+    return max(1, min(limit, seats.nominal // queuing.hand_size) if queuing.hand_size else limit)

@@ -11,18 +11,18 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
 from apiserver.flowcontrol import allocation
-from apiserver.flowcontrol.queues import PriorityLevel, hand_of
+from apiserver.flowcontrol.queues import PriorityLevel, deal_hand
 from apiserver.interfaces import Objects, User
 from apiserver.request.request_info import RequestInfo
 from component_base.distribution import Distribution
-from component_base.free_memory import empty_at_rest
+from component_base.free_memory import clear_when_idle
 from kinds.flowcontrol.priorities import MANDATORY, built_in
-from kinds.rbac.rules import is_listed
+from kinds.rbac.rules import contains_or_wildcard
 from kinds.resources import require
 
 #: Clients choose names and paths, so the cache must be bounded.
 MAX_CACHED_FLOWS = 20_000
-SECONDS = (0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30)
+LATENCY_BUCKETS = (0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30)
 
 
 @dataclass(slots=True)
@@ -32,8 +32,8 @@ class FlowMetrics:
     dispatched: int = 0
     rejected: dict[str, int] = field(default_factory=dict)
     #: For requests that had to wait.
-    waits: Distribution = field(default_factory=lambda: Distribution(SECONDS))
-    runs: Distribution = field(default_factory=lambda: Distribution(SECONDS))
+    wait_seconds: Distribution = field(default_factory=lambda: Distribution(LATENCY_BUCKETS))
+    execution_seconds: Distribution = field(default_factory=lambda: Distribution(LATENCY_BUCKETS))
 
 
 @dataclass(slots=True)
@@ -44,8 +44,8 @@ class Flow:
     level: PriorityLevel
     hand: tuple[int, ...]
     counts: FlowMetrics
-    most_seats: int
-    marks: tuple[tuple[bytes, bytes], ...]
+    max_seats: int
+    response_headers: tuple[tuple[bytes, bytes], ...]
 
 
 class Configuration:
@@ -53,27 +53,27 @@ class Configuration:
 
     def __init__(self, objects: Objects, server_seats: int, now: Callable[[], float]) -> None:
         self._now = now
-        self._server = server_seats
+        self._server_seats = server_seats
         self._objects = objects
         self._schemas: list[FlowSchema] = []
         self.settings: list[allocation.LevelSettings] = []
         self.seats: dict[str, allocation.SeatLimits] = {}
         self.levels: dict[str, PriorityLevel] = {}
-        self._wishes: dict[str, allocation.SeatDemand] = {}
+        self._demands: dict[str, allocation.SeatDemand] = {}
         self.counts: dict[tuple[str, str], FlowMetrics] = {}
-        self._remembered: dict[tuple[object, ...], Flow] = {}
+        self._flow_cache: dict[tuple[object, ...], Flow] = {}
         #: The rules that name a user or its groups: most do not, and the requests of one user differ in many ways.
-        self._of_users: dict[tuple[str, tuple[str, ...]], list[tuple[FlowSchema, Obj]]] = {}
-        empty_at_rest(self._forget)
+        self._rules_by_user: dict[tuple[str, tuple[str, ...]], list[tuple[FlowSchema, Obj]]] = {}
+        clear_when_idle(self._clear_caches)
         self._stale = True
         self.listeners: list[Callable[[], None]] = []
         for plural in ("flowschemas", "prioritylevelconfigurations"):
-            objects.on_change(info(plural), self._changed)
+            objects.on_change(flowcontrol_resource(plural), self._on_change)
 
-    def _present(self, plural: str) -> dict[str, Obj]:
-        return {one["metadata"]["name"]: one for one in self._objects.list(info(plural))}
+    def _objects_by_name(self, plural: str) -> dict[str, Obj]:
+        return {obj["metadata"]["name"]: obj for obj in self._objects.list(flowcontrol_resource(plural))}
 
-    def _changed(self, old: Obj | None, new: Obj | None) -> None:
+    def _on_change(self, old: Obj | None, new: Obj | None) -> None:
         if old is None or new is None or old["spec"] != new["spec"]:
             self._stale = True
         for listener in self.listeners:
@@ -83,7 +83,7 @@ class Configuration:
 
     def flow(self, user: User, target: RequestInfo) -> Flow:
         if self._stale:
-            self._digest()
+            self._rebuild()
         resource = target.resource
         key = (
             user.name,
@@ -95,81 +95,88 @@ class Configuration:
             target.namespace,
             not resource,
         )
-        found = self._remembered.get(key)
-        if found is None:
-            if len(self._remembered) >= MAX_CACHED_FLOWS:
-                self._forget()
-            found = self._remembered[key] = self._classify(user, target)
-        return found
+        flow = self._flow_cache.get(key)
+        if flow is None:
+            if len(self._flow_cache) >= MAX_CACHED_FLOWS:
+                self._clear_caches()
+            flow = self._flow_cache[key] = self._classify(user, target)
+        return flow
 
-    def _forget(self) -> None:
-        self._remembered.clear()
-        self._of_users.clear()
+    def _clear_caches(self) -> None:
+        self._flow_cache.clear()
+        self._rules_by_user.clear()
 
     def _classify(self, user: User, target: RequestInfo) -> Flow:
-        who = user.name, user.groups
-        if who not in self._of_users:
-            self._of_users[who] = [(one, rule) for one in self._schemas for rule in one.rules_about(user)]
-        schema = next((one for one, rule in self._of_users[who] if matches(rule, target)), self._schemas[-1])
+        user_key = user.name, user.groups
+        if user_key not in self._rules_by_user:
+            self._rules_by_user[user_key] = [
+                (candidate, rule) for candidate in self._schemas for rule in candidate.rules_for_user(user)
+            ]
+        schema = next(
+            (candidate for candidate, rule in self._rules_by_user[user_key] if matches(rule, target)), self._schemas[-1]
+        )
         level = self.levels[schema.level]
-        held = self.seats[schema.level]
+        limits = self.seats[schema.level]
         counts = self.counts[level.name, schema.name] = self.counts.get((level.name, schema.name)) or FlowMetrics()
-        marks = (
+        headers = (
             (b"x-kubernetes-pf-flowschema-uid", schema.uid.encode()),
             (b"x-kubernetes-pf-prioritylevel-uid", level.uid.encode()),
         )
-        hand = hand_of(schema.name, schema.flow(user, target), level.shape)
-        return Flow(schema, level, hand, counts, allocation.most_seats(held, level.shape), marks)
+        hand = deal_hand(schema.name, schema.distinguisher_for(user, target), level.queuing)
+        return Flow(schema, level, hand, counts, allocation.max_seats_per_request(limits, level.queuing), headers)
 
     # -- Following the objects
 
     def dangling(self) -> dict[str, bool]:
         """For each stored FlowSchema, whether its priority level is missing."""
-        known = self._present("prioritylevelconfigurations").keys() | set(MANDATORY)
-        schemas = self._present("flowschemas").items()
+        known = self._objects_by_name("prioritylevelconfigurations").keys() | set(MANDATORY)
+        schemas = self._objects_by_name("flowschemas").items()
         return {name: obj["spec"]["priorityLevelConfiguration"]["name"] not in known for name, obj in schemas}
 
-    def _digest(self) -> None:
+    def _rebuild(self) -> None:
         now = self._now()
-        shipped_levels, shipped_schemas = built_in("PriorityLevelConfiguration"), built_in("FlowSchema")
-        levels = {name: shipped_levels[name] for name in MANDATORY} | self._present("prioritylevelconfigurations")
-        schemas = {name: shipped_schemas[name] for name in MANDATORY} | self._present("flowschemas")
+        builtin_levels = built_in("PriorityLevelConfiguration")
+        builtin_schemas = built_in("FlowSchema")
+        levels = {name: builtin_levels[name] for name in MANDATORY} | self._objects_by_name(
+            "prioritylevelconfigurations"
+        )
+        schemas = {name: builtin_schemas[name] for name in MANDATORY} | self._objects_by_name("flowschemas")
         self.settings = [allocation.LevelSettings(obj) for _, obj in sorted(levels.items())]
-        self.seats = allocation.nominal(self._server, self.settings)
-        for gone in self.levels.keys() - levels.keys():
-            del self.levels[gone], self._wishes[gone]
-        for one in self.settings:
-            level = self.levels.get(one.name)
+        self.seats = allocation.compute_nominal_limits(self._server_seats, self.settings)
+        for removed in self.levels.keys() - levels.keys():
+            del self.levels[removed], self._demands[removed]
+        for entry in self.settings:
+            level = self.levels.get(entry.name)
             if level is None:
-                limit = None if one.exempt else self.seats[one.name].nominal
-                self.levels[one.name] = level = PriorityLevel(one.name, one.uid, limit, one.shape)
-                self._wishes[one.name] = allocation.SeatDemand()
-            level.uid = one.uid
-        known = [FlowSchema(obj) for obj in schemas.values()]
+                limit = None if entry.exempt else self.seats[entry.name].nominal
+                self.levels[entry.name] = level = PriorityLevel(entry.name, entry.uid, limit, entry.queuing)
+                self._demands[entry.name] = allocation.SeatDemand()
+            level.uid = entry.uid
+        parsed = [FlowSchema(obj) for obj in schemas.values()]
         # The first one that matches decides.
         self._schemas = sorted(
-            (one for one in known if one.level in self.levels), key=lambda one: (one.precedence, one.name)
+            (entry for entry in parsed if entry.level in self.levels), key=lambda entry: (entry.precedence, entry.name)
         )
-        self._forget()
+        self._clear_caches()
         self._stale = False
-        self._give_out(now)
+        self._apply_limits(now)
 
     def rebalance(self) -> None:
         """Adjusts the seat limits of all levels to their use since the last call."""
         if self._stale:
-            self._digest()
+            self._rebuild()
         now = self._now()
         for name, level in self.levels.items():
-            self._wishes[name].update(*level.demand.take(now))
-        self._give_out(now)
+            self._demands[name].update(*level.demand.read_and_reset(now))
+        self._apply_limits(now)
 
-    def _give_out(self, now: float) -> None:
-        limits = allocation.current(self._server, self.settings, self.seats, self._wishes)
-        for one in self.settings:
-            self.levels[one.name].reshape(limits.get(one.name), one.shape, now)
+    def _apply_limits(self, now: float) -> None:
+        limits = allocation.compute_current_limits(self._server_seats, self.settings, self.seats, self._demands)
+        for settings in self.settings:
+            self.levels[settings.name].reconfigure(limits.get(settings.name), settings.queuing, now)
 
 
-def info(plural: str) -> ResourceInfo:
+def flowcontrol_resource(plural: str) -> ResourceInfo:
     return require(f"{GROUP}/v1", plural)
 
 
@@ -178,7 +185,8 @@ ACCOUNT_PREFIX = "system:serviceaccount:"
 
 class FlowSchema:
     def __init__(self, obj: Obj) -> None:
-        metadata, spec = obj["metadata"], obj["spec"]
+        metadata = obj["metadata"]
+        spec = obj["spec"]
         self.name: str = metadata["name"]
         self.uid: str = metadata.get("uid") or ""
         self.level: str = spec["priorityLevelConfiguration"]["name"]
@@ -187,11 +195,15 @@ class FlowSchema:
         self.distinguisher: str = (spec.get("distinguisherMethod") or {}).get("type") or ""
         self._rules: Sequence[Obj] = spec.get("rules") or ()
 
-    def rules_about(self, user: User) -> list[Obj]:
+    def rules_for_user(self, user: User) -> list[Obj]:
         """The rules that name the user or one of its groups."""
-        return [rule for rule in self._rules if any(_subject(one, user) for one in rule.get("subjects") or ())]
+        return [
+            rule
+            for rule in self._rules
+            if any(_matches_subject(subject, user) for subject in rule.get("subjects") or ())
+        ]
 
-    def flow(self, user: User, target: RequestInfo) -> str:
+    def distinguisher_for(self, user: User, target: RequestInfo) -> str:
         """Returns the request's flow distinguisher. Requests with the same one share queues."""
         if self.distinguisher == "ByUser":
             return user.name
@@ -200,11 +212,11 @@ class FlowSchema:
 
 def matches(rule: Mapping[str, Any], target: RequestInfo) -> bool:
     if target.resource:
-        return any(_resource_rule(one, target) for one in rule.get("resourceRules") or ())
-    return any(_path_rule(one, target) for one in rule.get("nonResourceRules") or ())
+        return any(_matches_resource_rule(subrule, target) for subrule in rule.get("resourceRules") or ())
+    return any(_matches_non_resource_rule(subrule, target) for subrule in rule.get("nonResourceRules") or ())
 
 
-def _subject(subject: Mapping[str, Any], user: User) -> bool:
+def _matches_subject(subject: Mapping[str, Any], user: User) -> bool:
     match subject.get("kind"):
         case "User":
             name = (subject.get("user") or {}).get("name")
@@ -220,21 +232,21 @@ def _subject(subject: Mapping[str, Any], user: User) -> bool:
     return False
 
 
-def _resource_rule(rule: Mapping[str, Any], target: RequestInfo) -> bool:
+def _matches_resource_rule(rule: Mapping[str, Any], target: RequestInfo) -> bool:
     resource = f"{target.resource}/{target.subresource}" if target.subresource else target.resource
     if not (
-        is_listed(rule.get("verbs"), target.verb)
-        and is_listed(rule.get("resources"), resource)
-        and is_listed(rule.get("apiGroups"), target.group)
+        contains_or_wildcard(rule.get("verbs"), target.verb)
+        and contains_or_wildcard(rule.get("resources"), resource)
+        and contains_or_wildcard(rule.get("apiGroups"), target.group)
     ):
         return False
     if not target.namespace:
         return bool(rule.get("clusterScope"))
-    return is_listed(rule.get("namespaces"), target.namespace)
+    return contains_or_wildcard(rule.get("namespaces"), target.namespace)
 
 
-def _path_rule(rule: Mapping[str, Any], target: RequestInfo) -> bool:
-    if not is_listed(rule.get("verbs"), target.verb):
+def _matches_non_resource_rule(rule: Mapping[str, Any], target: RequestInfo) -> bool:
+    if not contains_or_wildcard(rule.get("verbs"), target.verb):
         return False
     for path in rule.get("nonResourceURLs") or ():
         prefix = path.removesuffix("*")

@@ -8,7 +8,7 @@ from functools import partial
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
-from apiserver.flowcontrol.configuration import AUTOUPDATE, Configuration, info
+from apiserver.flowcontrol.configuration import AUTOUPDATE, Configuration, flowcontrol_resource
 from apiserver.interfaces import Objects
 from apiserver.registry.metadata import with_changed_condition
 from component_base.clock import Clock
@@ -17,18 +17,18 @@ from kinds.flowcontrol.priorities import MANDATORY, built_in
 
 log = logging.getLogger(__name__)
 
-LEND_SECONDS = 10.0
+REBALANCE_SECONDS = 10.0
 RESYNC_SECONDS = 60.0
 RETRY_SECONDS = 1.0
 
 
-def with_condition(obj: Obj, dangling: bool, now: float) -> Obj | None:
+def with_dangling_condition(obj: Obj, dangling: bool, now: float) -> Obj | None:
     """Returns the FlowSchema with its Dangling condition updated, or None if it is up to date."""
     level = obj["spec"]["priorityLevelConfiguration"]["name"]
-    status, reason, end = (
+    status, reason, suffix = (
         ("True", "NotFound", "but there is no such object") if dangling else ("False", "Found", "and it exists")
     )
-    message = f'This FlowSchema references the PriorityLevelConfiguration object named "{level}" {end}'
+    message = f'This FlowSchema references the PriorityLevelConfiguration object named "{level}" {suffix}'
     return with_changed_condition(
         obj, {"type": "Dangling", "status": status, "reason": reason, "message": message}, now
     )
@@ -42,13 +42,13 @@ class ApfController:
         self._changed = asyncio.Event()
         configuration.listeners.append(self._changed.set)
 
-    async def lend(self) -> None:
+    async def rebalance_loop(self) -> None:
         """Periodically rebalances seats between priority levels. Runs forever."""
         while True:
-            await self._clock.sleep(LEND_SECONDS)
+            await self._clock.sleep(REBALANCE_SECONDS)
             self._configuration.rebalance()
 
-    async def upkeep(self) -> None:
+    async def resync_loop(self) -> None:
         """Reconciles the bootstrap APF objects forever; only once a minute, as upstream, so mixed versions do not
         fight.
         """
@@ -59,32 +59,32 @@ class ApfController:
             except StatusError as error:
                 log.warning("failed to reconcile bootstrap APF objects: %s; retrying", error)
 
-    async def keep(self) -> None:
+    async def sync_loop(self) -> None:
         """Updates Dangling conditions and recreates deleted mandatory objects on every change. Runs forever."""
         while True:
             self._changed.clear()
             try:
                 for plural, obj in bootstrap_objects():
                     if obj["metadata"]["name"] in MANDATORY:
-                        await self._objects.ensure(info(plural), obj)
-                await self._conditions()
+                        await self._objects.ensure(flowcontrol_resource(plural), obj)
+                await self._update_conditions()
             except StatusError as error:
                 log.warning("failed to sync APF objects: %s; retrying", error)
                 await self._clock.sleep(RETRY_SECONDS)
                 continue
             await self._changed.wait()
 
-    async def _conditions(self) -> None:
+    async def _update_conditions(self) -> None:
         for name, dangling in self._configuration.dangling().items():
-            obj = self._objects.get(info("flowschemas"), "", name)
-            judged = partial(with_condition, dangling=dangling, now=self._clock.now())
-            if obj is None or judged(obj) is None:
+            obj = self._objects.get(flowcontrol_resource("flowschemas"), "", name)
+            update = partial(with_dangling_condition, dangling=dangling, now=self._clock.now())
+            if obj is None or update(obj) is None:
                 continue
             with tolerate(404):
-                await self._objects.update_raw(info("flowschemas"), "", name, judged)
+                await self._objects.update_raw(flowcontrol_resource("flowschemas"), "", name, update)
 
 
-_WORDS = {
+_BOOLEANS = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
     **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
 }
@@ -95,37 +95,39 @@ def bootstrap_objects() -> Iterator[tuple[str, Obj]]:
     for kind in ("PriorityLevelConfiguration", "FlowSchema"):
         plural = f"{kind.lower()}s"
         for obj in built_in(kind).values():
-            write_strategy.apply_defaults(info(plural), obj)
+            write_strategy.apply_defaults(flowcontrol_resource(plural), obj)
             yield plural, obj
 
 
-def revised(present: Obj, wanted: Obj) -> Obj | None:
+def with_restored_spec(existing: Obj, desired: Obj) -> Obj | None:
     """The stored object with its spec restored; None if nothing has to change."""
-    metadata = present["metadata"]
-    says = _annotation(present)
-    updates = metadata["name"] in MANDATORY or (says if says is not None else metadata.get("generation") == 1)
-    spec = _kept(present["spec"], wanted["spec"]) if updates else present["spec"]
-    if says is updates and spec == present["spec"]:
+    metadata = existing["metadata"]
+    annotated = _autoupdate_annotation(existing)
+    auto_update = metadata["name"] in MANDATORY or (
+        annotated if annotated is not None else metadata.get("generation") == 1
+    )
+    spec = _preserve_exempt_settings(existing["spec"], desired["spec"]) if auto_update else existing["spec"]
+    if annotated is auto_update and spec == existing["spec"]:
         return None
     annotations = dict(metadata.get("annotations") or {})
-    if says is not updates:
-        annotations[AUTOUPDATE] = "true" if updates else "false"
-    return {**present, "metadata": {**metadata, "annotations": annotations}, "spec": copy.deepcopy(spec)}
+    if annotated is not auto_update:
+        annotations[AUTOUPDATE] = "true" if auto_update else "false"
+    return {**existing, "metadata": {**metadata, "annotations": annotations}, "spec": copy.deepcopy(spec)}
 
 
-def _kept(present: Obj, wanted: Obj) -> Obj:
+def _preserve_exempt_settings(existing: Obj, desired: Obj) -> Obj:
     """The exempt level with the administrator's shares: all other fields are restored."""
-    if wanted.get("type") != "Exempt" or not present.get("exempt"):
-        return wanted
-    return {**wanted, "exempt": present["exempt"]}
+    if desired.get("type") != "Exempt" or not existing.get("exempt"):
+        return desired
+    return {**desired, "exempt": existing["exempt"]}
 
 
-def is_obsolete(present: Obj, names: set[str]) -> bool:
-    return present["metadata"]["name"] not in names and _annotation(present) is True
+def is_obsolete(existing: Obj, names: set[str]) -> bool:
+    return existing["metadata"]["name"] not in names and _autoupdate_annotation(existing) is True
 
 
-def _annotation(obj: Obj) -> bool | None:
-    return _WORDS.get((obj["metadata"].get("annotations") or {}).get(AUTOUPDATE, ""))
+def _autoupdate_annotation(obj: Obj) -> bool | None:
+    return _BOOLEANS.get((obj["metadata"].get("annotations") or {}).get(AUTOUPDATE, ""))
 
 
 async def reconcile_bootstrap_objects(objects: Objects) -> None:
@@ -133,16 +135,18 @@ async def reconcile_bootstrap_objects(objects: Objects) -> None:
     StatusError.
     """
     names: dict[str, set[str]] = {}
-    for plural, wanted in bootstrap_objects():
-        name = wanted["metadata"]["name"]
+    for plural, desired in bootstrap_objects():
+        name = desired["metadata"]["name"]
         names.setdefault(plural, set()).add(name)
-        present = objects.get(info(plural), "", name)
+        existing = objects.get(flowcontrol_resource(plural), "", name)
         with tolerate("AlreadyExists", "NotFound"):
-            if present is None:
-                await objects.create(info(plural), wanted)
-            elif revised(present, wanted) is not None:
-                await objects.update(info(plural), "", name, partial(revised, wanted=wanted))
+            if existing is None:
+                await objects.create(flowcontrol_resource(plural), desired)
+            elif with_restored_spec(existing, desired) is not None:
+                await objects.update(
+                    flowcontrol_resource(plural), "", name, partial(with_restored_spec, desired=desired)
+                )
     for plural, known in names.items():
-        for obj in objects.list(info(plural)):
+        for obj in objects.list(flowcontrol_resource(plural)):
             if is_obsolete(obj, known):
-                await objects.delete(info(plural), "", obj["metadata"]["name"])
+                await objects.delete(flowcontrol_resource(plural), "", obj["metadata"]["name"])

@@ -22,57 +22,68 @@ _DETAILS = " UserName Verb APIPath Namespace Name APIVersion Resource SubResourc
 Rows = Iterator[Sequence[object]]
 
 
-def pages(gate: ApfLimiter) -> dict[str, Callable[[HttpExchange], Awaitable[None]]]:
+def handlers(limiter: ApfLimiter) -> dict[str, Callable[[HttpExchange], Awaitable[None]]]:
     """Returns the handlers of the APF debug endpoints, keyed by path."""
-    found = (("priority_levels", _levels), ("queues", _queues), ("requests", _requests))
-    return {PATH + name: partial(_answer, gate, rows) for name, rows in found}
+    tables = (("priority_levels", _level_rows), ("queues", _queue_rows), ("requests", _request_rows))
+    return {PATH + name: partial(_serve_table, limiter, rows) for name, rows in tables}
 
 
-async def _answer(gate: ApfLimiter, rows: Callable[[ApfLimiter, bool], Rows], exchange: HttpExchange) -> None:
-    await exchange.answer(200, _table(rows(gate, bool(exchange.query.get("includeRequestDetails")))), TEXT)
+async def _serve_table(limiter: ApfLimiter, rows: Callable[[ApfLimiter, bool], Rows], exchange: HttpExchange) -> None:
+    await exchange.respond(200, _format_table(rows(limiter, bool(exchange.query.get("includeRequestDetails")))), TEXT)
 
 
-def _table(rows: Iterable[Sequence[object]]) -> bytes:
+def _format_table(rows: Iterable[Sequence[object]]) -> bytes:
     cells = [[*(f"{cell}," for cell in row[:-1]), str(row[-1])] for row in rows]
     widths = [max(7, *map(len, column)) for column in zip(*cells, strict=True)]
     return "".join(" ".join(map(str.ljust, line, widths)).rstrip() + "\n" for line in cells).encode()
 
 
-def _levels(gate: ApfLimiter, _: bool) -> Rows:
+def _level_rows(limiter: ApfLimiter, _: bool) -> Rows:
     yield _LEVELS.split()
-    for name, level in sorted(gate.configuration.levels.items()):
-        counts = [one for (of, _), one in gate.configuration.counts.items() if of == name]
-        rejected = sum(sum(one.rejected.values()) for one in counts)
-        late = sum(one.rejected.get(TIME_OUT, 0) for one in counts)
+    for name, level in sorted(limiter.configuration.levels.items()):
+        counts = [metrics for (level_name, _), metrics in limiter.configuration.counts.items() if level_name == name]
+        rejected = sum(sum(metrics.rejected.values()) for metrics in counts)
+        timed_out = sum(metrics.rejected.get(TIME_OUT, 0) for metrics in counts)
         idle = str(not level.waiting and not level.executing).lower()
-        now = name, sum(bool(queue.waiting) for queue in level.queues), idle, "false", level.waiting, level.executing
-        yield *now, sum(one.dispatched for one in counts), rejected, 0, late
+        state = name, sum(bool(queue.waiting) for queue in level.queues), idle, "false", level.waiting, level.executing
+        yield *state, sum(metrics.dispatched for metrics in counts), rejected, 0, timed_out
 
 
-def _queues(gate: ApfLimiter, _: bool) -> Rows:
+def _queue_rows(limiter: ApfLimiter, _: bool) -> Rows:
     yield _QUEUES.split()
-    for name, level in sorted(gate.configuration.levels.items()):
+    for name, level in sorted(limiter.configuration.levels.items()):
         for queue in level.queues:
-            seats, now = queue.seats_waiting, (len(queue.waiting), queue.executing, queue.seats_executing)
+            seats = queue.seats_waiting
+            state = (len(queue.waiting), queue.executing, queue.seats_executing)
             yield (
                 name,
                 queue.index,
-                *now,
-                f"{queue.next_turn:.8f}ss",
+                *state,
+                f"{queue.next_dispatch:.8f}ss",
                 seats,
                 seats,
                 f"{seats * ESTIMATED_SERVICE_SECONDS:.8f}ss",
             )
 
 
-def _requests(gate: ApfLimiter, details: bool) -> Rows:
+def _request_rows(limiter: ApfLimiter, details: bool) -> Rows:
     yield (_REQUESTS + _DETAILS * details).split()
-    began = gate.clock.now() - gate.clock.monotonic()
-    for ticket, (flow, exchange) in gate.present.items():
-        user, target, queue = exchange.user, exchange.target, ticket.queue
-        place = queue.waiting.index(ticket) if queue and ticket in queue.waiting else -1
-        arrived, begun = (at and timestamps.format_micro(began + at) for at in (ticket.arrived, ticket.begun))
-        what = flow.level.name, flow.schema.name, queue.index if queue else -1, place, flow.schema.flow(user, target)
+    clock_offset = limiter.clock.now() - limiter.clock.monotonic()
+    for ticket, (flow, exchange) in limiter.active.items():
+        user = exchange.user
+        target = exchange.target
+        queue = ticket.queue
+        position = queue.waiting.index(ticket) if queue and ticket in queue.waiting else -1
+        arrived, started = (
+            at and timestamps.format_micro(clock_offset + at) for at in (ticket.arrived_at, ticket.started_at)
+        )
+        classification = (
+            flow.level.name,
+            flow.schema.name,
+            queue.index if queue else -1,
+            position,
+            flow.schema.distinguisher_for(user, target),
+        )
         kind = "/".join(filter(None, (target.group, target.version))), target.resource, target.subresource
-        about = user.name, target.verb, target.path, target.namespace, target.name, *kind
-        yield *what, arrived, ticket.seats, 0, "0s", begun or "", *about * details
+        request_details = user.name, target.verb, target.path, target.namespace, target.name, *kind
+        yield *classification, arrived, ticket.seats, 0, "0s", started or "", *request_details * details

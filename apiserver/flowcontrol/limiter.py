@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterator
 from apiserver.flowcontrol.configuration import Configuration, Flow
 from apiserver.flowcontrol.queues import TIME_OUT, QueuesFullError, Ticket
 from apiserver.request.exchange import HttpExchange
-from apiserver.request.metrics import waited
+from apiserver.request.metrics import record_wait_time
 from component_base.clock import Clock
 from component_base.deadlines import Deadlines
-from component_base.metrics_text import Family
+from component_base.metrics_text import MetricFamily
 
 #: A request may spend this fraction of its time limit waiting, and never more than this many seconds.
 WAIT_FRACTION, MAX_WAIT_SECONDS = 0.25, 60.0
@@ -26,7 +26,7 @@ class TooManyRequestsError(Exception):
 
 
 #: Estimates the bytes of a list, or of the initial state that a watch sends.
-Sizes = Callable[[HttpExchange], int]
+SizeEstimator = Callable[[HttpExchange], int]
 
 
 class ApfLimiter:
@@ -34,81 +34,84 @@ class ApfLimiter:
     finally `leave`.
     """
 
-    def __init__(self, configuration: Configuration, clock: Clock, request_seconds: float, sizes: Sizes) -> None:
+    def __init__(
+        self, configuration: Configuration, clock: Clock, request_timeout: float, estimate_size: SizeEstimator
+    ) -> None:
         self.configuration = configuration
         self.clock = clock
-        self._patience = Deadlines(min(MAX_WAIT_SECONDS, request_seconds * WAIT_FRACTION), asyncio.Event.set)
-        self._sizes = sizes
+        self._queue_deadlines = Deadlines(min(MAX_WAIT_SECONDS, request_timeout * WAIT_FRACTION), asyncio.Event.set)
+        self._estimate_size = estimate_size
         #: Requests that wait or run.
-        self.present: dict[Ticket, tuple[Flow, HttpExchange]] = {}
+        self.active: dict[Ticket, tuple[Flow, HttpExchange]] = {}
 
     def flow(self, exchange: HttpExchange) -> Flow:
         flow = self.configuration.flow(exchange.user, exchange.target)
-        exchange.marks = flow.marks
+        exchange.flow_control_headers = flow.response_headers
         return flow
 
     def enter(self, flow: Flow, exchange: HttpExchange) -> Ticket:
         """Estimates the request's seats, dispatches or enqueues it, and returns its ticket. Raises
         `TooManyRequestsError`.
         """
-        seats = self._seats(flow, exchange) if exchange.target.verb in ("list", "watch") else 1
+        seats = self._estimate_seats(flow, exchange) if exchange.target.verb in ("list", "watch") else 1
         try:
             ticket = flow.level.arrive(flow.hand, seats, self.clock.monotonic())
-        except QueuesFullError as refusal:
-            raise self._refused(flow, str(refusal)) from None
-        self.present[ticket] = flow, exchange
+        except QueuesFullError as error:
+            raise self._reject(flow, str(error)) from None
+        self.active[ticket] = flow, exchange
         if ticket.state == Ticket.EXECUTING:
             flow.counts.dispatched += 1
         return ticket
 
-    def _seats(self, flow: Flow, exchange: HttpExchange) -> int:
-        if flow.most_seats == 1 or flow.level.limit is None or exchange.target.name:
+    def _estimate_seats(self, flow: Flow, exchange: HttpExchange) -> int:
+        if flow.max_seats == 1 or flow.level.limit is None or exchange.target.name:
             return 1
         if exchange.target.verb == "watch":
             query = exchange.query
             if query.get("sendInitialEvents") != "true" and query.get("resourceVersion", "0") not in ("", "0"):
                 return 1
-        size = min(self._sizes(exchange), LIST_BYTES)
-        return max(1, min(flow.most_seats, -(-size // BYTES_PER_SEAT)))
+        size = min(self._estimate_size(exchange), LIST_BYTES)
+        return max(1, min(flow.max_seats, -(-size // BYTES_PER_SEAT)))
 
     async def wait(self, flow: Flow, ticket: Ticket) -> None:
         """Waits until the request is dispatched. On timeout or disconnect, releases the ticket and raises
         `TooManyRequestsError`.
         """
-        turn, begun = asyncio.Event(), self.clock.monotonic()
-        ticket.start = turn.set
-        self._patience.begin(turn)
+        dispatched = asyncio.Event()
+        start = self.clock.monotonic()
+        ticket.start = dispatched.set
+        self._queue_deadlines.begin(dispatched)
         try:
-            await turn.wait()
+            await dispatched.wait()
         except BaseException:
             self.leave(flow, ticket)
             raise
         finally:
-            self._patience.end(turn)
+            self._queue_deadlines.end(dispatched)
         if ticket.state == Ticket.WAITING:
             self.leave(flow, ticket)
-            raise self._refused(flow, TIME_OUT)
-        if (sink := self.present[ticket][1].sink) is not None and sink.disconnected:
+            raise self._reject(flow, TIME_OUT)
+        if (sink := self.active[ticket][1].sink) is not None and sink.disconnected:
             # Otherwise a long queue would only serve clients that have given up, and stay long.
             self.leave(flow, ticket)
-            raise self._refused(flow, "cancelled")
-        seconds = self.clock.monotonic() - begun
-        waited(seconds)
+            raise self._reject(flow, "cancelled")
+        elapsed = self.clock.monotonic() - start
+        record_wait_time(elapsed)
         flow.counts.dispatched += 1
-        flow.counts.waits.observe(seconds)
+        flow.counts.wait_seconds.observe(elapsed)
 
     def leave(self, flow: Flow, ticket: Ticket) -> None:
         """Ends the request's use of its seats. A second call does nothing."""
         if ticket.state == Ticket.DONE:
             return
-        del self.present[ticket]
+        del self.active[ticket]
         now = self.clock.monotonic()
         if ticket.state == Ticket.EXECUTING:
-            flow.counts.runs.observe(now - ticket.begun)
+            flow.counts.execution_seconds.observe(now - ticket.started_at)
         ticket.level.leave(ticket, now)
 
-    def _refused(self, flow: Flow, why: str) -> TooManyRequestsError:
-        flow.counts.rejected[why] = flow.counts.rejected.get(why, 0) + 1
+    def _reject(self, flow: Flow, reason: str) -> TooManyRequestsError:
+        flow.counts.rejected[reason] = flow.counts.rejected.get(reason, 0) + 1
         flow.level.drops.add(self.clock.monotonic())
         return TooManyRequestsError(flow.level.drops.retry_after)
 
@@ -120,46 +123,46 @@ WINDOW_SECONDS = 1.0
 class InFlightRequests:
     """Counts read-only (index 0) and mutating (1) requests in flight, excluding watches and upgraded connections."""
 
-    __slots__ = ("_before", "_limits", "_most", "_now", "_until")
+    __slots__ = ("_current", "_limits", "_peak", "_previous_peak", "_window_end")
 
     def __init__(self, reads: int = 0, writes: int = 0) -> None:
         """Limits for `admit`; 0 means no limit."""
         self._limits = (reads, writes)
-        self._now = [0, 0]
-        self._most = [0, 0]
-        self._before = [0, 0]
-        self._until = 0.0
+        self._current = [0, 0]
+        self._peak = [0, 0]
+        self._previous_peak = [0, 0]
+        self._window_end = 0.0
 
-    def admit(self, is_write: bool, is_master: bool) -> None:
+    def admit(self, is_write: bool, is_privileged: bool) -> None:
         """Raises TooManyRequestsError if the limit is reached; members of system:masters always pass."""
-        if 0 < self._limits[is_write] <= self._now[is_write] and not is_master:
+        if 0 < self._limits[is_write] <= self._current[is_write] and not is_privileged:
             raise TooManyRequestsError
 
-    def enter(self, is_write: bool, at: float) -> None:
+    def enter(self, is_write: bool, now: float) -> None:
         """Counts a request as started. `now` is the approximate current time."""
-        if at >= self._until:
-            self._turn(at)
-        count = self._now[is_write] = self._now[is_write] + 1
-        if count > self._most[is_write]:
-            self._most[is_write] = count
+        if now >= self._window_end:
+            self._start_window(now)
+        count = self._current[is_write] = self._current[is_write] + 1
+        if count > self._peak[is_write]:
+            self._peak[is_write] = count
 
     def leave(self, is_write: bool) -> None:
-        self._now[is_write] -= 1
+        self._current[is_write] -= 1
 
-    def _turn(self, at: float) -> None:
+    def _start_window(self, now: float) -> None:
         """Starts the next second."""
-        self._before = self._most if at < self._until + WINDOW_SECONDS else list(self._now)
-        self._most = list(self._now)
-        self._until = at + WINDOW_SECONDS
+        self._previous_peak = self._peak if now < self._window_end + WINDOW_SECONDS else list(self._current)
+        self._peak = list(self._current)
+        self._window_end = now + WINDOW_SECONDS
 
-    def most(self, at: float) -> list[int]:
+    def recent_peak(self, now: float) -> list[int]:
         """The maximum of reads and of writes in the last one or two seconds."""
-        if at >= self._until:
-            self._turn(at)
-        return [max(pair) for pair in zip(self._before, self._most, strict=True)]
+        if now >= self._window_end:
+            self._start_window(now)
+        return [max(pair) for pair in zip(self._previous_peak, self._peak, strict=True)]
 
-    def families(self, monotonic: Callable[[], float]) -> Iterator[Family]:
-        reads, writes = self.most(monotonic())
+    def families(self, monotonic: Callable[[], float]) -> Iterator[MetricFamily]:
+        reads, writes = self.recent_peak(monotonic())
         samples = ('request_kind="readOnly"', reads), ('request_kind="mutating"', writes)
-        about = "Peak number of in-flight requests in the last second"
-        yield Family("apiserver_current_inflight_requests", "gauge", about, samples)
+        help_text = "Peak number of in-flight requests in the last second"
+        yield MetricFamily("apiserver_current_inflight_requests", "gauge", help_text, samples)

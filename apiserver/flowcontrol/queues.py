@@ -24,14 +24,14 @@ class QueuingConfig:
     """A priority level's queue count, hand size and queue length limit. With 0 queues, excess requests are rejected."""
 
     queues: int = 0
-    hand: int = 0
-    length: int = 0
+    hand_size: int = 0
+    length_limit: int = 0
 
 
 class Queue:
     """Waiting requests in order of arrival, and the virtual time of the queue's next turn."""
 
-    __slots__ = ("executing", "index", "next_turn", "seats_executing", "seats_waiting", "waiting")
+    __slots__ = ("executing", "index", "next_dispatch", "seats_executing", "seats_waiting", "waiting")
 
     def __init__(self, index: int) -> None:
         self.index = index
@@ -39,13 +39,13 @@ class Queue:
         self.executing = 0
         self.seats_executing = 0
         self.seats_waiting = 0
-        self.next_turn = 0.0
+        self.next_dispatch = 0.0
 
 
 class Ticket:
     """A request's entry in a priority level. `start` is called on dispatch; until then the request may be cancelled."""
 
-    __slots__ = ("arrived", "begun", "level", "queue", "seats", "start", "state")
+    __slots__ = ("arrived_at", "level", "queue", "seats", "start", "started_at", "state")
 
     WAITING, EXECUTING, DONE = range(3)
 
@@ -53,8 +53,8 @@ class Ticket:
         self.level = level
         self.queue = queue
         self.seats = seats
-        self.arrived = arrived
-        self.begun = 0.0
+        self.arrived_at = arrived
+        self.started_at = 0.0
         self.state = self.WAITING
         self.start: Callable[[], None] | None = None
 
@@ -66,7 +66,7 @@ class QueuesFullError(Exception):
 class PriorityLevel:
     """One priority level. With `limit` None it is exempt: it only counts, and every request starts at once."""
 
-    def __init__(self, name: str, uid: str, limit: int | None, shape: QueuingConfig = QueuingConfig()) -> None:
+    def __init__(self, name: str, uid: str, limit: int | None, queuing: QueuingConfig = QueuingConfig()) -> None:
         self.name = name
         self.uid = uid
         self.limit = limit
@@ -76,22 +76,22 @@ class PriorityLevel:
         self.waiting = 0
         self.seats_waiting = 0
         self.demand = SeatDemandIntegrator()
-        self.shape = shape
-        self.queues = [Queue(index) for index in range(shape.queues)]
+        self.queuing = queuing
+        self.queues = [Queue(index) for index in range(queuing.queues)]
         #: Virtual finish time of the first request in each non-empty queue. Ties are served round-robin.
-        self._lines: dict[Queue, float] = {}
+        self._finish_times: dict[Queue, float] = {}
         #: The number of queues with waiting or running requests.
-        self._busy = 0
-        self._virtual = 0.0
-        self._at = 0.0
+        self._active_queues = 0
+        self._virtual_time = 0.0
+        self._updated_at = 0.0
 
-    def reshape(self, limit: int | None, shape: QueuingConfig, now: float) -> None:
+    def reconfigure(self, limit: int | None, queuing: QueuingConfig, now: float) -> None:
         """Applies new settings. Waiting requests keep their places; queues that are no longer used drain."""
-        self._advance(now)
+        self._advance_virtual_time(now)
         self.limit = limit
-        self.shape = shape
-        self.queues += map(Queue, range(len(self.queues), shape.queues))
-        while len(self.queues) > shape.queues and not (self.queues[-1].waiting or self.queues[-1].executing):
+        self.queuing = queuing
+        self.queues += map(Queue, range(len(self.queues), queuing.queues))
+        while len(self.queues) > queuing.queues and not (self.queues[-1].waiting or self.queues[-1].executing):
             self.queues.pop()
         self.dispatch(now)
 
@@ -99,29 +99,29 @@ class PriorityLevel:
 
     def arrive(self, hand: tuple[int, ...], seats: int, now: float) -> Ticket:
         """Dispatches or enqueues a request, and returns a ticket whose state says which. Raises `QueuesFullError`."""
-        self._advance(now)
+        self._advance_virtual_time(now)
         if self.limit is None or not hand:
             if not self._fits(seats):
                 raise QueuesFullError(CONCURRENCY_LIMIT)
             ticket = Ticket(self, None, seats, now)
-            self._begin(ticket, now)
+            self._start_executing(ticket, now)
             return ticket
-        queue = self._choose(hand)
-        if len(queue.waiting) >= self.shape.length and self.seats_executing >= self.limit:
+        queue = self._shortest_queue(hand)
+        if len(queue.waiting) >= self.queuing.length_limit and self.seats_executing >= self.limit:
             raise QueuesFullError(QUEUE_FULL)
         ticket = Ticket(self, queue, seats, now)
         if not queue.executing and not queue.waiting:
-            self._busy += 1
-            queue.next_turn = self._virtual
+            self._active_queues += 1
+            queue.next_dispatch = self._virtual_time
         if not self.waiting and self._fits(seats):
-            self._begin(ticket, now)
+            self._start_executing(ticket, now)
             return ticket
         queue.waiting.append(ticket)
-        self._line_up(queue)
+        self._update_finish_time(queue)
         queue.seats_waiting += seats
         self.waiting += 1
         self.seats_waiting += seats
-        self.demand.note(now, self.seats_executing + self.seats_waiting)
+        self.demand.record(now, self.seats_executing + self.seats_waiting)
         self.dispatch(now)
         return ticket
 
@@ -129,7 +129,7 @@ class PriorityLevel:
         """Releases the seats or queue position of a finished or cancelled request. Idempotent."""
         if ticket.state == Ticket.DONE:
             return
-        self._advance(now)
+        self._advance_virtual_time(now)
         queue = ticket.queue
         if ticket.state == Ticket.EXECUTING:
             self.executing -= 1
@@ -137,21 +137,21 @@ class PriorityLevel:
             if queue is not None:
                 queue.executing -= 1
                 queue.seats_executing -= ticket.seats
-                queue.next_turn -= (ESTIMATED_SERVICE_SECONDS - (now - ticket.begun)) * ticket.seats
-                self._line_up(queue)
+                queue.next_dispatch -= (ESTIMATED_SERVICE_SECONDS - (now - ticket.started_at)) * ticket.seats
+                self._update_finish_time(queue)
         elif queue is not None:
-            self._take_out(queue, ticket)
+            self._dequeue(queue, ticket)
         if queue is not None and not queue.executing and not queue.waiting:
-            self._busy -= 1
+            self._active_queues -= 1
         ticket.state = Ticket.DONE
-        self.demand.note(now, self.seats_executing + self.seats_waiting)
+        self.demand.record(now, self.seats_executing + self.seats_waiting)
         if self.waiting:
             self.dispatch(now)
 
-    def _take_out(self, queue: Queue, ticket: Ticket) -> None:
+    def _dequeue(self, queue: Queue, ticket: Ticket) -> None:
         queue.waiting.remove(ticket)
-        del self._lines[queue]
-        self._line_up(queue)
+        del self._finish_times[queue]
+        self._update_finish_time(queue)
         queue.seats_waiting -= ticket.seats
         self.waiting -= 1
         self.seats_waiting -= ticket.seats
@@ -161,50 +161,53 @@ class PriorityLevel:
     def dispatch(self, now: float) -> None:
         """Starts waiting requests, in the order of virtual time, while seats are free."""
         while self.waiting and self._fits(1):
-            queue = min(self._lines, key=self._lines.__getitem__)
+            queue = min(self._finish_times, key=self._finish_times.__getitem__)
             ticket = queue.waiting[0]
             if not self._fits(ticket.seats):
                 return
-            self._take_out(queue, ticket)
-            self._begin(ticket, now)
-            self._line_up(queue)
+            self._dequeue(queue, ticket)
+            self._start_executing(ticket, now)
+            self._update_finish_time(queue)
             if ticket.start is not None:
                 ticket.start()
 
-    def _line_up(self, queue: Queue) -> None:
+    def _update_finish_time(self, queue: Queue) -> None:
         """Updates a queue's virtual finish time after it changes. Recomputing all on each dispatch would cost most
         under overload.
         """
         if queue.waiting:
-            self._lines[queue] = queue.next_turn + ESTIMATED_SERVICE_SECONDS * queue.waiting[0].seats
+            self._finish_times[queue] = queue.next_dispatch + ESTIMATED_SERVICE_SECONDS * queue.waiting[0].seats
 
-    def _begin(self, ticket: Ticket, now: float) -> None:
-        ticket.state, ticket.begun = Ticket.EXECUTING, now
+    def _start_executing(self, ticket: Ticket, now: float) -> None:
+        ticket.state = Ticket.EXECUTING
+        ticket.started_at = now
         self.executing += 1
         self.seats_executing += ticket.seats
         if ticket.queue is not None:
-            ticket.queue.next_turn += ESTIMATED_SERVICE_SECONDS * ticket.seats
+            ticket.queue.next_dispatch += ESTIMATED_SERVICE_SECONDS * ticket.seats
             ticket.queue.executing += 1
             ticket.queue.seats_executing += ticket.seats
-        self.demand.note(now, self.seats_executing + self.seats_waiting)
+        self.demand.record(now, self.seats_executing + self.seats_waiting)
 
     def _fits(self, seats: int) -> bool:
         """A request that needs more seats than the level has runs alone; otherwise it would never run."""
         return self.limit is None or self.seats_executing + seats <= self.limit or not self.seats_executing
 
-    def _choose(self, hand: tuple[int, ...]) -> Queue:
+    def _shortest_queue(self, hand: tuple[int, ...]) -> Queue:
         """The queue of the hand with the least work, in seats, waiting and running."""
         first = self.queues[hand[0]]
         if not (first.seats_waiting or first.seats_executing):
             return first
-        return min((self.queues[index] for index in hand), key=lambda one: one.seats_waiting + one.seats_executing)
+        return min(
+            (self.queues[index] for index in hand), key=lambda queue: queue.seats_waiting + queue.seats_executing
+        )
 
-    def _advance(self, now: float) -> None:
+    def _advance_virtual_time(self, now: float) -> None:
         """Advances virtual time: by real time, times the seats that each busy queue gets."""
-        if self._busy and self.limit is not None:
-            wanted = self.seats_executing + self.seats_waiting
-            self._virtual += (now - self._at) * min(wanted, self.limit) / self._busy
-        self._at = now
+        if self._active_queues and self.limit is not None:
+            demand = self.seats_executing + self.seats_waiting
+            self._virtual_time += (now - self._updated_at) * min(demand, self.limit) / self._active_queues
+        self._updated_at = now
 
 
 class SeatDemandIntegrator:
@@ -218,7 +221,7 @@ class SeatDemandIntegrator:
         self._integral = self._squares = 0.0
         self.highest = 0
 
-    def note(self, now: float, value: int) -> None:
+    def record(self, now: float, value: int) -> None:
         elapsed = now - self._at
         if elapsed > 0:
             old = self._value
@@ -229,34 +232,34 @@ class SeatDemandIntegrator:
         if value > self.highest:
             self.highest = value
 
-    def take(self, now: float) -> tuple[int, float, float]:
+    def read_and_reset(self, now: float) -> tuple[int, float, float]:
         """(maximum, mean, deviation) since the last call."""
-        self.note(now, self._value)
+        self.record(now, self._value)
         seconds = now - self._since
         mean = self._integral / seconds if seconds > 0 else 0.0
         variance = self._squares / seconds - mean * mean if seconds > 0 else 0.0
-        found = (self.highest, mean, max(variance, 0.0) ** 0.5)
+        stats = (self.highest, mean, max(variance, 0.0) ** 0.5)
         self._since, self._integral, self._squares, self.highest = now, 0.0, 0.0, self._value
-        return found
+        return stats
 
 
-def hand_of(schema: str, flow: str, shape: QueuingConfig) -> tuple[int, ...]:
+def deal_hand(schema: str, flow: str, queuing: QueuingConfig) -> tuple[int, ...]:
     """The indices of a flow's queues, all different, from its hash; always the same for the same flow and shape."""
-    if not shape.queues:
+    if not queuing.queues:
         return ()
     value = int.from_bytes(hashlib.sha256(f"{schema}\0{flow}".encode()).digest()[:8], "little")
-    deck = list(range(shape.queues))
+    deck = list(range(queuing.queues))
     hand = []
-    for _ in range(min(shape.hand, shape.queues)):
+    for _ in range(min(queuing.hand_size, queuing.queues)):
         value, position = divmod(value, len(deck))
         hand.append(deck.pop(position))
     return tuple(hand)
 
 
-MAX_SECONDS = 32
+MAX_RETRY_AFTER_SECONDS = 32
 #: If at least this many requests per second were rejected during the last `retry_after` seconds, the wait doubles. The
 #: number is small because queues absorb much already.
-MANY = 3
+BACKOFF_THRESHOLD = 3
 
 
 class DroppedRequestsTracker:
@@ -276,14 +279,15 @@ class DroppedRequestsTracker:
             self._count += 1
             return
         self._history.append((self._second, self._count))
-        self._second, self._count = second, 1
-        oldest = second - min(2 * self.retry_after, MAX_SECONDS)
+        self._second = second
+        self._count = 1
+        oldest = second - min(2 * self.retry_after, MAX_RETRY_AFTER_SECONDS)
         while self._history and self._history[0][0] < oldest:
             self._history.popleft()
         wait = self.retry_after
         rejected = sum(count for when, count in self._history if second - wait <= when < second)
-        if rejected >= MANY * wait and second - self._doubled >= wait:
-            self.retry_after = min(2 * wait, MAX_SECONDS)
+        if rejected >= BACKOFF_THRESHOLD * wait and second - self._doubled >= wait:
+            self.retry_after = min(2 * wait, MAX_RETRY_AFTER_SECONDS)
             self._doubled = second
         elif rejected < wait:
             self.retry_after = max(1, wait - 1)

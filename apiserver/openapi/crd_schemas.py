@@ -30,7 +30,7 @@ _ALTERNATIVES = ("allOf", "oneOf", "anyOf", "not")
 _DROPPED = frozenset(("id", "$schema", "externalDocs", "example"))
 
 
-def name_of(info: ResourceInfo, kind: str) -> str:
+def schema_name(info: ResourceInfo, kind: str) -> str:
     """Returns the OpenAPI schema name of a custom resource kind, such as `com.example.stable.v1.CronTab`."""
     return ".".join((*reversed(info.group.split(".")), info.version, kind))
 
@@ -39,11 +39,11 @@ def definitions(info: ResourceInfo, dialect: int) -> dict[str, Obj]:
     """Returns the schemas of a custom resource and its list, keyed by name; empty for a built-in resource."""
     if info.custom is None:
         return {}
-    name = name_of(info, info.kind)
+    name = schema_name(info, info.kind)
     extensions: Obj = {}
     if info.custom.selectable:
-        extensions["x-kubernetes-selectable-fields"] = [{"fieldPath": one} for one in info.custom.selectable]
-    listed: Obj = {
+        extensions["x-kubernetes-selectable-fields"] = [{"fieldPath": path} for path in info.custom.selectable]
+    list_schema: Obj = {
         "description": f"{info.list_kind} is a list of {info.kind}",
         "type": "object",
         "required": ["items"],
@@ -59,12 +59,12 @@ def definitions(info: ResourceInfo, dialect: int) -> dict[str, Obj]:
         },
     }
     return {
-        name: {**_object(info, dialect), **_kind_of(info, info.kind), **extensions},
-        name_of(info, info.list_kind): {**listed, **_kind_of(info, info.list_kind), **extensions},
+        name: {**_object_schema(info, dialect), **_gvk_extension(info, info.kind), **extensions},
+        schema_name(info, info.list_kind): {**list_schema, **_gvk_extension(info, info.list_kind), **extensions},
     }
 
 
-def _kind_of(info: ResourceInfo, kind: str) -> Obj:
+def _gvk_extension(info: ResourceInfo, kind: str) -> Obj:
     return {"x-kubernetes-group-version-kind": [{"group": info.group, "version": info.version, "kind": kind}]}
 
 
@@ -75,40 +75,44 @@ def _reference(name: str, dialect: int, description: str) -> Obj:
     return {"description": description, "allOf": [target], "default": {}}
 
 
-def _object(info: ResourceInfo, dialect: int) -> Obj:
+def _object_schema(info: ResourceInfo, dialect: int) -> Obj:
     assert info.custom is not None
     raw = info.custom.raw_schema()
     if raw is None or (dialect == V2 and (raw.get(PRESERVE) or info.custom.keep_unknown)):
         return {"type": "object"}  # if any property is listed, kubectl thinks that no others exist
-    result = converted(raw, dialect)
-    own = {"apiVersion": _API_VERSION, "kind": _KIND, "metadata": _reference(f"{_META}ObjectMeta", dialect, _METADATA)}
-    return {**result, "properties": {**result.get("properties", {}), **own}}
+    result = convert_schema(raw, dialect)
+    standard_fields = {
+        "apiVersion": _API_VERSION,
+        "kind": _KIND,
+        "metadata": _reference(f"{_META}ObjectMeta", dialect, _METADATA),
+    }
+    return {**result, "properties": {**result.get("properties", {}), **standard_fields}}
 
 
-def converted(raw: Obj, dialect: int) -> Obj:
+def convert_schema(raw: Obj, dialect: int) -> Obj:
     """Converts a CRD schema to OpenAPI v2 or v3. Version 2 has no oneOf or anyOf, no null and no "any" type."""
     result: Obj = {name: value for name, value in raw.items() if name not in _DROPPED and value is not None}
     if dialect == V2:
-        _simplify(result)
+        _simplify_for_v2(result)
     if "properties" in result:
-        result["properties"] = {name: converted(one, dialect) for name, one in result["properties"].items()}
+        result["properties"] = {name: convert_schema(child, dialect) for name, child in result["properties"].items()}
     for name in ("items", "additionalProperties", "not"):
         if isinstance(result.get(name), dict):
-            result[name] = converted(result[name], dialect)
+            result[name] = convert_schema(result[name], dialect)
     for name in ("allOf", "oneOf", "anyOf"):
         if name in result:
-            result[name] = [converted(one, dialect) for one in result[name]]
+            result[name] = [convert_schema(child, dialect) for child in result[name]]
     if raw.get(INT_OR_STRING) and dialect != V2 and "anyOf" not in result:
         result["anyOf"] = [{"type": "integer"}, {"type": "string"}]
     if raw.get(EMBEDDED) and not (dialect == V2 and raw.get(PRESERVE)):
         meta = _reference(f"{_META}ObjectMeta", dialect, _METADATA)
         result.setdefault("properties", {}).update(apiVersion=_API_VERSION, kind=_KIND, metadata=meta)
-        needed = list(result.get("required") or ())
-        result["required"] = [*needed, *(name for name in ("kind", "apiVersion") if name not in needed)]
+        required = list(result.get("required") or ())
+        result["required"] = [*required, *(name for name in ("kind", "apiVersion") if name not in required)]
     return result
 
 
-def _simplify(result: Obj) -> None:
+def _simplify_for_v2(result: Obj) -> None:
     """Removes what kubectl's parser of version 2 cannot read."""
     for name in _ALTERNATIVES:
         result.pop(name, None)
@@ -123,11 +127,11 @@ def _simplify(result: Obj) -> None:
     if result.get("type") == "array" and "items" not in result:
         del result["type"]
     properties = result.get("properties") or {}
-    needed = [name for name in result.get("required") or () if not (properties.get(name) or {}).get("nullable")]
-    more = result.get("additionalProperties")
-    if isinstance(more, dict) and more.get("nullable"):
-        needed = []
-    if needed:
-        result["required"] = needed
+    required = [name for name in result.get("required") or () if not (properties.get(name) or {}).get("nullable")]
+    additional = result.get("additionalProperties")
+    if isinstance(additional, dict) and additional.get("nullable"):
+        required = []
+    if required:
+        result["required"] = required
     else:
         result.pop("required", None)

@@ -11,13 +11,18 @@ import orjson
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
 from apiserver.openapi import crd_schemas, operations, schemas
-from apiserver.openapi.operations import JSON, META, OBJECTS, TEXT, Names, Operation, place_of
+from apiserver.openapi.operations import JSON, META, OBJECT_MEDIA_TYPES, TEXT, Names, Operation, operation_id_and_tag
 from apiserver.openapi.parameters import Parameter
 from apiserver.openapi.schemas import V2, V3
 
-TOKEN = {"type": "apiKey", "description": "Bearer Token authentication", "name": "authorization", "in": "header"}
+BEARER_TOKEN_SCHEME = {
+    "type": "apiKey",
+    "description": "Bearer Token authentication",
+    "name": "authorization",
+    "in": "header",
+}
 _NO_AUTHORIZATION = {"401": {"description": "Unauthorized"}}
-KINDS = "x-kubernetes-group-version-kind"
+GVK_EXTENSION = "x-kubernetes-group-version-kind"
 _REASONS = {200: "OK", 201: "Created", 202: "Accepted"}
 #: Parameters that every operation lists itself instead of sharing them: old versions of kubectl look for them there.
 _NEVER_SHARED = frozenset(("name", "dryRun", "fieldValidation"))
@@ -37,40 +42,43 @@ class V2Fragment(NamedTuple):
     parameters: Obj
 
 
-def builtin(resources: Iterable[ResourceInfo]) -> V2Fragment:
+def builtin_fragment(resources: Iterable[ResourceInfo]) -> V2Fragment:
     """Builds the OpenAPI v2 fragment for all built-in resources, their groups and the non-resource paths."""
-    definitions, listed = schemas.load(V2), list(resources)
-    found: list[Operation] = [*of_server()]
-    found += [of_group(group) for group in {one.group for one in listed} if group]
-    found += [of_version(*one) for one in {(one.group, one.version) for one in listed}]
-    found += _of_resources(listed, definitions, V2)
-    return _part(found, definitions)
+    definitions = schemas.load(V2)
+    infos = list(resources)
+    all_operations: list[Operation] = [*server_operations()]
+    all_operations += [group_operation(group) for group in {entry.group for entry in infos} if group]
+    all_operations += [version_operation(*entry) for entry in {(entry.group, entry.version) for entry in infos}]
+    all_operations += _resource_operations(infos, definitions, V2)
+    return _build_fragment(all_operations, definitions)
 
 
-def custom_kind(info: ResourceInfo) -> V2Fragment:
+def custom_resource_fragment(info: ResourceInfo) -> V2Fragment:
     """Builds the OpenAPI v2 fragment for a custom resource. Shared schemas are in the built-in fragment."""
-    own = crd_schemas.definitions(info, V2)
-    found = [*_of_resources((info,), {**_of_all_kinds(V2), **own}, V2)]
-    return _part(found, own)
+    crd_definitions = crd_schemas.definitions(info, V2)
+    all_operations = [*_resource_operations((info,), {**_shared_schemas(V2), **crd_definitions}, V2)]
+    return _build_fragment(all_operations, crd_definitions)
 
 
-def _part(found: list[Operation], definitions: dict[str, Obj]) -> V2Fragment:
+def _build_fragment(all_operations: list[Operation], definitions: dict[str, Obj]) -> V2Fragment:
     shared: dict[str, Obj] = {}
-    paths = {path: _path_item_v2(grouped, shared) for path, grouped in _by_path(found)}
-    return V2Fragment(paths, schemas.reachable(definitions, _used(found)), shared)
+    paths = {path: _path_item_v2(path_operations, shared) for path, path_operations in _by_path(all_operations)}
+    return V2Fragment(paths, schemas.reachable(definitions, _referenced_schemas(all_operations)), shared)
 
 
-def _used(found: Iterable[Operation]) -> set[str]:
-    return {name for one in found for name in (one.body, *one.answers.values())}
+def _referenced_schemas(all_operations: Iterable[Operation]) -> set[str]:
+    return {name for operation in all_operations for name in (operation.body, *operation.responses.values())}
 
 
 @cache
-def _of_all_kinds(dialect: int) -> dict[str, Obj]:
+def _shared_schemas(dialect: int) -> dict[str, Obj]:
     """The schemas that every custom resource refers to."""
     return schemas.reachable(schemas.load(dialect), crd_schemas.SHARED)
 
 
-def _of_resources(resources: Sequence[ResourceInfo], definitions: dict[str, Obj], dialect: int) -> Iterator[Operation]:
+def _resource_operations(
+    resources: Sequence[ResourceInfo], definitions: dict[str, Obj], dialect: int
+) -> Iterator[Operation]:
     """Adds the schemas of custom resources to `definitions`."""
     for info in resources:
         definitions |= crd_schemas.definitions(info, dialect)
@@ -79,86 +87,87 @@ def _of_resources(resources: Sequence[ResourceInfo], definitions: dict[str, Obj]
         yield from operations.ResourceOperations(info, names).operations()
 
 
-def _by_path(found: Iterable[Operation]) -> Iterable[tuple[str, list[Operation]]]:
-    grouped: dict[str, list[Operation]] = {}
-    for one in found:
-        grouped.setdefault(one.path, []).append(one)
-    return sorted(grouped.items())
+def _by_path(all_operations: Iterable[Operation]) -> Iterable[tuple[str, list[Operation]]]:
+    path_operations: dict[str, list[Operation]] = {}
+    for operation in all_operations:
+        path_operations.setdefault(operation.path, []).append(operation)
+    return sorted(path_operations.items())
 
 
-def _common(grouped: list[Operation]) -> set[Parameter]:
+def _common_parameters(path_operations: list[Operation]) -> set[Parameter]:
     """The parameters that all operations of a path take; the document lists them once, for the path."""
-    return set.intersection(*(set(one.parameters) for one in grouped))
+    return set.intersection(*(set(operation.parameters) for operation in path_operations))
 
 
-def _ordered(found: Iterable[Parameter]) -> list[Parameter]:
-    return sorted(found, key=lambda one: (one.name, one.place))
+def _sort_parameters(unsorted: Iterable[Parameter]) -> list[Parameter]:
+    return sorted(unsorted, key=lambda parameter: (parameter.name, parameter.location))
 
 
-def _described(one: Parameter) -> Obj:
-    needed = {"required": True} if one.place == "path" else {}
-    return {"name": one.name, "in": one.place, "description": one.description, **needed}
+def _describe_parameter(parameter: Parameter) -> Obj:
+    required = {"required": True} if parameter.location == "path" else {}
+    return {"name": parameter.name, "in": parameter.location, "description": parameter.description, **required}
 
 
 # -- Version 2
 
 
-def _path_item_v2(grouped: list[Operation], shared: dict[str, Obj]) -> Obj:
-    common = _common(grouped)
+def _path_item_v2(path_operations: list[Operation], shared: dict[str, Obj]) -> Obj:
+    common = _common_parameters(path_operations)
     item: Obj = {}
-    for one in grouped:
-        own = [_parameter_v2(parameter, shared) for parameter in _ordered(set(one.parameters) - common)]
-        item[one.method] = _operation_v2(one, [*_body_v2(one, shared), *own])
+    for operation in path_operations:
+        own = [_parameter_v2(parameter, shared) for parameter in _sort_parameters(set(operation.parameters) - common)]
+        item[operation.method] = _operation_v2(operation, [*_body_v2(operation, shared), *own])
     if common:
-        item["parameters"] = [_parameter_v2(one, shared) for one in _ordered(common)]
+        item["parameters"] = [_parameter_v2(parameter, shared) for parameter in _sort_parameters(common)]
     return item
 
 
-def _parameter_v2(one: Parameter, shared: dict[str, Obj]) -> Obj:
-    return _shared({**_described(one), "type": one.type, "uniqueItems": True}, shared)
+def _parameter_v2(parameter: Parameter, shared: dict[str, Obj]) -> Obj:
+    return _share_parameter({**_describe_parameter(parameter), "type": parameter.type, "uniqueItems": True}, shared)
 
 
-def _shared(described: Obj, shared: dict[str, Obj]) -> Obj:
+def _share_parameter(spec: Obj, shared: dict[str, Obj]) -> Obj:
     """Replaces a parameter that many operations take by a reference."""
-    if described["name"] in _NEVER_SHARED:
-        return described
-    digest = urlsafe_b64encode(hashlib.sha256(orjson.dumps(described)).digest()[:6]).decode()
-    name = f"{described['name']}-{digest}"
-    shared[name] = described
+    if spec["name"] in _NEVER_SHARED:
+        return spec
+    digest = urlsafe_b64encode(hashlib.sha256(orjson.dumps(spec)).digest()[:6]).decode()
+    name = f"{spec['name']}-{digest}"
+    shared[name] = spec
     return {"$ref": f"#/parameters/{name}"}
 
 
-def _body_v2(one: Operation, shared: dict[str, Obj]) -> list[Obj]:
-    if not one.body:
+def _body_v2(operation: Operation, shared: dict[str, Obj]) -> list[Obj]:
+    if not operation.body:
         return []
-    described: Obj = {"name": "body", "in": "body", "schema": _schema(one.body, V2)}
-    if one.body_needed:
-        described["required"] = True
-    return [_shared(described, shared) if one.body.startswith(operations.META) else described]
+    spec: Obj = {"name": "body", "in": "body", "schema": _schema(operation.body, V2)}
+    if operation.body_required:
+        spec["required"] = True
+    return [_share_parameter(spec, shared) if operation.body.startswith(operations.META) else spec]
 
 
-def _operation_v2(one: Operation, taken: list[Obj]) -> Obj:
-    answers = {
-        str(code): {"description": _REASONS[code], "schema": _schema(name, V2)} for code, name in one.answers.items()
+def _operation_v2(operation: Operation, own_parameters: list[Obj]) -> Obj:
+    responses = {
+        str(code): {"description": _REASONS[code], "schema": _schema(name, V2)}
+        for code, name in operation.responses.items()
     }
     return {
-        "tags": [one.tag],
-        "description": one.description,
-        "operationId": one.identifier,
-        **({"consumes": list(one.takes)} if one.takes else {}),
-        "produces": list(one.gives),
+        "tags": [operation.tag],
+        "description": operation.description,
+        "operationId": operation.operation_id,
+        **({"consumes": list(operation.consumes)} if operation.consumes else {}),
+        "produces": list(operation.produces),
         "schemes": ["https"],
-        **({"parameters": taken} if taken else {}),
-        "responses": {**answers, **_NO_AUTHORIZATION},
-        **_extensions(one),
+        **({"parameters": own_parameters} if own_parameters else {}),
+        "responses": {**responses, **_NO_AUTHORIZATION},
+        **_extensions(operation),
     }
 
 
-def _extensions(one: Operation) -> Obj:
-    if one.gvk is None:
+def _extensions(operation: Operation) -> Obj:
+    if operation.gvk is None:
         return {}
-    described = dict(zip(("group", "version", "kind"), one.gvk, strict=True))
-    return {"x-kubernetes-action": one.action, KINDS: described}
+    spec = dict(zip(("group", "version", "kind"), operation.gvk, strict=True))
+    return {"x-kubernetes-action": operation.action, GVK_EXTENSION: spec}
 
 
 def _schema(name: str, dialect: int) -> Obj:
@@ -170,105 +179,123 @@ def _schema(name: str, dialect: int) -> Obj:
 
 def v3(resources: Sequence[ResourceInfo], group: str, version: str, server_version: str) -> Obj:
     """Builds the OpenAPI v3 document of one group version."""
-    found: list[Operation] = []
-    if any(one.custom is None for one in resources):
+    all_operations: list[Operation] = []
+    if any(entry.custom is None for entry in resources):
         definitions = schemas.load(V3)
-        found.append(of_version(group, version))
+        all_operations.append(version_operation(group, version))
     else:
-        definitions = {**_of_all_kinds(V3)}
-    found += _of_resources(resources, definitions, V3)
-    document = _document_v3(found, definitions, server_version)
-    described = document["components"]["schemas"]
-    for name, schema in described.items():
-        if len(listed := schema.get(KINDS, ())) > 1:  # options list the kinds of every group; keep this group's
-            own = [one for one in listed if (one["group"], one["version"]) in (("", "v1"), (group, version))]
-            described[name] = {**schema, KINDS: own}
+        definitions = {**_shared_schemas(V3)}
+    all_operations += _resource_operations(resources, definitions, V3)
+    document = _document_v3(all_operations, definitions, server_version)
+    components = document["components"]["schemas"]
+    for name, schema in components.items():
+        if len(gvks := schema.get(GVK_EXTENSION, ())) > 1:  # options list the kinds of every group; keep this group's
+            own_gvks = [entry for entry in gvks if (entry["group"], entry["version"]) in (("", "v1"), (group, version))]
+            components[name] = {**schema, GVK_EXTENSION: own_gvks}
     return document
 
 
 def root_v3(path: str, server_version: str) -> Obj:
     """Builds the OpenAPI v3 document of a path in `ROOTS`, or of an API group such as `apis/apps`."""
-    found = [one for one in of_server() if one.path.strip("/") == path]
-    return _document_v3(found or [of_group(path.removeprefix("apis/"))], schemas.load(V3), server_version)
+    all_operations = [operation for operation in server_operations() if operation.path.strip("/") == path]
+    return _document_v3(
+        all_operations or [group_operation(path.removeprefix("apis/"))], schemas.load(V3), server_version
+    )
 
 
-def _document_v3(found: list[Operation], definitions: Mapping[str, Obj], server_version: str) -> Obj:
-    described = schemas.reachable(definitions, _used(found))
+def _document_v3(all_operations: list[Operation], definitions: Mapping[str, Obj], server_version: str) -> Obj:
+    spec = schemas.reachable(definitions, _referenced_schemas(all_operations))
     return {
         "openapi": "3.0.0",
         "info": info_block(server_version),
-        "paths": {path: _path_item_v3(grouped) for path, grouped in _by_path(found)},
-        "components": {**({"schemas": described} if described else {}), "securitySchemes": {"BearerToken": TOKEN}},
+        "paths": {path: _path_item_v3(path_operations) for path, path_operations in _by_path(all_operations)},
+        "components": {**({"schemas": spec} if spec else {}), "securitySchemes": {"BearerToken": BEARER_TOKEN_SCHEME}},
     }
 
 
-def _path_item_v3(grouped: list[Operation]) -> Obj:
-    common = _common(grouped)
-    item: Obj = {one.method: _operation_v3(one, _ordered(set(one.parameters) - common)) for one in grouped}
+def _path_item_v3(path_operations: list[Operation]) -> Obj:
+    common = _common_parameters(path_operations)
+    item: Obj = {
+        operation.method: _operation_v3(operation, _sort_parameters(set(operation.parameters) - common))
+        for operation in path_operations
+    }
     if common:
-        item["parameters"] = [_parameter_v3(one) for one in _ordered(common)]
+        item["parameters"] = [_parameter_v3(parameter) for parameter in _sort_parameters(common)]
     return item
 
 
-def _parameter_v3(one: Parameter) -> Obj:
-    return {**_described(one), "schema": {"type": one.type, "uniqueItems": True}}
+def _parameter_v3(parameter: Parameter) -> Obj:
+    return {**_describe_parameter(parameter), "schema": {"type": parameter.type, "uniqueItems": True}}
 
 
-def _operation_v3(one: Operation, taken: list[Parameter]) -> Obj:
-    answers = {
-        str(code): {"description": _REASONS[code], "content": _content(one.gives, name)}
-        for code, name in one.answers.items()
+def _operation_v3(operation: Operation, own_parameters: list[Parameter]) -> Obj:
+    responses = {
+        str(code): {"description": _REASONS[code], "content": _content(operation.produces, name)}
+        for code, name in operation.responses.items()
     }
     result: Obj = {
-        "tags": [one.tag],
-        "description": one.description,
-        "operationId": one.identifier,
-        **({"parameters": [_parameter_v3(parameter) for parameter in taken]} if taken else {}),
-        "responses": {**answers, **_NO_AUTHORIZATION},
-        **_extensions(one),
+        "tags": [operation.tag],
+        "description": operation.description,
+        "operationId": operation.operation_id,
+        **({"parameters": [_parameter_v3(parameter) for parameter in own_parameters]} if own_parameters else {}),
+        "responses": {**responses, **_NO_AUTHORIZATION},
+        **_extensions(operation),
     }
-    if one.body:
-        result["requestBody"] = {"content": _content(one.takes, one.body)}
-        if one.body_needed:
+    if operation.body:
+        result["requestBody"] = {"content": _content(operation.consumes, operation.body)}
+        if operation.body_required:
             result["requestBody"]["required"] = True
     return result
 
 
 def _content(types: Iterable[str], name: str) -> Obj:
-    return {one: {"schema": _schema(name, V3)} for one in types}
+    return {media_type: {"schema": _schema(name, V3)} for media_type in types}
 
 
 _VERSION = "io.k8s.apimachinery.pkg.version.Info"
 
 
-def _get(path: str, identifier: str, description: str, tag: str, answer: str, types: tuple[str, ...]) -> Operation:
-    return Operation(path, "get", identifier, description, tag, {200: answer}, takes=types, gives=types)
+def _get_operation(
+    path: str, operation_id: str, description: str, tag: str, response_schema: str, types: tuple[str, ...]
+) -> Operation:
+    return Operation(
+        path, "get", operation_id, description, tag, {200: response_schema}, consumes=types, produces=types
+    )
 
 
-def of_server() -> Iterator[Operation]:
+def server_operations() -> Iterator[Operation]:
     """Operations that do not depend on the served groups."""
-    about = "get available API versions"
-    yield _get("/api/", "getCoreAPIVersions", about, "core", f"{META}APIVersions", OBJECTS)
-    yield _get("/apis/", "getAPIVersions", about, "apis", f"{META}APIGroupList", OBJECTS)
-    yield _get("/version/", "getCodeVersion", "get the version of this server", "version", _VERSION, (JSON,))
+    description = "get available API versions"
+    yield _get_operation("/api/", "getCoreAPIVersions", description, "core", f"{META}APIVersions", OBJECT_MEDIA_TYPES)
+    yield _get_operation("/apis/", "getAPIVersions", description, "apis", f"{META}APIGroupList", OBJECT_MEDIA_TYPES)
+    yield _get_operation("/version/", "getCodeVersion", "get the version of this server", "version", _VERSION, (JSON,))
     issuer = "/.well-known/openid-configuration/"
-    about, name = "get the OpenID configuration of the service accounts' issuer", "getServiceAccountIssuerOpenID"
-    yield Operation(issuer, "get", f"{name}Configuration", about, "WellKnown", {200: TEXT}, takes=(), gives=(JSON,))
-    keys, about = ("application/jwk-set+json",), "get the public keys of the service accounts' issuer"
-    yield Operation("/openid/v1/jwks/", "get", f"{name}Keyset", about, "openid", {200: TEXT}, takes=(), gives=keys)
+    description = "get the OpenID configuration of the service accounts' issuer"
+    name = "getServiceAccountIssuerOpenID"
+    yield Operation(
+        issuer, "get", f"{name}Configuration", description, "WellKnown", {200: TEXT}, consumes=(), produces=(JSON,)
+    )
+    keys, description = ("application/jwk-set+json",), "get the public keys of the service accounts' issuer"
+    yield Operation(
+        "/openid/v1/jwks/", "get", f"{name}Keyset", description, "openid", {200: TEXT}, consumes=(), produces=keys
+    )
 
 
-def of_group(group: str) -> Operation:
-    place, tag = place_of(group)
-    about = "get information of a group"
-    return _get(f"/apis/{group}/", f"get{place}APIGroup", about, tag, f"{META}APIGroup", OBJECTS)
+def group_operation(group: str) -> Operation:
+    id_part, tag = operation_id_and_tag(group)
+    description = "get information of a group"
+    return _get_operation(
+        f"/apis/{group}/", f"get{id_part}APIGroup", description, tag, f"{META}APIGroup", OBJECT_MEDIA_TYPES
+    )
 
 
-def of_version(group: str, version: str) -> Operation:
-    place, tag = place_of(group, version)
+def version_operation(group: str, version: str) -> Operation:
+    id_part, tag = operation_id_and_tag(group, version)
     path = f"/apis/{group}/{version}/" if group else f"/api/{version}/"
-    about = "get available resources"
-    return _get(path, f"get{place}APIResources", about, tag, f"{META}APIResourceList", OBJECTS)
+    description = "get available resources"
+    return _get_operation(
+        path, f"get{id_part}APIResources", description, tag, f"{META}APIResourceList", OBJECT_MEDIA_TYPES
+    )
 
 
-ROOTS = tuple(one.path.strip("/") for one in of_server())
+ROOTS = tuple(operation.path.strip("/") for operation in server_operations())

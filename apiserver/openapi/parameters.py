@@ -7,7 +7,7 @@ class Parameter(NamedTuple):
     name: str
     type: str
     description: str
-    place: str = "query"
+    location: str = "query"
 
 
 def _table(text: str) -> tuple[Parameter, ...]:
@@ -18,7 +18,7 @@ def _table(text: str) -> tuple[Parameter, ...]:
 
 PRETTY = Parameter("pretty", "string", "If 'true', the output is indented; browsers, curl and wget get that anyway.")
 #: Parameters of lists that have no meaning when a collection is deleted.
-WATCHING = frozenset(("watch", "allowWatchBookmarks"))
+WATCH_ONLY = frozenset(("watch", "allowWatchBookmarks"))
 LIST = _table("""
 allowWatchBookmarks boolean Whether a watch sends BOOKMARK events, which carry only a resourceVersion.
 continue string The token of the previous page, with the same query otherwise. 410 if it has expired.

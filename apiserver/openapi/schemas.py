@@ -44,41 +44,43 @@ def load(dialect: int, exceptions: Mapping[str, Obj] | None = None) -> dict[str,
 
     `exceptions` holds field defaults that cannot be derived by rule; None uses the bundled list.
     """
-    shipped = definitions.load()
-    found: dict[str, Obj] = {}
-    for name, schema in shipped.items():
+    bundled = definitions.load()
+    result: dict[str, Obj] = {}
+    for name, schema in bundled.items():
         if special := _SPECIAL.get(name):
-            about = schema.get("description") or _DESCRIPTIONS[name]
-            found[name] = {"description": about, **special[dialect]}
+            description = schema.get("description") or _DESCRIPTIONS[name]
+            result[name] = {"description": description, **special[dialect]}
         else:
-            found[name] = _definition(schema, dialect)
-    known_meanings = meanings()
-    for name, known in definitions.enums().items():
-        for field, values in known.items():
-            _add_values(found[name]["properties"][field], values, known_meanings)
+            result[name] = _definition(schema, dialect)
+    descriptions = enum_descriptions()
+    for name, enums in definitions.enums().items():
+        for field, values in enums.items():
+            _add_enum_values(result[name]["properties"][field], values, descriptions)
     if dialect == V3:
-        for name, schema in found.items():
-            _add_defaults(name, schema, found)
+        for name, schema in result.items():
+            _add_defaults(name, schema, result)
         if exceptions is None:
-            exceptions = orjson.loads(definitions.data("openapi_defaults.json"))
+            exceptions = orjson.loads(definitions.read_data_file("openapi_defaults.json"))
         for name, fields in exceptions.items():
             for field, value in fields.items():
-                _set_default(found[name]["properties"][field], value)
-    return found
+                _set_default(result[name]["properties"][field], value)
+    return result
 
 
-def meanings() -> dict[tuple[str, ...], dict[str, str]]:
+def enum_descriptions() -> dict[tuple[str, ...], dict[str, str]]:
     """Descriptions of enum values; the key is the sorted set of all values of the enum."""
-    return {tuple(sorted(one)): one for one in orjson.loads(definitions.data("enum_meanings.json"))}
+    return {tuple(sorted(item)): item for item in orjson.loads(definitions.read_data_file("enum_meanings.json"))}
 
 
-def _add_values(field: Obj, values: list[str], known: Mapping[tuple[str, ...], Mapping[str, str]]) -> None:
+def _add_enum_values(
+    field: Obj, values: list[str], descriptions_by_enum: Mapping[tuple[str, ...], Mapping[str, str]]
+) -> None:
     """Adds the allowed values; for lists and maps to the schema of the elements, without descriptions."""
     if field["type"] != "string":
         field["items" if field["type"] == "array" else "additionalProperties"]["enum"] = values
         return
     field["enum"] = values
-    descriptions = known.get(tuple(values), {})
+    descriptions = descriptions_by_enum.get(tuple(values), {})
     listed = "".join(f'\n - `"{value}"` {descriptions.get(value, "")}'.rstrip() for value in values)
     field["description"] = f"{field.get('description', '')}\n\nPossible enum values:{listed}".strip()
 
@@ -92,17 +94,17 @@ def _set_default(field: Obj, value: Any) -> None:
         field["allOf"] = [{"$ref": field.pop("$ref")}]
 
 
-def _add_defaults(name: str, schema: Obj, found: Mapping[str, Obj]) -> None:
+def _add_defaults(name: str, schema: Obj, schemas: Mapping[str, Obj]) -> None:
     """Adds the defaults of version 3: fields that are not pointers in Go always have a value."""
-    needed = schema.get("required", ())
-    dropped = {key for key, fact in field_tags.by_name(name).items() if fact.drops_zero}
-    for key, one in schema.get("properties", {}).items():
-        if "allOf" in one or "$ref" in one:
-            target = (one["allOf"][0] if "allOf" in one else one)["$ref"].rpartition("/")[2]
-            if (key in needed or key in dropped) and found[target].get("type") == "object":
-                _set_default(one, {})
-        elif key in needed and key not in dropped and one.get("type") in _ZEROS:
-            one.setdefault("default", _ZEROS[one["type"]])
+    required = schema.get("required", ())
+    dropped = {key for key, tags in field_tags.by_name(name).items() if tags.omit_empty}
+    for key, field in schema.get("properties", {}).items():
+        if "allOf" in field or "$ref" in field:
+            target = (field["allOf"][0] if "allOf" in field else field)["$ref"].rpartition("/")[2]
+            if (key in required or key in dropped) and schemas[target].get("type") == "object":
+                _set_default(field, {})
+        elif key in required and key not in dropped and field.get("type") in _ZEROS:
+            field.setdefault("default", _ZEROS[field["type"]])
 
 
 def _definition(schema: Mapping[str, Any], dialect: int) -> Obj:
@@ -122,15 +124,15 @@ def convert(schema: Any, dialect: int) -> Any:
         if name in _DROPPED:
             continue
         if name == "properties":
-            result[name] = {key: convert(one, dialect) for key, one in value.items()}
+            result[name] = {key: convert(item, dialect) for key, item in value.items()}
         elif name in ("items", "additionalProperties"):
             result[name] = convert(value, dialect)
         elif name == "type" and isinstance(value, list):
-            result[name] = next(one for one in value if one != "null")
+            result[name] = next(item for item in value if item != "null")
         elif name == "$ref":
             result[name] = PREFIX[dialect] + value.rpartition("/")[2]
         elif name == "enum":
-            result[name] = [one for one in value if one is not None]
+            result[name] = [item for item in value if item is not None]
         else:
             result[name] = value
     if dialect == V3 and "$ref" in result and len(result) > 1:
@@ -140,33 +142,33 @@ def convert(schema: Any, dialect: int) -> Any:
 
 def reachable(schemas: Mapping[str, Obj], roots: Iterable[str]) -> dict[str, Obj]:
     """The schemas that `roots` refer to, directly or through others, and `roots` themselves."""
-    found: dict[str, Obj] = {}
-    waiting = list(roots)
-    while waiting:
-        name = waiting.pop()
-        if name in schemas and name not in found:
-            found[name] = schemas[name]
-            waiting += references(schemas[name])
-    return found
+    result: dict[str, Obj] = {}
+    pending = list(roots)
+    while pending:
+        name = pending.pop()
+        if name in schemas and name not in result:
+            result[name] = schemas[name]
+            pending += references(schemas[name])
+    return result
 
 
 def references(value: Any, kind: str = "#/") -> Iterable[str]:
     """The names that the value refers to, anywhere in it; only those below `kind`, such as `#/parameters/`."""
     if isinstance(value, dict):
-        for name, one in value.items():
-            if name != "$ref" or not isinstance(one, str):  # JSONSchemaProps has a property with that name
-                yield from references(one, kind)
-            elif one.startswith(kind):
-                yield one.rpartition("/")[2]
+        for name, item in value.items():
+            if name != "$ref" or not isinstance(item, str):  # JSONSchemaProps has a property with that name
+                yield from references(item, kind)
+            elif item.startswith(kind):
+                yield item.rpartition("/")[2]
     elif isinstance(value, list):
-        for one in value:
-            yield from references(one, kind)
+        for item in value:
+            yield from references(item, kind)
 
 
 def by_kind(schemas: Mapping[str, Obj]) -> dict[tuple[str, str, str], str]:
     """Maps each (group, version, kind) to the name of its schema."""
-    found = {}
+    result = {}
     for name, schema in schemas.items():
-        for one in schema.get("x-kubernetes-group-version-kind") or ():
-            found[one.get("group", ""), one.get("version", ""), one.get("kind", "")] = name
-    return found
+        for gvk in schema.get("x-kubernetes-group-version-kind") or ():
+            result[gvk.get("group", ""), gvk.get("version", ""), gvk.get("kind", "")] = name
+    return result

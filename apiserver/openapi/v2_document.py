@@ -26,18 +26,18 @@ class DocumentEncoding(NamedTuple):
     #: See `v2_protobuf.frame`.
     frame: Callable[[Obj, int, int, Obj], tuple[bytes, bytes, bytes]]
     #: Separates two entries of paths or definitions.
-    between: bytes = b""
+    separator: bytes = b""
 
 
-def _entries(found: Obj) -> bytes:
-    return orjson.dumps(found)[1:-1]
+def _entries(entries: Obj) -> bytes:
+    return orjson.dumps(entries)[1:-1]
 
 
 def _frame(info: Obj, paths_size: int, definitions_size: int, parameters: Obj) -> tuple[bytes, bytes, bytes]:
     del paths_size, definitions_size
     rest = {
         "parameters": parameters,
-        "securityDefinitions": {"BearerToken": documents.TOKEN},
+        "securityDefinitions": {"BearerToken": documents.BEARER_TOKEN_SCHEME},
         "security": [{"BearerToken": []}],
     }
     before = orjson.dumps({"swagger": "2.0", "info": info})[:-1] + b',"paths":{'
@@ -48,86 +48,94 @@ TEXT = DocumentEncoding(_entries, _entries, _frame, b",")
 BINARY = DocumentEncoding(v2_protobuf.paths, v2_protobuf.definitions, v2_protobuf.frame)
 
 
-class _Piece(NamedTuple):
+class _EncodedFragment(NamedTuple):
     """One part, encoded and compressed."""
 
     paths: DeflateChunk
     definitions: DeflateChunk
     parameters: Obj
     #: Name of a definition -> its hash.
-    marks: Mapping[str, int]
+    hashes: Mapping[str, int]
 
 
 class V2Document:
     """The OpenAPI v2 document in one encoding. Needs no event loop, but is not thread-safe."""
 
-    def __init__(self, form: DocumentEncoding, server_version: str) -> None:
-        self._form = form
+    def __init__(self, encoding: DocumentEncoding, server_version: str) -> None:
+        self._encoding = encoding
         self._info = documents.info_block(server_version)
-        self._builtin: _Piece | None = None
-        self._custom: dict[tuple[str, str, str], tuple[ResourceInfo, _Piece]] = {}
+        self._builtin: _EncodedFragment | None = None
+        self._custom: dict[tuple[str, str, str], tuple[ResourceInfo, _EncodedFragment]] = {}
 
     def update(self, resources: Sequence[ResourceInfo]) -> None:
         """Rebuilds the fragments of resources that are new or changed, and drops the obsolete ones."""
         if self._builtin is None:
-            self._builtin = self._piece(documents.builtin(one for one in resources if one.custom is None))
-        known, self._custom = self._custom, {}
+            self._builtin = self._encode_fragment(
+                documents.builtin_fragment(resource for resource in resources if resource.custom is None)
+            )
+        previous = self._custom
+        self._custom = {}
         for info in resources:
             if info.custom is not None:
                 key = (info.group, info.version, info.plural)
-                was, piece = known.get(key, (None, None))
-                if piece is None or was is not info:
-                    piece = self._piece(documents.custom_kind(info))
-                self._custom[key] = (info, piece)
+                previous_info, fragment = previous.get(key, (None, None))
+                if fragment is None or previous_info is not info:
+                    fragment = self._encode_fragment(documents.custom_resource_fragment(info))
+                self._custom[key] = (info, fragment)
 
-    def forget_gone(self, resources: Iterable[ResourceInfo]) -> None:
+    def evict_obsolete(self, resources: Iterable[ResourceInfo]) -> None:
         """Drops the fragments of custom resources that are no longer in `resources`."""
         served = {id(info) for info in resources}
-        self._custom = {key: known for key, known in self._custom.items() if id(known[0]) in served}
+        self._custom = {key: entry for key, entry in self._custom.items() if id(entry[0]) in served}
 
-    def marks(self) -> dict[str, int]:
+    def definition_hashes(self) -> dict[str, int]:
         """The hashes of all definitions, for servers that add their own."""
-        return {name: mark for piece in self._pieces() for name, mark in piece.marks.items()}
+        return {name: digest for piece in self._fragments() for name, digest in piece.hashes.items()}
 
-    def document(self, more: V2Fragment | None = None) -> bytes:
+    def document(self, extra: V2Fragment | None = None) -> bytes:
         """The whole document, compressed with gzip."""
-        pieces = [*self._pieces(), *([self._piece(more)] if more else ())]
-        paths = [one.paths for one in pieces if one.paths.size]
-        definitions = [one.definitions for one in pieces if one.definitions.size]
-        parameters = {name: described for one in pieces for name, described in one.parameters.items()}
-        size, more_size = (sum(one.size for one in found) for found in (paths, definitions))
-        before, middle, behind = map(pack, self._form.frame(self._info, size, more_size, parameters))
-        return joined((before, *self._apart(paths), middle, *self._apart(definitions), behind))
+        pieces = [*self._fragments(), *([self._encode_fragment(extra)] if extra else ())]
+        paths = [chunk.paths for chunk in pieces if chunk.paths.size]
+        definitions = [chunk.definitions for chunk in pieces if chunk.definitions.size]
+        parameters = {name: parameter for chunk in pieces for name, parameter in chunk.parameters.items()}
+        paths_size, definitions_size = (sum(chunk.size for chunk in chunks) for chunks in (paths, definitions))
+        prefix, middle, suffix = map(
+            deflate_chunk, self._encoding.frame(self._info, paths_size, definitions_size, parameters)
+        )
+        return join_as_gzip(
+            (prefix, *self._with_separators(paths), middle, *self._with_separators(definitions), suffix)
+        )
 
-    def _pieces(self) -> Iterator[_Piece]:
+    def _fragments(self) -> Iterator[_EncodedFragment]:
         if self._builtin is not None:
             yield self._builtin
         for _, piece in self._custom.values():
             yield piece
 
-    def _piece(self, part: V2Fragment) -> _Piece:
-        paths, definitions = self._form.paths(part.paths), self._form.definitions(part.definitions)
-        marks = {name: mark(one) for name, one in part.definitions.items()}
-        return _Piece(pack(paths), pack(definitions), part.parameters, marks)
+    def _encode_fragment(self, fragment: V2Fragment) -> _EncodedFragment:
+        paths = self._encoding.paths(fragment.paths)
+        definitions = self._encoding.definitions(fragment.definitions)
+        hashes = {name: hash_definition(definition) for name, definition in fragment.definitions.items()}
+        return _EncodedFragment(deflate_chunk(paths), deflate_chunk(definitions), fragment.parameters, hashes)
 
-    def _apart(self, pieces: Iterable[DeflateChunk]) -> Iterator[DeflateChunk]:
-        between = pack(self._form.between) if self._form.between else None
-        for index, one in enumerate(pieces):
-            if index and between:
-                yield between
-            yield one
+    def _with_separators(self, pieces: Iterable[DeflateChunk]) -> Iterator[DeflateChunk]:
+        separator = deflate_chunk(self._encoding.separator) if self._encoding.separator else None
+        for index, chunk in enumerate(pieces):
+            if index and separator:
+                yield separator
+            yield chunk
 
 
-def mark(definition: Obj) -> int:
+def hash_definition(definition: Obj) -> int:
     """A hash, equal for equal definitions within this process.
 
     It ignores the list of kinds: every server lists its own for shared types.
     """
-    plain = {name: value for name, value in definition.items() if name != documents.KINDS}
+    plain = {name: value for name, value in definition.items() if name != documents.GVK_EXTENSION}
     return hash(orjson.dumps(plain, option=orjson.OPT_SORT_KEYS))
 
 
-_HEAD = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x04\xff"
+_GZIP_HEADER = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x04\xff"
 _LAST_BLOCK = b"\x03\x00"
 
 
@@ -139,19 +147,21 @@ class DeflateChunk(NamedTuple):
     size: int
 
 
-def pack(data: bytes) -> DeflateChunk:
-    packer = zlib.compressobj(1, zlib.DEFLATED, -zlib.MAX_WBITS)
-    return DeflateChunk(packer.compress(data) + packer.flush(zlib.Z_FULL_FLUSH), zlib.crc32(data), len(data))
+def deflate_chunk(data: bytes) -> DeflateChunk:
+    compressor = zlib.compressobj(1, zlib.DEFLATED, -zlib.MAX_WBITS)
+    return DeflateChunk(compressor.compress(data) + compressor.flush(zlib.Z_FULL_FLUSH), zlib.crc32(data), len(data))
 
 
-def joined(pieces: Iterable[DeflateChunk]) -> bytes:
+def join_as_gzip(chunks: Iterable[DeflateChunk]) -> bytes:
     """Concatenates DEFLATE chunks into one gzip file."""
-    found, checksum, size = [_HEAD], 0, 0
-    for one in pieces:
-        found.append(one.deflated)
-        checksum = _followed(checksum, one)
-        size += one.size
-    return b"".join((*found, _end(checksum, size)))
+    parts = [_GZIP_HEADER]
+    checksum = 0
+    size = 0
+    for chunk in chunks:
+        parts.append(chunk.deflated)
+        checksum = _combine_crc32(checksum, chunk)
+        size += chunk.size
+    return b"".join((*parts, _gzip_trailer(checksum, size)))
 
 
 class GzipStream:
@@ -165,19 +175,19 @@ class GzipStream:
 
     def add(self, data: bytes) -> bytes:
         """Compresses a chunk and returns the bytes to send."""
-        head = b"" if self._size else _HEAD
+        head = b"" if self._size else _GZIP_HEADER
         self._checksum, self._size = zlib.crc32(data, self._checksum), self._size + len(data)
-        return head + pack(data).deflated
+        return head + deflate_chunk(data).deflated
 
     def end(self) -> bytes:
-        return (b"" if self._size else _HEAD) + _end(self._checksum, self._size)
+        return (b"" if self._size else _GZIP_HEADER) + _gzip_trailer(self._checksum, self._size)
 
 
-def _end(checksum: int, size: int) -> bytes:
+def _gzip_trailer(checksum: int, size: int) -> bytes:
     return _LAST_BLOCK + checksum.to_bytes(4, "little") + (size & 0xFFFFFFFF).to_bytes(4, "little")
 
 
-def _followed(checksum: int, piece: DeflateChunk) -> int:
+def _combine_crc32(checksum: int, piece: DeflateChunk) -> int:
     """The CRC-32 of data with the checksum `checksum`, followed by `piece`.
 
     Appending bytes shifts the earlier checksum by their number, whatever their contents; this computes the shift with

@@ -19,19 +19,22 @@ _METHODS = {"get": 2, "put": 3, "post": 4, "delete": 5, "options": 6, "head": 7,
 
 def paths(items: Obj) -> bytes:
     """Encodes entries of the document's paths."""
-    return b"".join(_block(2, _text(1, path) + _block(2, _path_item(item))) for path, item in items.items())
+    return b"".join(_block(2, _string_field(1, path) + _block(2, _path_item(item))) for path, item in items.items())
 
 
 def definitions(schemas: Obj) -> bytes:
     """Encodes entries of the document's definitions."""
-    return b"".join(_block(1, _text(1, name) + _block(2, _schema(schema))) for name, schema in schemas.items())
+    return b"".join(_block(1, _string_field(1, name) + _block(2, _schema(schema))) for name, schema in schemas.items())
 
 
 def frame(info: Obj, paths_size: int, definitions_size: int, parameters: Obj) -> tuple[bytes, bytes, bytes]:
     """The bytes before the paths, between paths and definitions, and after the definitions."""
-    about = _text(1, info["title"]) + _text(2, info["version"])
-    shared = b"".join(_block(1, _text(1, name) + _block(2, _one(one))) for name, one in parameters.items())
-    before = _text(1, "2.0") + _block(2, about) + _head(8, paths_size)
+    encoded_info = _string_field(1, info["title"]) + _string_field(2, info["version"])
+    shared = b"".join(
+        _block(1, _string_field(1, name) + _block(2, _inline_parameter(parameter)))
+        for name, parameter in parameters.items()
+    )
+    before = _string_field(1, "2.0") + _block(2, encoded_info) + _head(8, paths_size)
     return before, _head(9, definitions_size), _block(10, shared)
 
 
@@ -39,43 +42,45 @@ def _head(number: int, size: int) -> bytes:
     return varint(number << 3 | LENGTH) + varint(size)
 
 
-def _text(number: int, value: str) -> bytes:
+def _string_field(number: int, value: str) -> bytes:
     return _block(number, value.encode()) if value else b""
 
 
-def _flag(number: int, value: Any) -> bytes:
+def _bool_field(number: int, value: Any) -> bytes:
     return number_field(number, 1) if value else b""
 
 
-def _texts(number: int, values: Iterable[str]) -> bytes:
-    return b"".join(_text(number, value) for value in values)
+def _repeated_string_field(number: int, values: Iterable[str]) -> bytes:
+    return b"".join(_string_field(number, value) for value in values)
 
 
 def _any(value: Any) -> bytes:
     """Free-form values are encoded as YAML text, which includes JSON."""
-    return _text(2, orjson.dumps(value).decode() + "\n")
+    return _string_field(2, orjson.dumps(value).decode() + "\n")
 
 
 def _extensions(number: int, holder: Obj) -> bytes:
     return b"".join(
-        _block(number, _text(1, name) + _block(2, _any(value))) for name, value in holder.items() if name[:2] == "x-"
+        _block(number, _string_field(1, name) + _block(2, _any(value)))
+        for name, value in holder.items()
+        if name[:2] == "x-"
     )
 
 
 def _schema(schema: Obj) -> bytes:
     parts = [
-        _text(1, schema.get("$ref", "")),
-        _text(2, schema.get("format", "")),
-        _text(4, schema.get("description", "")),
+        _string_field(1, schema.get("$ref", "")),
+        _string_field(2, schema.get("format", "")),
+        _string_field(4, schema.get("description", "")),
         _block(5, _any(schema["default"])) if "default" in schema else b"",
-        _flag(16, schema.get("uniqueItems")),
-        _texts(19, schema.get("required", ())),
+        _bool_field(16, schema.get("uniqueItems")),
+        _repeated_string_field(19, schema.get("required", ())),
         b"".join(_block(20, _any(value)) for value in schema.get("enum", ())),
     ]
-    if isinstance(more := schema.get("additionalProperties"), dict):
-        parts.append(_block(21, _block(1, _schema(more))))
+    if isinstance(additional := schema.get("additionalProperties"), dict):
+        parts.append(_block(21, _block(1, _schema(additional))))
     if "type" in schema:
-        parts.append(_block(22, _text(1, schema["type"])))
+        parts.append(_block(22, _string_field(1, schema["type"])))
     if "items" in schema:
         parts.append(_block(23, _block(1, _schema(schema["items"]))))
     if "properties" in schema:
@@ -86,45 +91,55 @@ def _schema(schema: Obj) -> bytes:
 
 def _path_item(item: Obj) -> bytes:
     parts = [_block(_METHODS[method], _operation(item[method])) for method in _METHODS if method in item]
-    parts += [_block(9, _parameter(one)) for one in item.get("parameters", ())]
+    parts += [_block(9, _parameter(parameter)) for parameter in item.get("parameters", ())]
     return b"".join(parts)
 
 
 def _operation(operation: Obj) -> bytes:
-    responses = b"".join(_block(1, _response(code, one)) for code, one in operation.get("responses", {}).items())
+    responses = b"".join(
+        _block(1, _response(code, response)) for code, response in operation.get("responses", {}).items()
+    )
     return (
-        _texts(1, operation.get("tags", ()))
-        + _text(3, operation.get("description", ""))
-        + _text(5, operation.get("operationId", ""))
-        + _texts(6, operation.get("produces", ()))
-        + _texts(7, operation.get("consumes", ()))
-        + b"".join(_block(8, _parameter(one)) for one in operation.get("parameters", ()))
+        _repeated_string_field(1, operation.get("tags", ()))
+        + _string_field(3, operation.get("description", ""))
+        + _string_field(5, operation.get("operationId", ""))
+        + _repeated_string_field(6, operation.get("produces", ()))
+        + _repeated_string_field(7, operation.get("consumes", ()))
+        + b"".join(_block(8, _parameter(parameter)) for parameter in operation.get("parameters", ()))
         + _block(9, responses)
-        + _texts(10, operation.get("schemes", ()))
+        + _repeated_string_field(10, operation.get("schemes", ()))
         + _extensions(13, operation)
     )
 
 
 def _response(code: str, response: Obj) -> bytes:
-    content = _text(1, response.get("description", ""))
+    content = _string_field(1, response.get("description", ""))
     if "schema" in response:
         content += _block(2, _block(1, _schema(response["schema"])))
-    return _text(1, code) + _block(2, _block(1, content))
+    return _string_field(1, code) + _block(2, _block(1, content))
 
 
-def _parameter(one: Obj) -> bytes:
-    if "$ref" in one:
-        return _block(2, _text(1, one["$ref"]))
-    return _block(1, _one(one))
+def _parameter(parameter: Obj) -> bytes:
+    if "$ref" in parameter:
+        return _block(2, _string_field(1, parameter["$ref"]))
+    return _block(1, _inline_parameter(parameter))
 
 
-def _one(one: Obj) -> bytes:
-    name, place, needed = one.get("name", ""), one.get("in", ""), one.get("required")
-    if place == "body":
-        content = _text(2, name) + _text(3, place) + _flag(4, needed)
-        return _block(1, content + _block(5, _schema(one.get("schema", {}))))
-    content = _flag(1, needed) + _text(2, place) + _text(3, one.get("description", "")) + _text(4, name)
-    kind, unique = one.get("type", ""), one.get("uniqueItems")
-    if place == "query":
-        return _block(2, _block(3, content + _text(6, kind) + _flag(20, unique)))
-    return _block(2, _block(4, content + _text(5, kind) + _flag(18, unique)))
+def _inline_parameter(parameter: Obj) -> bytes:
+    name = parameter.get("name", "")
+    location = parameter.get("in", "")
+    required = parameter.get("required")
+    if location == "body":
+        content = _string_field(2, name) + _string_field(3, location) + _bool_field(4, required)
+        return _block(1, content + _block(5, _schema(parameter.get("schema", {}))))
+    content = (
+        _bool_field(1, required)
+        + _string_field(2, location)
+        + _string_field(3, parameter.get("description", ""))
+        + _string_field(4, name)
+    )
+    kind = parameter.get("type", "")
+    unique = parameter.get("uniqueItems")
+    if location == "query":
+        return _block(2, _block(3, content + _string_field(6, kind) + _bool_field(20, unique)))
+    return _block(2, _block(4, content + _string_field(5, kind) + _bool_field(18, unique)))

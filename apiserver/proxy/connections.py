@@ -15,12 +15,12 @@ from apiserver.proxy.target import ProxyTarget, ProxyTargetResolver, Transport, 
 from apiserver.request.request_info import is_true
 
 #: API option -> kubelet parameter
-SWITCHES = (("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty"))
+STREAM_OPTIONS = (("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty"))
 MakePath = Callable[[SubresourceRequest, Obj], str]
 
 
-async def stream(
-    locator: ProxyTargetResolver,
+async def proxy_stream(
+    resolver: ProxyTargetResolver,
     transport: Transport,
     make_path: MakePath,
     call: SubresourceRequest,
@@ -31,19 +31,19 @@ async def stream(
     """Proxies exec, attach or port-forward to the pod's kubelet. `make_path` returns the kubelet's path and query."""
     if scope["method"] not in ("GET", "POST"):
         raise errors.method_not_allowed()
-    pod = await locator.pod(call.namespace, call.name)
+    pod = await resolver.pod(call.namespace, call.name)
     path = make_path(call, pod)
     node = pod["spec"].get("nodeName")
     if not node:
         raise errors.bad_request(f"pod {call.name} does not have a host assigned")
-    await upgrade(transport, replace(await locator.kubelet(node), path=path), scope)
+    await upgrade(transport, replace(await resolver.kubelet(node), path=path), scope)
 
 
 def container_path(call: SubresourceRequest, pod: Obj) -> str:
     """Returns the kubelet URL path and query for `exec` or `attach`; only `exec` has a command."""
     params = dict(reversed(call.query))
     container = choose_container(pod, params.get("container", ""))
-    query = [(theirs, "1") for ours, theirs in SWITCHES if is_true(params.get(ours))]
+    query = [(kubelet_param, "1") for option, kubelet_param in STREAM_OPTIONS if is_true(params.get(option))]
     query += [(key, value) for key, value in call.query if key == "command" and call.subresource == "exec"]
     return f"/{call.subresource}/{call.namespace}/{call.name}/{container}?{urlencode(query)}"
 
@@ -54,29 +54,30 @@ def port_forward_path(call: SubresourceRequest, pod: Obj) -> str:
     return f"{path}?{urlencode([('port', ports)])}" if ports else path
 
 
-Find = Callable[[SubresourceRequest], Awaitable[ProxyTarget]]
+ResolveTarget = Callable[[SubresourceRequest], Awaitable[ProxyTarget]]
 
 
-async def relay(
-    transport: Transport, find: Find, call: SubresourceRequest, scope: Scope, receive: Receive, send: Send
+async def proxy_subresource(
+    transport: Transport, find: ResolveTarget, call: SubresourceRequest, scope: Scope, receive: Receive, send: Send
 ) -> None:
     """Handles the `proxy` subresource of a pod, Service or node; `find` resolves the target."""
     target = await find(call)
     # The path is split as the client sent it: decoding and encoding changes some paths.
     raw = (scope.get("raw_path") or scope["path"].encode()).decode("latin-1").partition("?")[0]
     parts = raw.split("/")
-    before = 8 if call.info.namespaced else 6  # parts up to and including "proxy"
-    rest = parts[before:]
-    prefix, path = "/".join(parts[:before]), "/" + "/".join(rest) if rest else ""
-    upgrades = scope.get("extensions", {}).get("skiff.upgrade") is not None
-    if not path and not upgrades and scope["method"] in ("GET", "HEAD"):
+    prefix_length = 8 if call.info.namespaced else 6  # parts up to and including "proxy"
+    rest = parts[prefix_length:]
+    prefix = "/".join(parts[:prefix_length])
+    path = "/" + "/".join(rest) if rest else ""
+    is_upgrade = scope.get("extensions", {}).get("skiff.upgrade") is not None
+    if not path and not is_upgrade and scope["method"] in ("GET", "HEAD"):
         # On a page at `…/proxy`, relative links would lead out of the application; at `…/proxy/` they stay inside.
         headers = [(b"location", f"{prefix}/{_query(scope)}".encode("latin-1")), (b"content-length", b"0")]
         await send({"type": "http.response.start", "status": 301, "headers": headers})
         await send({"type": "http.response.body", "body": b""})
         return
     target = replace(target, path=(path or "/") + _query(scope))
-    if upgrades:
+    if is_upgrade:
         await upgrade(transport, target, scope)
     else:
         await forward(transport, target, scope, receive, send, prefix)

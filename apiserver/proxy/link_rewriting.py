@@ -11,12 +11,14 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit, urlunsplit
 
 #: Attributes that hold a URL (HTML 4 and 5).
-ATTRIBUTES = frozenset(b"action cite classid codebase data formaction href icon longdesc manifest profile src".split())
-ATTRIBUTES |= {b"background", b"poster", b"usemap"}
+URL_ATTRIBUTES = frozenset(
+    b"action cite classid codebase data formaction href icon longdesc manifest profile src".split()
+)
+URL_ATTRIBUTES |= {b"background", b"poster", b"usemap"}
 #: A longer tag is passed on unchanged, since the text that waits for its end must be bounded.
 MAX_TAG = 64 << 10
 #: Maximum bytes to decompress at a time; the rest stays compressed until the client has read them.
-MAX_UNPACKED = 256 << 10
+MAX_DECOMPRESSED_BYTES = 256 << 10
 
 _TAG = re.compile(rb"""<([A-Za-z][^\s/>]*)(?:[^>"']|"[^"]*"|'[^']*')*>""")
 _ATTRIBUTE = re.compile(rb"""(\s)([A-Za-z-]+)(\s*=\s*)("[^"]*"|'[^']*'|[^\s"'>]+)""")
@@ -52,66 +54,69 @@ class HtmlRewriter:
 
     def __init__(self, links: UrlRewriter) -> None:
         self._links = links
-        self._rest = b""
+        self._pending = b""
         #: Matches the end of the present script, style or comment, in which nothing is a link.
-        self._until: re.Pattern[bytes] | None = None
+        self._end_pattern: re.Pattern[bytes] | None = None
 
     def feed(self, data: bytes) -> bytes:
-        data, self._rest = self._rest + data, b""
+        data = self._pending + data
+        self._pending = b""
         out: list[bytes] = []
-        at = 0
-        while at < len(data):
-            if self._until is not None:
-                end = self._until.search(data, at)
+        position = 0
+        while position < len(data):
+            if self._end_pattern is not None:
+                end = self._end_pattern.search(data, position)
                 if end is None:
                     # The last bytes may be the beginning of the end mark.
-                    keep = max(at, len(data) - 16)
-                    out.append(data[at:keep])
-                    self._rest = data[keep:]
+                    keep = max(position, len(data) - 16)
+                    out.append(data[position:keep])
+                    self._pending = data[keep:]
                     return b"".join(out)
-                out.append(data[at : end.end()])
-                at, self._until = end.end(), None
+                out.append(data[position : end.end()])
+                position = end.end()
+                self._end_pattern = None
                 continue
-            start = data.find(b"<", at)
+            start = data.find(b"<", position)
             if start < 0:
-                out.append(data[at:])
+                out.append(data[position:])
                 break
-            out.append(data[at:start])
-            at = self._markup(data, start, out)
-            if at < 0:
-                self._rest = data[start:]
+            out.append(data[position:start])
+            position = self._rewrite_markup(data, start, out)
+            if position < 0:
+                self._pending = data[start:]
                 break
         return b"".join(out)
 
     def end(self) -> bytes:
-        rest, self._rest = self._rest, b""
+        rest = self._pending
+        self._pending = b""
         return rest
 
-    def _markup(self, data: bytes, start: int, out: list[bytes]) -> int:
+    def _rewrite_markup(self, data: bytes, start: int, out: list[bytes]) -> int:
         """The position after the markup at `start`; -1 if more data is needed first."""
         tag = _TAG.match(data, start)
         if tag is not None:
-            out.append(_ATTRIBUTE.sub(self._attribute, tag[0]))
-            self._until = _RAW_END.get(tag[1].lower())
+            out.append(_ATTRIBUTE.sub(self._rewrite_attribute, tag[0]))
+            self._end_pattern = _RAW_END.get(tag[1].lower())
             return tag.end()
         head = data[start : start + 4]
         if head == b"<!--":
             out.append(head)
-            self._until = _COMMENT_END
+            self._end_pattern = _COMMENT_END
             return start + 4
-        begins = len(head) < 2 or head[1:2].isalpha() or b"<!--".startswith(head)
-        if begins and len(data) - start < MAX_TAG:
+        may_be_incomplete = len(head) < 2 or head[1:2].isalpha() or b"<!--".startswith(head)
+        if may_be_incomplete and len(data) - start < MAX_TAG:
             return -1
         out.append(b"<")
         return start + 1
 
-    def _attribute(self, found: re.Match[bytes]) -> bytes:
-        if found[2].lower() not in ATTRIBUTES:
-            return found[0]
-        value = found[4]
+    def _rewrite_attribute(self, match: re.Match[bytes]) -> bytes:
+        if match[2].lower() not in URL_ATTRIBUTES:
+            return match[0]
+        value = match[4]
         quote = value[:1] if value[:1] in (b'"', b"'") else b""
         url = value.strip(quote).decode("latin-1") if quote else value.decode("latin-1")
-        return found[1] + found[2] + found[3] + quote + self._links.rewrite(url).encode("latin-1") + quote
+        return match[1] + match[2] + match[3] + quote + self._links.rewrite(url).encode("latin-1") + quote
 
 
 class Decompressor:
@@ -130,7 +135,7 @@ class Decompressor:
             yield data
             return
         while data:
-            piece = inflate.decompress(data, MAX_UNPACKED)
+            piece = inflate.decompress(data, MAX_DECOMPRESSED_BYTES)
             data = inflate.unconsumed_tail
             if piece:
                 yield piece

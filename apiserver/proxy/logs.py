@@ -11,17 +11,17 @@ from apimachinery.fields import FieldError, Path, forbidden, invalid, not_suppor
 from apiserver.interfaces import Receive, Scope, Send, SubresourceRequest
 from apiserver.proxy.forward import until_disconnect
 from apiserver.proxy.target import ProxyTargetResolver, Transport, choose_container
-from apiserver.request.query_parameters import whole_number
+from apiserver.request.query_parameters import parse_int64
 from apiserver.request.request_info import is_true
 from apiserver.websocket_response import BASE64, BINARY, WebSocketResponse, is_websocket_request
-from component_base.late_httpx import httpx
+from component_base.lazy_httpx import httpx
 
 STREAMS = ("All", "Stderr", "Stdout")
-ERROR_BYTES = 50_000
+MAX_ERROR_BYTES = 50_000
 
 
-async def answer(
-    locator: ProxyTargetResolver,
+async def serve_logs(
+    resolver: ProxyTargetResolver,
     transport: Transport,
     call: SubresourceRequest,
     scope: Scope,
@@ -32,17 +32,18 @@ async def answer(
         raise errors.method_not_allowed()
     websocket = WebSocketResponse(scope, (BINARY, BASE64)) if is_websocket_request(scope) else None
     if websocket is not None:
-        send, receive = websocket.send, websocket.receive
+        send = websocket.send
+        receive = websocket.receive
     query = kubelet_query(call.name, call.query)
     params = dict(reversed(call.query))
-    pod = await locator.pod(call.namespace, call.name)
+    pod = await resolver.pod(call.namespace, call.name)
     container = choose_container(pod, params.get("container", ""))
     node = pod["spec"].get("nodeName")
     if not node:
-        await start(send, 200 if websocket else 204)
+        await send_headers(send, 200 if websocket else 204)
         await send({"type": "http.response.body", "body": b""})
         return
-    target = await locator.kubelet(node)
+    target = await resolver.kubelet(node)
     if is_true(params.get("insecureSkipTLSVerifyBackend")):
         target = replace(target, verify=False)
     path = f"/containerLogs/{call.namespace}/{call.name}/{container}"
@@ -51,12 +52,14 @@ async def answer(
     try:
         response = await client.send(request, stream=True)
     except httpx.TransportError as error:
-        raise errors.StatusError(500, "", f'Get "{str(request.url).removesuffix("?")}": {target.why(error)}') from error
+        raise errors.StatusError(
+            500, "", f'Get "{str(request.url).removesuffix("?")}": {target.describe_error(error)}'
+        ) from error
     response.headers.pop("content-encoding", None)  # none was requested, and httpx would inflate it without a limit
     try:
         if not 200 <= response.status_code <= 206:
             raise await kubelet_error(response, call.name)
-        await start(send)
+        await send_headers(send)
         is_complete = await until_disconnect(receive, _pump(response, send))
         if websocket is not None:
             await websocket.finish(is_complete=bool(is_complete))
@@ -68,7 +71,7 @@ async def answer(
         await response.aclose()
 
 
-async def start(send: Send, status: int = 200) -> None:
+async def send_headers(send: Send, status: int = 200) -> None:
     """Sends the log response's headers. Status 204 is for an unscheduled pod, which has no log."""
     headers = [(b"cache-control", b"no-cache, private"), *([(b"content-type", b"text/plain")] if status == 200 else ())]
     await send({"type": "http.response.start", "status": status, "headers": headers})
@@ -89,7 +92,7 @@ async def kubelet_error(response: httpx.Response, name: str) -> errors.StatusErr
     text = ""
     async for chunk in response.aiter_text():
         text += chunk
-        if len(text) >= ERROR_BYTES:
+        if len(text) >= MAX_ERROR_BYTES:
             break
     if response.status_code == 500:
         return errors.internal(text)
@@ -105,18 +108,18 @@ def kubelet_query(name: str, pairs: Sequence[tuple[str, str]]) -> list[tuple[str
     """PodLogOptions as the kubelet's query. Raises StatusError 400 for unreadable options, 422 for invalid ones."""
     params = dict(reversed(pairs))
     query = [(key, "true") for key in ("follow", "previous", "timestamps") if is_true(params.get(key))]
-    found: list[FieldError] = []
-    for key, least in (("tailLines", 0), ("limitBytes", 1), ("sinceSeconds", 1)):
+    field_errors: list[FieldError] = []
+    for key, minimum in (("tailLines", 0), ("limitBytes", 1), ("sinceSeconds", 1)):
         if not params.get(key):
             continue
-        number = whole_number(params[key])
-        if number < least:
-            detail = "must be greater than 0" if least else "must be greater than or equal to 0"
-            found.append(invalid(Path(key), number, detail))
+        number = parse_int64(params[key])
+        if number < minimum:
+            detail = "must be greater than 0" if minimum else "must be greater than or equal to 0"
+            field_errors.append(invalid(Path(key), number, detail))
         query.append((key, str(number)))
     if params.get("sinceTime"):
         if params.get("sinceSeconds"):
-            found.append(forbidden(Path(""), "at most one of `sinceTime` or `sinceSeconds` may be specified"))
+            field_errors.append(forbidden(Path(""), "at most one of `sinceTime` or `sinceSeconds` may be specified"))
         try:
             since = timestamps.parse(params["sinceTime"])
         except ValueError as error:
@@ -124,11 +127,11 @@ def kubelet_query(name: str, pairs: Sequence[tuple[str, str]]) -> list[tuple[str
         query.append(("sinceTime", timestamps.format(since)))
     stream = params.get("stream") or "All"
     if stream not in STREAMS:
-        found.append(not_supported(Path("stream"), stream, STREAMS))
+        field_errors.append(not_supported(Path("stream"), stream, STREAMS))
     elif stream != "All" and params.get("tailLines"):
-        found.append(forbidden(Path(""), "`tailLines` and specific `stream` are mutually exclusive for now"))
-    if found:
-        raise errors.invalid("", "PodLogOptions", name, found)
+        field_errors.append(forbidden(Path(""), "`tailLines` and specific `stream` are mutually exclusive for now"))
+    if field_errors:
+        raise errors.invalid("", "PodLogOptions", name, field_errors)
     if stream != "All":
         query.append(("stream", stream))
     return query

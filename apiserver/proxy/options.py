@@ -5,13 +5,13 @@ from typing import NamedTuple
 
 from apiserver.interfaces import Connector, Objects
 from apiserver.proxy import logs
-from apiserver.proxy.connections import container_path, port_forward_path, relay, stream
+from apiserver.proxy.connections import container_path, port_forward_path, proxy_stream, proxy_subresource
 from apiserver.proxy.target import ProxyTargetResolver, Transport
 from component_base.flags import FlagSet, Values
 from component_base.rng import Rng, system_rng
 
 
-def declare(flags: FlagSet) -> None:
+def add_flags(flags: FlagSet) -> None:
     flags.string("kubelet-certificate-authority", "", "CA bundle that verifies kubelet serving certificates")
     flags.string("kubelet-client-certificate", "", "PEM client certificate for connections to kubelets")
     flags.string("kubelet-client-key", "", "PEM key of --kubelet-client-certificate")
@@ -30,16 +30,20 @@ def build(values: Values, objects: Objects, rng: Rng | None = None) -> Proxies:
     """Builds the proxy handlers. Raises FileNotFoundError or ssl.SSLError for a missing or mismatched key pair."""
     names = "kubelet-client-certificate", "kubelet-client-key", "kubelet-certificate-authority"
     transport = Transport(*(values[name] for name in names))
-    locator = ProxyTargetResolver(
+    resolver = ProxyTargetResolver(
         objects, values["kubelet-preferred-address-types"], values["kubelet-port"], rng or system_rng()
     )
     connectors: dict[tuple[str, str], Connector] = {
-        ("pods", "log"): partial(logs.answer, locator, transport),
-        ("pods", "exec"): partial(stream, locator, transport, container_path),
-        ("pods", "attach"): partial(stream, locator, transport, container_path),
-        ("pods", "portforward"): partial(stream, locator, transport, port_forward_path),
-        ("pods", "proxy"): partial(relay, transport, lambda call: locator.pod_port(call.namespace, call.name)),
-        ("services", "proxy"): partial(relay, transport, lambda call: locator.service_port(call.namespace, call.name)),
-        ("nodes", "proxy"): partial(relay, transport, lambda call: locator.node(call.name)),
+        ("pods", "log"): partial(logs.serve_logs, resolver, transport),
+        ("pods", "exec"): partial(proxy_stream, resolver, transport, container_path),
+        ("pods", "attach"): partial(proxy_stream, resolver, transport, container_path),
+        ("pods", "portforward"): partial(proxy_stream, resolver, transport, port_forward_path),
+        ("pods", "proxy"): partial(
+            proxy_subresource, transport, lambda call: resolver.pod_port(call.namespace, call.name)
+        ),
+        ("services", "proxy"): partial(
+            proxy_subresource, transport, lambda call: resolver.service_port(call.namespace, call.name)
+        ),
+        ("nodes", "proxy"): partial(proxy_subresource, transport, lambda call: resolver.node(call.name)),
     }
     return Proxies(connectors, transport)

@@ -21,28 +21,32 @@ class AdminAccess(WriteHook):
 
     async def prepare(self, new: Obj | None, old: Obj | None, dry_run: bool) -> None:
         """Raises StatusError 422 if a new object requests adminAccess in a namespace without the label."""
-        if new is not None and old is None and (place := _asked(new)) is not None:
+        if new is not None and old is None and (path := _admin_request_path(new)) is not None:
             metadata = new["metadata"]
-            if found := await _problems(self._objects, metadata["namespace"], place):
-                found += validation.validate_create(self._info, new)
-                raise errors.invalid(self._info.group, self._info.kind, metadata.get("name") or "", found)
+            if field_errors := await _check_namespace_label(self._objects, metadata["namespace"], path):
+                field_errors += validation.validate_create(self._info, new)
+                raise errors.invalid(self._info.group, self._info.kind, metadata.get("name") or "", field_errors)
 
 
-async def problems_of_status(objects: Objects, namespace: str, new: Obj, old: Obj) -> list[FieldError]:
+async def validate_status_update(objects: Objects, namespace: str, new: Obj, old: Obj) -> list[FieldError]:
     """Returns field errors if a ResourceClaim is newly allocated with adminAccess in a namespace without the label."""
-    place = _given(new)
-    return [] if place is None or _given(old) is not None else await _problems(objects, namespace, place)
+    path = _admin_allocation_path(new)
+    return (
+        []
+        if path is None or _admin_allocation_path(old) is not None
+        else await _check_namespace_label(objects, namespace, path)
+    )
 
 
-async def _problems(objects: Objects, name: str, place: Path) -> list[FieldError]:
+async def _check_namespace_label(objects: Objects, name: str, path: Path) -> list[FieldError]:
     namespace = await objects.find(require("v1", "namespaces"), "", name) or {}
     if ((namespace.get("metadata") or {}).get("labels") or {}).get(LABEL) == "true":
         return []
     detail = f"admin access to devices requires the `{LABEL}: true` label on the containing namespace"
-    return [forbidden(place, detail)]
+    return [forbidden(path, detail)]
 
 
-def _asked(obj: Obj) -> Path | None:
+def _admin_request_path(obj: Obj) -> Path | None:
     """The path of the first request with admin access, in a claim or a template."""
     spec = obj.get("spec") or {}
     devices = ((spec.get("spec") or {}) if "spec" in spec else spec).get("devices") or {}
@@ -52,7 +56,7 @@ def _asked(obj: Obj) -> Path | None:
     return None
 
 
-def _given(status: Obj) -> Path | None:
+def _admin_allocation_path(status: Obj) -> Path | None:
     """The path of the first device allocated with admin access."""
     devices = (status.get("allocation") or {}).get("devices") or {}
     for index, result in enumerate(devices.get("results") or ()):

@@ -5,15 +5,15 @@ import ipaddress
 from collections.abc import Iterable, Iterator, Sequence
 
 from apimachinery import Obj
-from apimachinery.conditions import condition
+from apimachinery.conditions import find_condition
 from apimachinery.errors import tolerate
 from apiserver.interfaces import Objects
 from component_base.rng import Rng
-from kinds.networking.service_ranges import Network, has_address, networks
+from kinds.networking.service_ranges import Network, has_address, parse_cidrs
 from kinds.resources import require
 
 FAMILIES = {4: "IPv4", 6: "IPv6"}
-_TRIES_AT_ONCE = 4096
+_ATTEMPTS_PER_YIELD = 4096
 _RANDOM_TRIES = 64
 MANAGED_BY, ALLOCATOR = "ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"
 
@@ -26,36 +26,36 @@ class ClusterIPAllocator:
     def __init__(self, objects: Objects, networks: Sequence[Network], rng: Rng) -> None:
         """`networks` are those of the flag; the ServiceCIDRs add theirs."""
         self._objects = objects
-        self._ranges = ServiceCIDRs(objects, networks)
+        self._cidrs = ServiceCIDRs(objects, networks)
         self._rng = rng
         self._info = require("networking.k8s.io/v1", "ipaddresses")
 
     @property
     def networks(self) -> Sequence[Network]:
         """All known Service CIDRs."""
-        return self._ranges.known
+        return self._cidrs.known
 
-    async def take(self, address: str, namespace: str, name: str, dry_run: bool) -> None:
+    async def allocate(self, address: str, namespace: str, name: str, dry_run: bool) -> None:
         """Allocates a specific cluster IP. Raises `IPAllocationError` if it is in use or outside all ready
         Service CIDRs.
         """
         parsed = ipaddress.ip_address(address)
-        if not any(has_address(network, parsed) for network in self._ranges.ready):
+        if not any(has_address(network, parsed) for network in self._cidrs.ready):
             raise IPAllocationError("the provided network does not match the current range")
-        if not await self._claim(address, namespace, name, dry_run):
+        if not await self._try_allocate(address, namespace, name, dry_run):
             raise IPAllocationError("provided IP is already allocated")
 
     async def allocate_next(self, family: str, namespace: str, name: str, dry_run: bool) -> str:
         """Allocates a free cluster IP, from the flag's Service CIDR first. Raises `IPAllocationError` if
         all are full.
         """
-        for network in self._ranges.ready:
+        for network in self._cidrs.ready:
             if FAMILIES[network.version] != family:
                 continue
             for tries, address in enumerate(self._candidates(network), 1):
-                if not tries % _TRIES_AT_ONCE:
+                if not tries % _ATTEMPTS_PER_YIELD:
                     await asyncio.sleep(0)  # yield to other requests while scanning a large, full CIDR
-                if self._objects.get(self._info, "", address) is None and await self._claim(
+                if self._objects.get(self._info, "", address) is None and await self._try_allocate(
                     address, namespace, name, dry_run
                 ):
                     return address
@@ -74,7 +74,7 @@ class ClusterIPAllocator:
         for offset in (*range(max(low, 1), min(last, 1 << 20)), *range(1, low)):
             yield str(base + offset)
 
-    async def _claim(self, address: str, namespace: str, name: str, dry_run: bool) -> bool:
+    async def _try_allocate(self, address: str, namespace: str, name: str, dry_run: bool) -> bool:
         if dry_run:
             return self._objects.get(self._info, "", address) is None
         with tolerate("AlreadyExists"):
@@ -82,7 +82,7 @@ class ClusterIPAllocator:
             return True
         return False
 
-    async def give_back(self, address: str) -> None:
+    async def release(self, address: str) -> None:
         await self._objects.delete(self._info, "", address)
 
 
@@ -96,9 +96,9 @@ def ip_address(address: str, namespace: str, name: str) -> Obj:
 
 
 #: The ServiceCIDR that the apiserver creates from its flag.
-DEFAULT = "kubernetes"
+DEFAULT_SERVICE_CIDR = "kubernetes"
 #: Upstream allocates nothing from larger ranges of IPv6.
-_SHORTEST_IPV6 = 64
+_MIN_IPV6_PREFIX_LENGTH = 64
 
 
 class ServiceCIDRs:
@@ -106,32 +106,34 @@ class ServiceCIDRs:
 
     def __init__(self, objects: Objects, configured: Sequence[Network]) -> None:
         self.configured = tuple(configured)
-        self._present: dict[str, Obj] = {}
+        self._by_name: dict[str, Obj] = {}
         #: The CIDRs that existing cluster IPs may belong to.
         self.known = self.configured
         #: The CIDRs that new cluster IPs may be allocated from.
         self.ready = self.configured
-        objects.on_change(require("networking.k8s.io/v1", "servicecidrs"), self._hear)
+        objects.on_change(require("networking.k8s.io/v1", "servicecidrs"), self._on_change)
 
-    def _hear(self, old: Obj | None, new: Obj | None) -> None:
+    def _on_change(self, old: Obj | None, new: Obj | None) -> None:
         if new is not None:
-            self._present[new["metadata"]["name"]] = new
+            self._by_name[new["metadata"]["name"]] = new
         elif old is not None:
-            self._present.pop(old["metadata"]["name"], None)
-        listed = [self._present[name] for name in sorted(self._present)]
-        self.known = self._in_order(listed)
-        self.ready = self._in_order(one for one in listed if _is_ready(one))
+            self._by_name.pop(old["metadata"]["name"], None)
+        service_cidrs = [self._by_name[name] for name in sorted(self._by_name)]
+        self.known = self._ordered_networks(service_cidrs)
+        self.ready = self._ordered_networks(cidr for cidr in service_cidrs if _is_ready(cidr))
 
-    def _in_order(self, listed: Iterable[Obj]) -> tuple[Network, ...]:
-        found = [network for one in listed for network in networks((one.get("spec") or {}).get("cidrs") or ())]
-        found = [network for network in found if network.version == 4 or network.prefixlen >= _SHORTEST_IPV6]
-        if DEFAULT not in self._present:  # the apiserver is about to create it
-            return tuple(dict.fromkeys((*self.configured, *found)))
-        return tuple(dict.fromkeys((*(one for one in self.configured if one in found), *found)))
+    def _ordered_networks(self, service_cidrs: Iterable[Obj]) -> tuple[Network, ...]:
+        cidrs = [
+            network for cidr in service_cidrs for network in parse_cidrs((cidr.get("spec") or {}).get("cidrs") or ())
+        ]
+        cidrs = [network for network in cidrs if network.version == 4 or network.prefixlen >= _MIN_IPV6_PREFIX_LENGTH]
+        if DEFAULT_SERVICE_CIDR not in self._by_name:  # the apiserver is about to create it
+            return tuple(dict.fromkeys((*self.configured, *cidrs)))
+        return tuple(dict.fromkeys((*(cidr for cidr in self.configured if cidr in cidrs), *cidrs)))
 
 
 def _is_ready(service_cidr: Obj) -> bool:
     """Without a condition it is ready, since the controller that sets it may not run."""
     if service_cidr["metadata"].get("deletionTimestamp"):
         return False
-    return condition(service_cidr, "Ready").get("status", "True") == "True"
+    return find_condition(service_cidr, "Ready").get("status", "True") == "True"

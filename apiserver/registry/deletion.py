@@ -12,11 +12,11 @@ ORPHAN, FOREGROUND = "orphan", "foregroundDeletion"
 #: The DeleteOptions field that force-deletes a corrupt object, skipping its finalizers.
 UNSAFE_DELETE_OPTION = "ignoreStoreReadErrorWithClusterBreakingPotential"
 _POLICIES = ("Foreground", "Background", "Orphan")
-DEFAULT_GRACE = 30
+DEFAULT_GRACE_SECONDS = 30
 _CRDS = "customresourcedefinitions.apiextensions.k8s.io"
 #: Upstream deletes these by code of their own, whose conflicts name the resource instead of the kind.
 NAMED_BY_PLURAL = ("namespaces", _CRDS)
-CLEANUP = "customresourcecleanup.apiextensions.k8s.io"
+CRD_CLEANUP_FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
 
 
 class Options(Struct, frozen=True):
@@ -37,25 +37,27 @@ class DeletionDecision(Struct, frozen=True):
 
 def parse_options(body: Obj) -> Options:
     """Validates a decoded DeleteOptions. Raises StatusError 422."""
-    policy, orphan = body.get("propagationPolicy"), body.get("orphanDependents")
-    place, found = fields.Path("propagationPolicy"), []
+    policy = body.get("propagationPolicy")
+    orphan = body.get("orphanDependents")
+    path = fields.Path("propagationPolicy")
+    field_errors = []
     if policy is not None and orphan is not None:
         detail = "orphanDependents and deletionPropagation cannot be both set"
-        found.append(fields.invalid(place, policy, detail))
+        field_errors.append(fields.invalid(path, policy, detail))
     if policy is not None and policy not in _POLICIES:
-        found.append(fields.not_supported(place, policy, (*_POLICIES, "nil")))
-    others = (
+        field_errors.append(fields.not_supported(path, policy, (*_POLICIES, "nil")))
+    incompatible = (
         ("propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions")
         if body.get(UNSAFE_DELETE_OPTION)
         else ()
     )
-    together = (f"cannot be set together with .{name}" for name in others if body.get(name) is not None)
-    found += [fields.invalid(fields.Path(UNSAFE_DELETE_OPTION), True, detail) for detail in together]
+    conflicts = (f"cannot be set together with .{name}" for name in incompatible if body.get(name) is not None)
+    field_errors += [fields.invalid(fields.Path(UNSAFE_DELETE_OPTION), True, detail) for detail in conflicts]
     dry_run = body.get("dryRun") or []
     if set(dry_run) - {"All"}:
-        found.append(fields.not_supported(fields.Path("dryRun"), dry_run, ("All",)))
-    if found:
-        raise errors.invalid("meta.k8s.io", "DeleteOptions", "", found)
+        field_errors.append(fields.not_supported(fields.Path("dryRun"), dry_run, ("All",)))
+    if field_errors:
+        raise errors.invalid("meta.k8s.io", "DeleteOptions", "", field_errors)
     grace = body.get("gracePeriodSeconds")
     preconditions = body.get("preconditions") or {}
     return Options(
@@ -73,63 +75,63 @@ def decide(info: ResourceInfo, obj: Obj, options: Options, now: float) -> Deleti
     new = copy.copy(obj)
     metadata = new["metadata"] = dict(obj["metadata"])
     if info.group_resource == _CRDS and not metadata.get("deletionTimestamp"):
-        _terminate(new, now)
+        _mark_crd_terminating(new, now)
         return DeletionDecision(False, new)
     if is_namespace and metadata.get("deletionTimestamp") and (obj.get("spec") or {}).get("finalizers"):
         return DeletionDecision(False)  # the first request has decided how the namespace is emptied
-    finalizers = _finalizers(info, metadata, options)
+    finalizers = _finalizers_for_policy(info, metadata, options)
     changed = finalizers != list(metadata.get("finalizers") or ())
     metadata["finalizers"] = finalizers
     if not finalizers:
         del metadata["finalizers"]
-    waiting = bool(finalizers) or (is_namespace and bool((obj.get("spec") or {}).get("finalizers")))
+    has_finalizers = bool(finalizers) or (is_namespace and bool((obj.get("spec") or {}).get("finalizers")))
     if metadata.get("deletionTimestamp"):
-        running = metadata.get("deletionGracePeriodSeconds")
-        if not running:
-            return DeletionDecision(not waiting, new if waiting and changed else None)
-        if options.grace is None or options.grace >= running:
+        current_grace = metadata.get("deletionGracePeriodSeconds")
+        if not current_grace:
+            return DeletionDecision(not has_finalizers, new if has_finalizers and changed else None)
+        if options.grace is None or options.grace >= current_grace:
             return DeletionDecision(False)  # the propagation policy does not change either
-        _shorten(metadata, options.grace if options.grace >= 0 else 1, now)
-        return DeletionDecision(not waiting and not metadata["deletionGracePeriodSeconds"], new)
-    grace = _grace(info, obj, options)
-    if grace == 0 and not waiting and not is_namespace:  # a namespace always becomes Terminating first
+        _shorten_grace_period(metadata, options.grace if options.grace >= 0 else 1, now)
+        return DeletionDecision(not has_finalizers and not metadata["deletionGracePeriodSeconds"], new)
+    grace = _grace_period(info, obj, options)
+    if grace == 0 and not has_finalizers and not is_namespace:  # a namespace always becomes Terminating first
         if info.group_resource != "pods":
             return DeletionDecision(True)
-        mark(metadata, 0, now)  # the response shows the grace period of the deletion, also if it is 0
+        mark_for_deletion(metadata, 0, now)  # the response shows the grace period of the deletion, also if it is 0
         return DeletionDecision(True, new)
-    mark(metadata, grace, now)
+    mark_for_deletion(metadata, grace, now)
     if is_namespace:
         del metadata["deletionGracePeriodSeconds"]
         new["status"] = {**(new.get("status") or {}), "phase": "Terminating"}
     return DeletionDecision(False, new)
 
 
-def _terminate(definition: Obj, now: float) -> None:
+def _mark_crd_terminating(crd: Obj, now: float) -> None:
     """Deleting a CustomResourceDefinition first deletes its instances: see `apiserver.extensions.crd_controller`."""
-    metadata = definition["metadata"]
+    metadata = crd["metadata"]
     metadata["deletionTimestamp"] = timestamps.format(now)
     finalizers = list(metadata.get("finalizers") or ())
-    metadata["finalizers"] = finalizers if CLEANUP in finalizers else [*finalizers, CLEANUP]
-    status = definition["status"] = dict(definition.get("status") or {})
-    others = [one for one in status.get("conditions") or () if one.get("type") != "Terminating"]
+    metadata["finalizers"] = finalizers if CRD_CLEANUP_FINALIZER in finalizers else [*finalizers, CRD_CLEANUP_FINALIZER]
+    status = crd["status"] = dict(crd.get("status") or {})
+    others = [condition for condition in status.get("conditions") or () if condition.get("type") != "Terminating"]
     message = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon"
     terminating = {"type": "Terminating", "status": "True", "lastTransitionTime": timestamps.format(now)}
     status["conditions"] = [*others, {**terminating, "reason": "InstanceDeletionPending", "message": message}]
 
 
-def mark(metadata: Obj, grace: int, now: float) -> None:
+def mark_for_deletion(metadata: Obj, grace: int, now: float) -> None:
     metadata["deletionTimestamp"] = timestamps.format(now + grace)
     metadata["deletionGracePeriodSeconds"] = grace
     if metadata.get("generation"):
         metadata["generation"] = min(metadata["generation"] + 1, MAX_INT64)  # authors can choose it for some kinds
 
 
-def _shorten(metadata: Obj, grace: int, now: float) -> None:
+def _shorten_grace_period(metadata: Obj, grace: int, now: float) -> None:
     """Shortens a running grace period. The new period counts from the first DELETE."""
-    end = timestamps.parse(metadata["deletionTimestamp"]) - metadata["deletionGracePeriodSeconds"] + grace
-    if end < now // 1:
-        end, grace = now, min(grace, 1)  # the kubelet still has to terminate the pod
-    metadata["deletionTimestamp"] = timestamps.format(end)
+    deadline = timestamps.parse(metadata["deletionTimestamp"]) - metadata["deletionGracePeriodSeconds"] + grace
+    if deadline < now // 1:
+        deadline, grace = now, min(grace, 1)  # the kubelet still has to terminate the pod
+    metadata["deletionTimestamp"] = timestamps.format(deadline)
     metadata["deletionGracePeriodSeconds"] = grace
 
 
@@ -138,41 +140,41 @@ def admission_options(info: ResourceInfo, obj: Obj, options: Options) -> Obj:
     client sent none.
     """
     if info.group_resource == "pods" and not obj["metadata"].get("deletionTimestamp"):
-        return {"gracePeriodSeconds": _grace(info, obj, options)}
-    running = obj["metadata"].get("deletionGracePeriodSeconds")
-    return {"gracePeriodSeconds": running} if running and options.grace is None else {}
+        return {"gracePeriodSeconds": _grace_period(info, obj, options)}
+    current_grace = obj["metadata"].get("deletionGracePeriodSeconds")
+    return {"gracePeriodSeconds": current_grace} if current_grace and options.grace is None else {}
 
 
-def _grace(info: ResourceInfo, obj: Obj, options: Options) -> int:
+def _grace_period(info: ResourceInfo, obj: Obj, options: Options) -> int:
     """Returns the grace period in seconds; 0 for anything but a scheduled, non-terminal pod."""
-    if info.group_resource != "pods" or not (obj.get("spec") or {}).get("nodeName") or has_ended(obj):
+    if info.group_resource != "pods" or not (obj.get("spec") or {}).get("nodeName") or is_terminal_pod(obj):
         return 0
     period = obj["spec"].get("terminationGracePeriodSeconds") if options.grace is None else options.grace
-    period = DEFAULT_GRACE if period is None else int(period)
+    period = DEFAULT_GRACE_SECONDS if period is None else int(period)
     return period if period >= 0 else 1
 
 
-def has_ended(pod: Obj) -> bool:
+def is_terminal_pod(pod: Obj) -> bool:
     return (pod.get("status") or {}).get("phase") in ("Failed", "Succeeded")
 
 
-def _finalizers(info: ResourceInfo, metadata: Obj, options: Options) -> list[str]:
+def _finalizers_for_policy(info: ResourceInfo, metadata: Obj, options: Options) -> list[str]:
     """The finalizers that make the garbage collector follow the propagation policy."""
-    present: list[str] = list(metadata.get("finalizers") or ())
+    existing: list[str] = list(metadata.get("finalizers") or ())
     if info.strategy.expires:  # an Event owns no objects
-        return present
+        return existing
     if options.orphan_dependents is not None:
-        wanted = ORPHAN if options.orphan_dependents else ""
+        gc_finalizer = ORPHAN if options.orphan_dependents else ""
     elif options.policy:
-        wanted = {"Orphan": ORPHAN, "Foreground": FOREGROUND}.get(options.policy, "")
+        gc_finalizer = {"Orphan": ORPHAN, "Foreground": FOREGROUND}.get(options.policy, "")
     else:
         by_default = ORPHAN if info.strategy.orphans_by_default else ""
-        wanted = next((name for name in (ORPHAN, FOREGROUND) if name in present), by_default)
-    kept = [name for name in present if name == wanted or name not in (ORPHAN, FOREGROUND)]
-    return [*kept, wanted] if wanted and wanted not in kept else kept
+        gc_finalizer = next((name for name in (ORPHAN, FOREGROUND) if name in existing), by_default)
+    remaining = [name for name in existing if name == gc_finalizer or name not in (ORPHAN, FOREGROUND)]
+    return [*remaining, gc_finalizer] if gc_finalizer and gc_finalizer not in remaining else remaining
 
 
-def finished(info: ResourceInfo, obj: Obj) -> bool:
+def should_delete_during_update(info: ResourceInfo, obj: Obj) -> bool:
     """Whether an update has removed the last finalizer or grace period of an object that is being deleted."""
     metadata = obj["metadata"]
     if not metadata.get("deletionTimestamp") or metadata.get("finalizers"):

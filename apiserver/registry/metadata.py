@@ -3,10 +3,10 @@
 import orjson
 
 from apimachinery import Obj, errors, revisions, timestamps
-from apimachinery.conditions import condition
+from apimachinery.conditions import find_condition
 from apimachinery.resources import ResourceInfo
 
-_SAME_OWNERS = (
+_DUPLICATE_OWNERS_WARNING = (
     ".metadata.ownerReferences contains duplicate entries{}; API server dedups owner references in 1.20+, and may "
     "reject such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: {}"
 )
@@ -35,37 +35,39 @@ def dedupe_owner_references(obj: Obj, warnings: list[str], admitted: bool = Fals
     owners = obj["metadata"].get("ownerReferences") or ()
     if len(owners) < 2:
         return
-    kept: dict[bytes, Obj] = {}
-    repeated = []
-    for one in owners:
-        text = orjson.dumps(one, option=orjson.OPT_SORT_KEYS)
-        if text in kept:
-            repeated.append(one.get("uid") or "")
+    unique: dict[bytes, Obj] = {}
+    duplicate_uids = []
+    for owner in owners:
+        text = orjson.dumps(owner, option=orjson.OPT_SORT_KEYS)
+        if text in unique:
+            duplicate_uids.append(owner.get("uid") or "")
         else:
-            kept[text] = one
-    if repeated:
-        obj["metadata"]["ownerReferences"] = list(kept.values())
+            unique[text] = owner
+    if duplicate_uids:
+        obj["metadata"]["ownerReferences"] = list(unique.values())
         when = " after mutating admission happens" if admitted else ""
-        warnings.append(_SAME_OWNERS.format(when, ", ".join(repeated)))
+        warnings.append(_DUPLICATE_OWNERS_WARNING.format(when, ", ".join(duplicate_uids)))
 
 
 def check_preconditions(
-    info: ResourceInfo, before: Obj, uid: str | None, revision: str | None = None, by_kind: bool = False
+    info: ResourceInfo, old_metadata: Obj, uid: str | None, revision: str | None = None, by_kind: bool = False
 ) -> None:
     """Raises StatusError 409 unless the present object has this uid and resourceVersion; None means any. `by_kind`: its
     details name the kind, as upstream's deletions do.
     """
-    known = before.get("uid", ""), before.get("resourceVersion", "")
-    what, group = info.plural, info.group
+    actual_values = old_metadata.get("uid", ""), old_metadata.get("resourceVersion", "")
+    resource = info.plural
+    group = info.group
     if by_kind:
-        what, group = info.kind, group if info.strategy.group_in_errors is None else info.strategy.group_in_errors
-    for name, wanted, found in zip(("UID", "ResourceVersion"), (uid, revision), known, strict=True):
-        if wanted is not None and wanted != found:
-            cause = f"Precondition failed: {name} in precondition: {wanted}, {name} in object meta: {found}"
-            raise errors.conflict(what, group, before["name"], cause)
+        resource = info.kind
+        group = group if info.strategy.group_in_errors is None else info.strategy.group_in_errors
+    for name, expected, actual in zip(("UID", "ResourceVersion"), (uid, revision), actual_values, strict=True):
+        if expected is not None and expected != actual:
+            cause = f"Precondition failed: {name} in precondition: {expected}, {name} in object meta: {actual}"
+            raise errors.conflict(resource, group, old_metadata["name"], cause)
 
 
-def sent_revision(metadata: Obj) -> int:
+def parse_resource_version(metadata: Obj) -> int:
     """Parses metadata.resourceVersion; 0 if unset. Raises StatusError 400 unless it is a 64-bit integer."""
     try:
         return revisions.parse(metadata.get("resourceVersion") or "0")
@@ -73,23 +75,24 @@ def sent_revision(metadata: Obj) -> int:
         raise errors.bad_request(str(error)) from None
 
 
-def put_condition(obj: Obj, new: Obj, now: str) -> None:
+def set_condition(obj: Obj, new: Obj, now: str) -> None:
     """Replaces the condition of the same type, or adds one; only another status makes a new transition time."""
-    present, since = condition(obj, new["type"]), now
-    if present.get("status") == new["status"]:
-        since = present.get("lastTransitionTime") or now
+    existing = find_condition(obj, new["type"])
+    since = now
+    if existing.get("status") == new["status"]:
+        since = existing.get("lastTransitionTime") or now
     new = {**new, "lastTransitionTime": since}
     status = obj.setdefault("status", {})
-    listed = [new if one is present else one for one in status.get("conditions") or ()]
-    status["conditions"] = listed if present else [*listed, new]
+    conditions = [new if entry is existing else entry for entry in status.get("conditions") or ()]
+    status["conditions"] = conditions if existing else [*conditions, new]
 
 
 def with_changed_condition(obj: Obj, new: Obj, now: float) -> Obj | None:
     """A copy of the object with the condition; None if it has it already."""
     status = dict(obj.get("status") or {})
-    present = condition(obj, new["type"])
-    if all(present.get(key) == value for key, value in new.items()):
+    existing = find_condition(obj, new["type"])
+    if all(existing.get(key) == value for key, value in new.items()):
         return None
     changed = {**obj, "status": status}
-    put_condition(changed, new, timestamps.format(now))
+    set_condition(changed, new, timestamps.format(now))
     return changed

@@ -13,7 +13,7 @@ from kinds.core.service.strategy import has_node_ports, needs_health_port, needs
 from kubeclient.etcd3 import KeyValue
 
 KEY = "/registry/ranges/servicenodeports"
-_TRIES = 100
+_MAX_ATTEMPTS = 100
 
 
 class PortAllocationError(Exception):
@@ -30,17 +30,18 @@ class NodePortAllocator:
         self.ports = ports
         self._rng = rng
 
-    async def take(self, wanted: Iterable[int], count: int, dry_run: bool = False) -> list[int]:
+    async def allocate(self, specific: Iterable[int], count: int, dry_run: bool = False) -> list[int]:
         """Atomically allocates the `specific` ports and `count` free ones, and returns the latter.
 
         Raises `PortAllocationError`.
         """
-        requested, low = list(wanted), self.ports[0]
+        requested = list(specific)
+        low = self.ports[0]
         if not requested and not count:
             return []
-        for _ in range(_TRIES):
-            kv, written = await self._read()
-            bits = written or 0
+        for _ in range(_MAX_ATTEMPTS):
+            kv, stored_bits = await self._read()
+            bits = stored_bits or 0
             for position, port in enumerate(requested):
                 if port not in self.ports:
                     valid = f"The range of valid ports is {low}-{self.ports[-1]}"
@@ -48,49 +49,51 @@ class NodePortAllocator:
                 if bits >> (port - low) & 1:
                     raise PortAllocationError("provided port is already allocated", position)
                 bits |= 1 << (port - low)
-            chosen = self._choose(bits, count)
-            for port in chosen:
+            picked = self._pick_free(bits, count)
+            for port in picked:
                 bits |= 1 << (port - low)
             if dry_run or await self._write(kv, bits):
-                return chosen
+                return picked
         raise errors.conflict("services", "", "nodeports", "the port allocator is too busy")
 
-    def _choose(self, bits: int, count: int) -> list[int]:
+    def _pick_free(self, bits: int, count: int) -> list[int]:
         size = len(self.ports)
-        band = min(max(16, size // 32), 128) if size >= 32 else 0
-        free = [offset for offset in range(band, size) if not bits >> offset & 1]
+        static_band = min(max(16, size // 32), 128) if size >= 32 else 0
+        free = [offset for offset in range(static_band, size) if not bits >> offset & 1]
         if len(free) < count:
-            free += [offset for offset in range(band) if not bits >> offset & 1]
+            free += [offset for offset in range(static_band) if not bits >> offset & 1]
         if len(free) < count:
             raise PortAllocationError("range is full")
         return [self.ports[0] + free.pop(self._rng.randrange(len(free))) for _ in range(count)]
 
-    async def give_back(self, ports: Iterable[int]) -> None:
-        gone = [port for port in ports if port in self.ports]
-        if not gone:
+    async def release(self, ports: Iterable[int]) -> None:
+        to_release = [port for port in ports if port in self.ports]
+        if not to_release:
             return
-        for _ in range(_TRIES):
-            kv, written = await self._read()
-            bits = written or 0
-            for port in gone:
+        for _ in range(_MAX_ATTEMPTS):
+            kv, stored_bits = await self._read()
+            bits = stored_bits or 0
+            for port in to_release:
                 bits &= ~(1 << (port - self.ports[0]))
             if await self._write(kv, bits):
                 return
 
-    async def repair(self, judge: Callable[[Set[int] | None], Awaitable[Iterable[int]]]) -> None:
+    async def repair(self, rebuild: Callable[[Set[int] | None], Awaitable[Iterable[int]]]) -> None:
         """Rewrites the allocation bitmap, retrying on conflict.
 
         `rebuild` gets the allocated ports, or None if etcd has no valid bitmap, and returns the ports that should be.
         """
-        for _ in range(_TRIES):
-            kv, written = await self._read()
+        for _ in range(_MAX_ATTEMPTS):
+            kv, stored_bits = await self._read()
             low = self.ports[0]
-            taken = None if written is None else {port for port in self.ports if written >> (port - low) & 1}
-            bits = sum(1 << (port - low) for port in set(await judge(taken)))
-            if bits == written or await self._write(kv, bits):
+            allocated = (
+                None if stored_bits is None else {port for port in self.ports if stored_bits >> (port - low) & 1}
+            )
+            bits = sum(1 << (port - low) for port in set(await rebuild(allocated)))
+            if bits == stored_bits or await self._write(kv, bits):
                 return
 
-    async def taken(self) -> int:
+    async def count_allocated(self) -> int:
         """Returns the number of allocated node ports."""
         return ((await self._read())[1] or 0).bit_count()
 
@@ -100,9 +103,9 @@ class NodePortAllocator:
         if kv is None:
             return None, None
         try:
-            found = orjson.loads(kv.value)
-            same = found.get("range") == f"{self.ports[0]}-{self.ports[-1]}"
-            return kv, int.from_bytes(base64.b64decode(found.get("data") or "")) if same else None
+            allocation = orjson.loads(kv.value)
+            same_range = allocation.get("range") == f"{self.ports[0]}-{self.ports[-1]}"
+            return kv, int.from_bytes(base64.b64decode(allocation.get("data") or "")) if same_range else None
         except ValueError:  # protobuf of an upstream apiserver: made anew from the Services
             return kv, None
 
@@ -118,7 +121,9 @@ class NodePortAllocator:
         return await self._store.replace(KEY, orjson.dumps(value), kv.mod_revision if kv else 0) > 0
 
 
-async def take(ports: NodePortAllocator, new: Obj, old: Obj | None, taken: list[int], dry_run: bool) -> None:
+async def allocate_for_service(
+    ports: NodePortAllocator, new: Obj, old: Obj | None, allocated: list[int], dry_run: bool
+) -> None:
     """Allocates the ports that `old` does not have yet, writes them into `new`, and adds them to `allocated`.
 
     Raises StatusError 422 for a port in `spec.ports`, and 500 for one of health checks or if none is free.
@@ -127,67 +132,70 @@ async def take(ports: NodePortAllocator, new: Obj, old: Obj | None, taken: list[
     if not has_node_ports(spec):
         return
     if old is None:
-        _share(spec)
-    wanted = _wanted(spec, old)
+        _share_across_protocols(spec)
+    requested_ports = _requested_node_ports(spec, old)
     try:
-        await ports.take([number for _, number in wanted], 0, dry_run)
-    except PortAllocationError as refused:
-        index, number = wanted[refused.position]
-        problem = invalid(SPEC.child("ports").index(index).child("nodePort"), number, str(refused))
-        raise errors.invalid("", "Service", new["metadata"].get("name", ""), [problem]) from None
-    taken += [number for _, number in wanted]
-    checks = needs_health_port(spec) and not needs_health_port((old or {}).get("spec") or {})
-    requested = spec.get("healthCheckNodePort") if checks else None
+        await ports.allocate([number for _, number in requested_ports], 0, dry_run)
+    except PortAllocationError as error:
+        index, number = requested_ports[error.position]
+        field_error = invalid(SPEC.child("ports").index(index).child("nodePort"), number, str(error))
+        raise errors.invalid("", "Service", new["metadata"].get("name", ""), [field_error]) from None
+    allocated += [number for _, number in requested_ports]
+    needs_health_check_port = needs_health_port(spec) and not needs_health_port((old or {}).get("spec") or {})
+    requested = spec.get("healthCheckNodePort") if needs_health_check_port else None
     # As in upstream, a dry run leaves an invalid port number to validation, which returns 422.
     if requested and (not dry_run or 0 < requested < 65536):
         try:
             # A dry run has not stored the earlier allocations, so they are repeated to detect a collision.
-            await ports.take((*taken, requested) if dry_run else (requested,), 0, dry_run)
-        except PortAllocationError as refused:
-            raise errors.internal(f"failed to allocate requested HealthCheck NodePort {requested}: {refused}") from None
-        taken.append(requested)
+            await ports.allocate((*allocated, requested) if dry_run else (requested,), 0, dry_run)
+        except PortAllocationError as error:
+            raise errors.internal(f"failed to allocate requested HealthCheck NodePort {requested}: {error}") from None
+        allocated.append(requested)
     may_choose = needs_node_ports(spec)  # ports that the client has chosen are taken in any case
-    empty = [port for port in spec.get("ports") or () if may_choose and not port.get("nodePort")]
+    unassigned = [port for port in spec.get("ports") or () if may_choose and not port.get("nodePort")]
     groups: dict[int, list[Obj]] = {}  # in a new Service, the same port over TCP and UDP has one node port
-    for index, port in enumerate(empty):
+    for index, port in enumerate(unassigned):
         groups.setdefault(index if old is not None else port.get("port") or 0, []).append(port)
     try:
-        chosen = await ports.take((), len(groups) + (1 if checks and not requested else 0), dry_run)
-    except PortAllocationError as refused:
-        raise errors.internal(f"failed to allocate a nodePort: {refused}") from None
-    taken += chosen
+        picked = await ports.allocate(
+            (), len(groups) + (1 if needs_health_check_port and not requested else 0), dry_run
+        )
+    except PortAllocationError as error:
+        raise errors.internal(f"failed to allocate a nodePort: {error}") from None
+    allocated += picked
     for group in groups.values():
-        number = chosen.pop()
+        number = picked.pop()
         for port in group:
             port["nodePort"] = number
-    if chosen:
-        spec["healthCheckNodePort"] = chosen.pop()
+    if picked:
+        spec["healthCheckNodePort"] = picked.pop()
 
 
-def _share(spec: Obj) -> None:
+def _share_across_protocols(spec: Obj) -> None:
     """In a new Service, a node port that is named for one protocol is also that of the others."""
-    named: dict[int, int] = {}
+    node_port_by_port: dict[int, int] = {}
     for port in spec.get("ports") or ():
         if port.get("nodePort"):
-            named.setdefault(port.get("port") or 0, port["nodePort"])
+            node_port_by_port.setdefault(port.get("port") or 0, port["nodePort"])
     for port in spec.get("ports") or ():
-        if needs_node_ports(spec) and not port.get("nodePort") and (port.get("port") or 0) in named:
-            port["nodePort"] = named[port.get("port") or 0]
+        if needs_node_ports(spec) and not port.get("nodePort") and (port.get("port") or 0) in node_port_by_port:
+            port["nodePort"] = node_port_by_port[port.get("port") or 0]
 
 
-def _wanted(spec: Obj, old: Obj | None) -> list[tuple[int, int]]:
+def _requested_node_ports(spec: Obj, old: Obj | None) -> list[tuple[int, int]]:
     """The named ports to allocate, with their places in `spec.ports`. The allocator rejects one that appears twice."""
-    found: list[tuple[int, int]] = []
-    held = node_ports(old["spec"]) if old is not None and has_node_ports(old["spec"]) else set()
+    requested: list[tuple[int, int]] = []
+    existing = node_ports(old["spec"]) if old is not None and has_node_ports(old["spec"]) else set()
     #: In a new Service, other protocols of a port may have the node port of the first.
     shared: dict[int, int] = {}
     for index, port in enumerate(spec.get("ports") or ()):
-        number, own = port.get("nodePort"), port.get("port") or 0
-        if not number or number in held or shared.get(own) == number:
+        number = port.get("nodePort")
+        service_port = port.get("port") or 0
+        if not number or number in existing or shared.get(service_port) == number:
             continue
         if old is None:
-            shared.setdefault(own, number)
+            shared.setdefault(service_port, number)
         else:
-            held.add(number)
-        found.append((index, number))
-    return found
+            existing.add(number)
+        requested.append((index, number))
+    return requested

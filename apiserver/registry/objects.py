@@ -23,31 +23,34 @@ MANAGER = "kube-apiserver"
 
 
 class StoredObjects(Objects):
-    def __init__(self, feed: Reflector, writer: Writer, clock: Clock) -> None:
-        self._feed = feed
+    def __init__(self, reflector: Reflector, writer: Writer, clock: Clock) -> None:
+        self._reflector = reflector
         self._writer = writer
         self._clock = clock
 
     def get(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None:
-        entry = self._feed.cache(info).get(namespace if info.namespaced else "", name)
+        entry = self._reflector.cache(info).get(namespace if info.namespaced else "", name)
         return entry.shared() if entry is not None else None
 
     def list(self, info: ResourceInfo, namespace: str = "") -> Sequence[Obj]:
-        cache = self._feed.cache(info)
+        cache = self._reflector.cache(info)
         if not cache.entries and not cache.unreadable:  # true for most kinds that admission looks up for every pod
             return []
-        return [entry.shared() for entry in cache.whole(namespace if info.namespaced else "")]
+        return [entry.shared() for entry in cache.list_entries(namespace if info.namespaced else "")]
 
-    def lazily(self, info: ResourceInfo, namespace: str) -> tuple[int, Iterator[Obj]]:
-        return len(entries := self._feed.cache(info).whole(namespace)), (entry.peek() for entry in entries)
+    def list_lazily(self, info: ResourceInfo, namespace: str) -> tuple[int, Iterator[Obj]]:
+        return len(entries := self._reflector.cache(info).list_entries(namespace)), (entry.peek() for entry in entries)
 
-    def labelled(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
-        found = self._feed.cache(info).hinted(namespace, "", ("label", label, value))
-        return [entry.shared() for entry in found if entry.labels.get(label) == value]
+    def list_by_label(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
+        entries = self._reflector.cache(info).iter_indexed(namespace, "", ("label", label, value))
+        return [entry.shared() for entry in entries if entry.labels.get(label) == value]
 
-    def having(self, info: ResourceInfo, namespace: str, field: str, value: str, words: Sequence[str]) -> Iterator[Obj]:
-        cache, texts = self._feed.cache(info), [orjson.dumps(word) for word in words]
-        for key in cache.lookup("field", field).keys(value):
+    def list_by_field(
+        self, info: ResourceInfo, namespace: str, field: str, value: str, substrings: Sequence[str]
+    ) -> Iterator[Obj]:
+        cache = self._reflector.cache(info)
+        texts = [orjson.dumps(word) for word in substrings]
+        for key in cache.get_index("field", field).keys(value):
             entry = cache.entries[key]
             if namespace in ("", entry.namespace) and any(map(entry.data.__contains__, texts)):
                 yield entry.peek()
@@ -57,41 +60,42 @@ class StoredObjects(Objects):
             entry = await self._writer.latest(info, namespace, name)
         return versions.from_stored(info, entry.copy()) if entry is not None else None
 
-    def _write(self, info: ResourceInfo) -> WriteContext:
+    def _write_context(self, info: ResourceInfo) -> WriteContext:
         now = timestamps.format(self._clock.now())
 
-        def note(info: ResourceInfo, new: Obj, old: Obj | None, subresource: str) -> None:
+        def record_managed_fields(info: ResourceInfo, new: Obj, old: Obj | None, subresource: str) -> None:
             managed_fields.update(info, old, new, MANAGER, now, subresource)
 
-        return WriteContext(admit=False, manage=note)
+        return WriteContext(admit=False, update_managed_fields=record_managed_fields)
 
     async def create(self, info: ResourceInfo, obj: Obj) -> Obj:
         copy: Obj = orjson.loads(orjson.dumps(obj))
-        copy["kind"], copy["apiVersion"] = info.kind, info.api_version
+        copy["kind"] = info.kind
+        copy["apiVersion"] = info.api_version
         with translate_etcd_errors():
-            entry = await self._writer.create(info, copy, self._write(info))
+            entry = await self._writer.create(info, copy, self._write_context(info))
         return entry.copy()
 
     async def update(self, info: ResourceInfo, namespace: str, name: str, change: Callable[[Obj], Obj | None]) -> Obj:
-        return await self._update(info, namespace, name, change, self._write(info))
+        return await self._update(info, namespace, name, change, self._write_context(info))
 
     async def update_raw(
         self, info: ResourceInfo, namespace: str, name: str, change: Callable[[Obj], Obj | None]
     ) -> Obj:
         """Stores the result of `change` without defaulting or validation; managedFields records a status write."""
-        write = self._write(info)
+        write = self._write_context(info)
         write.raw = True
         return await self._update(info, namespace, name, change, write, "status")
 
     async def _update(
-        self, info: ResourceInfo, namespace: str, name: str, change: Callable[[Obj], Obj | None], *how: Any
+        self, info: ResourceInfo, namespace: str, name: str, change: Callable[[Obj], Obj | None], *update_args: Any
     ) -> Obj:
         async def run(current: Obj) -> Obj | None:
             return change(current)
 
         with translate_etcd_errors():
-            written = await self._writer.update(info, namespace, name, run, *how)
-        return written.entry.copy()
+            result = await self._writer.update(info, namespace, name, run, *update_args)
+        return result.entry.copy()
 
     async def delete(self, info: ResourceInfo, namespace: str, name: str) -> None:
         with tolerate(404), translate_etcd_errors():
@@ -103,24 +107,25 @@ class StoredObjects(Objects):
         The decoded objects are not cached, since there may be thousands. An object on which `callback` fails, as may
         happen with one stored by an older release, is skipped.
         """
-        cache, troubles = self._feed.cache(info), ErrorIsolator(f"follow {info.group_resource}")
+        cache = self._reflector.cache(info)
+        isolator = ErrorIsolator(f"follow {info.group_resource}")
         for entry in list(cache.entries.values()):
-            with troubles.of(entry.key):
+            with isolator.isolate(entry.key):
                 callback(None, entry.peek())
 
-        def hear(change: Change) -> None:
+        def on_event(change: Change) -> None:
             old = change.previous.peek() if change.previous is not None else None
-            with troubles.of(change.entry.key):
+            with isolator.isolate(change.entry.key):
                 callback(old, None if change.type == DELETED else change.entry.peek())
 
-        cache.listen(hear)
+        cache.listen(on_event)
 
-    async def synced(self, info: ResourceInfo) -> None:
-        cache = self._feed.cache(info)
-        await self._feed.ready.wait()
+    async def wait_for_sync(self, info: ResourceInfo) -> None:
+        cache = self._reflector.cache(info)
+        await self._reflector.ready.wait()
         with translate_etcd_errors():
-            await self._feed.fresh(cache)
+            await self._reflector.wait_until_fresh(cache)
 
-    async def prepared(self, info: ResourceInfo) -> None:
+    async def wait_until_loaded(self, info: ResourceInfo) -> None:
         with translate_etcd_errors():
-            await self._feed.prepared(info)
+            await self._reflector.wait_until_loaded(info)

@@ -16,7 +16,7 @@ from apiserver.storage.store import ObjectStore
 from component_base.rng import Rng
 from component_base.rpc import RpcError
 from kinds.core.service.strategy import has_node_ports
-from kinds.core.service.validation import cluster_ips
+from kinds.core.service.validation import validate_cluster_ips
 from kinds.networking.service_ranges import Network
 
 
@@ -35,89 +35,96 @@ class ServiceAllocators(WriteHook):
         self.ports = NodePortAllocator(store, ports, rng)
 
     async def prepare(self, new: Obj | None, old: Obj | None, dry_run: bool) -> FinishHook:
-        taken, before, after = _Allocations(), old or {}, new or {}
+        allocated = _Allocations()
+        old_service = old or {}
+        new_service = new or {}
         if new is not None:
-            wrong = init_ip_families(new["spec"], before.get("spec"), self._families)
-            if wrong:  # upstream reports errors of these fields alone, before it checks others
-                raise errors.invalid("", "Service", new["metadata"].get("name") or "", wrong)
+            field_errors = init_ip_families(new["spec"], old_service.get("spec"), self._families)
+            if field_errors:  # upstream reports errors of these fields alone, before it checks others
+                raise errors.invalid("", "Service", new["metadata"].get("name") or "", field_errors)
             # A Service without a name is rejected later, together with all other errors, so nothing is allocated for
             # it.
             dry_run = dry_run or not new["metadata"].get("name")
             try:
-                await self._take_addresses(new, old, taken, dry_run)
-                await node_ports.take(self.ports, new, old, taken.ports, dry_run)
+                await self._allocate_cluster_ips(new, old, allocated, dry_run)
+                await node_ports.allocate_for_service(self.ports, new, old, allocated.ports, dry_run)
             except BaseException:
                 if not dry_run:
-                    await self._release(taken)
+                    await self._release(allocated)
                 raise
-        kept, kept_ports = addresses_of(after), ports_of(after)
-        freed = _Allocations([one for one in addresses_of(before) if one not in kept])
-        freed.ports = [one for one in ports_of(before) if one not in kept_ports]
+        retained_ips = cluster_ips_of(new_service)
+        retained_ports = node_ports_of(new_service)
+        freed = _Allocations([item for item in cluster_ips_of(old_service) if item not in retained_ips])
+        freed.ports = [item for item in node_ports_of(old_service) if item not in retained_ports]
 
         async def finish(is_stored: bool) -> None:
             if is_stored or not dry_run:
-                await self._release(freed if is_stored else taken)
+                await self._release(freed if is_stored else allocated)
 
         return finish
 
-    async def _release(self, what: _Allocations) -> None:
+    async def _release(self, allocations: _Allocations) -> None:
         """Releases cluster IPs and node ports. Errors are ignored: the repair controller frees leaks later."""
-        for address in what.addresses:
+        for address in allocations.addresses:
             with suppress(errors.StatusError):
-                await self.addresses.give_back(address)
+                await self.addresses.release(address)
         with suppress(RpcError):
-            await self.ports.give_back(what.ports)
+            await self.ports.release(allocations.ports)
 
     # -- Addresses
 
-    async def _take_addresses(self, service: Obj, old: Obj | None, taken: _Allocations, dry_run: bool) -> None:
-        spec, metadata = service["spec"], service["metadata"]
-        namespace, name = metadata["namespace"], metadata.get("name") or ""
-        wanted: list[str] = list(spec.get("clusterIPs") or ())
-        found = list(wanted)
+    async def _allocate_cluster_ips(
+        self, service: Obj, old: Obj | None, allocated: _Allocations, dry_run: bool
+    ) -> None:
+        spec = service["spec"]
+        metadata = service["metadata"]
+        namespace = metadata["namespace"]
+        name = metadata.get("name") or ""
+        requested: list[str] = list(spec.get("clusterIPs") or ())
+        assigned = list(requested)
         for position in _to_allocate(spec, (old or {}).get("spec")):
-            address = wanted[position] if position < len(wanted) else ""
+            address = requested[position] if position < len(requested) else ""
             if address and names.ip_address(address):
                 return  # validation reports what is wrong with it
             try:
                 if address:
-                    await self.addresses.take(address, namespace, name, dry_run)
+                    await self.addresses.allocate(address, namespace, name, dry_run)
                 else:
                     address = await self.addresses.allocate_next(spec["ipFamilies"][position], namespace, name, dry_run)
-            except IPAllocationError as refused:
+            except IPAllocationError as error:
                 if not address:
-                    raise errors.internal(f'failed to allocate a serviceIP for Service "{name}": {refused}') from None
-                problem = invalid(SPEC.child("clusterIPs"), wanted, f"failed to allocate IP {address}: {refused}")
-                raise errors.invalid("", "Service", name, [problem]) from None
-            taken.addresses.append(address)
-            found[position : position + 1] = [address]
-            spec["clusterIPs"], spec["clusterIP"] = found, found[0]
+                    raise errors.internal(f'failed to allocate a serviceIP for Service "{name}": {error}') from None
+                field_error = invalid(SPEC.child("clusterIPs"), requested, f"failed to allocate IP {address}: {error}")
+                raise errors.invalid("", "Service", name, [field_error]) from None
+            allocated.addresses.append(address)
+            assigned[position : position + 1] = [address]
+            spec["clusterIPs"], spec["clusterIP"] = assigned, assigned[0]
 
 
-def _to_allocate(spec: Obj, before: Obj | None) -> range:
+def _to_allocate(spec: Obj, old_spec: Obj | None) -> range:
     """Returns the indices in `clusterIPs` that need an allocation. Validation rejects changing an existing IP."""
     if spec.get("type") == "ExternalName" or spec.get("clusterIP") == NONE:
         return range(0)
     families = len(spec["ipFamilies"])
-    if before is None or before.get("type") == "ExternalName":
+    if old_spec is None or old_spec.get("type") == "ExternalName":
         return range(families)
-    is_upgraded = len(before.get("ipFamilies") or ()) == 1 and families == 2
-    return range(1, 2) if is_upgraded and before.get("clusterIP") != NONE else range(0)
+    is_upgraded = len(old_spec.get("ipFamilies") or ()) == 1 and families == 2
+    return range(1, 2) if is_upgraded and old_spec.get("clusterIP") != NONE else range(0)
 
 
-def addresses_of(service: Obj) -> list[str]:
+def cluster_ips_of(service: Obj) -> list[str]:
     spec = service.get("spec") or {}
-    found = spec.get("clusterIPs") or ([spec["clusterIP"]] if spec.get("clusterIP") else [])
-    return [address for address in found if address and address != NONE]
+    addresses = spec.get("clusterIPs") or ([spec["clusterIP"]] if spec.get("clusterIP") else [])
+    return [address for address in addresses if address and address != NONE]
 
 
-def ports_of(service: Obj) -> list[int]:
+def node_ports_of(service: Obj) -> list[int]:
     """Returns a Service's allocated node ports. An ExternalName Service has none, even if its spec lists some."""
     spec = service.get("spec") or {}
     if not has_node_ports(spec):
         return []
-    named = [port.get("nodePort") for port in spec.get("ports") or ()]
-    return [port for port in (*named, spec.get("healthCheckNodePort")) if port]
+    numbers = [port.get("nodePort") for port in spec.get("ports") or ()]
+    return [port for port in (*numbers, spec.get("healthCheckNodePort")) if port]
 
 
 NONE = "None"
@@ -126,95 +133,105 @@ _POLICY = SPEC.child("ipFamilyPolicy")
 _WITH_ADDRESSES = ("ClusterIP", "NodePort", "LoadBalancer")
 
 
-def init_ip_families(spec: Obj, before: Obj | None, served: Sequence[str]) -> list[FieldError]:
+def init_ip_families(spec: Obj, old_spec: Obj | None, cluster_families: Sequence[str]) -> list[FieldError]:
     """Defaults `ipFamilyPolicy` and `ipFamilies` in place. Returned errors are reported without further validation.
 
     `old_spec` is the stored spec, if any. `cluster_families` are the cluster's IP families, the primary first.
     """
-    if spec.get("type") == "ExternalName" or (before is not None and _stays_dual(spec, before)):
+    if spec.get("type") == "ExternalName" or (old_spec is not None and _stays_dual(spec, old_spec)):
         return []
-    alone = spec.get("clusterIP") == NONE and not spec.get("selector")
+    is_headless_selectorless = spec.get("clusterIP") == NONE and not spec.get("selector")
     if spec.get("ipFamilyPolicy") is None:
-        spec["ipFamilyPolicy"] = (before or {}).get("ipFamilyPolicy") or (REQUIRE if alone else SINGLE)
-    found = [*cluster_ips(spec, (before or {}).get("clusterIPs") or ())]
-    if found:
-        return found
-    found = _released(spec, before or {}) + _too_many(spec)
-    families, unserved = _with_those_of_addresses(spec, served)
-    if found or unserved:
-        return found + unserved
+        spec["ipFamilyPolicy"] = (old_spec or {}).get("ipFamilyPolicy") or (
+            REQUIRE if is_headless_selectorless else SINGLE
+        )
+    field_errors = [*validate_cluster_ips(spec, (old_spec or {}).get("clusterIPs") or ())]
+    if field_errors:
+        return field_errors
+    field_errors = _release_secondary_family(spec, old_spec or {}) + _validate_single_stack(spec)
+    families, family_errors = _infer_families(spec, cluster_families)
+    if field_errors or family_errors:
+        return field_errors + family_errors
     policy = spec["ipFamilyPolicy"]
-    if alone:  # The cluster routes nothing to it, so it may name families that the cluster does not serve.
-        families = families or [served[0]]
-        spec["ipFamilies"] = families if policy == SINGLE or len(families) > 1 else [*families, _other(families[0])]
+    if (
+        is_headless_selectorless
+    ):  # The cluster routes nothing to it, so it may name families that the cluster does not serve.
+        families = families or [cluster_families[0]]
+        spec["ipFamilies"] = (
+            families if policy == SINGLE or len(families) > 1 else [*families, _other_family(families[0])]
+        )
         return []
-    if policy == REQUIRE and len(served) < 2:
-        found.append(invalid(_POLICY, policy, "this cluster is not configured for dual-stack services"))
+    if policy == REQUIRE and len(cluster_families) < 2:
+        field_errors.append(invalid(_POLICY, policy, "this cluster is not configured for dual-stack services"))
     for index, family in enumerate(families):
-        if family not in served:
-            found.append(invalid(SPEC.child("ipFamilies").index(index), family, "not configured on this cluster"))
-    if found:
-        return found
-    families = families or [served[0]]
-    wants_second = policy != SINGLE and len(families) == 1 and len(served) == 2
-    spec["ipFamilies"] = [*families, _other(families[0])] if wants_second else families
+        if family not in cluster_families:
+            field_errors.append(
+                invalid(SPEC.child("ipFamilies").index(index), family, "not configured on this cluster")
+            )
+    if field_errors:
+        return field_errors
+    families = families or [cluster_families[0]]
+    wants_second = policy != SINGLE and len(families) == 1 and len(cluster_families) == 2
+    spec["ipFamilies"] = [*families, _other_family(families[0])] if wants_second else families
     return []
 
 
-def _other(family: str) -> str:
+def _other_family(family: str) -> str:
     return "IPv6" if family == "IPv4" else "IPv4"
 
 
-def _stays_dual(spec: Obj, before: Obj) -> bool:
+def _stays_dual(spec: Obj, old_spec: Obj) -> bool:
     """Whether an update leaves a PreferDualStack Service its families, whatever the cluster serves now."""
     kind = spec.get("type") or "ClusterIP"
     return (
         kind in _WITH_ADDRESSES
-        and kind == (before.get("type") or "ClusterIP")
+        and kind == (old_spec.get("type") or "ClusterIP")
         and spec.get("ipFamilyPolicy") == PREFER
-        and before.get("ipFamilyPolicy") in (None, PREFER)
-        and all((spec.get(name) or []) == (before.get(name) or []) for name in ("clusterIPs", "ipFamilies"))
+        and old_spec.get("ipFamilyPolicy") in (None, PREFER)
+        and all((spec.get(name) or []) == (old_spec.get(name) or []) for name in ("clusterIPs", "ipFamilies"))
     )
 
 
-def _released(spec: Obj, before: Obj) -> list[FieldError]:
+def _release_secondary_family(spec: Obj, old_spec: Obj) -> list[FieldError]:
     """Removes the second address and family if the policy is now SingleStack; otherwise a shorter list is an error."""
-    found: list[FieldError] = []
-    for name, what in (("clusterIPs", "cluster IP"), ("ipFamilies", "IP family")):
-        now, known = spec.get(name) or [], before.get(name) or []
+    field_errors: list[FieldError] = []
+    for name, label in (("clusterIPs", "cluster IP"), ("ipFamilies", "IP family")):
+        new_values = spec.get(name) or []
+        old_values = old_spec.get(name) or []
         if spec["ipFamilyPolicy"] == SINGLE:
-            if len(now) > 1 and now == known:
-                spec[name] = now[:1]
-        elif 0 < len(now) < len(known):
-            detail = f"must be 'SingleStack' to release the secondary {what}"
-            found.append(invalid(_POLICY, spec["ipFamilyPolicy"], detail))
-    return found
+            if len(new_values) > 1 and new_values == old_values:
+                spec[name] = new_values[:1]
+        elif 0 < len(new_values) < len(old_values):
+            detail = f"must be 'SingleStack' to release the secondary {label}"
+            field_errors.append(invalid(_POLICY, spec["ipFamilyPolicy"], detail))
+    return field_errors
 
 
-def _too_many(spec: Obj) -> list[FieldError]:
+def _validate_single_stack(spec: Obj) -> list[FieldError]:
     if spec["ipFamilyPolicy"] != SINGLE:
         return []
-    must = "must be 'RequireDualStack' or 'PreferDualStack' when multiple"
+    prefix = "must be 'RequireDualStack' or 'PreferDualStack' when multiple"
     return [
-        invalid(_POLICY, SINGLE, f"{must} {what} are specified")
-        for name, what in (("clusterIPs", "cluster IPs"), ("ipFamilies", "IP families"))
+        invalid(_POLICY, SINGLE, f"{prefix} {label} are specified")
+        for name, label in (("clusterIPs", "cluster IPs"), ("ipFamilies", "IP families"))
         if len(spec.get(name) or ()) == 2
     ]
 
 
-def _with_those_of_addresses(spec: Obj, served: Sequence[str]) -> tuple[list[str], list[FieldError]]:
+def _infer_families(spec: Obj, cluster_families: Sequence[str]) -> tuple[list[str], list[FieldError]]:
     """The Service's families. Addresses for which it names no family add their own."""
-    families, addresses = list(spec.get("ipFamilies") or ()), spec.get("clusterIPs") or []
-    found: list[FieldError] = []
+    families = list(spec.get("ipFamilies") or ())
+    addresses = spec.get("clusterIPs") or []
+    field_errors: list[FieldError] = []
     for index, address in enumerate(addresses):
         if address == NONE:
             break
         if index < len(families):
             continue
         family = FAMILIES[ipaddress.ip_address(address).version]
-        if family in served:
+        if family in cluster_families:
             families.append(family)
         else:
             detail = f"{family} is not configured on this cluster"
-            found.append(invalid(SPEC.child("clusterIPs").index(index), addresses, detail))
-    return families, found
+            field_errors.append(invalid(SPEC.child("clusterIPs").index(index), addresses, detail))
+    return families, field_errors

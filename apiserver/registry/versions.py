@@ -25,9 +25,9 @@ T = TypeVar("T")
 
 
 @lru_cache(maxsize=100)
-def _threads(definition: str) -> ThreadPoolExecutor:
+def _conversion_executor(crd_prefix: str) -> ThreadPoolExecutor:
     """Returns the thread pool of a CRD. Each has its own, so that a slow conversion webhook delays no other."""
-    return ThreadPoolExecutor(16, definition)
+    return ThreadPoolExecutor(16, crd_prefix)
 
 
 def is_cached_version(info: ResourceInfo) -> bool:
@@ -41,22 +41,22 @@ def from_stored(info: ResourceInfo, obj: Obj) -> Obj:
     """The entry's object in the version of `info`; may return `obj` itself."""
     if info.custom is None or obj["apiVersion"] == info.api_version:
         return info.convert(obj, info.api_version)
-    return info.custom.renamed(obj)
+    return info.custom.convert_without_webhook(obj)
 
 
-def served(info: ResourceInfo, entry: CacheEntry) -> bytes:
+def to_response_json(info: ResourceInfo, entry: CacheEntry) -> bytes:
     """Returns a cache entry as JSON in the API version of `info`."""
     data = entry.data
     if not is_cached_version(info):
-        head = f'{{"kind":"{info.kind}","apiVersion":"{info.api_version}"'.encode()  # decoding would cost much more
-        if not data.startswith(head):
+        prefix = f'{{"kind":"{info.kind}","apiVersion":"{info.api_version}"'.encode()  # decoding would cost much more
+        if not data.startswith(prefix):
             return orjson.dumps(from_stored(info, entry.copy()))
-    if info.strategy.shown is not None and info.strategy.shown[0] in data:
-        return orjson.dumps(info.strategy.shown[1](entry.copy()))
+    if info.strategy.read_decorator is not None and info.strategy.read_decorator[0] in data:
+        return orjson.dumps(info.strategy.read_decorator[1](entry.copy()))
     return data
 
 
-async def encoded(info: ResourceInfo, obj: Obj) -> tuple[bytes, bytes]:
+async def encode_for_storage(info: ResourceInfo, obj: Obj) -> tuple[bytes, bytes]:
     """Encodes an object, and returns (bytes for etcd, bytes for the cache). Raises StatusError if conversion fails."""
     if info.custom is None:
         stored = info.convert(obj, info.storage_api_version)
@@ -64,10 +64,10 @@ async def encoded(info: ResourceInfo, obj: Obj) -> tuple[bytes, bytes]:
         version = info.custom.versions[info.storage_version]
         if version.convert is not None and version is not info.custom:
             (stored,) = await version.convert([obj])
-            (seen,) = await info.custom.convert([version.read(stored)]) if info.custom.convert is not None else (obj,)
-            return encoding.for_storage(stored), encoding.for_storage(seen)
+            (cached,) = await info.custom.convert([version.read(stored)]) if info.custom.convert is not None else (obj,)
+            return encoding.for_storage(stored), encoding.for_storage(cached)
         if obj["apiVersion"] != version.api_version:
-            value = encoding.for_storage(version.renamed(obj))
+            value = encoding.for_storage(version.convert_without_webhook(obj))
             return value, prepare(version, value)
         stored = obj
     value = encoding.for_storage(stored)
@@ -82,15 +82,17 @@ def run_with_conversion(info: ResourceInfo, decide: Callable[[ResourceInfo], T],
         return offload(partial(decide, info), size)
     loop = asyncio.get_running_loop()
 
-    def waited(convert: Convert, obj: Obj) -> Obj:
+    def convert_blocking(convert: Convert, obj: Obj) -> Obj:
         if len(obj) == 2:  # an apply also converts parts of objects: this one has only its kind and version
             return obj
         return asyncio.run_coroutine_threadsafe(convert([{"metadata": {}, **obj}]), loop).result()[0]
 
-    known = {one.api_version: one.convert for one in info.custom.versions.values()}
-    conversions = {version: partial(waited, convert) for version, convert in known.items() if convert is not None}
-    able = replace(info, strategy=replace(info.strategy, conversions=conversions))
-    return loop.run_in_executor(_threads(info.etcd_prefix), decide, able)
+    converters = {crd_version.api_version: crd_version.convert for crd_version in info.custom.versions.values()}
+    conversions = {
+        version: partial(convert_blocking, convert) for version, convert in converters.items() if convert is not None
+    }
+    convertible = replace(info, strategy=replace(info.strategy, conversions=conversions))
+    return loop.run_in_executor(_conversion_executor(info.etcd_prefix), decide, convertible)
 
 
 def removed_version_marker(kind: CustomKind, obj: Obj) -> bytes:
@@ -99,17 +101,17 @@ def removed_version_marker(kind: CustomKind, obj: Obj) -> bytes:
     As in upstream, requests for it fail, so that a forgotten storage migration is noticed.
     """
     version = obj.get("apiVersion") or ""
-    known = version.rpartition("/")[2] in kind.versions
-    return b"" if known else UNREADABLE + f"{REMOVED_VERSION_ERROR}{version}".encode()
+    is_known = version.rpartition("/")[2] in kind.versions
+    return b"" if is_known else UNREADABLE + f"{REMOVED_VERSION_ERROR}{version}".encode()
 
 
 def prepare(kind: CustomKind, value: bytes) -> bytes:
     """Returns a stored custom resource, defaulted and pruned by the current schema of its version."""
-    was = orjson.loads(value)
-    if gone := removed_version_marker(kind, was):
-        return gone
+    stored = orjson.loads(value)
+    if marker := removed_version_marker(kind, stored):
+        return marker
     try:
-        obj = kind.read(was)
+        obj = kind.read(stored)
     except DecodeError:  # an older version has stored it with fewer checks
         return value
-    return value if obj == was else encoding.for_storage(obj)
+    return value if obj == stored else encoding.for_storage(obj)

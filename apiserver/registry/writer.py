@@ -15,7 +15,7 @@ from apimachinery import Obj, errors, timestamps
 from apimachinery.errors import StatusError
 from apimachinery.fields import FieldError
 from apimachinery.integers import UINT64_LIMIT, parse_unsigned
-from apimachinery.patch.managed_fields import is_well_formed, keep_times, without_managed_fields
+from apimachinery.patch.managed_fields import is_well_formed, restore_timestamps, without_managed_fields
 from apimachinery.resources import ResourceInfo
 from apiserver.interfaces import LOOPBACK, Admission, AdmissionRequest, Operation, User
 from apiserver.registry import deletion, versions
@@ -23,7 +23,7 @@ from apiserver.registry.metadata import (
     check_preconditions,
     dedupe_owner_references,
     ensure_request_namespace,
-    sent_revision,
+    parse_resource_version,
 )
 from apiserver.storage import encoding
 from apiserver.storage.reflector import Reflector
@@ -31,12 +31,12 @@ from apiserver.storage.store import ObjectStore, store_error
 from apiserver.storage.watch_cache import CacheEntry, ResourceCache
 from apiserver.thread_offload import OFFLOAD_BYTES, offload
 from component_base.clock import Clock
-from component_base.rng import Rng, suffix, uuid4
+from component_base.rng import Rng, random_suffix, uuid4
 from component_base.rpc import RpcError
 from kinds import validation, write_strategy
-from kinds.parts.fields import take
+from kinds.parts.fields import copy_field
 from kubeclient.etcd3 import KeyValue
-from serving.cohorts import AT_ONCE, Turn
+from serving.cohorts import NO_YIELD, LoopYield
 
 Change = Callable[[Obj], Awaitable[Obj | None]]
 #: Called after a write with whether it succeeded.
@@ -44,9 +44,9 @@ FinishHook = Callable[[bool], Awaitable[None]]
 #: Raises StatusError 403 if the user, who updates an absent object, may not create it.
 MayCreate = Callable[[], Awaitable[None]]
 _MAX_GENERATED_BASE = 63 - 5
-_SWAP_TRIES = 100
+_MAX_CONFLICT_RETRIES = 100
 _TERMINATING = "create not allowed while custom resource definition is terminating"
-_UNSOUND = (
+_INVALID_MANAGED_FIELDS_WARNING = (
     ".metadata.managedFields was in an invalid state after admission; this could be caused by an outdated mutating "
     "admission controller; please fix your requests: the server has kept what it was before"
 )
@@ -62,9 +62,9 @@ class SubresourceView(Struct, frozen=True):
     subresource: str
     kind: tuple[str, str, str]
     #: Object -> the subresource's body.
-    of: Callable[[Obj], Obj]
+    from_object: Callable[[Obj], Obj]
     #: (body, object): copies admission's changes of the body into the object.
-    back: Callable[[Obj, Obj], None]
+    apply_to_object: Callable[[Obj, Obj], None]
 
 
 class WriteContext(Struct, eq=False):
@@ -80,20 +80,20 @@ class WriteContext(Struct, eq=False):
     #: The change is complete and comes from the server itself: skip defaults, admission, strategy and validation.
     raw: bool = False
     #: Records in managedFields which fields were written: (kind, new, old, subresource).
-    manage: Callable[[ResourceInfo, Obj, Obj | None, str], None] | None = None
+    update_managed_fields: Callable[[ResourceInfo, Obj, Obj | None, str], None] | None = None
     #: A uid in a patch is a change, which validation rejects; elsewhere it says which object is meant.
     patched: bool = False
     #: The change only reads the old object and takes no part of it, so it needs no copy.
     replaces: bool = False
-    seen_as: SubresourceView | None = None
+    subresource_view: SubresourceView | None = None
     #: The verb that was authorised.
     verb: str = ""
     #: Bytes of the request's body; the slow steps for a big object run on another thread.
     size: int = 0
     #: Seconds that the client waits for the response.
-    patience: float = inf
+    timeout: float = inf
     #: Awaited between steps, so that concurrent requests run each step together; see `serving.cohorts`.
-    turn: Turn = AT_ONCE
+    yield_point: LoopYield = NO_YIELD
 
 
 class WriteResult(Struct, frozen=True, eq=False):
@@ -115,14 +115,14 @@ class WriteHook:
 
 
 class Writer:
-    def __init__(self, feed: Reflector, store: ObjectStore, clock: Clock, rng: Rng, event_ttl: int = 3600) -> None:
-        self._feed = feed
+    def __init__(self, reflector: Reflector, store: ObjectStore, clock: Clock, rng: Rng, event_ttl: int = 3600) -> None:
+        self._reflector = reflector
         self._store = store
         self.admission = Admission()
         self._clock = clock
         self._rng = rng
         self._event_ttl = event_ttl
-        self.sides: dict[str, WriteHook] = {}
+        self.hooks: dict[str, WriteHook] = {}
 
     # -- Create
 
@@ -139,28 +139,30 @@ class Writer:
             raise errors.forbidden(info.plural, info.group, metadata.get("name") or "", _TERMINATING)
         for field in SYSTEM_FIELDS.intersection(metadata):
             del metadata[field]
-        obj = await versions.run_with_conversion(info, partial(_complete, obj, None, "", write), write.size)
-        requested_info, info, managers = info, info.stable or info, obj["metadata"].get("managedFields")
+        obj = await versions.run_with_conversion(info, partial(_default_and_convert, obj, None, "", write), write.size)
+        requested_info, info, old_managed_fields = info, info.stable or info, obj["metadata"].get("managedFields")
 
         # Admission may change the object.
-        await write.turn
+        await write.yield_point
         request = admission_request(Operation.CREATE, requested_info, "", obj, None, write)
         if write.admit:
             await self.admission.mutate(request)
         dedupe_owner_references(obj, write.warnings, admitted=True)
-        _complete_changed(info, obj, request, managers, write)
+        _fix_up_after_mutation(info, obj, request, old_managed_fields, write)
 
         # Fill in the server-assigned fields: name, UID, initial status, cluster IPs.
-        cache, metadata, now = self._feed.cache(info), obj["metadata"], self._clock.now()
+        cache, metadata, now = self._reflector.cache(info), obj["metadata"], self._clock.now()
         metadata |= {"uid": uuid4(), "creationTimestamp": timestamps.format(now)}
         namespace = metadata.get("namespace") or ""
         if not metadata.get("name") and (prefix := metadata.get("generateName")):
-            metadata["name"] = prefix if info.strategy.named_by_prefix else self._free_name(cache, namespace, prefix)
+            metadata["name"] = (
+                prefix if info.strategy.generate_name_is_name else self._generate_name(cache, namespace, prefix)
+            )
         write.warnings += write_strategy.prepare_create(info, obj, now)
-        if info.strategy.names_requester:
-            obj["spec"] |= write.user.info()
-        name, side, done = metadata.get("name") or "", self.sides.get(info.group_resource), False
-        settle = await side.prepare(obj, None, write.dry_run) if side else None
+        if info.strategy.records_requester:
+            obj["spec"] |= write.user.to_user_info()
+        name, hook, is_stored = metadata.get("name") or "", self.hooks.get(info.group_resource), False
+        finish_hook = await hook.prepare(obj, None, write.dry_run) if hook else None
         try:
             # From here on the object is only validated, not changed.
             await _validate(info, name, partial(validation.validate_create, info, obj), write, write.size)
@@ -171,7 +173,7 @@ class Writer:
                 request.namespace, request.name = namespace, name  # the name may have been generated since
                 await self.admission.validate(request)
 
-            obj = _finished(info, obj, request, is_new=True)
+            obj = _finalize(info, obj, request, is_new=True)
             if not write.dry_run and parse_unsigned(metadata.get("resourceVersion") or "") not in (
                 None,
                 0,
@@ -179,30 +181,30 @@ class Writer:
             ):
                 # This error comes after the check of the right to create, so that users without it get 403.
                 raise errors.bad_request("resourceVersion should not be set on objects to be created")
-            value, own = await versions.encoded(info, obj)
+            value, cache_value = await versions.encode_for_storage(info, obj)
             key = info.key(namespace, name)
             if write.dry_run:
-                present = await self._store.latest(key)
-                if present is None:
-                    return cache.made(key.removeprefix(cache.prefix), own, 0)
+                existing = await self._store.latest(key)
+                if existing is None:
+                    return cache.make_entry(key.removeprefix(cache.prefix), cache_value, 0)
             else:
-                at, own = await _stored(
-                    info, obj, write, (value, own), partial(self._store.create, key, ttl=self._ttl(info))
+                revision, cache_value = await _write_to_etcd(
+                    info, obj, write, (value, cache_value), partial(self._store.create, key, ttl=self._ttl(info))
                 )
-                if done := at > 0:
-                    return cache.written(key.removeprefix(cache.prefix), own, at)
-                present = await self._store.raw(key)
+                if is_stored := revision > 0:
+                    return cache.entry_for_write(key.removeprefix(cache.prefix), cache_value, revision)
+                existing = await self._store.raw(key)
             raise errors.already_exists(
-                info.plural, info.group, name, _is_being_deleted(present), bool(metadata.get("generateName"))
+                info.plural, info.group, name, _is_being_deleted(existing), bool(metadata.get("generateName"))
             )
         finally:
-            if settle is not None:
-                await settle(done)
+            if finish_hook is not None:
+                await finish_hook(is_stored)
 
-    def _free_name(self, cache: ResourceCache, namespace: str, prefix: str) -> str:
+    def _generate_name(self, cache: ResourceCache, namespace: str, prefix: str) -> str:
         """Generates a name that is not in the cache. A concurrent request may, very rarely, take it first (409)."""
         while True:
-            name = prefix[:_MAX_GENERATED_BASE] + suffix(self._rng)
+            name = prefix[:_MAX_GENERATED_BASE] + random_suffix(self._rng)
             if cache.get(namespace, name) is None:
                 return name
 
@@ -236,7 +238,7 @@ class Writer:
             obj = await change({})
             assert obj is not None
             check_preconditions(info, {"name": name}, obj["metadata"].get("uid") or None)
-            sent_revision(obj["metadata"])
+            parse_resource_version(obj["metadata"])
             if not write.dry_run:  # the resourceVersion is from another cluster or a deleted object
                 obj["metadata"].pop("resourceVersion", None)
             try:
@@ -246,9 +248,9 @@ class Writer:
                     raise
                 return None  # another request has just created it: update that one instead
 
-        return await self._swap(info, namespace, name, attempt, write)
+        return await self._retry_on_conflict(info, namespace, name, attempt, write)
 
-    async def _swap(
+    async def _retry_on_conflict(
         self, info: ResourceInfo, namespace: str, name: str, attempt: Attempt, write: WriteContext
     ) -> WriteResult:
         """Writes based on the cached object; if that was stale, retries with the object from etcd.
@@ -256,16 +258,16 @@ class Writer:
         `attempt` gets None for an absent object, and returns None if another write was faster. A rejection that is
         based on the cached object is only raised if etcd still has the same version.
         """
-        cache = self._feed.cache(info)
+        cache = self._reflector.cache(info)
         # a dry run has no compare-and-swap to catch a stale object
         is_usable = not write.dry_run or await self._is_fresh(cache)
         entry = cache.get(namespace if info.namespaced else "", name) if is_usable else None
         is_from_store = entry is None
         if entry is None:
             entry = await self.latest(info, namespace, name)
-        for _ in range(_SWAP_TRIES):
+        for _ in range(_MAX_CONFLICT_RETRIES):
             try:
-                written = await attempt(entry)
+                result = await attempt(entry)
             except StatusError:  # not bound to a name: that would keep this frame alive until the next GC
                 if is_from_store or entry is None:
                     raise
@@ -273,22 +275,23 @@ class Writer:
                 if latest is not None and latest.revision == entry.revision:
                     raise
             else:
-                if written is not None:
-                    return written
+                if result is not None:
+                    return result
                 latest = await self.latest(info, namespace, name)
-            entry, is_from_store = latest, True
+            entry = latest
+            is_from_store = True
         raise errors.modified(info.plural, info.group, name)
 
     async def _is_fresh(self, cache: ResourceCache) -> bool:
         """Waits for the reflector, but not for a conversion webhook."""
         if cache.loaded:
-            await self._feed.fresh()
-        return self._feed.has_all(cache)
+            await self._reflector.wait_until_fresh()
+        return self._reflector.is_current(cache)
 
     async def latest(self, info: ResourceInfo, namespace: str, name: str) -> CacheEntry | None:
         """Reads an object from etcd, bypassing the cache. Returns None if it does not exist."""
         kv = await self._store.latest(info.key(namespace, name))
-        return (await self._feed.cache(info).read_from([kv]))[0] if kv is not None else None
+        return (await self._reflector.cache(info).entries_from_etcd([kv]))[0] if kv is not None else None
 
     async def _try_update(
         self, info: ResourceInfo, entry: CacheEntry, change: Change, write: WriteContext, subresource: str
@@ -297,32 +300,34 @@ class Writer:
         old = versions.from_stored(info, entry.copy())
         new = await change(old if write.replaces else versions.from_stored(info, entry.copy()))
         if new is None:
-            return await self._unchanged(info, entry)
-        _keep_identity(info, new, old, write)
+            return await self._noop_result(info, entry)
+        _preserve_system_metadata(info, new, old, write)
         if write.raw:
-            if write.manage is not None:
-                write.manage(info, new, old, subresource)
+            if write.update_managed_fields is not None:
+                write.update_managed_fields(info, new, old, subresource)
             return await self._replace(info, entry, new, write)
-        size = max(write.size, len(entry.kept))
-        new = await versions.run_with_conversion(info, partial(_complete, new, old, subresource, write), size)
-        await write.turn
+        size = max(write.size, len(entry.payload))
+        new = await versions.run_with_conversion(
+            info, partial(_default_and_convert, new, old, subresource, write), size
+        )
+        await write.yield_point
         requested_info, info = info, info.stable or info
         old = info.convert(old, info.api_version)
         request = admission_request(Operation.UPDATE, requested_info, subresource, new, old, write)
-        if (seen_as := write.seen_as) is not None:
-            request.subresource, request.kind = seen_as.subresource, seen_as.kind
-            request.obj, request.old = seen_as.of(new), seen_as.of(old)
+        if (view := write.subresource_view) is not None:
+            request.subresource, request.kind = view.subresource, view.kind
+            request.obj, request.old = view.from_object(new), view.from_object(old)
         if write.admit:
-            managers = new["metadata"].get("managedFields")
+            old_managed_fields = new["metadata"].get("managedFields")
             await self.admission.mutate(request)
-            if seen_as is not None:
-                seen_as.back(request.obj or {}, new)
-            _complete_changed(info, new, request, managers, write)
+            if view is not None:
+                view.apply_to_object(request.obj or {}, new)
+            _fix_up_after_mutation(info, new, request, old_managed_fields, write)
         dedupe_owner_references(new, write.warnings, admitted=True)
         write_strategy.prepare_subresource_update(info, subresource, new, old, self._clock.now())
-        keep_times(write_strategy.as_stored(info, new), old)
-        side, done = None if subresource else self.sides.get(info.group_resource), False
-        settle = await side.prepare(new, old, write.dry_run) if side else None
+        restore_timestamps(write_strategy.as_stored(info, new), old)
+        hook, is_stored = None if subresource else self.hooks.get(info.group_resource), False
+        finish_hook = await hook.prepare(new, old, write.dry_run) if hook else None
         try:
             if subresource:
                 validate = partial(validation.validate_subresource_update, info, subresource, new, old)
@@ -333,45 +338,47 @@ class Writer:
                 write.warnings += write_strategy.api_warnings(info, new, old)
             if write.admit:
                 await self.admission.validate(request)
-            new = _finished(info, new, request)
+            new = _finalize(info, new, request)
             if requested_info.strategy.conversions and requested_info.api_version != info.storage_api_version:
-                is_apply = write.patched and write.manage is None
+                is_apply = write.patched and write.update_managed_fields is None
                 if subresource == "status" or (is_apply and without_managed_fields(new) == without_managed_fields(old)):
                     # The way through another version must not change the spec, such as an autoscaler's metrics. Custom
                     # resources have no `conversions` here: as upstream, they lose what that version lacks.
                     new = info.convert(new, info.storage_api_version)
-                    take(new, entry.copy(), "spec")
-            written = await self._replace(info, entry, new, write)
-            done = written is not None and not written.removed and not write.dry_run
-            return written
+                    copy_field(new, entry.copy(), "spec")
+            result = await self._replace(info, entry, new, write)
+            is_stored = result is not None and not result.removed and not write.dry_run
+            return result
         finally:
-            if settle is not None:
-                await settle(done)
+            if finish_hook is not None:
+                await finish_hook(is_stored)
 
     async def _replace(
         self, info: ResourceInfo, entry: CacheEntry, new: Obj, write: WriteContext
     ) -> WriteResult | None:
-        cache = self._feed.cache(info)
-        value, own = await versions.encoded(info, new)
-        if deletion.finished(info, new):
-            return await self._remove(info, entry, cache.made(entry.key, own, entry.revision), write)
+        cache = self._reflector.cache(info)
+        value, cache_value = await versions.encode_for_storage(info, new)
+        if deletion.should_delete_during_update(info, new):
+            return await self._remove(info, entry, cache.make_entry(entry.key, cache_value, entry.revision), write)
         if write.dry_run:
-            return WriteResult(cache.made(entry.key, own, entry.revision))
-        new_data = encoding.with_revision(own, entry.revision)
-        place, ttl, is_stale = cache.prefix + entry.key, self._ttl(info), entry.stale
+            return WriteResult(cache.make_entry(entry.key, cache_value, entry.revision))
+        new_data = encoding.with_revision(cache_value, entry.revision)
+        etcd_key = cache.prefix + entry.key
+        ttl = self._ttl(info)
+        is_stale = entry.stale
         is_same = await offload(partial(encoding.equal, new_data, entry.data), len(new_data))
         if is_same and info.custom is not None and info.custom.convert is not None:
             # An entry that a webhook has converted does not tell in which version etcd has the object.
-            is_stale = (kv := await self._store.latest(place)) is None or not encoding.equal(kv.value, value)
-        if is_same and not is_stale and not await self._store.is_outdated(place):
-            return await self._unchanged(info, entry)
-        send = partial(self._store.replace, place, expected=entry.revision, ttl=ttl, lease=entry.lease)
-        at, own = await _stored(info, new, write, (value, own), send)
-        return WriteResult(cache.written(entry.key, own, at, entry.lease)) if at else None
+            is_stale = (kv := await self._store.latest(etcd_key)) is None or not encoding.equal(kv.value, value)
+        if is_same and not is_stale and not await self._store.is_stale(etcd_key):
+            return await self._noop_result(info, entry)
+        send = partial(self._store.replace, etcd_key, expected=entry.revision, ttl=ttl, lease=entry.lease)
+        revision, cache_value = await _write_to_etcd(info, new, write, (value, cache_value), send)
+        return WriteResult(cache.entry_for_write(entry.key, cache_value, revision, entry.lease)) if revision else None
 
-    async def _unchanged(self, info: ResourceInfo, entry: CacheEntry) -> WriteResult | None:
+    async def _noop_result(self, info: ResourceInfo, entry: CacheEntry) -> WriteResult | None:
         """Returns the result of a no-op write, or None if it was based on a stale object."""
-        cache = self._feed.cache(info)
+        cache = self._reflector.cache(info)
         is_fresh = await self._is_fresh(cache)
         current = cache.entries.get(entry.key) if is_fresh else await self.latest(info, entry.namespace, entry.name)
         return WriteResult(entry) if current is not None and current.revision == entry.revision else None
@@ -380,14 +387,14 @@ class Writer:
         self, info: ResourceInfo, entry: CacheEntry, final: CacheEntry, write: WriteContext
     ) -> WriteResult | None:
         if not write.dry_run:
-            if not (at := await self._store.remove(f"{info.etcd_prefix}/{entry.key}", entry.revision)):
+            if not (revision := await self._store.remove(f"{info.etcd_prefix}/{entry.key}", entry.revision)):
                 return None
             # as upstream, an update that removes an object responds with the old revision
             if write.verb == "delete":
-                final = final.at(at)
-            side = self.sides.get(info.group_resource)
-            if side and (settle := await side.prepare(None, entry.copy(), False)):
-                await settle(True)
+                final = final.with_revision(revision)
+            hook = self.hooks.get(info.group_resource)
+            if hook and (finish_hook := await hook.prepare(None, entry.copy(), False)):
+                await finish_hook(True)
         return WriteResult(final, removed=True)
 
     # -- Delete
@@ -400,19 +407,19 @@ class Writer:
                 raise errors.not_found(info.plural, info.group, name)
             return await self._try_delete(info, entry, options, write)
 
-        return await self._swap(info, namespace, name, attempt, write)
+        return await self._retry_on_conflict(info, namespace, name, attempt, write)
 
     async def delete_corrupt(self, info: ResourceInfo, namespace: str, name: str, write: WriteContext) -> None:
         """Deletes a corrupt object without admission. Raises StatusError 404, or 409 if the object is readable."""
         key = info.key(namespace, name)
-        found = await self._store.raw(key)
-        if found is None:
+        stored = await self._store.raw(key)
+        if stored is None:
             raise errors.not_found(info.plural, info.group, name)
         with suppress(ValueError):
-            encoding.decode(found.value)
+            encoding.decode(stored.value)
             cause = "unsafe deletion is not allowed because the object is decodable from storage"
             raise errors.conflict(info.plural, info.group, name, cause)
-        if not write.dry_run and not await self._store.remove(key, found.mod_revision):
+        if not write.dry_run and not await self._store.remove(key, stored.mod_revision):
             raise errors.modified(info.plural, info.group, name)
 
     async def _try_delete(
@@ -422,34 +429,36 @@ class Writer:
         by_kind = info.group_resource not in deletion.NAMED_BY_PLURAL
         check_preconditions(info, old["metadata"], options.uid, options.resource_version, by_kind)
         if write.admit:
-            judged = versions.from_stored(info.stable or info, old)
-            request = admission_request(Operation.DELETE, info, "", None, judged, write)
+            versioned = versions.from_stored(info.stable or info, old)
+            request = admission_request(Operation.DELETE, info, "", None, versioned, write)
             if write.verb == "delete":
                 request.options = {**write.options, **deletion.admission_options(info, old, options)}
             await self.admission.mutate(request)
             await self.admission.validate(request)
         decision = deletion.decide(info, old, options, self._clock.now())
         if decision.changed is None:
-            done = self._remove(info, entry, entry, write) if decision.remove else self._unchanged(info, entry)
-            return await done
-        value, own = await versions.encoded(info, decision.changed)
-        cache = self._feed.cache(info)
-        final = CacheEntry(entry.key, encoding.with_revision(own, entry.revision), entry.revision, entry.summary)
+            pending = self._remove(info, entry, entry, write) if decision.remove else self._noop_result(info, entry)
+            return await pending
+        value, cache_value = await versions.encode_for_storage(info, decision.changed)
+        cache = self._reflector.cache(info)
+        final = CacheEntry(
+            entry.key, encoding.with_revision(cache_value, entry.revision), entry.revision, entry.summary
+        )
         if write.dry_run:
             return WriteResult(final, removed=decision.remove)
-        if decision.remove and old["metadata"].get("deletionTimestamp") and deletion.has_ended(old):
+        if decision.remove and old["metadata"].get("deletionTimestamp") and deletion.is_terminal_pod(old):
             return await self._remove(info, entry, final, write)
         # Set deletionTimestamp even on a pod that is removed immediately: watchers use it to tell a deletion from a
         # selector mismatch, and the kubelet learns that no grace period is left.
         try:
-            at = await self._store.replace(cache.prefix + entry.key, value, entry.revision, 0, entry.lease)
+            revision = await self._store.replace(cache.prefix + entry.key, value, entry.revision, 0, entry.lease)
         except RpcError:
             if not decision.remove:
                 raise
             return await self._remove(info, entry, final, write)  # a full etcd rejects updates but allows deletes
-        if not at:
+        if not revision:
             return None
-        marked = cache.written(entry.key, own, at, entry.lease)
+        marked = cache.entry_for_write(entry.key, cache_value, revision, entry.lease)
         if not decision.remove:
             return WriteResult(marked)
         if (removed := await self._remove(info, marked, marked, write)) is not None:
@@ -458,28 +467,32 @@ class Writer:
         return WriteResult(marked, removed=await self._store.raw(f"{info.etcd_prefix}/{entry.key}") is None)
 
 
-async def _stored(
+async def _write_to_etcd(
     info: ResourceInfo, obj: Obj, write: WriteContext, encoded: tuple[bytes, bytes], send: Callable[..., Awaitable[int]]
 ) -> tuple[int, bytes]:
     """Writes an object, and returns its revision (0 on a conflict) and its bytes for the cache.
 
     An object too large for etcd is retried without managedFields; only server-side apply needs them.
     """
-    value, own = encoded
-    await write.turn
+    value, cache_value = encoded
+    await write.yield_point
     try:
-        return await send(value=value), own
+        return await send(value=value), cache_value
     except RpcError as error:
-        if store_error(error).code != 413 or write.manage is None or not obj["metadata"].pop("managedFields", None):
+        if (
+            store_error(error).code != 413
+            or write.update_managed_fields is None
+            or not obj["metadata"].pop("managedFields", None)
+        ):
             raise
-    value, own = await versions.encoded(info, obj)
-    return await send(value=value), own
+    value, cache_value = await versions.encode_for_storage(info, obj)
+    return await send(value=value), cache_value
 
 
-def _is_being_deleted(present: KeyValue | None) -> bool:
+def _is_being_deleted(existing: KeyValue | None) -> bool:
     """Returns whether the object in etcd has a deletionTimestamp; the cache may not know yet."""
     with suppress(ValueError, TypeError, KeyError):  # it cannot be read
-        return present is not None and bool(encoding.decode(present.value)["metadata"].get("deletionTimestamp"))
+        return existing is not None and bool(encoding.decode(existing.value)["metadata"].get("deletionTimestamp"))
     return False
 
 
@@ -487,40 +500,40 @@ async def _validate(
     info: ResourceInfo, name: str, validate: Callable[[], Sequence[FieldError]], write: WriteContext, size: int
 ) -> None:
     """Runs validation, in a thread for large objects. Raises StatusError 422; tolerated errors become warnings."""
-    await write.turn
-    if found := await offload(
-        validate, size, _SELECTORS_OFFLOAD_BYTES if info.strategy.is_slow_to_judge else OFFLOAD_BYTES
+    await write.yield_point
+    if field_errors := await offload(
+        validate, size, _SELECTORS_OFFLOAD_BYTES if info.strategy.is_slow_to_validate else OFFLOAD_BYTES
     ):
-        write.warnings += [str(one) for one in found if one.tolerated]
-        if found := [one for one in found if not one.tolerated]:
+        write.warnings += [str(error) for error in field_errors if error.tolerated]
+        if field_errors := [error for error in field_errors if not error.tolerated]:
             group = info.strategy.group_in_errors
-            raise errors.invalid(info.group if group is None else group, info.kind, name, found)
+            raise errors.invalid(info.group if group is None else group, info.kind, name, field_errors)
 
 
-def _keep_identity(info: ResourceInfo, new: Obj, old: Obj, write: WriteContext) -> None:
+def _preserve_system_metadata(info: ResourceInfo, new: Obj, old: Obj, write: WriteContext) -> None:
     """Copies server-managed metadata from the old object. Raises StatusError 409 on a UID or version mismatch."""
-    metadata, before = new["metadata"], old["metadata"]
+    metadata, old_metadata = new["metadata"], old["metadata"]
     if not write.patched:
-        check_preconditions(info, before, metadata.get("uid") or None)
-    if sent_revision(metadata) not in (0, int(before["resourceVersion"])):
-        raise errors.modified(info.plural, info.group, before["name"])
-    metadata["resourceVersion"] = before["resourceVersion"]
-    metadata["creationTimestamp"] = before.get("creationTimestamp")
+        check_preconditions(info, old_metadata, metadata.get("uid") or None)
+    if parse_resource_version(metadata) not in (0, int(old_metadata["resourceVersion"])):
+        raise errors.modified(info.plural, info.group, old_metadata["name"])
+    metadata["resourceVersion"] = old_metadata["resourceVersion"]
+    metadata["creationTimestamp"] = old_metadata.get("creationTimestamp")
     for name in ("uid", "deletionTimestamp", "deletionGracePeriodSeconds"):
-        if before.get(name) is not None and (name == "deletionTimestamp" or metadata.get(name) is None):
-            metadata[name] = before[name]
+        if old_metadata.get(name) is not None and (name == "deletionTimestamp" or metadata.get(name) is None):
+            metadata[name] = old_metadata[name]
         elif metadata.get(name) is None and name != "uid":  # validation reports a changed value
             metadata.pop(name, None)
 
 
-def _complete(new: Obj, old: Obj | None, subresource: str, write: WriteContext, info: ResourceInfo) -> Obj:
+def _default_and_convert(new: Obj, old: Obj | None, subresource: str, write: WriteContext, info: ResourceInfo) -> Obj:
     """Applies defaults and updates managedFields.
 
     An alpha or beta object is converted to the stable version, whose admission and validation apply to it.
     """
     write_strategy.apply_defaults(info, new)
-    if write.manage is not None:
-        write.manage(info, write_strategy.as_stored(info, new), old, subresource)
+    if write.update_managed_fields is not None:
+        write.update_managed_fields(info, write_strategy.as_stored(info, new), old, subresource)
     if info.stable is None:
         return new
     new = info.convert(new, info.stable.api_version)
@@ -528,8 +541,8 @@ def _complete(new: Obj, old: Obj | None, subresource: str, write: WriteContext, 
     return new
 
 
-def _complete_changed(
-    info: ResourceInfo, obj: Obj, request: AdmissionRequest, managers: list[Obj] | None, write: WriteContext
+def _fix_up_after_mutation(
+    info: ResourceInfo, obj: Obj, request: AdmissionRequest, old_managed_fields: list[Obj] | None, write: WriteContext
 ) -> None:
     """Restores metadata and defaults after a webhook or policy mutated the object; built-in plugins need no fix-up.
 
@@ -539,15 +552,17 @@ def _complete_changed(
     if not request.changed:
         return
     ensure_request_namespace(obj["metadata"], request.namespace)
-    if request.old is not None and write.seen_as is None:
-        _keep_identity(info, obj, request.old, write)
+    if request.old is not None and write.subresource_view is None:
+        _preserve_system_metadata(info, obj, request.old, write)
     write_strategy.apply_defaults(info, obj)
-    if (left := obj["metadata"].get("managedFields")) != managers and not is_well_formed(left):
-        obj["metadata"]["managedFields"] = managers
-        write.warnings.append(_UNSOUND)
+    if (new_managed_fields := obj["metadata"].get("managedFields")) != old_managed_fields and not is_well_formed(
+        new_managed_fields
+    ):
+        obj["metadata"]["managedFields"] = old_managed_fields
+        write.warnings.append(_INVALID_MANAGED_FIELDS_WARNING)
 
 
-def _finished(info: ResourceInfo, obj: Obj, request: AdmissionRequest, is_new: bool = False) -> Obj:
+def _finalize(info: ResourceInfo, obj: Obj, request: AdmissionRequest, is_new: bool = False) -> Obj:
     """Finalizes a validated object for storage, pruning fields that webhooks added to a custom resource against its
     schema.
     """
@@ -577,5 +592,5 @@ def admission_request(
         info,
         annotations=write.annotations,
         verb=write.verb,
-        patience=write.patience,
+        timeout=write.timeout,
     )

@@ -12,7 +12,7 @@ from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError, tolerate
 from apiserver.interfaces import Objects
 from apiserver.registry.cluster_ips import ALLOCATOR, FAMILIES, MANAGED_BY, ip_address
-from apiserver.registry.services import addresses_of
+from apiserver.registry.services import cluster_ips_of
 from component_base.clock import Clock
 from kinds.core.service.strategy import has_node_ports
 from kinds.networking.service_ranges import Network
@@ -33,12 +33,12 @@ class RepairAction(Enum):
 
 class Finding(Struct, frozen=True):
     #: The Service or IPAddress that the event is about.
-    about: Obj
+    regarding: Obj
     #: The reason of the event that reports the finding; if empty, there is no event.
     reason: str
     action: str
     note: str
-    step: RepairAction = RepairAction.NOTHING
+    repair: RepairAction = RepairAction.NOTHING
     address: str = ""
 
 
@@ -57,37 +57,39 @@ def check_service(
 ) -> Iterator[Finding]:
     """Yields a finding for each cluster IP that is out of range, or whose IPAddress is missing or wrong."""
     metadata = service["metadata"]
-    me = (metadata["namespace"], metadata["name"])
-    for address in addresses_of(service):
+    service_key = (metadata["namespace"], metadata["name"])
+    for address in cluster_ips_of(service):
         family = FAMILIES[ipaddress.ip_address(address).version]
 
-        def found(reason: str, note: str, step: RepairAction = RepairAction.NOTHING, address: str = address) -> Finding:
-            return Finding(service, reason, "ClusterIPAllocation", note, step, address)
+        def finding(
+            reason: str, note: str, repair: RepairAction = RepairAction.NOTHING, address: str = address
+        ) -> Finding:
+            return Finding(service, reason, "ClusterIPAllocation", note, repair, address)
 
         if not is_in_range(address, networks):
             note = (
                 f"Cluster IP [{family}]: {address} is not within any configured Service CIDR; please recreate service"
             )
-            yield found("ClusterIPOutOfRange", note)
+            yield finding("ClusterIPOutOfRange", note)
             continue
-        present = address_of(address)
-        if present is None:
+        ip_object = address_of(address)
+        if ip_object is None:
             note = f"Cluster IP [{family}]: {address} is not allocated; repairing"
-            yield found("ClusterIPNotAllocated", note, RepairAction.CREATE)
+            yield finding("ClusterIPNotAllocated", note, RepairAction.CREATE)
             continue
-        its_owner = owner(present)
-        if its_owner == me:
-            if not has_labels(present):
-                yield found("", "", RepairAction.REPLACE)
+        owner_key = parent_service(ip_object)
+        if owner_key == service_key:
+            if not has_labels(ip_object):
+                yield finding("", "", RepairAction.REPLACE)
             continue
-        other = service_of(its_owner) if its_owner is not None else None
-        if other is not None and address in addresses_of(other):
+        other = service_of(owner_key) if owner_key is not None else None
+        if other is not None and address in cluster_ips_of(other):
             note = f"Cluster IP [{family}]:{address} was assigned to multiple services; please recreate service"
-            yield found("ClusterIPAlreadyAllocated", note)
+            yield finding("ClusterIPAlreadyAllocated", note)
             continue
-        where = f"{address} for Service {'/'.join(me)}"
-        note = f"the ClusterIP [{family}]: {where} has a wrong reference; repairing"
-        yield found("ClusterIPNotAllocated", note, RepairAction.REPLACE)
+        description = f"{address} for Service {'/'.join(service_key)}"
+        note = f"the ClusterIP [{family}]: {description} has a wrong reference; repairing"
+        yield finding("ClusterIPNotAllocated", note, RepairAction.REPLACE)
 
 
 def check_ip_address(address: Obj, service: Obj | None, now: float) -> Finding | float | None:
@@ -99,33 +101,33 @@ def check_ip_address(address: Obj, service: Obj | None, now: float) -> Finding |
     name = metadata["name"]
     if (metadata.get("labels") or {}).get(MANAGED_BY) != ALLOCATOR:
         return None
-    where = owner(address)
-    if where is None:
+    owner_key = parent_service(address)
+    if owner_key is None:
         parent = address["spec"].get("parentRef") or {}
         reference = " ".join(parent.get(field) or "" for field in ("group", "resource", "namespace", "name"))
         note = (
             f"IPAddress {name} appears to have been modified, not referencing a Service &{{{reference}}}: cleaning up"
         )
-        return _wrong(address, "IPAddressNotAllocated", note)
+        return _delete_finding(address, "IPAddressNotAllocated", note)
     age = now - timestamps.parse(metadata["creationTimestamp"])
     if service is None:
-        note = f"IPAddress: {name} for Service {'/'.join(where)} appears to have leaked: cleaning up"
+        note = f"IPAddress: {name} for Service {'/'.join(owner_key)} appears to have leaked: cleaning up"
         return (
             PENDING_SERVICE_SECONDS - age
             if age < PENDING_SERVICE_SECONDS
-            else _wrong(address, "IPAddressNotAllocated", note)
+            else _delete_finding(address, "IPAddressNotAllocated", note)
         )
-    if name in addresses_of(service):
+    if name in cluster_ips_of(service):
         return None
     # A Service that was an ExternalName takes its addresses before it is stored, like a new one.
     grace_seconds = (
         PENDING_SERVICE_SECONDS if (service.get("spec") or {}).get("type") == "ExternalName" else ROLLBACK_SECONDS
     )
-    note = f"IPAddress: {name} for Service {'/'.join(where)} has a wrong reference; cleaning up"
-    return grace_seconds - age if age < grace_seconds else _wrong(address, "IPAddressWrongReference", note)
+    note = f"IPAddress: {name} for Service {'/'.join(owner_key)} has a wrong reference; cleaning up"
+    return grace_seconds - age if age < grace_seconds else _delete_finding(address, "IPAddressWrongReference", note)
 
 
-def _wrong(address: Obj, reason: str, note: str) -> Finding:
+def _delete_finding(address: Obj, reason: str, note: str) -> Finding:
     return Finding(address, reason, "IPAddressAllocation", note, RepairAction.DELETE, address["metadata"]["name"])
 
 
@@ -137,11 +139,11 @@ def is_in_range(address: str, networks: Sequence[Network]) -> bool:
 def has_labels(address: Obj) -> bool:
     """Whether the IPAddress has the labels that the allocator sets."""
     metadata = address["metadata"]
-    labels, given = metadata.get("labels") or {}, ip_address(metadata["name"], "", "")["metadata"]["labels"]
-    return all(labels.get(name) == value for name, value in given.items())
+    labels, expected = metadata.get("labels") or {}, ip_address(metadata["name"], "", "")["metadata"]["labels"]
+    return all(labels.get(name) == value for name, value in expected.items())
 
 
-def owner(address: Obj) -> tuple[str, str] | None:
+def parent_service(address: Obj) -> tuple[str, str] | None:
     """Namespace and name of the Service to which the IPAddress refers."""
     parent = address["spec"].get("parentRef") or {}
     if parent.get("group") or parent.get("resource") != "services":
@@ -150,45 +152,47 @@ def owner(address: Obj) -> tuple[str, str] | None:
 
 
 #: Number of passes before a leaked port is freed; until then another apiserver may still be storing its Service.
-PASSES = 3
+LEAK_PASSES = 3
 
 
 class PortCheckResult(Struct, frozen=True):
-    taken: frozenset[int]
+    allocated: frozenset[int]
     #: Taken ports without a Service -> for how many more passes they stay taken.
     leaks: Mapping[int, int]
     findings: tuple[Finding, ...]
 
 
 def check_node_ports(
-    written: Set[int] | None, services: Iterable[Obj], ports: range, leaks: Mapping[int, int]
+    stored: Set[int] | None, services: Iterable[Obj], ports: range, leaks: Mapping[int, int]
 ) -> PortCheckResult:
     """Compares Services' node ports with `stored`, the ports allocated in etcd (None if there is no valid bitmap)."""
-    taken: set[int] = set()
+    in_use: set[int] = set()
     findings: list[Finding] = []
     for service in services:
-        for port in _of(service):
+        for port in _service_node_ports(service):
             if port not in ports:
                 note = f"Port {port} is not within the port range {ports[0]}-{ports[-1]}; please recreate service"
                 findings.append(Finding(service, "PortOutOfRange", "PortAllocation", note))
-            elif port in taken:
+            elif port in in_use:
                 note = f"Port {port} was assigned to multiple services; please recreate service"
                 findings.append(Finding(service, "PortAlreadyAllocated", "PortAllocation", note))
-            elif written is not None and port not in written:
+            elif stored is not None and port not in stored:
                 note = f"Port {port} is not allocated; repairing"
                 findings.append(Finding(service, "PortNotAllocated", "PortAllocation", note))
-            taken.add(port)
-    left = {port: leaks.get(port, PASSES) - 1 for port in (written or set()) - taken}
-    left = {port: passes for port, passes in left.items() if passes > 0}
-    return PortCheckResult(frozenset(port for port in taken if port in ports) | left.keys(), left, tuple(findings))
+            in_use.add(port)
+    remaining_leaks = {port: leaks.get(port, LEAK_PASSES) - 1 for port in (stored or set()) - in_use}
+    remaining_leaks = {port: passes for port, passes in remaining_leaks.items() if passes > 0}
+    return PortCheckResult(
+        frozenset(port for port in in_use if port in ports) | remaining_leaks.keys(), remaining_leaks, tuple(findings)
+    )
 
 
-def _of(service: Obj) -> Iterator[int]:
+def _service_node_ports(service: Obj) -> Iterator[int]:
     """The node ports of a Service: once for several protocols, twice if one protocol has it twice."""
     seen: dict[int, set[str]] = {}
     spec = service.get("spec") or {}
-    listed = [(port.get("nodePort"), port.get("protocol") or "TCP") for port in spec.get("ports") or ()]
-    for port, protocol in (*listed, (spec.get("healthCheckNodePort"), "TCP")) if has_node_ports(spec) else ():
+    ports = [(port.get("nodePort"), port.get("protocol") or "TCP") for port in spec.get("ports") or ()]
+    for port, protocol in (*ports, (spec.get("healthCheckNodePort"), "TCP")) if has_node_ports(spec) else ():
         if port:
             protocols = seen.setdefault(port, set())
             if not protocols or protocol in protocols:
@@ -210,45 +214,47 @@ class RepairEventRecorder:
         self._clock = clock
         self._hostname = hostname
         #: (uid, reason, note) -> namespace and name of the Event.
-        self._told: OrderedDict[tuple[str, str, str], tuple[str, str]] = OrderedDict()
+        self._recorded: OrderedDict[tuple[str, str, str], tuple[str, str]] = OrderedDict()
 
-    async def tell(self, finding: Finding) -> None:
+    async def record(self, finding: Finding) -> None:
         """Records a Warning Event for a finding. A failure to write it is only logged."""
         log.warning("%s", finding.note)
-        key = (finding.about["metadata"].get("uid") or "", finding.reason, finding.note)
+        key = (finding.regarding["metadata"].get("uid") or "", finding.reason, finding.note)
         try:
-            if key in self._told and await self._counted(*self._told[key]):
+            if key in self._recorded and await self._increment_series(*self._recorded[key]):
                 return
             event = self._event(finding)
             await self._objects.create(_EVENTS, event)
         except StatusError as error:
             log.info("the event %s cannot be written: %s", finding.reason, error)
             return
-        self._told[key] = (event["metadata"]["namespace"], event["metadata"]["name"])
-        if len(self._told) > _MAX_CACHED_EVENTS:
-            self._told.popitem(last=False)
+        self._recorded[key] = (event["metadata"]["namespace"], event["metadata"]["name"])
+        if len(self._recorded) > _MAX_CACHED_EVENTS:
+            self._recorded.popitem(last=False)
 
-    async def _counted(self, namespace: str, name: str) -> bool:
+    async def _increment_series(self, namespace: str, name: str) -> bool:
         """Counts the finding once more in its Event; False if the Event is gone."""
         now = timestamps.format_micro(self._clock.now())
 
-        def again(event: Obj) -> Obj:
+        def increment(event: Obj) -> Obj:
             count = (event.get("series") or {}).get("count") or 1
             return {**event, "series": {"count": count + 1, "lastObservedTime": now}}
 
         with tolerate(404):
-            await self._objects.update(_EVENTS, namespace, name, again)
+            await self._objects.update(_EVENTS, namespace, name, increment)
             return True
         return False
 
     def _event(self, finding: Finding) -> Obj:
-        metadata, now = finding.about["metadata"], self._clock.now()
-        namespace, reporter = metadata.get("namespace") or "default", _REPORTERS.get(finding.action, _REPORTER)
-        about = {name: metadata.get(name) for name in ("namespace", "name", "uid", "resourceVersion")}
-        about |= {name: finding.about.get(name) for name in ("apiVersion", "kind")}
+        metadata = finding.regarding["metadata"]
+        now = self._clock.now()
+        namespace = metadata.get("namespace") or "default"
+        reporter = _REPORTERS.get(finding.action, _REPORTER)
+        reference = {name: metadata.get(name) for name in ("namespace", "name", "uid", "resourceVersion")}
+        reference |= {name: finding.regarding.get(name) for name in ("apiVersion", "kind")}
         return {
             "metadata": {"name": event_name(metadata["name"], now), "namespace": namespace},
-            "involvedObject": {name: value for name, value in about.items() if value},
+            "involvedObject": {name: value for name, value in reference.items() if value},
             "type": "Warning",
             "reason": finding.reason,
             "action": finding.action,

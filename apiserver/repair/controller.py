@@ -10,7 +10,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apiserver.interfaces import Objects
 from apiserver.registry.cluster_ips import ip_address
-from apiserver.registry.services import ServiceAllocators, addresses_of
+from apiserver.registry.services import ServiceAllocators, cluster_ips_of
 from apiserver.repair import allocation_checks as findings
 from apiserver.repair.allocation_checks import ADDRESSES, SERVICES, Finding, RepairAction, RepairEventRecorder
 from apiserver.storage.store import translate_etcd_errors
@@ -18,7 +18,7 @@ from component_base.clock import Clock
 from kubeclient.workqueue import WorkQueue
 
 log = logging.getLogger(__name__)
-PORTS_SECONDS = 180.0
+PORT_REPAIR_INTERVAL_SECONDS = 180.0
 _MAX_DELAY = 180.0
 #: Services and IPAddresses change one after the other; after this time, the changes that belong together have arrived.
 _SETTLED_SECONDS = 1.0
@@ -37,7 +37,7 @@ class RepairController:
         self._queue: WorkQueue[Key] = WorkQueue("services", clock, max_delay=_MAX_DELAY)
         self._leaks: Mapping[int, int] = {}
         #: Cluster IPs by Service, and the owner of each valid IPAddress. Consistent pairs are not reread from etcd.
-        self._held: dict[Key, list[str]] = {}
+        self._ips_by_service: dict[Key, list[str]] = {}
         self._owners: dict[str, Key] = {}
 
     async def run(self) -> None:
@@ -45,7 +45,7 @@ class RepairController:
         self._objects.on_change(SERVICES, self._on_service_change)
         self._objects.on_change(ADDRESSES, self._on_address_change)
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._follow())
+            group.create_task(self._process_queue())
             group.create_task(self._repair_ports_forever())
 
     # -- Addresses
@@ -53,17 +53,17 @@ class RepairController:
     def _on_service_change(self, old: Obj | None, new: Obj | None) -> None:
         metadata = (new or old or {})["metadata"]
         key = (metadata["namespace"], metadata["name"])
-        for address in set(self._held.get(key, ())).difference(addresses_of(new or {})):
+        for address in set(self._ips_by_service.get(key, ())).difference(cluster_ips_of(new or {})):
             self._queue.add_after(("", address), _SETTLED_SECONDS)  # the apiserver that should free it may have exited
         if new is None:
-            self._held.pop(key, None)
+            self._ips_by_service.pop(key, None)
         else:
-            self._held[key] = addresses_of(new)
+            self._ips_by_service[key] = cluster_ips_of(new)
             self._queue.add_after(key, _SETTLED_SECONDS)
 
     def _on_address_change(self, old: Obj | None, new: Obj | None) -> None:
         obj = new or old or {}
-        name, owner = obj["metadata"]["name"], findings.owner(obj)
+        name, owner = obj["metadata"]["name"], findings.parent_service(obj)
         if new is not None and owner is not None and findings.has_labels(new):
             self._owners[name] = owner
         else:
@@ -73,21 +73,21 @@ class RepairController:
         if owner is not None:  # its Service may still need it
             self._queue.add_after(owner, _SETTLED_SECONDS)
 
-    def _is_in_order(self, key: Key) -> bool:
+    def _is_consistent(self, key: Key) -> bool:
         if key[0]:
             networks = self._services.addresses.networks
             return all(
                 self._owners.get(address) == key and findings.is_in_range(address, networks)
-                for address in self._held.get(key, ())
+                for address in self._ips_by_service.get(key, ())
             )
-        return key[1] in self._held.get(self._owners.get(key[1], key), ())
+        return key[1] in self._ips_by_service.get(self._owners.get(key[1], key), ())
 
-    async def _follow(self) -> None:
+    async def _process_queue(self) -> None:
         while True:
             key = await self._queue.get()
             try:
-                if not self._is_in_order(key):
-                    await (self._service(*key) if key[0] else self._address(key[1]))
+                if not self._is_consistent(key):
+                    await (self._sync_service(*key) if key[0] else self._sync_ip_address(key[1]))
                     if key[0]:  # recheck later: deleting another Service may resolve the conflict
                         self._queue.add_after(key, _MAX_DELAY)
                 self._queue.forget(key)
@@ -100,43 +100,45 @@ class RepairController:
                 self._queue.done(key)
             await asyncio.sleep(0)  # requests must not wait for thousands of keys
 
-    async def _service(self, namespace: str, name: str) -> None:
+    async def _sync_service(self, namespace: str, name: str) -> None:
         service = await self._objects.get_latest(SERVICES, namespace, name)
         if service is None:
             return
-        present = {one: await self._objects.get_latest(ADDRESSES, "", one) for one in addresses_of(service)}
-        owners = {findings.owner(one) for one in present.values() if one is not None} - {None}
-        others = {one: await self._objects.get_latest(SERVICES, *one) for one in owners if one is not None}
+        ip_objects = {item: await self._objects.get_latest(ADDRESSES, "", item) for item in cluster_ips_of(service)}
+        owners = {findings.parent_service(item) for item in ip_objects.values() if item is not None} - {None}
+        owner_services = {item: await self._objects.get_latest(SERVICES, *item) for item in owners if item is not None}
         networks = self._services.addresses.networks
-        await self._mend(findings.check_service(service, present.get, others.get, networks))
+        await self._apply_repairs(findings.check_service(service, ip_objects.get, owner_services.get, networks))
 
-    async def _address(self, name: str) -> None:
+    async def _sync_ip_address(self, name: str) -> None:
         address = await self._objects.get_latest(ADDRESSES, "", name)
         if address is None:
             return
-        owner = findings.owner(address)
+        owner = findings.parent_service(address)
         service = await self._objects.get_latest(SERVICES, *owner) if owner is not None else None
-        found = findings.check_ip_address(address, service, self._clock.now())
-        if isinstance(found, Finding):
-            await self._mend([found])
-        elif found is not None:
-            self._queue.add_after(("", name), found)
+        result = findings.check_ip_address(address, service, self._clock.now())
+        if isinstance(result, Finding):
+            await self._apply_repairs([result])
+        elif result is not None:
+            self._queue.add_after(("", name), result)
 
-    async def _mend(self, findings: Iterable[Finding]) -> None:
-        for one in findings:
-            if one.reason:
-                await self._events.tell(one)
-            if one.step in (RepairAction.REPLACE, RepairAction.DELETE):
-                await self._objects.delete(ADDRESSES, "", one.address)
-            if one.step in (RepairAction.CREATE, RepairAction.REPLACE):
-                metadata = one.about["metadata"]
-                await self._objects.create(ADDRESSES, ip_address(one.address, metadata["namespace"], metadata["name"]))
+    async def _apply_repairs(self, findings: Iterable[Finding]) -> None:
+        for finding in findings:
+            if finding.reason:
+                await self._events.record(finding)
+            if finding.repair in (RepairAction.REPLACE, RepairAction.DELETE):
+                await self._objects.delete(ADDRESSES, "", finding.address)
+            if finding.repair in (RepairAction.CREATE, RepairAction.REPLACE):
+                metadata = finding.regarding["metadata"]
+                await self._objects.create(
+                    ADDRESSES, ip_address(finding.address, metadata["namespace"], metadata["name"])
+                )
 
     # -- Ports
 
     async def _repair_ports_forever(self) -> None:
         while True:
-            await self._clock.sleep(PORTS_SECONDS)
+            await self._clock.sleep(PORT_REPAIR_INTERVAL_SECONDS)
             try:
                 await self.repair_ports()
             except StatusError as error:
@@ -144,17 +146,17 @@ class RepairController:
 
     async def repair_ports(self) -> None:
         """Reconciles the node port bitmap with the Services once. Raises StatusError."""
-        found = findings.PortCheckResult(frozenset(), {}, ())
+        result = findings.PortCheckResult(frozenset(), {}, ())
 
-        async def judge(written: Set[int] | None) -> Iterable[int]:
-            nonlocal found
-            await self._objects.synced(SERVICES)  # so the Services are not older than the record of taken ports
-            found = findings.check_node_ports(
-                written, self._objects.list(SERVICES), self._services.ports.ports, self._leaks
+        async def rebuild(stored: Set[int] | None) -> Iterable[int]:
+            nonlocal result
+            await self._objects.wait_for_sync(SERVICES)  # so the Services are not older than the record of taken ports
+            result = findings.check_node_ports(
+                stored, self._objects.list(SERVICES), self._services.ports.ports, self._leaks
             )
-            return found.taken
+            return result.allocated
 
         with translate_etcd_errors():
-            await self._services.ports.repair(judge)
-        self._leaks = found.leaks
-        await self._mend(found.findings)
+            await self._services.ports.repair(rebuild)
+        self._leaks = result.leaks
+        await self._apply_repairs(result.findings)

@@ -33,21 +33,21 @@ async def read(exchange: HttpExchange, limit: int = MAX_BODY_BYTES) -> bytes:
         message = await exchange.receive()
         if message["type"] == "http.disconnect":
             raise errors.bad_request("the client went away before its request was complete")
-        piece: bytes = message.get("body", b"")
-        size += len(piece)
+        chunk: bytes = message.get("body", b"")
+        size += len(chunk)
         if size > limit:
             raise errors.too_large(limit)
-        parts.append(piece)
+        parts.append(chunk)
         if not message.get("more_body"):
             break
     data = parts[0] if len(parts) == 1 else b"".join(parts)
     if exchange.headers.get("content-encoding", "") == "gzip":
-        data = _expand(data, limit)
+        data = _decompress(data, limit)
     exchange.body_size = len(data)
     return data
 
 
-def _expand(data: bytes, limit: int) -> bytes:
+def _decompress(data: bytes, limit: int) -> bytes:
     try:
         expanded = gzip.GzipFile(fileobj=io.BytesIO(data)).read(limit + 1)
     except (OSError, EOFError) as error:
@@ -63,14 +63,14 @@ def media_type(exchange: HttpExchange, default: str = JSON) -> str:
 
 def object_media_type(exchange: HttpExchange) -> str:
     """The media type of a body with an object. Raises StatusError 415."""
-    found = exchange.request_head.media_type or JSON
-    if found in ("text/yaml", "application/x-yaml"):
+    content_type = exchange.request_head.media_type or JSON
+    if content_type in ("text/yaml", "application/x-yaml"):
         return YAML
-    if found not in (JSON, YAML, PROTOBUF):
+    if content_type not in (JSON, YAML, PROTOBUF):
         raise errors.unsupported_media_type((JSON, YAML, PROTOBUF))
-    return found
+    return content_type
 
 
-def decoded(decode: Callable[[], T], data: bytes) -> Awaitable[T]:
+def run_decoder(decode: Callable[[], T], data: bytes) -> Awaitable[T]:
     """The result of `decode`, which runs on another thread for big bodies."""
     return offload(decode, len(data), OFFLOAD_BYTES if data[:1] in (b"{", b"k") else YAML_OFFLOAD_BYTES)

@@ -15,22 +15,22 @@ from apiserver.interfaces import ANONYMOUS, Receive, Scope, Send, User
 from apiserver.request.request_info import JSON, PLAIN, PROTOBUF, YAML, Representation, RequestHead, takes_gzip
 from component_base.rng import uuid4
 from component_base.time_slicing import next_time_slice
-from serving.cohorts import AT_ONCE, NEXT_TURN
+from serving.cohorts import NO_YIELD, YIELD_ONCE
 
 #: As upstream: compressing less than this costs more than it saves.
 COMPRESS_FROM_BYTES = 128 * 1024
 #: From here on compression is moved off the loop's thread.
 COMPRESS_OFFLOAD_BYTES = 1024 * 1024
 #: A chunked response up to this size is sent in one write; for example, the pod list of most nodes.
-PIECE_BYTES = 256 * 1024
+CHUNK_BYTES = 256 * 1024
 MAX_WARNINGS_BYTES = 4096
 #: Python clients reject responses with more than 100 headers.
 MAX_WARNINGS = 80
 Header = tuple[bytes, bytes]
-NO_PAGE = b"404 page not found\n"
+NOT_FOUND_BODY = b"404 page not found\n"
 TEXT = "text/plain; charset=utf-8"
 _NO_CACHE: Header = (b"cache-control", b"no-cache, private")
-COMPRESSED: tuple[Header, ...] = ((b"content-encoding", b"gzip"), (b"vary", b"Accept-Encoding"))
+GZIP_HEADERS: tuple[Header, ...] = ((b"content-encoding", b"gzip"), (b"vary", b"Accept-Encoding"))
 
 
 class HttpExchange:
@@ -43,10 +43,13 @@ class HttpExchange:
         self.method: str = scope["method"]
         self.path: str = scope["path"]
         head = self.request_head = RequestHead.of(scope)
-        self.headers, self.pairs, self.query, self.target = head.headers, head.pairs, head.query, head.target
+        self.headers = head.headers
+        self.query_pairs = head.query_pairs
+        self.query = head.query
+        self.target = head.target
         self.user: User = ANONYMOUS
         #: The verb that allowed its sender to act as `user`, if it is one for constrained impersonation.
-        self.constraint = ""
+        self.impersonation_constraint = ""
         self.warnings: list[str] = []
         self.representation: Representation = PLAIN
         #: False for subresources that no table can show.
@@ -56,21 +59,21 @@ class HttpExchange:
         self.audit_id = ""
         self.body_size = 0
         #: Bytes of the response's body as they are sent; streams are not measured.
-        self.size = 0
+        self.response_size = 0
         #: Headers of flow control, on every response.
-        self.marks: tuple[Header, ...] = ()
+        self.flow_control_headers: tuple[Header, ...] = ()
         #: Fields that the body sends empty and the object stores as null, with their places.
-        self.emptied: Sequence[tuple[Any, Any]] = ()
+        self.emptied_fields: Sequence[tuple[Any, Any]] = ()
         #: Called when the response headers are sent; a watch then releases its seats.
         self.on_begin: Callable[[], None] | None = None
         #: The connection itself, for code that sends often and checks `is_paused`; None for responses in another form.
         self.sink: Any = scope["extensions"].get("skiff.answer") if "extensions" in scope else None
         #: Awaited between steps, so that concurrent requests run each step together; see `serving.cohorts`.
-        self.turn = NEXT_TURN if self.sink is not None and self.sink.cohort else AT_ONCE
+        self.yield_point = YIELD_ONCE if self.sink is not None and self.sink.cohort else NO_YIELD
 
-    def choose(self, watch: bool = False, tables: bool = True, listed: bool = False) -> Representation:
+    def negotiate(self, watch: bool = False, tables: bool = True, is_collection: bool = False) -> Representation:
         """Negotiates the response format from the Accept header. Raises StatusError 406."""
-        self.representation = self.request_head.representation(watch, tables and self.has_tables, listed)
+        self.representation = self.request_head.representation(watch, tables and self.has_tables, is_collection)
         return self.representation
 
     @property
@@ -79,7 +82,7 @@ class HttpExchange:
         return self.sink is not None and self.sink.is_paused
 
     @property
-    def takes_gzip(self) -> bool:
+    def accepts_gzip(self) -> bool:
         return takes_gzip(self.headers.get("accept-encoding", "").replace("\n", ","))
 
     # -- For the audit log, which overrides these
@@ -89,87 +92,91 @@ class HttpExchange:
         """The annotations that admission and authorization add to the audit record."""
         return {}
 
-    def note_object(self, obj: dict[str, Any]) -> None:
+    def audit_object(self, obj: dict[str, Any]) -> None:
         """Records the request's object for the audit log. Does nothing unless auditing overrides it."""
 
-    def note_patch(self, body: bytes) -> None:
+    def audit_patch(self, body: bytes) -> None:
         """Records a JSON patch body for the audit log. Does nothing unless auditing overrides it."""
 
     # -- Responses
 
     def respond_through(self, send: Send, receive: Receive) -> None:
         """Routes the response through other ASGI callables, such as a WebSocket's, instead of the connection."""
-        self.send, self.receive, self.sink = send, receive, None
+        self.send = send
+        self.receive = receive
+        self.sink = None
 
     def common_headers(self) -> list[Header]:
         """Returns the headers that every response has."""
         self.audit_id = self.audit_id or self.headers.get("audit-id", "") or uuid4()
-        return [(b"audit-id", self.audit_id.encode("latin-1")), _NO_CACHE, *self.marks]
+        return [(b"audit-id", self.audit_id.encode("latin-1")), _NO_CACHE, *self.flow_control_headers]
 
-    def head(self, content_type: str, extra: Iterable[Header] = ()) -> list[Header]:
+    def response_headers(self, content_type: str, extra: Iterable[Header] = ()) -> list[Header]:
         headers = self.common_headers()
         headers.append((b"content-type", content_type.encode()))
         if self.warnings:
-            headers += [(b"warning", warning) for warning in _warnings(self.warnings)]
-        for one in extra:
-            if one[0] == b"cache-control":  # instead of the usual header
+            headers += [(b"warning", warning) for warning in _warning_headers(self.warnings)]
+        for header in extra:
+            if header[0] == b"cache-control":  # instead of the usual header
                 headers.remove(_NO_CACHE)
-            headers.append(one)
+            headers.append(header)
         return headers
 
-    async def answer(
+    async def respond(
         self, status: int, body: bytes, content_type: str = JSON, extra: Iterable[Header] = (), compress: bool = True
     ) -> None:
         """Sends a complete response, gzipped if it is large and the client accepts that."""
-        headers = self.head(content_type, extra)
-        if compress and len(body) >= COMPRESS_FROM_BYTES and self.takes_gzip:
+        headers = self.response_headers(content_type, extra)
+        if compress and len(body) >= COMPRESS_FROM_BYTES and self.accepts_gzip:
             if len(body) >= COMPRESS_OFFLOAD_BYTES:
                 body = await asyncio.to_thread(gzip.compress, body, 1)
             else:
                 body = gzip.compress(body, 1)
-            headers += COMPRESSED
-        self.size = len(body)
+            headers += GZIP_HEADERS
+        self.response_size = len(body)
         if self.sink is not None and not self.sink.is_paused:
-            self.status, self.started = status, True
+            self.status = status
+            self.started = True
             self.sink.respond(status, headers, body)
             return
         headers.append((b"content-length", b"%d" % len(body)))
-        await self.begin(status, headers)
+        await self.start_response(status, headers)
         await self.send({"type": "http.response.body", "body": b"" if self.method == "HEAD" else body})
 
-    async def answer_parts(self, status: int, pieces: Iterator[bytes], size: int | None = None) -> None:
+    async def respond_chunks(self, status: int, pieces: Iterator[bytes], size: int | None = None) -> None:
         """Streams a JSON response, producing one chunk per event-loop iteration, as fast as the client reads.
 
         If the total `size` is unknown, all chunks are produced before the response starts.
         """
         if self.representation.media_type == YAML or size is None:
-            chunks = await _all(pieces)
-            pieces, size = iter(chunks), sum(map(len, chunks))
+            chunks = await _collect_chunks(pieces)
+            pieces = iter(chunks)
+            size = sum(map(len, chunks))
         if self.representation.media_type == YAML:
-            await self.answer(status, await asyncio.to_thread(as_yaml, b"".join(pieces)), YAML)
+            await self.respond(status, await asyncio.to_thread(as_yaml, b"".join(pieces)), YAML)
             return
-        if size <= PIECE_BYTES:
-            await self.answer(status, b"".join(pieces))
+        if size <= CHUNK_BYTES:
+            await self.respond(status, b"".join(pieces))
             return
-        headers = self.head(JSON)
-        if size >= COMPRESS_FROM_BYTES and self.takes_gzip:
-            headers += COMPRESSED
-            packer = zlib.compressobj(1, wbits=zlib.MAX_WBITS | 16)
+        headers = self.response_headers(JSON)
+        if size >= COMPRESS_FROM_BYTES and self.accepts_gzip:
+            headers += GZIP_HEADERS
+            compressor = zlib.compressobj(1, wbits=zlib.MAX_WBITS | 16)
         else:
             headers.append((b"content-length", b"%d" % size))
-            packer = None
-            self.size = size
-        await self.begin(status, headers)
+            compressor = None
+            self.response_size = size
+        await self.start_response(status, headers)
         if self.method != "HEAD":
-            for piece in pieces:
-                data = piece
-                if packer is not None:
-                    data = await asyncio.to_thread(packer.compress, piece)
-                    self.size += len(data)
+            for chunk in pieces:
+                data = chunk
+                if compressor is not None:
+                    data = await asyncio.to_thread(compressor.compress, chunk)
+                    self.response_size += len(data)
                 if data:
                     await self.send({"type": "http.response.body", "body": data, "more_body": True})
                 await next_time_slice()
-        rest = packer.flush() if packer is not None else b""
+        rest = compressor.flush() if compressor is not None else b""
         await self.send({"type": "http.response.body", "body": rest})
 
     def push(self, data: bytes) -> bool:
@@ -179,35 +186,35 @@ class HttpExchange:
         self.sink.stream(data)
         return True
 
-    async def begin(self, status: int, headers: Sequence[Header]) -> None:
+    async def start_response(self, status: int, headers: Sequence[Header]) -> None:
         self.status = status
         self.started = True
         if self.on_begin is not None:
             self.on_begin()
         await self.send({"type": "http.response.start", "status": status, "headers": list(headers)})
 
-    async def answer_json(self, status: int, data: bytes, extra: Iterable[Header] = ()) -> None:
+    async def respond_json(self, status: int, data: bytes, extra: Iterable[Header] = ()) -> None:
         """Sends the JSON `data`, converted to the negotiated format.
 
         Compact JSON ends with a newline, as upstream's does, since clients print the body as it is.
         """
-        shape = self.representation
-        if shape.media_type == YAML:
-            await self.answer(status, as_yaml(data), YAML, extra)
-        elif shape.media_type == PROTOBUF:
+        representation = self.representation
+        if representation.media_type == YAML:
+            await self.respond(status, as_yaml(data), YAML, extra)
+        elif representation.media_type == PROTOBUF:
             try:
                 body = protobuf.encode(orjson.loads(data))
             except protobuf.WireError as error:  # the kind has no such form
                 raise errors.not_acceptable((JSON, YAML)) from error
-            await self.answer(status, body, PROTOBUF, extra)
-        elif shape.pretty:
+            await self.respond(status, body, PROTOBUF, extra)
+        elif representation.pretty:
             pretty = orjson.dumps(orjson.loads(data), option=orjson.OPT_INDENT_2)
-            await self.answer(status, pretty, JSON, extra)
+            await self.respond(status, pretty, JSON, extra)
         else:
-            await self.answer(status, data if data.endswith(b"\n") else data + b"\n", JSON, extra)
+            await self.respond(status, data if data.endswith(b"\n") else data + b"\n", JSON, extra)
 
-    async def answer_object(self, status: int, obj: Any, extra: Iterable[Header] = ()) -> None:
-        await self.answer_json(status, orjson.dumps(obj), extra)
+    async def respond_object(self, status: int, obj: Any, extra: Iterable[Header] = ()) -> None:
+        await self.respond_json(status, orjson.dumps(obj), extra)
 
     def check_single(self) -> None:
         """Raises StatusError 406 if the client wants a list. As upstream, a write is done before this is checked."""
@@ -216,9 +223,9 @@ class HttpExchange:
 
     async def respond_not_found(self) -> None:
         """Sends the plain-text 404 for an unknown non-resource path; clients print their own message for it."""
-        await self.answer(404, NO_PAGE, TEXT, [(b"x-content-type-options", b"nosniff")])
+        await self.respond(404, NOT_FOUND_BODY, TEXT, [(b"x-content-type-options", b"nosniff")])
 
-    async def refuse(self, error: StatusError) -> None:
+    async def respond_error(self, error: StatusError) -> None:
         """Sends an error as a Status object."""
         if error.code == 406:
             # with a transform, the media type was acceptable and the handler has run
@@ -230,13 +237,13 @@ class HttpExchange:
         extra: list[Header] = []
         if error.retry_after:
             extra.append((b"retry-after", b"%d" % error.retry_after))
-        await self.answer_object(error.code, error.body(), extra)
+        await self.respond_object(error.code, error.body(), extra)
 
 
-async def _all(pieces: Iterator[bytes]) -> list[bytes]:
+async def _collect_chunks(pieces: Iterator[bytes]) -> list[bytes]:
     chunks = []
-    for piece in pieces:
-        chunks.append(piece)
+    for chunk in pieces:
+        chunks.append(chunk)
         await next_time_slice()
     return chunks
 
@@ -250,12 +257,12 @@ def as_yaml(data: bytes) -> bytes:
     return text.encode()
 
 
-def _warnings(texts: list[str]) -> Iterable[bytes]:
-    room = MAX_WARNINGS_BYTES
+def _warning_headers(texts: list[str]) -> Iterable[bytes]:
+    remaining = MAX_WARNINGS_BYTES
     for text in itertools.islice(dict.fromkeys(texts), MAX_WARNINGS):
         clean = text.replace("\\", "\\\\").replace('"', '\\"')
         line = "".join(c if c.isprintable() else " " for c in clean).encode("utf-8", "replace")
-        room -= len(line)
-        if room < 0:
+        remaining -= len(line)
+        if remaining < 0:
             return
         yield b'299 - "%b"' % line

@@ -9,14 +9,14 @@ from contextvars import ContextVar
 from apiserver.interfaces import ANONYMOUS
 from apiserver.request.exchange import HttpExchange
 from apiserver.request.request_info import RequestHead
-from apiserver.storage.store import SECONDS
+from apiserver.storage.store import LATENCY_BUCKETS
 from component_base.distribution import Distribution
-from component_base.metrics_text import Family, labelled, publish
+from component_base.metrics_text import MetricFamily, format_labels, register_collector
 
 #: Upstream's histogram for service levels has no buckets below 50 ms, so it starts at this index.
-_LEVEL_FROM = 2
-BYTES = (1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9)
-BODY_BYTES = tuple(range(50_000, 3_150_000, 100_000))
+_FIRST_SLI_BUCKET = 2
+RESPONSE_SIZE_BUCKETS = (1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9)
+BODY_SIZE_BUCKETS = tuple(range(50_000, 3_150_000, 100_000))
 _VERBS = {"get": "GET", "list": "LIST", "watch": "WATCH", "create": "POST", "update": "PUT", "patch": "PATCH"}
 _VERBS |= {"delete": "DELETE", "deletecollection": "DELETE", "post": "POST", "put": "PUT", "head": "GET"}
 #: Upstream's verbs in the metric for the size of request bodies.
@@ -36,7 +36,7 @@ Key = tuple[str, str, str, str, str, str, str]
 WAITED: ContextVar[float] = ContextVar("waited", default=0.0)
 
 
-def waited(seconds: float) -> None:
+def record_wait_time(seconds: float) -> None:
     """Excludes time spent in webhooks or queues from the current request's SLI latency."""
     WAITED.set(WAITED.get() + seconds)
 
@@ -44,31 +44,45 @@ def waited(seconds: float) -> None:
 class Series:
     """The metrics of all requests that share their labels, apart from the status code."""
 
-    __slots__ = ("codes", "is_read", "own", "seconds", "sizes", "whole")
+    __slots__ = ("codes", "excluding_waits", "including_waits", "is_read", "latency", "sizes")
 
     def __init__(self, verb: str = "") -> None:
         self.codes: dict[int, int] = {}
-        self.seconds = Distribution(SECONDS)
+        self.latency = Distribution(LATENCY_BUCKETS)
         self.is_read = verb in ("GET", "LIST")
         #: Sizes of the responses to reads, or of the bodies of writes.
-        self.sizes = Distribution(BYTES) if self.is_read else Distribution(BODY_BYTES) if verb in _WRITES else None
-        self.whole: Distribution | None = None
+        self.sizes = (
+            Distribution(RESPONSE_SIZE_BUCKETS)
+            if self.is_read
+            else Distribution(BODY_SIZE_BUCKETS)
+            if verb in _WRITES
+            else None
+        )
+        self.including_waits: Distribution | None = None
         #: Only for requests that waited for others: their total duration, and the duration without waiting.
-        self.own: Distribution | None = None
+        self.excluding_waits: Distribution | None = None
 
-    def exclude(self, seconds: float, waited: float) -> None:
-        if self.whole is None or self.own is None:
-            self.whole, self.own = Distribution(SECONDS), Distribution(SECONDS)
-        self.whole.observe(seconds)
-        self.own.observe(max(0.0, seconds - waited))
+    def exclude_wait_time(self, seconds: float, waited: float) -> None:
+        if self.including_waits is None or self.excluding_waits is None:
+            self.including_waits, self.excluding_waits = Distribution(LATENCY_BUCKETS), Distribution(LATENCY_BUCKETS)
+        self.including_waits.observe(seconds)
+        self.excluding_waits.observe(max(0.0, seconds - waited))
 
-    def level(self) -> tuple[Sequence[float], Sequence[int], float]:
+    def sli_latency(self) -> tuple[Sequence[float], Sequence[int], float]:
         """Returns bucket bounds, counts and sum of the SLI latency, which excludes webhook and queue time."""
-        counts, total = list(self.seconds.counts), self.seconds.sum
-        if self.whole is not None and self.own is not None:
-            counts = [a - b + c for a, b, c in zip(counts, self.whole.counts, self.own.counts, strict=True)]
-            total += self.own.sum - self.whole.sum
-        return SECONDS[_LEVEL_FROM:], [sum(counts[: _LEVEL_FROM + 1]), *counts[_LEVEL_FROM + 1 :]], total
+        counts = list(self.latency.counts)
+        total = self.latency.sum
+        if self.including_waits is not None and self.excluding_waits is not None:
+            counts = [
+                a - b + c
+                for a, b, c in zip(counts, self.including_waits.counts, self.excluding_waits.counts, strict=True)
+            ]
+            total += self.excluding_waits.sum - self.including_waits.sum
+        return (
+            LATENCY_BUCKETS[_FIRST_SLI_BUCKET:],
+            [sum(counts[: _FIRST_SLI_BUCKET + 1]), *counts[_FIRST_SLI_BUCKET + 1 :]],
+            total,
+        )
 
 
 #: By labels and by the dry-run option.
@@ -79,7 +93,8 @@ deprecated: set[tuple[str, str, str, str]] = set()
 
 
 def record(exchange: HttpExchange, seconds: float) -> None:
-    series, status = exchange.request_head.series, exchange.status
+    series = exchange.request_head.series
+    status = exchange.status
     if series is None:
         # Find or create the series, unless the client may have invented the resource name.
         dry_run = exchange.request_head.query.get("dryRun", "")
@@ -96,11 +111,11 @@ def record(exchange: HttpExchange, seconds: float) -> None:
             return
         exchange.request_head.series = series
     series.codes[status] = series.codes.get(status, 0) + 1
-    series.seconds.observe(seconds)
-    if elsewhere := WAITED.get():
-        series.exclude(seconds, elsewhere)
+    series.latency.observe(seconds)
+    if wait_seconds := WAITED.get():
+        series.exclude_wait_time(seconds, wait_seconds)
     if series.sizes is not None:
-        series.sizes.observe(exchange.size if series.is_read else exchange.body_size)
+        series.sizes.observe(exchange.response_size if series.is_read else exchange.body_size)
 
 
 def _may_add_labels(exchange: HttpExchange, status: int) -> bool:
@@ -124,43 +139,47 @@ def key_of(head: RequestHead) -> Key:
     return (verb, target.group, target.version, target.resource, target.subresource, scope, "apiserver")
 
 
-def terminated(exchange: HttpExchange, code: int) -> None:
+def record_termination(exchange: HttpExchange, code: int) -> None:
     """Counts a request that the server ended to protect itself: too many requests, or one that took too long."""
     key = (key_of(exchange.request_head), code)
     if key in _terminations or (_may_add_labels(exchange, code) and len(_terminations) < MAX_KEYS):
         _terminations[key] = _terminations.get(key, 0) + 1
 
 
-@publish
-def families() -> Iterator[Family]:
-    total = Family("apiserver_request_total", "counter", "Requests by verb, resource and response code")
-    duration = Family("apiserver_request_duration_seconds", "histogram", "Response latency in seconds")
-    level = Family("apiserver_request_sli_duration_seconds", "histogram", "Latency excluding webhooks and queues")
-    sizes = Family("apiserver_response_sizes", "histogram", "Response sizes of reads in bytes")
+@register_collector
+def collect_metrics() -> Iterator[MetricFamily]:
+    total = MetricFamily("apiserver_request_total", "counter", "Requests by verb, resource and response code")
+    duration = MetricFamily("apiserver_request_duration_seconds", "histogram", "Response latency in seconds")
+    sli = MetricFamily("apiserver_request_sli_duration_seconds", "histogram", "Latency excluding webhooks and queues")
+    sizes = MetricFamily("apiserver_response_sizes", "histogram", "Response sizes of reads in bytes")
     bodies: dict[tuple[str, str, str], Distribution] = {}
     for (key, dry_run), series in list(_series.items()):
-        labels = labelled(LABELS, key)
-        more = f'{labels},dry_run="{dry_run}"'
+        labels = format_labels(LABELS, key)
+        all_labels = f'{labels},dry_run="{dry_run}"'
         for status, count in list(series.codes.items()):
-            total.add(f'{more},code="{status}"', count)
-        duration.add_distribution(more, series.seconds)
+            total.add(f'{all_labels},code="{status}"', count)
+        duration.add_distribution(all_labels, series.latency)
         if series.sizes is not None and not series.is_read and key[3]:
-            bodies.setdefault((key[1], key[3], _WRITES[key[0]]), Distribution(BODY_BYTES)).add(series.sizes)
+            bodies.setdefault((key[1], key[3], _WRITES[key[0]]), Distribution(BODY_SIZE_BUCKETS)).add(series.sizes)
         if dry_run:
             continue
-        level.add_histogram(labels, *series.level())
+        sli.add_histogram(labels, *series.sli_latency())
         if series.sizes is not None and series.is_read:
             sizes.add_distribution(labels, series.sizes)
-    yield from (total, duration, level, sizes)
-    sent = Family("apiserver_request_body_size_bytes", "histogram", "Bytes of the bodies of writes")
-    for about, found in bodies.items():
-        sent.add_distribution(labelled(("group", "resource", "verb"), about), found)
-    yield sent
-    ended = Family("apiserver_request_terminations_total", "counter", "Requests ended in self-defence")
+    yield from (total, duration, sli, sizes)
+    body_sizes = MetricFamily("apiserver_request_body_size_bytes", "histogram", "Bytes of the bodies of writes")
+    for label_values, distribution in bodies.items():
+        body_sizes.add_distribution(format_labels(("group", "resource", "verb"), label_values), distribution)
+    yield body_sizes
+    terminations = MetricFamily("apiserver_request_terminations_total", "counter", "Requests ended in self-defence")
     for (key, status), count in list(_terminations.items()):
-        ended.add(f'{labelled(LABELS, key)},code="{status}"', count)
-    yield ended
-    old = Family("apiserver_requested_deprecated_apis", "gauge", "Deprecated APIs that have been requested")
+        terminations.add(f'{format_labels(LABELS, key)},code="{status}"', count)
+    yield terminations
+    deprecated_apis = MetricFamily(
+        "apiserver_requested_deprecated_apis", "gauge", "Deprecated APIs that have been requested"
+    )
     for names in list(deprecated):
-        old.add(labelled(("group", "version", "resource", "subresource", "removed_release"), (*names, "")), 1)
-    yield old
+        deprecated_apis.add(
+            format_labels(("group", "version", "resource", "subresource", "removed_release"), (*names, "")), 1
+        )
+    yield deprecated_apis

@@ -17,40 +17,40 @@ from apiserver.request.request_info import is_true
 from apiserver.storage.listing import EXACT, NOT_OLDER_THAN
 from component_base import durations
 
-MAX_MANAGER = 128
+MAX_FIELD_MANAGER_BYTES = 128
 _INT64 = 1 << 63
 #: The kind of options for each verb.
 _KINDS = {"create": "CreateOptions", "update": "UpdateOptions", "patch": "PatchOptions"}
 
 
-def raise_if_invalid(kind: str, found: Sequence[FieldError]) -> None:
+def raise_if_invalid(kind: str, field_errors: Sequence[FieldError]) -> None:
     """Raises StatusError 422 for the options `kind` if there are any field errors."""
-    if found:
-        raise errors.invalid("meta.k8s.io", kind, "", found)
+    if field_errors:
+        raise errors.invalid("meta.k8s.io", kind, "", field_errors)
 
 
-def whole_number(text: str) -> int:
+def parse_int64(text: str) -> int:
     """Parses an int64 like Go's strconv.ParseInt. Raises StatusError 400."""
     digits = text[1:] if text[:1] in ("+", "-") else text
-    why = "invalid syntax"
+    reason = "invalid syntax"
     if digits.isascii() and digits.isdigit():
         value = int(text) if len(digits) < 40 else _INT64
         if -_INT64 <= value < _INT64:
             return value
-        why = "value out of range"
-    raise errors.bad_request(f"strconv.ParseInt: parsing {fields.quote(text)}: {why}")
+        reason = "value out of range"
+    raise errors.bad_request(f"strconv.ParseInt: parsing {fields.quote(text)}: {reason}")
 
 
-def number_of(exchange: HttpExchange, name: str) -> int | None:
+def int_parameter(exchange: HttpExchange, name: str) -> int | None:
     """Returns an integer query parameter, or None if it is absent. An empty value is an error."""
-    return whole_number(exchange.query[name]) if name in exchange.query else None
+    return parse_int64(exchange.query[name]) if name in exchange.query else None
 
 
-def time_limit(exchange: HttpExchange) -> float:
+def request_timeout(exchange: HttpExchange) -> float:
     """Returns the `timeout` query parameter in seconds, or 0 if it is absent. Raises StatusError 400."""
     text = exchange.query.get("timeout", "")
     try:
-        return durations.nanoseconds(text) / durations.SECOND if text else 0
+        return durations.parse_nanoseconds(text) / durations.SECOND if text else 0
     except ValueError as error:
         raise errors.bad_request(f"invalid timeout specified in the request URL - {error}") from None
 
@@ -63,21 +63,26 @@ def check_write(exchange: HttpExchange) -> None:
     query = exchange.query
     if not ("fieldManager" in query or "dryRun" in query or "fieldValidation" in query):
         return
-    found, dry_run = _manager(query.get("fieldManager", "")), [one for name, one in exchange.pairs if name == "dryRun"]
+    field_errors = _validate_field_manager(query.get("fieldManager", ""))
+    dry_run = [value for name, value in exchange.query_pairs if name == "dryRun"]
     if set(dry_run) - {"All"}:
-        found.append(fields.not_supported(Path("dryRun"), dry_run, ("All",)))
+        field_errors.append(fields.not_supported(Path("dryRun"), dry_run, ("All",)))
     mode = query.get("fieldValidation", "")
     if mode not in ("", "Ignore", "Warn", "Strict"):
-        found.append(fields.not_supported(Path("fieldValidation"), mode, ("", "Ignore", "Strict", "Warn")))
-    raise_if_invalid(_KINDS.get(exchange.target.verb, "DeleteOptions"), found)
+        field_errors.append(fields.not_supported(Path("fieldValidation"), mode, ("", "Ignore", "Strict", "Warn")))
+    raise_if_invalid(_KINDS.get(exchange.target.verb, "DeleteOptions"), field_errors)
 
 
-def _manager(name: str) -> list[FieldError]:
-    found = [fields.too_long(Path("fieldManager"), name, MAX_MANAGER)] if len(name.encode()) > MAX_MANAGER else []
+def _validate_field_manager(name: str) -> list[FieldError]:
+    field_errors = (
+        [fields.too_long(Path("fieldManager"), name, MAX_FIELD_MANAGER_BYTES)]
+        if len(name.encode()) > MAX_FIELD_MANAGER_BYTES
+        else []
+    )
     for char in name:
         if char != " " and unicodedata.category(char)[0] in "CZ":
-            found.append(fields.invalid(Path("fieldManager"), name, f"invalid character U+{ord(char):04X}"))
-    return found
+            field_errors.append(fields.invalid(Path("fieldManager"), name, f"invalid character U+{ord(char):04X}"))
+    return field_errors
 
 
 # -- Lists and watches
@@ -89,14 +94,14 @@ class ListOptions(Struct, frozen=True):
     revision: int | None = None
     match: str = ""
     limit: int = 0
-    continuing: str = ""
+    continue_token: str = ""
     #: sendInitialEvents; None if absent.
-    initial: bool | None = None
+    send_initial_events: bool | None = None
     timeout: int = 0
     bookmarks: bool = False
 
 
-_NOTHING = ListOptions()
+_DEFAULT_LIST_OPTIONS = ListOptions()
 
 
 def list_options(exchange: HttpExchange, select: Callable[[], object], watch: bool = False) -> ListOptions:
@@ -106,26 +111,30 @@ def list_options(exchange: HttpExchange, select: Callable[[], object], watch: bo
     """
     query = exchange.query
     if not query:
-        return _NOTHING
-    match, continuing = query.get("resourceVersionMatch", ""), query.get("continue", "")
-    initial = is_true(query["sendInitialEvents"]) if "sendInitialEvents" in query else None
-    limit, timeout = number_of(exchange, "limit") or 0, number_of(exchange, "timeoutSeconds") or 0
+        return _DEFAULT_LIST_OPTIONS
+    match = query.get("resourceVersionMatch", "")
+    continue_token = query.get("continue", "")
+    send_initial_events = is_true(query["sendInitialEvents"]) if "sendInitialEvents" in query else None
+    limit = int_parameter(exchange, "limit") or 0
+    timeout = int_parameter(exchange, "timeoutSeconds") or 0
     version = query.get("resourceVersion", "")
-    found = (
-        _watch_problems(match, continuing, initial) if watch else _list_problems(version, match, continuing, initial)
+    field_errors = (
+        _validate_watch_options(match, continue_token, send_initial_events)
+        if watch
+        else _validate_list_options(version, match, continue_token, send_initial_events)
     )
-    if found:  # unreadable values are reported first
+    if field_errors:  # unreadable values are reported first
         read_selectors(query)
-    raise_if_invalid("ListOptions", found)
+    raise_if_invalid("ListOptions", field_errors)
     try:
         revision = revision_of(exchange, is_list=not watch)
     except errors.StatusError:
         select()
         raise
-    if not watch and continuing and version not in ("", "0"):
+    if not watch and continue_token and version not in ("", "0"):
         raise errors.bad_request("specifying resource version is not allowed when using continue")
     bookmarks = is_true(query.get("allowWatchBookmarks"))
-    return ListOptions(revision, match, max(0, limit), continuing, initial, timeout, bookmarks)
+    return ListOptions(revision, match, max(0, limit), continue_token, send_initial_events, timeout, bookmarks)
 
 
 def read_selectors(query: Mapping[str, str]) -> tuple[Selector, FieldSelector]:
@@ -137,37 +146,45 @@ def read_selectors(query: Mapping[str, str]) -> tuple[Selector, FieldSelector]:
 
 
 _MATCH = Path("resourceVersionMatch")
-_no_match = partial(fields.forbidden, _MATCH)
+_forbidden_match = partial(fields.forbidden, _MATCH)
 
 
-def _list_problems(version: str, match: str, continuing: str, initial: bool | None) -> list[FieldError]:
-    found = []
+def _validate_list_options(
+    version: str, match: str, continue_token: str, send_initial_events: bool | None
+) -> list[FieldError]:
+    field_errors = []
     if match:
         if not version:
-            found.append(_no_match("resourceVersionMatch is forbidden unless resourceVersion is provided"))
-        if continuing:
-            found.append(_no_match("resourceVersionMatch is forbidden when continue is provided"))
+            field_errors.append(
+                _forbidden_match("resourceVersionMatch is forbidden unless resourceVersion is provided")
+            )
+        if continue_token:
+            field_errors.append(_forbidden_match("resourceVersionMatch is forbidden when continue is provided"))
         if match not in (EXACT, NOT_OLDER_THAN):
-            found.append(fields.not_supported(_MATCH, match, (EXACT, NOT_OLDER_THAN, "")))
+            field_errors.append(fields.not_supported(_MATCH, match, (EXACT, NOT_OLDER_THAN, "")))
         if match == EXACT and version == "0":
-            found.append(_no_match('resourceVersionMatch "exact" is forbidden for resourceVersion "0"'))
-    if initial is not None:
-        found.append(fields.forbidden(Path("sendInitialEvents"), "sendInitialEvents is forbidden for list"))
-    return found
+            field_errors.append(_forbidden_match('resourceVersionMatch "exact" is forbidden for resourceVersion "0"'))
+    if send_initial_events is not None:
+        field_errors.append(fields.forbidden(Path("sendInitialEvents"), "sendInitialEvents is forbidden for list"))
+    return field_errors
 
 
-def _watch_problems(match: str, continuing: str, initial: bool | None) -> list[FieldError]:
-    found = []
-    if initial is not None and match != NOT_OLDER_THAN:
-        found.append(_no_match(f"sendInitialEvents requires setting resourceVersionMatch to {NOT_OLDER_THAN}"))
+def _validate_watch_options(match: str, continue_token: str, send_initial_events: bool | None) -> list[FieldError]:
+    field_errors = []
+    if send_initial_events is not None and match != NOT_OLDER_THAN:
+        field_errors.append(
+            _forbidden_match(f"sendInitialEvents requires setting resourceVersionMatch to {NOT_OLDER_THAN}")
+        )
     if match:
-        if initial is None:
-            found.append(_no_match("resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided"))
+        if send_initial_events is None:
+            field_errors.append(
+                _forbidden_match("resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided")
+            )
         if match != NOT_OLDER_THAN:
-            found.append(fields.not_supported(_MATCH, match, (NOT_OLDER_THAN,)))
-    if continuing:
-        found.append(_no_match("resourceVersionMatch is forbidden when continue is provided"))
-    return found
+            field_errors.append(fields.not_supported(_MATCH, match, (NOT_OLDER_THAN,)))
+    if continue_token:
+        field_errors.append(_forbidden_match("resourceVersionMatch is forbidden when continue is provided"))
+    return field_errors
 
 
 def revision_of(exchange: HttpExchange, is_list: bool = False) -> int | None:
@@ -178,5 +195,5 @@ def revision_of(exchange: HttpExchange, is_list: bool = False) -> int | None:
     try:
         return revisions.parse(text)
     except ValueError as error:
-        problem = fields.invalid(Path("resourceVersion"), text, str(error))
-    raise errors.bad_request(f"invalid resource version: {problem}" if is_list else str(problem))
+        field_error = fields.invalid(Path("resourceVersion"), text, str(error))
+    raise errors.bad_request(f"invalid resource version: {field_error}" if is_list else str(field_error))

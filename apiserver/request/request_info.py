@@ -34,9 +34,11 @@ class RequestHead:
         #: Lower-case names; values of repeated headers are joined by line breaks, which no value can contain.
         self.headers = headers
         raw: bytes = scope.get("query_string", b"")
-        self.pairs: list[tuple[str, str]] = parse_qsl(raw.decode("latin-1"), keep_blank_values=True) if raw else []
+        self.query_pairs: list[tuple[str, str]] = (
+            parse_qsl(raw.decode("latin-1"), keep_blank_values=True) if raw else []
+        )
         #: The first value of each name.
-        self.query = dict(reversed(self.pairs))
+        self.query = dict(reversed(self.query_pairs))
         self.target = parse(scope["method"], scope["path"], self.query)
         tls = scope["extensions"].get("skiff.tls") if "extensions" in scope else None
         certificate = tls["client_certificate"] if tls else None
@@ -45,7 +47,7 @@ class RequestHead:
         self.impersonates = any(name.startswith("impersonate-") for name in headers)
         #: The media type of the body, "" if the header is missing.
         self.media_type = headers.get("content-type", "").split(";")[0].strip().lower()
-        self._forms: dict[tuple[bool, ...], Representation] = {}
+        self._representations: dict[tuple[bool, ...], Representation] = {}
         #: The field manager that managedFields records for this request.
         self.manager = self.query.get("fieldManager", "") or managed_fields.default_manager(
             headers.get("user-agent", "")
@@ -57,13 +59,13 @@ class RequestHead:
 
     @staticmethod
     def of(scope: Scope) -> "RequestHead":
-        notes = scope["extensions"].get("skiff.notes") if "extensions" in scope else None
-        if notes is None:
+        cache = scope["extensions"].get("skiff.notes") if "extensions" in scope else None
+        if cache is None:
             return RequestHead(scope)
-        found: RequestHead | None = notes.get("head")
-        if found is None:
-            found = notes["head"] = RequestHead(scope)
-        return found
+        head: RequestHead | None = cache.get("head")
+        if head is None:
+            head = cache["head"] = RequestHead(scope)
+        return head
 
     @property
     def wants_pretty(self) -> bool:
@@ -72,14 +74,16 @@ class RequestHead:
             return pretty in ("1", "t", "T", "true", "TRUE", "True")
         return self.headers.get("user-agent", "").startswith(("curl", "Wget", "Mozilla/5.0"))
 
-    def representation(self, watch: bool, tables: bool, listed: bool) -> "Representation":
+    def representation(self, watch: bool, tables: bool, is_collection: bool) -> "Representation":
         """Returns the response format negotiated from the Accept header. Raises StatusError 406."""
-        found = self._forms.get((watch, tables, listed))
-        if found is None:
+        representation = self._representations.get((watch, tables, is_collection))
+        if representation is None:
             accept = self.headers.get("accept", "").replace("\n", ",")
-            found = negotiate(accept, watch=watch, pretty=self.wants_pretty, tables=tables, listed=listed)
-            self._forms[watch, tables, listed] = found
-        return found
+            representation = negotiate(
+                accept, watch=watch, pretty=self.wants_pretty, tables=tables, is_collection=is_collection
+            )
+            self._representations[watch, tables, is_collection] = representation
+        return representation
 
 
 def uri_of(scope: Scope) -> str:
@@ -95,30 +99,30 @@ def websocket_token(headers: dict[str, str]) -> str | None:
     offered = headers.get("sec-websocket-protocol", "")
     if TOKEN_PROTOCOL not in offered:
         return None
-    found = (one.strip() for one in offered.replace("\n", ",").split(","))
-    text = next((one[len(TOKEN_PROTOCOL) :] for one in found if one.startswith(TOKEN_PROTOCOL)), "")
+    protocols = (item.strip() for item in offered.replace("\n", ",").split(","))
+    text = next((item[len(TOKEN_PROTOCOL) :] for item in protocols if item.startswith(TOKEN_PROTOCOL)), "")
     try:
         return b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True).decode()
     except ValueError:
         return text
 
 
-def without(
+def strip_headers(
     headers: Iterable[tuple[bytes, bytes]], names: frozenset[bytes], prefixes: tuple[bytes, ...], protocol: str
 ) -> list[tuple[bytes, bytes]]:
     """Removes headers by name or prefix, and WebSocket subprotocols that start with `protocol`."""
-    kept = []
+    remaining = []
     for name, value in headers:
         lower = name.lower()
         if lower in names or lower.startswith(prefixes):
             continue
         if lower == b"sec-websocket-protocol":
-            offered = [one.strip() for one in value.split(b",")]
-            value = b", ".join(one for one in offered if not one.startswith(protocol.encode()))
+            offered = [item.strip() for item in value.split(b",")]
+            value = b", ".join(item for item in offered if not item.startswith(protocol.encode()))
             if not value:
                 continue
-        kept.append((name, value))
-    return kept
+        remaining.append((name, value))
+    return remaining
 
 
 class Route(NamedTuple):
@@ -152,19 +156,21 @@ class RequestInfo(Struct):
     #: What follows the subresource: the path behind `/proxy/`.
     rest: str = ""
     #: Whether it is a long-running request, which has no timeout.
-    is_long: bool = False
+    is_long_running: bool = False
 
 
 def parse(method: str, path: str, query: dict[str, str]) -> RequestInfo:
     parts = path.strip("/").split("/")
     if len(parts) >= 3 and parts[0] == "api":
-        return _resource(method, path, "", parts[1], parts[2:], query)
+        return _parse_resource_path(method, path, "", parts[1], parts[2:], query)
     if len(parts) >= 4 and parts[0] == "apis" and parts[1]:
-        return _resource(method, path, parts[1], parts[2], parts[3:], query)
+        return _parse_resource_path(method, path, parts[1], parts[2], parts[3:], query)
     return RequestInfo(path, method.lower())
 
 
-def _resource(method: str, path: str, group: str, version: str, parts: list[str], query: dict[str, str]) -> RequestInfo:
+def _parse_resource_path(
+    method: str, path: str, group: str, version: str, parts: list[str], query: dict[str, str]
+) -> RequestInfo:
     target = RequestInfo(path, _VERBS.get(method, method.lower()), group, version)
     if parts[0] == "watch" and len(parts) > 1:  # the deprecated form, which old tools still use
         target.verb, parts = "watch", parts[1:]
@@ -182,7 +188,13 @@ def _resource(method: str, path: str, group: str, version: str, parts: list[str]
         target.verb = "deletecollection"
     if target.verb in ("list", "watch") and not target.name:
         target.name = selected_name(query.get("fieldSelector", ""))
-    target.is_long = target.verb == "watch" or target.subresource in ("proxy", "exec", "attach", "portforward", "log")
+    target.is_long_running = target.verb == "watch" or target.subresource in (
+        "proxy",
+        "exec",
+        "attach",
+        "portforward",
+        "log",
+    )
     return target
 
 
@@ -196,7 +208,9 @@ def selected_name(field_selector: str) -> str:
         fields = parse_fields(field_selector)
     except ValueError:
         return ""
-    name = next((one.value for one in fields.requirements if (one.field, one.operator) == ("metadata.name", "=")), "")
+    name = next(
+        (item.value for item in fields.requirements if (item.field, item.operator) == ("metadata.name", "=")), ""
+    )
     return "" if name in (".", "..") or "/" in name or "%" in name else name
 
 
@@ -231,7 +245,7 @@ PLAIN = Representation()
 
 @cached_if_short(256)
 def negotiate(
-    accept: str, *, watch: bool = False, pretty: bool = False, tables: bool = True, listed: bool = False
+    accept: str, *, watch: bool = False, pretty: bool = False, tables: bool = True, is_collection: bool = False
 ) -> Representation:
     """Picks the response format for an Accept header. Raises StatusError 406 if none is supported.
 
@@ -240,44 +254,44 @@ def negotiate(
     """
     if not accept:
         return Representation(pretty=pretty)
-    wanted = clauses(accept)
-    for media, _, parameters in wanted:
+    accepted = parse_accept(accept)
+    for media, _, parameters in accepted:
         if media in ("*/*", "application/*"):
             return Representation(pretty=pretty)
         if media not in (JSON, YAML) or (watch and media == YAML):
             continue
         transform = parameters.get("as", "")
-        if _known(transform, parameters) and (transform != "Table" or tables):
-            is_second = bool(transform) and wanted[0][0] == PROTOBUF
+        if _is_supported_transform(transform, parameters) and (transform != "Table" or tables):
+            is_second = bool(transform) and accepted[0][0] == PROTOBUF
             return Representation(media, transform, parameters["v"] if transform else "v1", pretty, is_second)
-    for media, _, parameters in wanted:  # objects are kept as JSON: prefer it if the client accepts it, too
+    for media, _, parameters in accepted:  # objects are kept as JSON: prefer it if the client accepts it, too
         transform = parameters.get("as", "")
-        if media != PROTOBUF or transform == "Table" or not _known(transform, parameters):
+        if media != PROTOBUF or transform == "Table" or not _is_supported_transform(transform, parameters):
             continue
         return Representation(PROTOBUF, transform, parameters["v"] if transform else "v1")
-    if not any(media in _SUPPORTED for media, _, _ in wanted):
-        raise errors.nothing_acceptable((*_SUPPORTED, *(_STREAMS if listed else ())))
-    wants_yaml = any(media == YAML for media, _, _ in wanted)
+    if not any(media in _SUPPORTED for media, _, _ in accepted):
+        raise errors.no_acceptable_route((*_SUPPORTED, *(_STREAMS if is_collection else ())))
+    wants_yaml = any(media == YAML for media, _, _ in accepted)
     raise errors.not_acceptable((JSON, PROTOBUF) if watch and wants_yaml else _SUPPORTED)  # only lists have YAML
 
 
 @cached_if_short(64)
 def takes_gzip(encodings: str) -> bool:
     """Whether the text of an `Accept-Encoding` header allows gzip."""
-    return any(name in ("gzip", "x-gzip") and quality > 0 for name, quality, _ in clauses(encodings))
+    return any(name in ("gzip", "x-gzip") and quality > 0 for name, quality, _ in parse_accept(encodings))
 
 
-def _known(transform: str, parameters: dict[str, str]) -> bool:
+def _is_supported_transform(transform: str, parameters: dict[str, str]) -> bool:
     """Whether it is the object's own form, or a known transformation."""
     if not transform:
         return not parameters.keys() & {"g", "v"}
-    ours = transform in _TRANSFORMS and parameters.get("g") == "meta.k8s.io"
-    return ours and parameters.get("v") in ("v1", "v1beta1")
+    is_meta = transform in _TRANSFORMS and parameters.get("g") == "meta.k8s.io"
+    return is_meta and parameters.get("v") in ("v1", "v1beta1")
 
 
-def clauses(accept: str) -> list[tuple[str, float, dict[str, str]]]:
+def parse_accept(accept: str) -> list[tuple[str, float, dict[str, str]]]:
     """Parses an Accept header into (media type, quality, parameters), highest quality first."""
-    found = []
+    parsed = []
     for clause in accept.split(","):
         media, *rest = (part.strip() for part in clause.split(";"))
         parameters = {}
@@ -288,5 +302,5 @@ def clauses(accept: str) -> list[tuple[str, float, dict[str, str]]]:
             quality = float(parameters.pop("q", "1"))
         except ValueError:
             quality = 0.0
-        found.append((media.lower(), quality, parameters))
-    return sorted(found, key=lambda clause: -clause[1])
+        parsed.append((media.lower(), quality, parameters))
+    return sorted(parsed, key=lambda clause: -clause[1])

@@ -19,7 +19,7 @@ PATH = "/debug/traffic"
 #: Recording continues for this long after the last poll.
 RECORDING_SECONDS = 10.0
 #: Older records are dropped; the reader can tell from the sequence numbers.
-MAXIMUM_NOTES = 2000
+MAX_RECORDS = 2000
 #: Clients whose watches a response lists; `others` counts those that were left out.
 MAXIMUM_CLIENTS = 300
 
@@ -33,59 +33,62 @@ class TrafficRecorder:
         self._store = store
         self._until = 0.0
         #: Whether requests are noted at present.
-        self.is_on = False
-        self._number = 0
-        self._notes: deque[tuple[int, float, str, str, str, str, int, float]] = deque(maxlen=MAXIMUM_NOTES)
+        self.is_recording = False
+        self._sequence = 0
+        self._records: deque[tuple[int, float, str, str, str, str, int, float]] = deque(maxlen=MAX_RECORDS)
         self._watches: dict[Watcher, tuple[Client, str]] = {}
 
-    def asked(self, exchange: HttpExchange, seconds: float) -> None:
+    def record_request(self, exchange: HttpExchange, seconds: float) -> None:
         """Records a completed request. Call it only if `is_recording`."""
         target = exchange.target
         if target.verb != "watch" and target.path != PATH:
-            self._note(client_of(exchange), target.verb, subject(target), exchange.status, seconds)
+            self._record(client_of(exchange), target.verb, resource_label(target), exchange.status, seconds)
 
-    def opened(self, watcher: Watcher, exchange: HttpExchange) -> None:
-        client, about = client_of(exchange), subject(exchange.target)
-        self._watches[watcher] = client, about
-        if self.is_on:
-            self._note(client, "watch", about, 200, 0.0)
-            watcher.on_event = partial(self._note, client, "event", about, 200, 0.0)
+    def watch_opened(self, watcher: Watcher, exchange: HttpExchange) -> None:
+        client = client_of(exchange)
+        resource = resource_label(exchange.target)
+        self._watches[watcher] = client, resource
+        if self.is_recording:
+            self._record(client, "watch", resource, 200, 0.0)
+            watcher.on_event = partial(self._record, client, "event", resource, 200, 0.0)
 
-    def closed(self, watcher: Watcher) -> None:
+    def watch_closed(self, watcher: Watcher) -> None:
         del self._watches[watcher]
 
-    def _note(self, client: Client, verb: str, about: str, status: int, seconds: float) -> None:
+    def _record(self, client: Client, verb: str, resource: str, status: int, seconds: float) -> None:
         if self._clock.monotonic() > self._until:
-            self.is_on = False
-            self._notes.clear()
+            self.is_recording = False
+            self._records.clear()
             for watcher in self._watches:
                 watcher.on_event = None
             return
-        self._number += 1
+        self._sequence += 1
         milliseconds = round(seconds * 1000, 1)
-        self._notes.append((self._number, round(self._clock.now(), 3), *client, verb, about, status, milliseconds))
+        self._records.append(
+            (self._sequence, round(self._clock.now(), 3), *client, verb, resource, status, milliseconds)
+        )
 
-    async def answer(self, exchange: HttpExchange) -> None:
-        await exchange.answer_object(200, self.report(exchange.query.get("after", "0")))
+    async def serve(self, exchange: HttpExchange) -> None:
+        await exchange.respond_object(200, self.report(exchange.query.get("after", "0")))
 
     def report(self, after: str) -> dict[str, Any]:
         """Returns the open watches and the records with sequence numbers above `after`. Raises StatusError 400."""
         if not after.isascii() or not after.isdigit() or len(after) > 18:
             raise errors.bad_request("after must be the number of the last note that you have seen, 0 at first")
         self._until = self._clock.monotonic() + RECORDING_SECONDS
-        if not self.is_on:
-            self.is_on = True
-            for watcher, (client, about) in self._watches.items():
-                watcher.on_event = partial(self._note, client, "event", about, 200, 0.0)
+        if not self.is_recording:
+            self.is_recording = True
+            for watcher, (client, resource) in self._watches.items():
+                watcher.on_event = partial(self._record, client, "event", resource, 200, 0.0)
         counts = Counter(self._watches.values())
         clients = dict.fromkeys(client for client, _ in counts)
         shown = set(list(clients)[:MAXIMUM_CLIENTS])
         return {
             "time": round(self._clock.now(), 3),
-            "number": self._number,
-            "watches": [[*client, about, count] for (client, about), count in counts.items() if client in shown],
+            "number": self._sequence,
+            "watches": [[*client, resource, count] for (client, resource), count in counts.items() if client in shown],
             "others": len(clients) - len(shown),
-            "notes": [note for note in self._notes if note[0] > int(after)],
+            "notes": [record for record in self._records if record[0] > int(after)],
             "store": self._store.totals(),
         }
 
@@ -94,7 +97,7 @@ def client_of(exchange: HttpExchange) -> Client:
     return exchange.user.name, exchange.headers.get("user-agent", "").partition("/")[0][:60]
 
 
-def subject(target: RequestInfo) -> str:
+def resource_label(target: RequestInfo) -> str:
     """Returns a request's resource, such as `pods/status` or `deployments.apps`, or a non-resource path's first
     segment.
     """

@@ -21,44 +21,45 @@ from kubeclient.etcd3 import EtcdClient, prefix_end
 log = logging.getLogger(__name__)
 KEY = b"compact_rev_key"
 #: etcd's error for writes that add data once its space quota is reached.
-FULL = "database space exceeded"
+QUOTA_EXCEEDED = "database space exceeded"
 #: Delay of the first compaction. It is short because a starting apiserver cannot become ready while etcd is full.
-FIRST_SECONDS = 10.0
+INITIAL_DELAY_SECONDS = 10.0
 
 
 async def run_compactor(client: EtcdClient, clock: Clock, interval: float) -> None:
-    turn, revision = 0, 0
-    await clock.sleep(min(interval, FIRST_SECONDS))
+    key_revision = 0
+    revision = 0
+    await clock.sleep(min(interval, INITIAL_DELAY_SECONDS))
     while True:
         try:
-            turn, revision = await compact_once(client, turn, revision)
+            key_revision, revision = await compact_once(client, key_revision, revision)
         except RpcError as error:
             log.warning("etcd compaction failed: %s; retrying in %.0f s", error.message, interval)
         await clock.sleep(interval)
 
 
-async def compact_once(client: EtcdClient, turn: int, revision: int) -> tuple[int, int]:
+async def compact_once(client: EtcdClient, key_revision: int, revision: int) -> tuple[int, int]:
     """Compacts up to `revision`, unless another apiserver has won this round.
 
     `key_revision` is the expected mod revision of the compaction key. Returns both values for the next round.
     """
     try:
-        taken = await client.swap(KEY, str(revision).encode(), turn)
+        new_revision = await client.compare_and_swap(KEY, str(revision).encode(), key_revision)
     except RpcError as error:
-        if FULL not in error.message:
+        if QUOTA_EXCEEDED not in error.message:
             raise
-        await make_room(client)
-        return turn, 0
-    if not taken:
+        await recover_from_quota(client)
+        return key_revision, 0
+    if not new_revision:
         last = await client.get(KEY)
         return last.mod_revision if last is not None else 0, await client.revision()
     if revision:
         await client.compact(revision)
         log.info("compacted etcd up to revision %d", revision)
-    return taken, taken
+    return new_revision, new_revision
 
 
-async def make_room(client: EtcdClient) -> None:
+async def recover_from_quota(client: EtcdClient) -> None:
     """Recovers from etcd's space quota: compacts all history and re-enables writes.
 
     If live objects fill the quota, writes fail again. Deletes always work, and free space in the next round.
@@ -69,7 +70,7 @@ async def make_room(client: EtcdClient) -> None:
     except RpcError as error:
         if error.code is not Code.OUT_OF_RANGE:  # nothing was written since the last time
             raise
-    await client.accept_writes()
+    await client.disarm_nospace_alarm()
     log.warning(
         "etcd database space exceeded: compacted all history; if writes fail again, delete objects or restart the "
         "datastore with a larger --quota-backend-bytes"
@@ -81,7 +82,7 @@ LEASES = b"/registry/leases/kube-system/"
 #: Only these Leases have trustworthy timestamps.
 TRUSTED = (LEASES + b"apiserver-", LEASES + b"kube-controller-manager")
 #: Longer timelines are downsampled; a slider cannot show more points.
-MAXIMUM_MARKS = 2000
+MAX_TIMELINE_POINTS = 2000
 
 #: Seconds since 1970, and the newest revision then.
 TimedRevision = tuple[float, int]
@@ -93,31 +94,33 @@ async def revision_timeline(client: EtcdClient, now: float) -> list[TimedRevisio
     """
     compacted = await client.get(KEY)
     start = int(compacted.value) + 1 if compacted is not None and compacted.value.isdigit() else 1
-    present = await client.range(LEASES, prefix_end(LEASES), keys_only=True)
-    last = max((kv.mod_revision for kv in present.kvs), default=0)
-    found: list[TimedRevision] = []
-    seen, step = 0, 1
+    current = await client.range(LEASES, prefix_end(LEASES), keys_only=True)
+    last = max((kv.mod_revision for kv in current.kvs), default=0)
+    points: list[TimedRevision] = []
+    seen = 0
+    step = 1
     if last >= start:
         try:
             async with contextlib.aclosing(client.watch(LEASES, prefix_end(LEASES), start)) as watch:
                 async for changes in watch:
                     for kv in (kv for kv in changes if kv.key.startswith(TRUSTED)):
                         seen += 1
-                        if seen % step == 0 and (mark := _mark(kv.value, kv.mod_revision)):
-                            found.append(mark)
-                    if len(found) > 2 * MAXIMUM_MARKS:  # downsample to bound memory
-                        found, step = found[1::2], 2 * step
+                        if seen % step == 0 and (point := _timed_revision(kv.value, kv.mod_revision)):
+                            points.append(point)
+                    if len(points) > 2 * MAX_TIMELINE_POINTS:  # downsample to bound memory
+                        points = points[1::2]
+                        step = 2 * step
                     if changes[-1].mod_revision >= last:
                         break
         except RpcError as error:
             if error.code is not Code.OUT_OF_RANGE:
                 raise
             raise errors.expired("etcd was compacted just now, or not by an apiserver; try again") from None
-    step = len(found) // MAXIMUM_MARKS + 1
-    return [*found[::step], (now, present.revision)]
+    step = len(points) // MAX_TIMELINE_POINTS + 1
+    return [*points[::step], (now, current.revision)]
 
 
-def _mark(value: bytes, revision: int) -> TimedRevision | None:
+def _timed_revision(value: bytes, revision: int) -> TimedRevision | None:
     """Returns a Lease's renewTime with its revision; None if it is deleted or not a valid Lease."""
     try:
         return timestamps.parse(orjson.loads(value)["spec"]["renewTime"]), revision

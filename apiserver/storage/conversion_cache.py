@@ -21,7 +21,7 @@ DiscardCache = Callable[[ResourceCache], None]
 Event = tuple[str, bytes | None, int, int, float]
 Relist = tuple[list[Item], int, float, int]
 #: Objects per call of the webhook.
-BATCH = 200
+BATCH_SIZE = 200
 
 
 class ConvertedCache(ResourceCache):
@@ -30,16 +30,16 @@ class ConvertedCache(ResourceCache):
     A failed cache is discarded: its watches end, and the reflector creates a new one on the next request.
     """
 
-    def __init__(self, prefix: str, indexer: Indexer, convert: Convert, give_up: DiscardCache) -> None:
+    def __init__(self, prefix: str, indexer: Indexer, convert: Convert, discard: DiscardCache) -> None:
         super().__init__(prefix, indexer)
-        self.is_in_step = False
+        self.is_synchronous = False
         self._convert = convert
-        self._give_up = give_up
+        self._discard = discard
         self._queue: deque[Event | Relist] = deque()
         self._failure: Exception | None = None
         self._progressed = asyncio.Event()
 
-    async def native(self, values: Sequence[bytes]) -> list[bytes]:
+    async def to_cache_version(self, values: Sequence[bytes]) -> list[bytes]:
         return await self._convert(values)
 
     # -- Called by the reflector
@@ -47,13 +47,13 @@ class ConvertedCache(ResourceCache):
     def read(self, page: Iterable[Item]) -> Sequence[Item | CacheEntry]:
         return list(page)
 
-    def load(self, items: Iterable[Item | CacheEntry], revision: int, now: float, began: int = 0) -> None:
-        self._put(([item for item in items if not isinstance(item, CacheEntry)], revision, now, began))
+    def load(self, items: Iterable[Item | CacheEntry], revision: int, now: float, start_revision: int = 0) -> None:
+        self._enqueue(([item for item in items if not isinstance(item, CacheEntry)], revision, now, start_revision))
 
     def apply(self, key: str, value: bytes | None, revision: int, lease: int, now: float) -> None:
-        self._put((key, value, revision, lease, now))
+        self._enqueue((key, value, revision, lease, now))
 
-    def _put(self, work: Event | Relist) -> None:
+    def _enqueue(self, work: Event | Relist) -> None:
         self._queue.append(work)
         if len(self._queue) == 1 and self._failure is None:  # work stays in the queue until it is done
             spawn(self._drain(), f"convert {self.prefix}")
@@ -72,34 +72,34 @@ class ConvertedCache(ResourceCache):
             log.warning("objects under %s cannot be converted: %s", self.prefix, error)
             self._failure = error
             self._queue.clear()
-            for reset in list(self.resets):
+            for reset in list(self.reset_callbacks):
                 reset()
-            self._give_up(self)
+            self._discard(self)
             self._progressed.set()
 
-    async def _load(self, items: list[Item], revision: int, now: float, began: int) -> None:
-        done: list[Item] = []
-        for start in range(0, len(items), BATCH):
-            part = items[start : start + BATCH]
-            values = await self._convert([value for _, value, _, _ in part])
-            done += [(key, value, mod, lease) for (key, _, mod, lease), value in zip(part, values, strict=True)]
-        super().load(done, revision, now, began)
+    async def _load(self, items: list[Item], revision: int, now: float, start_revision: int) -> None:
+        converted: list[Item] = []
+        for start in range(0, len(items), BATCH_SIZE):
+            batch = items[start : start + BATCH_SIZE]
+            values = await self._convert([value for _, value, _, _ in batch])
+            converted += [(key, value, mod, lease) for (key, _, mod, lease), value in zip(batch, values, strict=True)]
+        super().load(converted, revision, now, start_revision)
 
     async def _apply(self) -> None:
         """Converts and applies the events at the head of the queue."""
-        part: list[Event] = []
-        for one in self._queue:
-            if len(one) == 4 or len(part) == BATCH:
+        batch: list[Event] = []
+        for work in self._queue:
+            if len(work) == 4 or len(batch) == BATCH_SIZE:
                 break
-            part.append(one)
-        values = iter(await self._convert([value for _, value, _, _, _ in part if value is not None]))
-        for key, value, revision, lease, now in part:
+            batch.append(work)
+        values = iter(await self._convert([value for _, value, _, _, _ in batch if value is not None]))
+        for key, value, revision, lease, now in batch:
             self._queue.popleft()
             super().apply(key, None if value is None else next(values), revision, lease, now)
 
     # -- Called by requests
 
-    def at(self, revision: int) -> int:
+    def applied_revision(self, revision: int) -> int:
         if self._failure is not None:
             return 0
         if not self._queue:
@@ -107,7 +107,7 @@ class ConvertedCache(ResourceCache):
         first = self._queue[0]
         return 0 if len(first) == 4 else min(revision, first[2] - 1)
 
-    async def progress(self) -> None:
+    async def wait_for_progress(self) -> None:
         """Returns when more has been applied. Raises the conversion's error if it failed."""
         if self._failure is None and self._queue:
             self._progressed.clear()

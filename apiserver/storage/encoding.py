@@ -15,9 +15,9 @@ import orjson
 from msgspec import Struct
 
 from apimachinery import Obj
-from apimachinery.content_cache import same
-from apimachinery.selectable import Metadata, MetadataView, Selectable, no_fields, text
-from component_base.free_memory import empty_at_rest
+from apimachinery.content_cache import json_equal
+from apimachinery.selectable import Metadata, MetadataView, Selectable, field_value_text, no_fields
+from component_base.free_memory import clear_when_idle
 
 _HEAD = re.compile(
     rb'\{"kind":"[^"\\]*","apiVersion":"[^"\\]*","metadata":\{|\{"apiVersion":"[^"\\]*","kind":"[^"\\]*","metadata":\{'
@@ -52,15 +52,15 @@ def with_revision(value: bytes, revision: int) -> bytes:
     return b'%b"resourceVersion":"%d"%b%b' % (value[:end], revision, comma, value[end:])
 
 
-def equal(one: bytes, other: bytes) -> bool:
+def equal(first: bytes, second: bytes) -> bool:
     """Returns whether two JSON documents are equal, ignoring key order, which differs between clients."""
     # The low half of Adler-32 is the sum of the bytes, in any order. It tells most renewed Leases apart.
-    if one == other or len(one) != len(other) or (zlib.adler32(one) - zlib.adler32(other)) & 0xFFFF:
-        return one == other
-    return same(decode(one), decode(other))
+    if first == second or len(first) != len(second) or (zlib.adler32(first) - zlib.adler32(second)) & 0xFFFF:
+        return first == second
+    return json_equal(decode(first), decode(second))
 
 
-def untyped(data: bytes) -> bytes:
+def without_type_meta(data: bytes) -> bytes:
     """The object without kind and apiVersion."""
     return b"{" + data[data.index(b'"metadata"') :]
 
@@ -79,29 +79,29 @@ def replace_revision(data: bytes, revision: int) -> bytes:
 class CompressedObject(Struct, gc=False, frozen=True):
     """An object's JSON, compressed with a similar object as zlib dictionary. `len` is the uncompressed size."""
 
-    like: bytes
+    dictionary: bytes
     deflated: bytes
     size: int
     #: Where "metadata" begins. A list's length is known without unpacking its items.
-    head: int
+    metadata_offset: int
 
     def __len__(self) -> int:
         return self.size
 
-    def unpack(self) -> bytes:
-        return zlib.decompressobj(-zlib.MAX_WBITS, self.like).decompress(self.deflated)
+    def decompress(self) -> bytes:
+        return zlib.decompressobj(-zlib.MAX_WBITS, self.dictionary).decompress(self.deflated)
 
 
-def pack(data: bytes, like: bytes) -> bytes | CompressedObject:
+def compress(data: bytes, dictionary: bytes) -> bytes | CompressedObject:
     """Compresses `data` with a zlib `dictionary`, or returns it as is unless that halves its size.
 
     For a pod, compression takes 20 µs and decompression 1 µs.
     """
     # With a Huffman code of its own, each would take twice as long to unpack.
-    stream = zlib.compressobj(4, zlib.DEFLATED, -zlib.MAX_WBITS, 4, zlib.Z_FIXED, like)
+    stream = zlib.compressobj(4, zlib.DEFLATED, -zlib.MAX_WBITS, 4, zlib.Z_FIXED, dictionary)
     deflated = stream.compress(data) + stream.flush()
     return (
-        CompressedObject(like, deflated, len(data), data.index(b'"metadata"'))
+        CompressedObject(dictionary, deflated, len(data), data.index(b'"metadata"'))
         if 2 * len(deflated) < len(data)
         else data
     )
@@ -138,52 +138,57 @@ class Indexer:
     """
 
     def __init__(self, kind: Selectable = BY_NAME, extra: tuple[str, ...] = ()) -> None:
-        view, self._read = kind.view, kind.read
+        view = kind.view
+        self._read = kind.read
         if extra:
-            view, self._read = dict, lambda obj: {path: text(_at(obj, path)) for path in extra}  # type: ignore[assignment]
+            view, self._read = dict, lambda obj: {path: field_value_text(_value_at(obj, path)) for path in extra}  # type: ignore[assignment]
         self._decoder = msgspec.json.Decoder(view)
         self._extra = extra
-        self._plain = msgspec.json.Decoder(MetadataView) if kind.is_read_when_asked else None
+        self._metadata_decoder = msgspec.json.Decoder(MetadataView) if kind.is_lazy else None
         self._fields_of = self.fields  # one object for all summaries
-        self._tables: dict[tuple[tuple[str, str], ...], dict[str, str]] = {}
-        self._words: dict[str, str] = {}
-        empty_at_rest(self._forget)
+        self._interned_dicts: dict[tuple[tuple[str, str], ...], dict[str, str]] = {}
+        self._interned_strings: dict[str, str] = {}
+        clear_when_idle(self._clear_interned)
         names = () if self._read is no_fields else self._read(msgspec.convert({"metadata": {}}, view))
         self.selectable = frozenset((*NAMES, *names))
 
-    def _forget(self) -> None:
-        self._tables.clear()
-        self._words.clear()
+    def _clear_interned(self) -> None:
+        self._interned_dicts.clear()
+        self._interned_strings.clear()
 
     def fields(self, data: bytes) -> Fields:
         return self._read(self._decoder.decode(data))
 
     def summary(self, data: bytes) -> IndexedFields:
-        if self._plain is not None:
-            about = self._plain.decode(data).metadata
-            labels = self._shared(about.labels) if about.labels else NO_LABELS
-            return IndexedFields(sys.intern(about.namespace), about.name, labels, _NO_FIELDS, self._fields_of)
+        if self._metadata_decoder is not None:
+            object_meta = self._metadata_decoder.decode(data).metadata
+            labels = self._intern(object_meta.labels) if object_meta.labels else NO_LABELS
+            return IndexedFields(
+                sys.intern(object_meta.namespace), object_meta.name, labels, _NO_FIELDS, self._fields_of
+            )
         view: Any = self._decoder.decode(data)
         fields = self._read(view)
         metadata = msgspec.convert(view["metadata"], Metadata) if self._extra else view.metadata
-        labels = self._shared(metadata.labels) if metadata.labels else NO_LABELS
+        labels = self._intern(metadata.labels) if metadata.labels else NO_LABELS
         return IndexedFields(
-            sys.intern(metadata.namespace), metadata.name, labels, self._shared(fields) if fields else fields
+            sys.intern(metadata.namespace), metadata.name, labels, self._intern(fields) if fields else fields
         )
 
-    def _shared(self, table: dict[str, str]) -> dict[str, str]:
+    def _intern(self, mapping: dict[str, str]) -> dict[str, str]:
         """Returns the earlier dict with the same contents: thousands of replicas have almost the same labels."""
-        key = tuple(table.items())
-        found = self._tables.get(key)
-        if found is None:
-            if len(self._tables) >= MAX_INTERNED:
-                self._forget()
+        key = tuple(mapping.items())
+        interned = self._interned_dicts.get(key)
+        if interned is None:
+            if len(self._interned_dicts) >= MAX_INTERNED:
+                self._clear_interned()
             # Each pod has its own address, but the phase, account and scheduler of many others.
-            found = self._tables[key] = {name: self._words.setdefault(value, value) for name, value in key}
-        return found
+            interned = self._interned_dicts[key] = {
+                name: self._interned_strings.setdefault(value, value) for name, value in key
+            }
+        return interned
 
 
-def _at(obj: Any, path: str) -> Any:
+def _value_at(obj: Any, path: str) -> Any:
     for part in path.strip(".").split("."):
         obj = obj.get(part) if isinstance(obj, dict) else None
     return obj

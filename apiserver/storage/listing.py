@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from apimachinery import errors
 from apiserver.storage.reflector import Reflector, too_large
-from apiserver.storage.watch_cache import CacheEntry, Change, IndexHint, ResourceCache, total
+from apiserver.storage.watch_cache import CacheEntry, Change, IndexHint, ResourceCache, total_size
 from component_base.rpc import Code, RpcError
 from kubeclient.etcd3 import EtcdClient, prefix_end
 
@@ -43,8 +43,8 @@ def parse_token(text: str) -> ContinueToken:
     try:
         body = orjson.loads(base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True))
         version, revision, start = body["v"], body["rv"], body["start"]
-        is_ours = version == "meta.k8s.io/v1" and isinstance(revision, int) and revision != 0
-        if is_ours and isinstance(start, str) and start and ".." not in start.split("/"):
+        is_valid = version == "meta.k8s.io/v1" and isinstance(revision, int) and revision != 0
+        if is_valid and isinstance(start, str) and start and ".." not in start.split("/"):
             return ContinueToken(revision, start)
     except (ValueError, KeyError, TypeError):
         pass
@@ -54,12 +54,12 @@ def parse_token(text: str) -> ContinueToken:
 class ContinueTokenExpiredError(errors.StatusError):
     """The 410 error for an expired continue token. It carries a new token to list the rest at a newer revision."""
 
-    def __init__(self, onward: ContinueToken) -> None:
+    def __init__(self, next_token: ContinueToken) -> None:
         super().__init__(410, "Expired", _EXPIRED)
-        self._onward = onward
+        self._next_token = next_token
 
     def body(self) -> dict[str, Any]:
-        return {**super().body(), "metadata": {"continue": self._onward.text()}}
+        return {**super().body(), "metadata": {"continue": self._next_token.text()}}
 
 
 class ListQuery(Struct, frozen=True):
@@ -74,7 +74,7 @@ class ListQuery(Struct, frozen=True):
     #: The values of which `matches` requires one, so that an index can find the candidates.
     hint: IndexHint | None = None
     #: Whether a name identifies a single object. In a list of all namespaces it does not.
-    is_of_one: bool = False
+    name_is_unique: bool = False
 
 
 class ListPage(Struct, frozen=True):
@@ -87,16 +87,17 @@ class ListPage(Struct, frozen=True):
     @property
     def size(self) -> tuple[int, int]:
         """The total bytes of all entries, and the bytes taken by their kind and apiVersion."""
-        return total(self.entries) if self.known_size is None else self.known_size
+        return total_size(self.entries) if self.known_size is None else self.known_size
 
 
 class Lister:
-    def __init__(self, client: EtcdClient, feed: Reflector) -> None:
+    def __init__(self, client: EtcdClient, reflector: Reflector) -> None:
         self._client = client
-        self._feed = feed
+        self._reflector = reflector
 
     async def list(self, cache: ResourceCache, query: ListQuery) -> ListPage:
-        after, revision = "", query.revision
+        after = ""
+        revision = query.revision
         exact = revision if query.match == EXACT or (not query.match and query.limit) else None
         if query.token is not None:
             after = query.token.start.removesuffix("\0")
@@ -104,99 +105,114 @@ class Lister:
                 after = f"{query.namespace}/{after}"
             revision = exact = query.token.revision if query.token.revision > 0 else None
         if not cache.loaded:  # it waits for a conversion webhook, maybe for objects that this list does not need
-            await self._feed.reached(revision or 0)
-            return await self._stored(cache, query, after, exact or await self._feed.fresh())
+            await self._reflector.wait_for_revision(revision or 0)
+            return await self._list_from_etcd(cache, query, after, exact or await self._reflector.wait_until_fresh())
         if exact:
-            return await self._exact(cache, query, after, exact)
+            return await self._list_exact(cache, query, after, exact)
         if revision is None:
-            await self._feed.fresh(cache)
+            await self._reflector.wait_until_fresh(cache)
         elif revision:
-            await self._feed.reached(revision, cache)
-        return page(cache, query, after, cache.at(self._feed.revision))
+            await self._reflector.wait_for_revision(revision, cache)
+        return page_from_cache(cache, query, after, cache.applied_revision(self._reflector.revision))
 
-    async def _exact(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> ListPage:
+    async def _list_exact(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> ListPage:
         """Reads this revision from the cache if that still has all changes since, otherwise from etcd.
 
         Raises StatusError 410 if etcd has compacted the revision, even if nothing has changed since: the response must
         not depend on what this server still remembers.
         """
-        await self._feed.reached(revision, cache)
-        if is_recent := max(cache.floor, cache.readable_since, cache.revision - MAX_REWIND_REVISIONS) <= revision:
+        await self._reflector.wait_for_revision(revision, cache)
+        if (
+            is_recent := max(cache.oldest_revision, cache.readable_since, cache.revision - MAX_REWIND_REVISIONS)
+            <= revision
+        ):
             try:
-                with self._feed.times.of("get", cache.prefix):
+                with self._reflector.metrics.timer("get", cache.prefix):
                     await self._client.range(cache.prefix.encode(), revision=revision, count_only=True)
             except RpcError as error:
-                raise _past(error, query, revision, self._feed.revision) from None
+                raise _revision_error(error, query, revision, self._reflector.revision) from None
         # it may have changed while we asked etcd
-        if is_recent and (later := cache.since(revision)) is not None:
-            return page(cache, query, after, revision, later)
-        return await self._stored(cache, query, after, revision)
+        if is_recent and (later := cache.changes_since(revision)) is not None:
+            return page_from_cache(cache, query, after, revision, later)
+        return await self._list_from_etcd(cache, query, after, revision)
 
-    async def _stored(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> ListPage:
+    async def _list_from_etcd(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> ListPage:
         """Reads a revision from etcd itself."""
-        start, end = _bounds(cache.prefix, query, after)
-        found: list[CacheEntry] = []
-        step = max(query.limit, 500) if query.matches else (query.limit or 500)
+        start, end = _key_range(cache.prefix, query, after)
+        items: list[CacheEntry] = []
+        page_size = max(query.limit, 500) if query.matches else (query.limit or 500)
         while True:
             try:
-                with self._feed.times.of("list", cache.prefix):
-                    result = await self._client.range(start, end, limit=step, revision=revision)
+                with self._reflector.metrics.timer("list", cache.prefix):
+                    result = await self._client.range(start, end, limit=page_size, revision=revision)
             except RpcError as error:
-                raise _past(error, query, revision, self._feed.revision) from None
-            for position, entry in enumerate(await cache.read_from(result.kvs)):
+                raise _revision_error(error, query, revision, self._reflector.revision) from None
+            for position, entry in enumerate(await cache.entries_from_etcd(result.kvs)):
                 if query.matches is None or query.matches(entry):
-                    found.append(entry)
-                if query.limit and len(found) == query.limit and (position + 1 < len(result.kvs) or result.more):
-                    left = None if query.matches else result.count - position - 1
-                    return ListPage(found, revision, ContinueToken(revision, _start(query, entry)), left)
+                    items.append(entry)
+                if query.limit and len(items) == query.limit and (position + 1 < len(result.kvs) or result.more):
+                    remaining = None if query.matches else result.count - position - 1
+                    return ListPage(items, revision, ContinueToken(revision, _next_start_key(query, entry)), remaining)
             if not result.more:
-                return ListPage(found, revision)
+                return ListPage(items, revision)
             start = result.kvs[-1].key + b"\0"
 
 
-def page(cache: ResourceCache, query: ListQuery, after: str, revision: int, later: Sequence[Change] = ()) -> ListPage:
+def page_from_cache(
+    cache: ResourceCache, query: ListQuery, after: str, revision: int, later: Sequence[Change] = ()
+) -> ListPage:
     """Reads the cache's state as it was before the `later` changes, which come oldest first (KEP-4988)."""
-    matches, namespace = query.matches, query.namespace
+    matches = query.matches
+    namespace = query.namespace
     if matches is None and not query.limit and not after and not later:
-        return ListPage(cache.whole(namespace), revision, known_size=cache.size(namespace))
+        return ListPage(cache.list_entries(namespace), revision, known_size=cache.size(namespace))
     entries: Iterable[CacheEntry]
-    entries = cache.within(namespace, after) if query.hint is None else cache.hinted(namespace, after, query.hint)
-    prefix, by_key = namespace and f"{namespace}/", attrgetter("key")
-    then = {key: one.previous for one in reversed(later) if (key := one.entry.key) > after and key.startswith(prefix)}
-    if then:
-        restored = sorted([one for one in then.values() if one is not None], key=by_key)
-        entries = heapq.merge((one for one in entries if one.key not in then), restored, key=by_key)
+    entries = (
+        cache.iter_entries(namespace, after) if query.hint is None else cache.iter_indexed(namespace, after, query.hint)
+    )
+    prefix = namespace and f"{namespace}/"
+    by_key = attrgetter("key")
+    previous_entries = {
+        key: item.previous for item in reversed(later) if (key := item.entry.key) > after and key.startswith(prefix)
+    }
+    if previous_entries:
+        restored = sorted([item for item in previous_entries.values() if item is not None], key=by_key)
+        entries = heapq.merge((item for item in entries if item.key not in previous_entries), restored, key=by_key)
     if not query.limit:
         return ListPage([e for e in entries if matches is None or matches(e)], revision)
-    found: list[CacheEntry] = []
+    items: list[CacheEntry] = []
     for entry in entries:
         if matches is not None and not matches(entry):
             continue
-        if len(found) == query.limit:
-            grown = sum((key in cache.entries) - (old is not None) for key, old in then.items() if key > found[-1].key)
-            rest = None if matches else cache.count(namespace, found[-1].key) - grown
-            return ListPage(found, revision, ContinueToken(revision, _start(query, found[-1])), rest)
-        found.append(entry)
-    return ListPage(found, revision)
+        if len(items) == query.limit:
+            net_added = sum(
+                (key in cache.entries) - (old is not None)
+                for key, old in previous_entries.items()
+                if key > items[-1].key
+            )
+            remaining = None if matches else cache.count(namespace, items[-1].key) - net_added
+            return ListPage(items, revision, ContinueToken(revision, _next_start_key(query, items[-1])), remaining)
+        items.append(entry)
+    return ListPage(items, revision)
 
 
-def _start(query: ListQuery, last: CacheEntry) -> str:
+def _next_start_key(query: ListQuery, last: CacheEntry) -> str:
     """Tokens contain keys relative to the listed prefix, as upstream's do."""
     return f"{last.key.removeprefix(query.namespace + '/') if query.namespace else last.key}\0"
 
 
-def _bounds(prefix: str, query: ListQuery, after: str) -> tuple[bytes, bytes]:
+def _key_range(prefix: str, query: ListQuery, after: str) -> tuple[bytes, bytes]:
     """The keys to read: only one if the query names its object."""
     namespace = query.namespace
-    if query.is_of_one and query.hint is not None and query.hint[:2] == ("field", "metadata.name") and not after:
+    if query.name_is_unique and query.hint is not None and query.hint[:2] == ("field", "metadata.name") and not after:
         key = f"{prefix}{namespace}/{query.hint[2]}" if namespace else f"{prefix}{query.hint[2]}"
         return key.encode(), f"{key}\0".encode()
-    whole = f"{prefix}{namespace}/" if namespace else prefix
-    start = f"{prefix}{after}\0" if after else whole
-    return start.encode(), prefix_end(whole.encode())
+    full_prefix = f"{prefix}{namespace}/" if namespace else prefix
+    start = f"{prefix}{after}\0" if after else full_prefix
+    return start.encode(), prefix_end(full_prefix.encode())
 
 
-def _past(error: RpcError, query: ListQuery, revision: int, current: int) -> Exception:
+def _revision_error(error: RpcError, query: ListQuery, revision: int, current: int) -> Exception:
     """Converts etcd's error for a past revision to the API's."""
     if error.code is not Code.OUT_OF_RANGE:
         return error

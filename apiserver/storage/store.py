@@ -13,7 +13,7 @@ from apimachinery.resources import ResourceInfo
 from apiserver.encryption.store import EncryptedStore
 from component_base.clock import Clock
 from component_base.distribution import Distribution
-from component_base.metrics_text import Family, labelled
+from component_base.metrics_text import MetricFamily, format_labels
 from component_base.rpc import Code, RpcError
 from kubeclient.etcd3 import KeyValue
 
@@ -23,10 +23,10 @@ LEASE_SHARE_OBJECTS = 1000
 
 
 class ObjectStore:
-    def __init__(self, client: EncryptedStore, clock: Clock, times: EtcdMetrics) -> None:
+    def __init__(self, client: EncryptedStore, clock: Clock, metrics: EtcdMetrics) -> None:
         self._client = client
         self._clock = clock
-        self._times = times
+        self._metrics = metrics
         #: By their time to live: a lease, until when objects may share it, and how many do.
         self._leases: dict[int, tuple[int, float, int]] = {}
 
@@ -41,21 +41,21 @@ class ObjectStore:
         return lease
 
     async def latest(self, key: str) -> KeyValue | None:
-        with self._times.of("get", key):
+        with self._metrics.timer("get", key):
             return await self._client.get(key.encode())
 
     async def raw(self, key: str) -> KeyValue | None:
         """Reads a key like `latest`, but an undecryptable value becomes `UNREADABLE` followed by the reason."""
         return next(iter((await self._client.range(key.encode())).kvs), None)
 
-    async def is_outdated(self, key: str) -> bool:
+    async def is_stale(self, key: str) -> bool:
         """Whether an unchanged value must still be written, to be encrypted with the present key."""
-        return await self._client.is_outdated(key.encode())
+        return await self._client.is_stale(key.encode())
 
     async def create(self, key: str, value: bytes, ttl: int = 0) -> int:
         lease = await self._lease(ttl) if ttl else 0
-        with self._times.of("create", key):
-            return await self._client.swap(key.encode(), value, 0, lease)
+        with self._metrics.timer("create", key):
+            return await self._client.compare_and_swap(key.encode(), value, 0, lease)
 
     async def replace(self, key: str, value: bytes, expected: int, ttl: int = 0, lease: int = 0) -> int:
         """Writes a key if its mod revision is `expected`. Returns the new revision, or 0 on a conflict.
@@ -63,12 +63,12 @@ class ObjectStore:
         `ttl` is in seconds from now; without it, the key keeps `lease`.
         """
         lease = await self._lease(ttl) if ttl else lease
-        with self._times.of("update", key):
-            return await self._client.swap(key.encode(), value, expected, lease)
+        with self._metrics.timer("update", key):
+            return await self._client.compare_and_swap(key.encode(), value, expected, lease)
 
     async def remove(self, key: str, expected: int) -> int:
-        with self._times.of("delete", key):
-            return await self._client.swap(key.encode(), None, expected)
+        with self._metrics.timer("delete", key):
+            return await self._client.compare_and_swap(key.encode(), None, expected)
 
 
 @contextmanager
@@ -94,7 +94,31 @@ def store_error(error: RpcError) -> StatusError:
 ROOT = "/registry/"
 _FIRST = len(ROOT)
 #: Upstream's buckets, the same as for requests to the apiserver.
-SECONDS = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 45, 60)
+LATENCY_BUCKETS = (
+    0.005,
+    0.025,
+    0.05,
+    0.1,
+    0.2,
+    0.4,
+    0.6,
+    0.8,
+    1.0,
+    1.25,
+    1.5,
+    2,
+    3,
+    4,
+    5,
+    6,
+    8,
+    10,
+    15,
+    20,
+    30,
+    45,
+    60,
+)
 _LABELS = ("operation", "group", "resource")
 
 
@@ -102,68 +126,73 @@ class EtcdMetrics:
     def __init__(self, clock: Clock) -> None:
         self.now = clock.monotonic
         #: By operation and by the common prefix of a resource's keys.
-        self.kept: dict[tuple[str, str], Distribution] = {}
+        self.latencies: dict[tuple[str, str], Distribution] = {}
         self.errors: dict[tuple[str, str], int] = {}
         #: Number of events, by the prefix of their keys.
         self.received: dict[str, int] = {}
         #: (operation, key): measures one call. Upstream's operations: get, list, create, update, delete.
-        self.of = partial(EtcdRequestTimer, self)
+        self.timer = partial(EtcdRequestTimer, self)
 
     def totals(self) -> dict[str, int]:
         """Returns the number of etcd requests by operation, and of received watch events under `events`."""
-        found = {"events": sum(self.received.values())}
-        for (operation, _), times in self.kept.items():
-            found[operation] = found.get(operation, 0) + sum(times.counts)
-        return found
+        counts = {"events": sum(self.received.values())}
+        for (operation, _), latency in self.latencies.items():
+            counts[operation] = counts.get(operation, 0) + sum(latency.counts)
+        return counts
 
-    def told(self, resources: Callable[[], Iterable[ResourceInfo]]) -> Callable[[], Iterator[Family]]:
+    def collector(self, resources: Callable[[], Iterable[ResourceInfo]]) -> Callable[[], Iterator[MetricFamily]]:
         """Returns the collector of the etcd metrics. `resources` lists all resources, whose names become labels."""
 
-        def families() -> Iterator[Family]:
-            known = {info.etcd_prefix: (info.group, info.plural) for info in resources()}
-            durations = Family("etcd_request_duration_seconds", "histogram", "etcd request latency in seconds")
-            total = Family("etcd_requests_total", "counter", "Requests to etcd")
-            errors = Family("etcd_request_errors_total", "counter", "Failed etcd requests")
-            for (operation, prefix), times in list(self.kept.items()):
-                labels = labelled(_LABELS, (operation, *(known.get(prefix) or ("", prefix.removeprefix(ROOT)))))
-                durations.add_distribution(labels, times)
-                total.add(labels, sum(times.counts))
+        def families() -> Iterator[MetricFamily]:
+            labels_by_prefix = {info.etcd_prefix: (info.group, info.plural) for info in resources()}
+            durations = MetricFamily("etcd_request_duration_seconds", "histogram", "etcd request latency in seconds")
+            total = MetricFamily("etcd_requests_total", "counter", "Requests to etcd")
+            errors = MetricFamily("etcd_request_errors_total", "counter", "Failed etcd requests")
+            for (operation, prefix), latency in list(self.latencies.items()):
+                labels = format_labels(
+                    _LABELS, (operation, *(labels_by_prefix.get(prefix) or ("", prefix.removeprefix(ROOT))))
+                )
+                durations.add_distribution(labels, latency)
+                total.add(labels, sum(latency.counts))
                 if failures := self.errors.get((operation, prefix)):
                     errors.add(labels, failures)
             yield from (durations, total, errors)
-            events = Family("apiserver_storage_events_received_total", "counter", "Watch events received from etcd")
+            events = MetricFamily(
+                "apiserver_storage_events_received_total", "counter", "Watch events received from etcd"
+            )
             for prefix, count in list(self.received.items()):
-                if about := known.get(prefix.rstrip("/")):
-                    events.add(labelled(_LABELS[1:], about), count)
+                if label_values := labels_by_prefix.get(prefix.rstrip("/")):
+                    events.add(format_labels(_LABELS[1:], label_values), count)
             yield events
 
         return families
 
 
 class EtcdRequestTimer:
-    __slots__ = ("_began", "_key", "_operation", "_times")
+    __slots__ = ("_key", "_metrics", "_operation", "_start")
 
-    def __init__(self, times: EtcdMetrics, operation: str, key: str) -> None:
-        self._times = times
+    def __init__(self, metrics: EtcdMetrics, operation: str, key: str) -> None:
+        self._metrics = metrics
         self._operation = operation
         self._key = key
-        self._began = times.now()
+        self._start = metrics.now()
 
     def __enter__(self) -> None:
         """The time is counted from the object's creation."""
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if kind is asyncio.CancelledError:
+    def __exit__(self, exception_type: type[BaseException] | None, *_: object) -> None:
+        if exception_type is asyncio.CancelledError:
             return
-        times, key = self._times, self._key
-        about = self._operation, key[: key.find("/", _FIRST)]  # the prefix of most keys
-        if about not in times.kept:
-            about = self._operation, prefix_of(key)
-            if about not in times.kept:
-                times.kept[about] = Distribution(SECONDS)
-        times.kept[about].observe(times.now() - self._began)
-        if kind is not None:
-            times.errors[about] = times.errors.get(about, 0) + 1
+        metrics = self._metrics
+        key = self._key
+        series = self._operation, key[: key.find("/", _FIRST)]  # the prefix of most keys
+        if series not in metrics.latencies:
+            series = self._operation, prefix_of(key)
+            if series not in metrics.latencies:
+                metrics.latencies[series] = Distribution(LATENCY_BUCKETS)
+        metrics.latencies[series].observe(metrics.now() - self._start)
+        if exception_type is not None:
+            metrics.errors[series] = metrics.errors.get(series, 0) + 1
 
 
 def prefix_of(key: str) -> str:

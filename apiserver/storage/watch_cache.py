@@ -33,7 +33,7 @@ OLD_SECONDS = 300.0
 OLD_BYTES = WINDOW_BYTES // 4
 #: Above COMPRESS_ABOVE objects, unchanging entries are compressed, since every worker caches all of them. Up to
 #: COMPRESSION_GROUP_SIZE neighbours share a dictionary. zlib's window is 32 KB, so larger objects would not benefit.
-PACK_ABOVE, PACKED_TOGETHER, PACKED_BYTES = 20_000, 32, 30_000
+COMPRESS_ABOVE, COMPRESSION_GROUP_SIZE, MAX_COMPRESSIBLE_BYTES = 20_000, 32, 30_000
 
 #: The error for a custom resource stored in a version that its CRD no longer has. It affects only that resource.
 REMOVED_VERSION_ERROR = "request to convert CR from an invalid group/version: "
@@ -49,19 +49,19 @@ class CacheEntry(Struct, gc=False, eq=False):
     """
 
     key: str
-    kept: bytes | CompressedObject
+    payload: bytes | CompressedObject
     revision: int
     summary: IndexedFields
     lease: int = 0
     #: The stored bytes differ from these (an older version, say) until the next write.
     stale: bool = False
     _object: Obj | None = None
-    _part: bytes = b""
+    _projected: bytes = b""
 
     @property
     def data(self) -> bytes:
         """The object as JSON, with its resourceVersion."""
-        return self.kept if isinstance(self.kept, bytes) else self.kept.unpack()
+        return self.payload if isinstance(self.payload, bytes) else self.payload.decompress()
 
     @property
     def namespace(self) -> str:
@@ -88,7 +88,7 @@ class CacheEntry(Struct, gc=False, eq=False):
             return self.summary.namespace
         return (self.summary.fields or self.fields).get(name)
 
-    def hinted(self, kind: str, name: str) -> str | None:
+    def index_value(self, kind: str, name: str) -> str | None:
         """Returns the value of a label or field (`kind` is "label" or "field") for indexing, or None if
         it is absent.
         """
@@ -108,12 +108,14 @@ class CacheEntry(Struct, gc=False, eq=False):
     def copy(self) -> Obj:
         return encoding.decode(self.data)
 
-    def part(self, shown: Projection) -> bytes:
+    def projected_json(self, projection: Projection) -> bytes:
         """Returns the JSON of a projection. It is cached, since all nodes request it, so `projection` must not vary."""
-        self._part = self._part or encoding.with_revision(encoding.for_storage(shown(self.peek())), self.revision)
-        return self._part
+        self._projected = self._projected or encoding.with_revision(
+            encoding.for_storage(projection(self.peek())), self.revision
+        )
+        return self._projected
 
-    def at(self, revision: int) -> "CacheEntry":
+    def with_revision(self, revision: int) -> "CacheEntry":
         """Returns a copy with the resourceVersion at which the object was deleted or stopped matching a selector."""
         return CacheEntry(self.key, encoding.replace_revision(self.data, revision), revision, self.summary)
 
@@ -140,7 +142,7 @@ class Change(Struct, gc=False, eq=False):
     entry: CacheEntry
     previous: CacheEntry | None
     revision: int
-    seen: float
+    received_at: float
 
 
 #: Key, value, mod revision, lease.
@@ -166,8 +168,8 @@ class SelectorIndex:
             self.move(entry.key, None, entry)
 
     def move(self, key: str, old: CacheEntry | None, new: CacheEntry | None) -> None:
-        before = None if old is None else old.hinted(self._kind, self._name)
-        value = None if new is None else new.hinted(self._kind, self._name)
+        before = None if old is None else old.index_value(self._kind, self._name)
+        value = None if new is None else new.index_value(self._kind, self._name)
         if value != before and value is not None:
             self._keys.setdefault(value, set()).add(key)
         if value != before and before is not None:
@@ -179,14 +181,16 @@ class SelectorIndex:
         return self._keys.get(value, ())
 
 
-def total(entries: Sequence[CacheEntry]) -> tuple[int, int]:
-    kept = [one.kept for one in entries]
-    heads = [one.index(b'"metadata"') if isinstance(one, bytes) else one.head for one in kept]
-    return sum(map(len, kept)), sum(heads) - len(heads)
+def total_size(entries: Sequence[CacheEntry]) -> tuple[int, int]:
+    payloads = [item.payload for item in entries]
+    offsets = [item.index(b'"metadata"') if isinstance(item, bytes) else item.metadata_offset for item in payloads]
+    return sum(map(len, payloads)), sum(offsets) - len(offsets)
 
 
-def initializing(why: str) -> errors.StatusError:
-    return errors.StatusError(429, "TooManyRequests", f"storage is (re)initializing: {why}", {"retryAfterSeconds": 1})
+def initializing_error(reason: str) -> errors.StatusError:
+    return errors.StatusError(
+        429, "TooManyRequests", f"storage is (re)initializing: {reason}", {"retryAfterSeconds": 1}
+    )
 
 
 class ResourceCache:
@@ -205,25 +209,25 @@ class ResourceCache:
         self.changes: deque[Change] = deque()
         self._window_bytes = 0
         #: All changes after this revision are still kept.
-        self.floor = 0
+        self.oldest_revision = 0
         #: The changes before this revision may lack some that could not be read.
         self.readable_since = 0
         #: Nothing has changed here after this revision.
         self.revision = 0
         self.loaded = False
         #: Whether it has each change as soon as the reflector has.
-        self.is_in_step = True
+        self.is_synchronous = True
         self._loaded_at = 0
         #: `compress_idle` has tried all entries up to the first revision, and will next try those up to the second.
-        self._packing = 0, 0
+        self._compression_range = 0, 0
         self._listeners: list[Listener] = []
         self._pending: list[tuple[str, bytes | None, int, int, float]] = []
-        self.is_read_again = False
-        self.resets: list[Callable[[], None]] = []
+        self.is_relisting = False
+        self.reset_callbacks: list[Callable[[], None]] = []
         #: Results that readers have computed from the present state; cleared with each change.
         self.memo: dict[Hashable, Any] = {}
-        self._lookups: dict[tuple[str, str], SelectorIndex] = {}
-        self._expected: dict[str, CacheEntry] = {}
+        self._indexes: dict[tuple[str, str], SelectorIndex] = {}
+        self._own_writes: dict[str, CacheEntry] = {}
         #: Why the values of these keys cannot be decrypted. As long as there are any, lists and watches are rejected:
         #: readers would believe that these objects were deleted. What was known of them before stays in `entries`.
         self.unreadable: dict[str, str] = {}
@@ -234,23 +238,23 @@ class ResourceCache:
         self._listeners.append(listener)
         return lambda: self._listeners.remove(listener)
 
-    def made(self, key: str, value: bytes, revision: int, lease: int = 0, *, stale: bool = False) -> CacheEntry:
+    def make_entry(self, key: str, value: bytes, revision: int, lease: int = 0, *, stale: bool = False) -> CacheEntry:
         """Builds a cache entry from a value in the cache's API version. Revision 0 means a dry run."""
         data = encoding.with_revision(value, revision) if revision else value
         return CacheEntry(key, data, revision, self.indexer.summary(value), lease, stale)
 
-    def written(self, key: str, value: bytes, revision: int, lease: int = 0) -> CacheEntry:
+    def entry_for_write(self, key: str, value: bytes, revision: int, lease: int = 0) -> CacheEntry:
         """Returns the entry for a value that this apiserver just wrote, and keeps it so that `apply` need not decode
         it.
 
         The watch event may already have arrived before etcd's response.
         """
-        present: CacheEntry | None = self.entries.get(key)
-        if present is not None and present.revision == revision:
-            return present
-        entry = self.made(key, value, revision, lease)
+        existing: CacheEntry | None = self.entries.get(key)
+        if existing is not None and existing.revision == revision:
+            return existing
+        entry = self.make_entry(key, value, revision, lease)
         if self.loaded and revision > max(self.revision, self._loaded_at):
-            self._expected[key] = entry
+            self._own_writes[key] = entry
         return entry
 
     # -- Called by the reflector
@@ -259,14 +263,14 @@ class ResourceCache:
         """Decodes one page of a list from etcd into entries for `load`. Other tasks can run between pages."""
         entries = (entry for item in page if (entry := self._entry(*item)) is not None)
         # Compare the data, not only the revision: a restored etcd reuses revisions.
-        return [known if (known := self.entries.get(one.key, one)).data == one.data else one for one in entries]
+        return [known if (known := self.entries.get(item.key, item)).data == item.data else item for item in entries]
 
     def begin_relist(self) -> None:
         """Starts a relist: watch events are buffered from now on, and `load` replays them."""
-        self.is_read_again = True
+        self.is_relisting = True
         self._pending.clear()
 
-    def load(self, items: Iterable[Item | CacheEntry], revision: int, now: float, began: int = 0) -> None:
+    def load(self, items: Iterable[Item | CacheEntry], revision: int, now: float, start_revision: int = 0) -> None:
         """Replaces the whole collection by its state at `revision`. Listeners get the differences.
 
         `start_revision`, if known, is the revision after which nothing has changed up to `revision`.
@@ -274,22 +278,28 @@ class ResourceCache:
         old, self.entries = self.entries, SortedDict()
         entries = (item if isinstance(item, CacheEntry) else self._entry(*item) for item in items)
         fresh = {entry.key: entry for entry in entries if entry is not None}
-        self.unreadable, self._found_unreadable = self._found_unreadable, {}
+        self.unreadable = self._found_unreadable
+        self._found_unreadable = {}
         fresh.update((key, old[key]) for key in self.unreadable if key in old)
         self.entries.update(fresh)
         self.memo.clear()
-        self._expected.clear()
-        self._lookups.clear()
+        self._own_writes.clear()
+        self._indexes.clear()
         self.changes.clear()
         self._window_bytes = 0
-        self.floor = self.revision = began or revision  # not that of the newest entry: a deletion may have followed
-        self._loaded_at, self._packing = revision, (0, revision)
-        self.loaded, self.is_read_again = True, False
-        for reset in list(self.resets):
+        self.oldest_revision = self.revision = (
+            start_revision or revision
+        )  # not that of the newest entry: a deletion may have followed
+        self._loaded_at = revision
+        self._compression_range = (0, revision)
+        self.loaded = True
+        self.is_relisting = False
+        for reset in list(self.reset_callbacks):
             reset()
         if self._listeners:
             self._notify_differences(old, fresh, revision, now)
-        pending, self._pending = self._pending, []
+        pending = self._pending
+        self._pending = []
         for key, value, mod, lease, seen in pending:
             if mod > revision:
                 ResourceCache.apply(self, key, value, mod, lease, seen)  # a subclass would queue it behind later ones
@@ -300,19 +310,19 @@ class ResourceCache:
         for key, entry in fresh.items():
             previous = old.get(key)
             if previous is None or (previous is not entry and previous.data != entry.data):
-                self._tell(Change(MODIFIED if previous else ADDED, entry, previous, entry.revision, now))
+                self._notify(Change(MODIFIED if previous else ADDED, entry, previous, entry.revision, now))
         for key, previous in old.items():
             if key not in fresh:
-                self._tell(Change(DELETED, previous, previous, revision, now))
+                self._notify(Change(DELETED, previous, previous, revision, now))
 
     def apply(self, key: str, value: bytes | None, revision: int, lease: int, now: float) -> None:
         """Applies one etcd watch event; `value` is None for a deletion."""
-        if self.is_read_again or not self.loaded:
+        if self.is_relisting or not self.loaded:
             self._pending.append((key, value, revision, lease, now))
         if revision <= self._loaded_at or not self.loaded:
             return
         previous: CacheEntry | None = self.entries.get(key)
-        expected = self._expected.pop(key, None) if self._expected else None
+        expected = self._own_writes.pop(key, None) if self._own_writes else None
         self.memo.clear()
         entry: CacheEntry | None = None
         if value is not None:
@@ -321,26 +331,27 @@ class ResourceCache:
         if self.unreadable or self._found_unreadable:
             self.unreadable.pop(key, None)
             self.unreadable |= self._found_unreadable
-            self._found_unreadable, self.readable_since = {}, revision
+            self._found_unreadable = {}
+            self.readable_since = revision
         if key in self.unreadable:
-            for reset in list(self.resets):
+            for reset in list(self.reset_callbacks):
                 reset()
             return
         if entry is None:
             if previous is None:
                 return
             del self.entries[key]
-            change = Change(DELETED, previous.at(revision), previous, revision, now)
+            change = Change(DELETED, previous.with_revision(revision), previous, revision, now)
         else:
             self.entries[key] = entry
             change = Change(MODIFIED if previous else ADDED, entry, previous, revision, now)
-        for lookup in self._lookups.values():
+        for lookup in self._indexes.values():
             lookup.move(key, previous, entry)
         self.revision = revision
         self.changes.append(change)
-        self._window_bytes += len(change.entry.kept)
-        self.forget(now)
-        self._tell(change)
+        self._window_bytes += len(change.entry.payload)
+        self.trim_history(now)
+        self._notify(change)
         if previous is not None:
             previous._object = None  # the bytes take a tenth of its memory
 
@@ -355,71 +366,71 @@ class ResourceCache:
                 reason = self._found_unreadable[key] = prepared.removeprefix(UNREADABLE).decode()
                 log.error("unable to transform key %s%s: %s", self.prefix, key, reason)
                 return None
-            return self.made(key, prepared, revision, lease, stale=prepared is not value)
+            return self.make_entry(key, prepared, revision, lease, stale=prepared is not value)
         except Exception as error:  # noqa: BLE001 - stored data can fail to decode in any way
             reason = self._found_unreadable[key] = f"{UNDECODABLE}{error!r}"
             log.error("unable to transform key %s%s: %s", self.prefix, key, reason)
             return None
 
-    def forget(self, now: float) -> None:
+    def trim_history(self, now: float) -> None:
         """Drops changes that are too old; also called from time to time when there are no new ones."""
         changes = self.changes
         while changes and (
             len(changes) > WINDOW_MAXIMUM
             or (
-                now - changes[0].seen > WINDOW_SECONDS
+                now - changes[0].received_at > WINDOW_SECONDS
                 and (len(changes) > WINDOW_MINIMUM or self._window_bytes > WINDOW_BYTES)
             )
-            or (now - changes[0].seen > OLD_SECONDS and self._window_bytes > OLD_BYTES)
+            or (now - changes[0].received_at > OLD_SECONDS and self._window_bytes > OLD_BYTES)
         ):
             oldest = changes.popleft()
-            self._window_bytes -= len(oldest.entry.kept)
-            self.floor = oldest.revision
+            self._window_bytes -= len(oldest.entry.payload)
+            self.oldest_revision = oldest.revision
 
-    def pack(self) -> Iterator[None]:
+    def compress_idle(self) -> Iterator[None]:
         """Compresses the entries that have not changed since the last call. Others may run at each yield."""
-        after, until = self._packing
-        self._packing = until if len(self.entries) > PACK_ABOVE else after, max(until, self.revision)
-        if self._packing[0] == after:
+        after, until = self._compression_range
+        self._compression_range = until if len(self.entries) > COMPRESS_ABOVE else after, max(until, self.revision)
+        if self._compression_range[0] == after:
             return
-        due = [one for one in dict.values(self.entries) if after < one.revision <= until]
-        due.sort(key=attrgetter("key"))  # replicas have neighbouring names
-        for start in range(0, len(due), PACKED_TOGETHER):
-            like = b""
-            for entry in due[start : start + PACKED_TOGETHER]:
-                if isinstance(data := entry.kept, bytes) and len(data) <= PACKED_BYTES:
-                    entry.kept = encoding.pack(data, like) if like else data
-                    like = data if entry.kept is data else like  # the first one of another workload
+        candidates = [item for item in dict.values(self.entries) if after < item.revision <= until]
+        candidates.sort(key=attrgetter("key"))  # replicas have neighbouring names
+        for start in range(0, len(candidates), COMPRESSION_GROUP_SIZE):
+            dictionary = b""
+            for entry in candidates[start : start + COMPRESSION_GROUP_SIZE]:
+                if isinstance(data := entry.payload, bytes) and len(data) <= MAX_COMPRESSIBLE_BYTES:
+                    entry.payload = encoding.compress(data, dictionary) if dictionary else data
+                    dictionary = data if entry.payload is data else dictionary  # the first one of another workload
             yield
 
-    def _tell(self, change: Change) -> None:
+    def _notify(self, change: Change) -> None:
         for listener in list(self._listeners):
             listener(change)
 
-    async def native(self, values: Sequence[bytes]) -> list[bytes]:
+    async def to_cache_version(self, values: Sequence[bytes]) -> list[bytes]:
         """Converts stored values to the entries' version."""
         return list(values) if self._prepare is None else [self._prepare(value) for value in values]
 
-    async def read_from(self, kvs: Sequence[KeyValue]) -> list[CacheEntry]:
+    async def entries_from_etcd(self, kvs: Sequence[KeyValue]) -> list[CacheEntry]:
         """Converts key-values read directly from etcd to entries. Raises StatusError 500 for an unreadable value."""
-        found = []
-        for kv, value in zip(kvs, await self.native([kv.value for kv in kvs]), strict=True):
+        entries = []
+        for kv, value in zip(kvs, await self.to_cache_version([kv.value for kv in kvs]), strict=True):
             if value.startswith(UNREADABLE):
                 raise errors.internal(value.removeprefix(UNREADABLE).decode())
             key = kv.key.decode().removeprefix(self.prefix)
-            found.append(self.made(key, value, kv.mod_revision, kv.lease, stale=value is not kv.value))
-        return found
+            entries.append(self.make_entry(key, value, kv.mod_revision, kv.lease, stale=value is not kv.value))
+        return entries
 
     # -- Called by requests
 
-    def at(self, revision: int) -> int:
+    def applied_revision(self, revision: int) -> int:
         """Returns the revision up to which this cache is complete, given that the reflector has delivered `revision`.
 
         Here the two are equal; a `ConvertedCache`, which waits for webhooks, can lag.
         """
         return revision
 
-    async def progress(self) -> None:
+    async def wait_for_progress(self) -> None:
         """Returns when a cache that is behind has applied more events."""
 
     def get(self, namespace: str, name: str) -> CacheEntry | None:
@@ -431,21 +442,21 @@ class ResourceCache:
     def check_readable(self) -> None:
         """Raises StatusError 429, as upstream does while it cannot read all objects."""
         if self.unreadable:
-            raise initializing(self.problem)
+            raise initializing_error(self.read_error)
 
     @property
-    def is_locked(self) -> bool:
+    def has_undecryptable(self) -> bool:
         """Whether some object cannot be decrypted."""
         return any(not reason.startswith((REMOVED_VERSION_ERROR, UNDECODABLE)) for reason in self.unreadable.values())
 
     @property
-    def problem(self) -> str:
+    def read_error(self) -> str:
         """Why some object cannot be read; "" if all can."""
         for key, reason in self.unreadable.items():
             return f"unable to transform key {quote(self.prefix + key)}: {reason}"
         return ""
 
-    def within(self, namespace: str, after: str = "") -> Iterator[CacheEntry]:
+    def iter_entries(self, namespace: str, after: str = "") -> Iterator[CacheEntry]:
         """Entries of a namespace ("" for all) in key order, starting after the key `after`."""
         self.check_readable()
         start = after or (f"{namespace}/" if namespace else None)
@@ -458,51 +469,54 @@ class ResourceCache:
         end = self.entries.bisect_left(f"{namespace}0") if namespace else len(self.entries)
         return int(end - self.entries.bisect_right(after or (namespace and f"{namespace}/")))
 
-    def whole(self, namespace: str) -> list[CacheEntry]:
+    def list_entries(self, namespace: str) -> list[CacheEntry]:
         """All entries of a namespace ("" for all). The list is shared: do not change it."""
-        found: list[CacheEntry] | None = self.memo.get(("whole", namespace))
-        if found is None:
-            found = list(self.within(namespace))
-            if found:  # do not memoize empty results: clients can name any namespace
-                self.memo["whole", namespace] = found
-        return found
+        entries: list[CacheEntry] | None = self.memo.get(("whole", namespace))
+        if entries is None:
+            entries = list(self.iter_entries(namespace))
+            if entries:  # do not memoize empty results: clients can name any namespace
+                self.memo["whole", namespace] = entries
+        return entries
 
     def size(self, namespace: str) -> tuple[int, int]:
         """Returns the total bytes of a namespace's entries ("" for all), and the bytes taken by kind and apiVersion."""
-        found: tuple[int, int] | None = self.memo.get(("size", namespace))
-        if found is None:
-            found = total(self.whole(namespace))
-            if any(found):
-                self.memo["size", namespace] = found
-        return found
+        sizes: tuple[int, int] | None = self.memo.get(("size", namespace))
+        if sizes is None:
+            sizes = total_size(self.list_entries(namespace))
+            if any(sizes):
+                self.memo["size", namespace] = sizes
+        return sizes
 
-    def hinted(self, namespace: str, after: str, hint: IndexHint) -> Iterator[CacheEntry]:
+    def iter_indexed(self, namespace: str, after: str, hint: IndexHint) -> Iterator[CacheEntry]:
         """Iterates like `iter_entries`, but narrowed by a label or field index to the values in `hint`."""
-        kind, name, values = hint[0], hint[1], set(hint[2:])
+        kind = hint[0]
+        name = hint[1]
+        values = set(hint[2:])
         if kind == "field" and name == "metadata.name":
             if not namespace and "/" in next(iter(self.entries), "/"):
                 # Such requests are rare, and an index of names would be as large as the list.
-                return (one for one in self.within("", after) if one.name in values)
-            one = self.get(namespace, hint[2])
-            return iter([one] if one is not None and one.key > after else [])
+                return (item for item in self.iter_entries("", after) if item.name in values)
+            item = self.get(namespace, hint[2])
+            return iter([item] if item is not None and item.key > after else [])
         self.check_readable()
-        if kind == "label" and (kind, name) not in self._lookups and len(self._lookups) >= MAX_INDEXES:
-            return self.within(namespace, after)
-        prefix, found = f"{namespace}/" if namespace else "", list(map(self.lookup(kind, name).keys, values))
-        if 4 * sum(map(len, found)) > self.count(namespace, after):  # such as `app=web` in each of many namespaces
-            entries = self.within(namespace, after)  # some kinds decode their fields on each access
-            return (e for e in entries if (e.key in found[0] if kind == "field" else e.labels.get(name) in values))
-        keys = [key for some in found for key in some if key.startswith(prefix) and key > after]
+        if kind == "label" and (kind, name) not in self._indexes and len(self._indexes) >= MAX_INDEXES:
+            return self.iter_entries(namespace, after)
+        prefix = f"{namespace}/" if namespace else ""
+        key_sets = list(map(self.get_index(kind, name).keys, values))
+        if 4 * sum(map(len, key_sets)) > self.count(namespace, after):  # such as `app=web` in each of many namespaces
+            entries = self.iter_entries(namespace, after)  # some kinds decode their fields on each access
+            return (e for e in entries if (e.key in key_sets[0] if kind == "field" else e.labels.get(name) in values))
+        keys = [key for key_set in key_sets for key in key_set if key.startswith(prefix) and key > after]
         return map(self.entries.__getitem__, sorted(keys))
 
-    def lookup(self, kind: str, name: str) -> SelectorIndex:
+    def get_index(self, kind: str, name: str) -> SelectorIndex:
         """The index of a label or a field; the first call makes it."""
-        if (kind, name) not in self._lookups:
-            self._lookups[kind, name] = SelectorIndex(kind, name, self.entries.values())
-        return self._lookups[kind, name]
+        if (kind, name) not in self._indexes:
+            self._indexes[kind, name] = SelectorIndex(kind, name, self.entries.values())
+        return self._indexes[kind, name]
 
-    def since(self, revision: int) -> list[Change] | None:
+    def changes_since(self, revision: int) -> list[Change] | None:
         """Changes after `revision`, oldest first; None if some of them were dropped."""
-        if revision < self.floor:
+        if revision < self.oldest_revision:
             return None
         return list(takewhile(lambda change: change.revision > revision, reversed(self.changes)))[::-1]

@@ -46,19 +46,19 @@ class Watcher:
     has not been sent the state with which its watch begins, they wait for the coroutine in `verbs/watch.py`.
     """
 
-    def __init__(self, beat: FlushTimer | None = None, sink: Sink | None = None) -> None:
-        self._beat = beat or FlushTimer()
+    def __init__(self, timer: FlushTimer | None = None, sink: Sink | None = None) -> None:
+        self._timer = timer or FlushTimer()
         self._sink = sink
-        self._pace = FlushThrottle()
+        self._throttle = FlushThrottle()
         self._pending: list[bytes] = []
         self._bytes = 0
-        self._heard = 0
+        self._event_count = 0
         #: Whether the timer will call `flush`.
-        self._is_called = False
+        self._flush_scheduled = False
         self._waiting: asyncio.Future[None] | None = None
         self.closed = False
         #: The revision up to which it has received all events, if the server closed it gracefully.
-        self.complete = 0
+        self.final_revision = 0
         #: All watches that get the same events.
         self.group: Sized = ()
         #: Whether no event has been rendered for this watch yet.
@@ -71,22 +71,22 @@ class Watcher:
             return
         self._pending.append(data)
         self._bytes += len(data)
-        self._heard += 1
+        self._event_count += 1
         if self.on_event is not None:
             self.on_event()
         if len(self._pending) > MAXIMUM_BACKLOG_EVENTS or self._bytes > MAXIMUM_BACKLOG_BYTES:
             self._pending.clear()
             self.close()
-        elif not self._is_called and self._waiting is not None:
-            self._call()
+        elif not self._flush_scheduled and self._waiting is not None:
+            self._schedule_flush()
 
-    def _call(self) -> None:
-        self._is_called = True
-        self._beat.call(self, self._pace.silent_until)
+    def _schedule_flush(self) -> None:
+        self._flush_scheduled = True
+        self._timer.schedule(self, self._throttle.next_flush_at)
 
-    def speak(self) -> None:
+    def flush(self) -> None:
         """Flushes the pending events when the timer fires, unless the stream is already sending."""
-        self._is_called = False
+        self._flush_scheduled = False
         if not self._pending or self._waiting is None or self._waiting.done():
             return
         sink = self._sink
@@ -94,39 +94,41 @@ class Watcher:
             self._wake()
         else:
             try:
-                sink.stream(self.take())
+                sink.stream(self.drain())
             except Exception:  # the other watches in this batch must still get their events
                 log.exception("closing watch: failed to send events")
                 self.close()
-            self.rest()
+            self.record_flush()
 
-    def rest(self) -> None:
+    def record_flush(self) -> None:
         """Records a flush, which delays the next one so that events are batched."""
-        self._pace.spoke(self._beat.now(), self._heard)
+        self._throttle.record_flush(self._timer.now(), self._event_count)
 
-    def close(self, complete: int = 0) -> None:
+    def close(self, final_revision: int = 0) -> None:
         """Accepts no more events; pending ones can still be taken."""
-        self.closed, self.complete = True, self.complete if self.closed else complete
+        self.closed, self.final_revision = True, self.final_revision if self.closed else final_revision
         self._wake()
 
     def _wake(self) -> None:
         if self._waiting is not None and not self._waiting.done():
             self._waiting.set_result(None)
 
-    def take(self) -> bytes:
+    def drain(self) -> bytes:
         """Removes all pending events and returns them concatenated."""
-        pending, self._pending, self._bytes = self._pending, [], 0
+        pending = self._pending
+        self._pending = []
+        self._bytes = 0
         return pending[0] if len(pending) == 1 else b"".join(pending)
 
-    async def wait(self, seconds: float) -> bool:
+    async def wait(self, timeout: float) -> bool:
         """Waits up to `timeout`. Returns True if events are pending or the watch is closed, False on timeout."""
-        if self.closed or (self._pending and self._pace.silent_until <= self._beat.now()):
+        if self.closed or (self._pending and self._throttle.next_flush_at <= self._timer.now()):
             return True
         loop = asyncio.get_running_loop()
         self._waiting = waiting = loop.create_future()
-        timer = loop.call_later(seconds, self._wake)
-        if self._pending and not self._is_called:
-            self._call()
+        timer = loop.call_later(timeout, self._wake)
+        if self._pending and not self._flush_scheduled:
+            self._schedule_flush()
         try:
             await waiting
         finally:
@@ -145,25 +147,26 @@ class WatchGroup:
         self,
         matches: Matches,
         render: Render,
-        everything: bool = False,
+        matches_all: bool = False,
         after: int = 0,
-        shown: Projection | None = None,
+        projection: Projection | None = None,
     ) -> None:
         self.watchers: set[Watcher] = set()
-        self._shown = shown
+        self._projection = projection
         self._matches = matches
         self._render = render
-        self._everything = everything and shown is None
+        self._matches_all = matches_all and projection is None
         self._after = after
 
-    def hear(self, change: Change) -> None:
+    def dispatch(self, change: Change) -> None:
         """Filters a change, encodes it once and queues it on every watch of the group."""
-        kind, entry = (change.type, change.entry) if self._everything else self._seen(change)
+        kind, entry = (change.type, change.entry) if self._matches_all else self._filter_event(change)
         if not kind or change.revision <= self._after:
             return
         rendered: dict[bool, bytes] = {}
         for watcher in self.watchers:
-            first, watcher.first = watcher.first, False
+            first = watcher.first
+            watcher.first = False
             try:
                 if first not in rendered:
                     rendered[first] = self._render(kind, entry, first)
@@ -172,26 +175,33 @@ class WatchGroup:
                 log.exception("closing watch: failed to encode %s", entry.key)
                 watcher.close()
 
-    def _seen(self, change: Change) -> tuple[str, CacheEntry]:
+    def _filter_event(self, change: Change) -> tuple[str, CacheEntry]:
         """The type of the event in this view, "" if there is none, and its object."""
-        now = change.type != DELETED and self._matches(change.entry)
+        matches_now = change.type != DELETED and self._matches(change.entry)
         previous = change.previous
         if previous is None or not self._matches(previous):
-            return ADDED if now else "", change.entry
-        if now and self._shown is not None and self._shown(previous.peek()) == self._shown(change.entry.peek()):
+            return ADDED if matches_now else "", change.entry
+        if (
+            matches_now
+            and self._projection is not None
+            and self._projection(previous.peek()) == self._projection(change.entry.peek())
+        ):
             return "", change.entry
-        if now or change.type == DELETED:
-            return MODIFIED if now else DELETED, change.entry
-        return DELETED, previous.at(change.revision)  # it has left the view: the event has its last state there
+        if matches_now or change.type == DELETED:
+            return MODIFIED if matches_now else DELETED, change.entry
+        return DELETED, previous.with_revision(
+            change.revision
+        )  # it has left the view: the event has its last state there
 
-    def initial(
+    def initial_events(
         self, watcher: Watcher, entries: Iterable[CacheEntry], changes: Iterable[Change] = ()
     ) -> Iterable[bytes]:
         """Encodes the matching part of a state, or of past changes, for a new watch."""
-        present = ((ADDED, entry) for entry in entries if self._everything or self._matches(entry))
-        for kind, entry in chain(present, map(self._seen, changes)):
+        added = ((ADDED, entry) for entry in entries if self._matches_all or self._matches(entry))
+        for kind, entry in chain(added, map(self._filter_event, changes)):
             if kind:
-                first, watcher.first = watcher.first, False
+                first = watcher.first
+                watcher.first = False
                 yield self._render(kind, entry, first)
 
 
@@ -204,11 +214,11 @@ class WatchHub:
         self._cache = cache
         self._groups: dict[Hashable, tuple[WatchGroup, IndexHint, str]] = {}
         #: Groups without a hint.
-        self._open: set[WatchGroup] = set()
+        self._unindexed: set[WatchGroup] = set()
         #: By the label or field of the hint, then by its value and the view's namespace: many have the same names.
-        self._hinted: dict[tuple[str, ...], dict[tuple[str | None, str], set[WatchGroup]]] = {}
-        self._stop: Callable[[], None] | None = None
-        cache.resets.append(self.close)
+        self._indexed: dict[tuple[str, ...], dict[tuple[str | None, str], set[WatchGroup]]] = {}
+        self._unsubscribe: Callable[[], None] | None = None
+        cache.reset_callbacks.append(self.close)
 
     def join(
         self,
@@ -216,7 +226,7 @@ class WatchHub:
         make: Callable[[], WatchGroup],
         watcher: Watcher,
         hint: IndexHint | None = None,
-        only: str = "",
+        namespace: str = "",
     ) -> WatchGroup:
         """Adds a watch to the group with the key `view`, which `make` creates if needed, and returns the group.
 
@@ -224,66 +234,68 @@ class WatchHub:
         cache and this call, or events are lost.
         """
         if view not in self._groups:
-            hint = hint or (("field", "metadata.namespace", only) if only else ())
-            self._groups[view] = (group := make()), hint, only
+            hint = hint or (("field", "metadata.namespace", namespace) if namespace else ())
+            self._groups[view] = (group := make()), hint, namespace
             if not hint:
-                self._open.add(group)
+                self._unindexed.add(group)
             for value in hint[2:]:
-                self._hinted.setdefault(hint[:2], {}).setdefault((value, only), set()).add(group)
-        if self._stop is None:
-            self._stop = self._cache.listen(self._hear)
+                self._indexed.setdefault(hint[:2], {}).setdefault((value, namespace), set()).add(group)
+        if self._unsubscribe is None:
+            self._unsubscribe = self._cache.listen(self._dispatch)
         group = self._groups[view][0]
         group.watchers.add(watcher)
         watcher.group = group.watchers
         return group
 
-    def _hear(self, change: Change) -> None:
-        for group in self._open:
-            group.hear(change)
-        entry, previous = change.entry, change.previous
-        for (kind, name), groups in self._hinted.items():
-            value = entry.hinted(kind, name)
-            before = value if previous is None else previous.hinted(kind, name)
+    def _dispatch(self, change: Change) -> None:
+        for group in self._unindexed:
+            group.dispatch(change)
+        entry = change.entry
+        previous = change.previous
+        for (kind, name), groups in self._indexed.items():
+            value = entry.index_value(kind, name)
+            old_value = value if previous is None else previous.index_value(kind, name)
             namespace = entry.summary.namespace
-            places = (value, ""), (value, namespace), (before, ""), (before, namespace)
-            if not groups.keys().isdisjoint(places):
-                for group in {group for place in places for group in groups.get(place, ())}:
-                    group.hear(change)
+            keys = (value, ""), (value, namespace), (old_value, ""), (old_value, namespace)
+            if not groups.keys().isdisjoint(keys):
+                for group in {group for key in keys for group in groups.get(key, ())}:
+                    group.dispatch(change)
 
     def leave(self, view: Hashable, watcher: Watcher) -> None:
-        found = self._groups.get(view)
-        if found is None:
+        entry = self._groups.get(view)
+        if entry is None:
             return
-        group, hint, only = found
+        group, hint, namespace = entry
         group.watchers.discard(watcher)
         if group.watchers:
             return
         del self._groups[view]
-        self._open.discard(group)
+        self._unindexed.discard(group)
         for value in hint[2:]:
-            about, place = self._hinted[hint[:2]], (value, only)
-            about[place].remove(group)
-            if not about[place]:
-                del about[place]
-            if not about:
-                del self._hinted[hint[:2]]
+            index = self._indexed[hint[:2]]
+            key = (value, namespace)
+            index[key].remove(group)
+            if not index[key]:
+                del index[key]
+            if not index:
+                del self._indexed[hint[:2]]
         if not self._groups:
-            self._silence()
+            self._stop_listening()
 
-    def _silence(self) -> None:
-        if self._stop is not None:
-            self._stop()
-            self._stop = None
+    def _stop_listening(self) -> None:
+        if self._unsubscribe is not None:
+            self._unsubscribe()
+            self._unsubscribe = None
 
-    def close(self, complete: int = 0) -> None:
+    def close(self, final_revision: int = 0) -> None:
         """Closes all watches. Without a `final_revision` to resume from, clients may have to relist."""
-        self._silence()
+        self._stop_listening()
         for group, *_ in self._groups.values():
             for watcher in group.watchers:
-                watcher.close(complete)
+                watcher.close(final_revision)
         self._groups.clear()
-        self._open.clear()
-        self._hinted.clear()
+        self._unindexed.clear()
+        self._indexed.clear()
 
     @property
     def watchers(self) -> int:
@@ -312,27 +324,28 @@ FANOUT_BATCH = 64
 class FlushThrottle:
     """Decides when a watch may flush next. All watches use the same time slots, so that they can share timers."""
 
-    __slots__ = ("_frame", "_heard", "_loaded", "silent_until")
+    __slots__ = ("_busy_frames", "_event_count", "_frame", "next_flush_at")
 
     def __init__(self) -> None:
-        self.silent_until = 0.0
+        self.next_flush_at = 0.0
         self._frame = 0
         #: Events before the present frame.
-        self._heard = 0
+        self._event_count = 0
         #: Frames with several events, minus frames without.
-        self._loaded = 0
+        self._busy_frames = 0
 
-    def spoke(self, now: float, heard: int) -> None:
+    def record_flush(self, now: float, event_count: int) -> None:
         """Records a flush and computes the earliest time of the next. `event_count` is the watch's total."""
         tick = int((now + EARLY_SECONDS) / TICK_SECONDS)
         frame = tick // FRAME_TICKS
         if frame != self._frame:
-            one = 1 if heard - self._heard >= BUSY_EVENTS_PER_FRAME else -1
+            delta = 1 if event_count - self._event_count >= BUSY_EVENTS_PER_FRAME else -1
             empty = frame - self._frame - 1
-            self._loaded = min(max(0, self._loaded + one - empty), FRAMES + COOLDOWN_FRAMES)
-            self._frame, self._heard = frame, heard
-        following = (frame + 1) * FRAME_TICKS if self._loaded >= FRAMES else tick + 1
-        self.silent_until = following * TICK_SECONDS
+            self._busy_frames = min(max(0, self._busy_frames + delta - empty), FRAMES + COOLDOWN_FRAMES)
+            self._frame = frame
+            self._event_count = event_count
+        next_tick = (frame + 1) * FRAME_TICKS if self._busy_frames >= FRAMES else tick + 1
+        self.next_flush_at = next_tick * TICK_SECONDS
 
 
 class FlushTimer:
@@ -350,30 +363,30 @@ class FlushTimer:
             loop = self._loop = asyncio.get_running_loop()
         return loop.time()
 
-    def call(self, watcher: Watcher, at: float) -> None:
+    def schedule(self, watcher: Watcher, at: float) -> None:
         """Schedules a flush of `watcher` at the time `at`, or in the next event-loop iteration if that has passed."""
-        left = at - self.now()
-        if left <= 0:
+        delay = at - self.now()
+        if delay <= 0:
             at = 0.0
         due = self._due.get(at)
         if due is None:
             due = self._due[at] = []
             assert self._loop is not None
-            self._loop.call_later(max(0.0, left), self._strike, at)
+            self._loop.call_later(max(0.0, delay), self._on_timer, at)
         due.append(watcher)
 
-    def _strike(self, at: float) -> None:
+    def _on_timer(self, at: float) -> None:
         is_serving = bool(self._queue)
         for watcher in self._due.pop(at):
             if len(watcher.group) > FANOUT_BATCH:
                 self._queue.append(watcher)
             else:
-                watcher.speak()
+                watcher.flush()
         if self._queue and not is_serving:
-            self._serve()
+            self._flush_batch()
 
-    def _serve(self) -> None:
+    def _flush_batch(self) -> None:
         for _ in range(min(FANOUT_BATCH, len(self._queue))):
-            self._queue.popleft().speak()
+            self._queue.popleft().flush()
         if self._queue:
-            asyncio.get_running_loop().call_later(TICK_SECONDS, self._serve)
+            asyncio.get_running_loop().call_later(TICK_SECONDS, self._flush_batch)

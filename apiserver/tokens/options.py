@@ -20,7 +20,7 @@ from component_base.jwt import VerificationKey
 from component_base.rng import Rng
 
 
-def declare(flags: FlagSet) -> None:
+def add_flags(flags: FlagSet) -> None:
     flags.string("service-account-signing-key-file", "", "PEM private key that signs ServiceAccount tokens")
     flags.duration("service-account-max-token-expiration", 0, "maximum token lifetime; 0 means no limit")
     flags.boolean("service-account-extend-token-expiration", True, "tokens that pods mount stay valid for a year")
@@ -30,7 +30,7 @@ def declare(flags: FlagSet) -> None:
 class TokenEndpoints(Struct, frozen=True):
     """The token and review handlers by (plural, subresource), and the OIDC discovery documents by path."""
 
-    answerers: Mapping[tuple[str, str], VirtualResourceHandler]
+    handlers: Mapping[tuple[str, str], VirtualResourceHandler]
     documents: "Mapping[str, StaticResponse]"
 
 
@@ -49,12 +49,12 @@ def build(
     Raises FileNotFoundError or ValueError for invalid flags or key files.
     """
     issuers = values["service-account-issuer"]
-    answerers: dict[tuple[str, str], VirtualResourceHandler] = {
+    handlers: dict[tuple[str, str], VirtualResourceHandler] = {
         ("tokenreviews", ""): partial(reviews.token_review, authenticator.tokens, audiences(values)),
         ("selfsubjectreviews", ""): partial(reviews.self_subject_review, clock),
-        ("subjectaccessreviews", ""): partial(reviews.access, authorizer, "SubjectAccessReview"),
-        ("localsubjectaccessreviews", ""): partial(reviews.access, authorizer, reviews.LOCAL),
-        ("selfsubjectaccessreviews", ""): partial(reviews.access, authorizer, reviews.OWN),
+        ("subjectaccessreviews", ""): partial(reviews.access_review, authorizer, "SubjectAccessReview"),
+        ("localsubjectaccessreviews", ""): partial(reviews.access_review, authorizer, reviews.LOCAL),
+        ("selfsubjectaccessreviews", ""): partial(reviews.access_review, authorizer, reviews.SELF),
         ("selfsubjectrulesreviews", ""): partial(reviews.self_subject_rules_review, authorizer),
         ("serviceaccounts", "token"): no_signing_key,
     }
@@ -68,10 +68,10 @@ def build(
             int(values["service-account-max-token-expiration"]),
             values["service-account-extend-token-expiration"],
         )
-        answerers["serviceaccounts", "token"] = TokenRequests(issuer, objects, clock, rng, admission)
+        handlers["serviceaccounts", "token"] = TokenRequests(issuer, objects, clock, rng, admission)
     keys = [key for path in values["service-account-key-file"] for key in jwt.load_public_keys(path)]
     uri = values["service-account-jwks-uri"] or f"https://{external_address}{JWKS_PATH}"
-    return TokenEndpoints(answerers, oidc_documents(issuers[0], uri, keys) if issuers else {})
+    return TokenEndpoints(handlers, oidc_documents(issuers[0], uri, keys) if issuers else {})
 
 
 async def no_signing_key(call: SubresourceRequest, body: Obj) -> Obj:
@@ -107,7 +107,5 @@ def oidc_documents(issuer: str, jwks_uri: str, keys: Sequence[VerificationKey]) 
     }
     return {
         CONFIGURATION_PATH: StaticResponse("application/json", orjson.dumps(configuration)),
-        JWKS_PATH: StaticResponse(
-            "application/jwk-set+json", orjson.dumps({"keys": [key.as_object() for key in keys]})
-        ),
+        JWKS_PATH: StaticResponse("application/jwk-set+json", orjson.dumps({"keys": [key.to_jwk() for key in keys]})),
     }

@@ -32,7 +32,7 @@ class Issuer(Struct, frozen=True):
     name: str
     key: jwt.PrivateKey
     audiences: Sequence[str]
-    maximum: int = 0
+    max_expiration: int = 0
     extend: bool = True
 
 
@@ -51,35 +51,42 @@ class TokenRequests:
         request = AdmissionRequest(
             Operation.CREATE, call.info, "token", call.namespace, call.name, body, None, call.user, "dryRun" in options
         )
-        request.options, request.warnings, request.annotations = options, call.warnings, call.annotations
+        request.options = options
+        request.warnings = call.warnings
+        request.annotations = call.annotations
         request.kind = (GROUP, "v1", "TokenRequest")
         await self._admission.mutate(request)
-        metadata, spec = dict(body.get("metadata") or {}), dict(body.get("spec") or {})
+        metadata = dict(body.get("metadata") or {})
+        spec = dict(body.get("spec") or {})
         if metadata.get("name") not in (None, "", call.name):
             detail = "must match the service account name if specified"
-            found = invalid(Path("metadata").child("name"), metadata["name"], detail)
-            raise errors.invalid(GROUP, "TokenRequest", call.name, [found])
-        account = await self._objects.needed(require("v1", "serviceaccounts"), call.namespace, call.name, newest=True)
+            field_error = invalid(Path("metadata").child("name"), metadata["name"], detail)
+            raise errors.invalid(GROUP, "TokenRequest", call.name, [field_error])
+        account = await self._objects.get_or_raise(
+            require("v1", "serviceaccounts"), call.namespace, call.name, bypass_cache=True
+        )
         uid = account["metadata"]["uid"]
         if metadata.get("uid") not in (None, "", uid):
             requested_uid = metadata["uid"]
-            why = (
+            message = (
                 f"the UID in the token request ({requested_uid}) does not match the UID of the service account ({uid})"
             )
-            raise errors.conflict("TokenRequest", GROUP, call.name, why)
+            raise errors.conflict("TokenRequest", GROUP, call.name, message)
         spec["audiences"] = list(spec.get("audiences") or self._issuer.audiences)
         spec.setdefault("expirationSeconds", DEFAULT_SECONDS)
-        _check(spec)
+        _validate_spec(spec)
         now = int(self._clock.now())
         metadata |= {"name": call.name, "namespace": call.namespace, "uid": uid}
         metadata["creationTimestamp"] = timestamps.format(now)
         body |= {"metadata": metadata, "spec": spec}
         await self._admission.validate(request)
-        bound = await self._bound(call, spec.get("boundObjectRef"))
-        if self._issuer.maximum and spec["expirationSeconds"] > self._issuer.maximum:
-            wanted, spec["expirationSeconds"] = spec["expirationSeconds"], self._issuer.maximum
+        bound = await self._get_bound_objects(call, spec.get("boundObjectRef"))
+        if self._issuer.max_expiration and spec["expirationSeconds"] > self._issuer.max_expiration:
+            requested_seconds = spec["expirationSeconds"]
+            spec["expirationSeconds"] = self._issuer.max_expiration
             call.warnings.append(
-                f"requested expiration of {wanted} seconds shortened to {self._issuer.maximum} seconds"
+                f"requested expiration of {requested_seconds} seconds shortened "
+                f"to {self._issuer.max_expiration} seconds"
             )
         token_id = str(uuid.UUID(int=self._rng.getrandbits(128), version=4))
         token = self._sign(account, bound, spec, now, token_id)
@@ -89,17 +96,19 @@ class TokenRequests:
         return {"kind": "TokenRequest", "apiVersion": f"{GROUP}/v1", **body, "status": status}
 
     def _sign(self, account: Obj, bound: dict[str, Obj], spec: Obj, now: int, token_id: str) -> str:
-        metadata, seconds = account["metadata"], spec["expirationSeconds"]
+        metadata = account["metadata"]
+        lifetime = spec["expirationSeconds"]
         private: dict[str, Any] = {"namespace": metadata["namespace"]}
         private |= {kind: reference(bound[kind]) for kind in sorted(bound)}
         private["serviceaccount"] = reference(account)
-        ours = set(spec["audiences"]) <= set(self._issuer.audiences)
-        if self._issuer.extend and "pod" in bound and seconds == INJECTED_SECONDS and ours:
+        is_api_audience = set(spec["audiences"]) <= set(self._issuer.audiences)
+        if self._issuer.extend and "pod" in bound and lifetime == INJECTED_SECONDS and is_api_audience:
             # The client should have reloaded the token by `warnafter`; later uses are reported.
-            private["warnafter"], seconds = now + seconds, EXTENDED_SECONDS
+            private["warnafter"] = now + lifetime
+            lifetime = EXTENDED_SECONDS
         claims = {
             "aud": list(spec["audiences"]),
-            "exp": now + seconds,
+            "exp": now + lifetime,
             "iat": now,
             "iss": self._issuer.name,
             "jti": token_id,
@@ -109,47 +118,49 @@ class TokenRequests:
         }
         return jwt.sign(claims, self._issuer.key)
 
-    async def _bound(self, call: SubresourceRequest, wanted: Obj | None) -> dict[str, Obj]:
+    async def _get_bound_objects(self, call: SubresourceRequest, bound_ref: Obj | None) -> dict[str, Obj]:
         """Returns, by kind, the object whose deletion invalidates the token, and for a pod its node (informational)."""
-        if wanted is None:
+        if bound_ref is None:
             return {}
-        api_version, kind, name = (wanted.get(key) or "" for key in ("apiVersion", "kind", "name"))
+        api_version, kind, name = (bound_ref.get(key) or "" for key in ("apiVersion", "kind", "name"))
         group, _, version = api_version.rpartition("/")
         if group or kind not in ("Pod", "Node", "Secret"):
             raise errors.bad_request(f"cannot bind token to object of type {group}/{version}, Kind={kind}")
         info = require("v1", f"{kind.lower()}s")
-        obj = await self._objects.needed(info, call.namespace if info.namespaced else "", name, newest=True)
+        obj = await self._objects.get_or_raise(info, call.namespace if info.namespaced else "", name, bypass_cache=True)
         if kind == "Pod" and obj["spec"].get("serviceAccountName") != call.name:
             raise errors.bad_request(
                 f'cannot bind token for serviceaccount "{call.name}" to pod running with different serviceaccount name.'
             )
         uid = obj["metadata"]["uid"]
-        if wanted.get("uid") not in (None, "", uid):
+        if bound_ref.get("uid") not in (None, "", uid):
             raise errors.conflict(
                 kind,
                 "",
                 name,
-                f"the UID in the bound object reference ({wanted['uid']}) does not match the UID in record. "
+                f"the UID in the bound object reference ({bound_ref['uid']}) does not match the UID in record. "
                 "The object might have been deleted and then recreated",
             )
-        found = {kind.lower(): obj}
+        objects = {kind.lower(): obj}
         if kind == "Pod" and (node := obj["spec"].get("nodeName")):
-            present = await self._objects.find(require("v1", "nodes"), "", node)
-            found["node"] = present or {"metadata": {"name": node}}  # it may be gone
-        return found
+            node_obj = await self._objects.find(require("v1", "nodes"), "", node)
+            objects["node"] = node_obj or {"metadata": {"name": node}}  # it may be gone
+        return objects
 
 
-def _check(spec: Obj) -> None:
-    seconds, attested, bound = spec["expirationSeconds"], spec.get("attestations"), spec.get("boundObjectRef") or {}
-    found = []
+def _validate_spec(spec: Obj) -> None:
+    seconds = spec["expirationSeconds"]
+    attested = spec.get("attestations")
+    bound = spec.get("boundObjectRef") or {}
+    field_errors = []
     if not MINIMUM_SECONDS <= seconds <= MAXIMUM_SECONDS:
         limit = "less than 10 minutes" if seconds < MINIMUM_SECONDS else "larger than 2^32 seconds"
-        found.append(invalid(SPEC.child("expirationSeconds"), seconds, f"may not specify a duration {limit}"))
+        field_errors.append(invalid(SPEC.child("expirationSeconds"), seconds, f"may not specify a duration {limit}"))
     if attested and not (bound.get("kind") or "").endswith("WebhookConfiguration"):
         detail = "attestations may only be specified with a webhook bound object reference"
-        found.append(invalid(SPEC.child("attestations"), attested, detail))
-    if found:
-        raise errors.invalid(GROUP, "TokenRequest", "", found)
+        field_errors.append(invalid(SPEC.child("attestations"), attested, detail))
+    if field_errors:
+        raise errors.invalid(GROUP, "TokenRequest", "", field_errors)
 
 
 def reference(obj: Obj) -> dict[str, str]:

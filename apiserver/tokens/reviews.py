@@ -9,41 +9,42 @@ from apiserver.authn.chain import InvalidTokenError, TokenAuthenticator
 from apiserver.authz.modes import UnionAuthorizer
 from apiserver.interfaces import RESOURCE_FIELDS, AccessDecision, Attributes, AuthorizerError, SubresourceRequest, User
 from component_base.clock import Clock
-from kinds.parts.metadata import selector_requirement
+from kinds.parts.metadata import validate_selector_requirement
 
 GROUP = "authorization.k8s.io"
 ALL_VERSIONS = "*"
-LOCAL, OWN = "LocalSubjectAccessReview", "SelfSubjectAccessReview"
+LOCAL, SELF = "LocalSubjectAccessReview", "SelfSubjectAccessReview"
 
 
-async def access(authorizer: UnionAuthorizer, kind: str, call: SubresourceRequest, body: Obj) -> Obj:
+async def access_review(authorizer: UnionAuthorizer, kind: str, call: SubresourceRequest, body: Obj) -> Obj:
     """Handles a SubjectAccessReview, a SelfSubjectAccessReview (`kubectl auth can-i`) or a LocalSubjectAccessReview.
 
     The last is limited to the request's namespace.
     """
-    spec, metadata = body.get("spec") or {}, dict(body.get("metadata") or {})
-    found = [*check_spec(spec)]
-    if kind != OWN and not spec.get("user") and not spec.get("groups"):
-        found.append(invalid(SPEC.child("user"), "", "at least one of user or group must be specified"))
+    spec = body.get("spec") or {}
+    metadata = dict(body.get("metadata") or {})
+    field_errors = [*check_spec(spec)]
+    if kind != SELF and not spec.get("user") and not spec.get("groups"):
+        field_errors.append(invalid(SPEC.child("user"), "", "at least one of user or group must be specified"))
     if kind == LOCAL:
-        found += _check_local(spec, metadata, call.namespace)
-    elif _filled(metadata):
-        found.append(invalid(Path("metadata"), metadata, "must be empty"))
-    if found:
-        raise errors.invalid(GROUP, "", "", found)
+        field_errors += _check_local(spec, metadata, call.namespace)
+    elif _has_metadata(metadata):
+        field_errors.append(invalid(Path("metadata"), metadata, "must be empty"))
+    if field_errors:
+        raise errors.invalid(GROUP, "", "", field_errors)
     user = call.user
-    if kind != OWN:
+    if kind != SELF:
         extra = {key: tuple(values or ()) for key, values in (spec.get("extra") or {}).items()}
         user = User(spec.get("user") or "", tuple(spec.get("groups") or ()), spec.get("uid") or "", extra)
     return await evaluate_review(authorizer, kind, body, review_attributes(user, spec))
 
 
 def _check_local(spec: Mapping[str, Any], metadata: Obj, namespace: str) -> Iterator[FieldError]:
-    named = metadata.pop("namespace", "") or namespace
-    if _filled(metadata):
+    review_namespace = metadata.pop("namespace", "") or namespace
+    if _has_metadata(metadata):
         yield invalid(Path("metadata"), metadata, "must be empty except for namespace")
     resource = spec.get("resourceAttributes")
-    if resource is not None and (resource.get("namespace") or "") != named:
+    if resource is not None and (resource.get("namespace") or "") != review_namespace:
         path = Path("spec.resourceAttributes.namespace")
         yield invalid(path, resource.get("namespace") or "", "must match metadata.namespace")
     if spec.get("nonResourceAttributes") is not None:
@@ -57,11 +58,12 @@ async def self_subject_rules_review(authorizer: UnionAuthorizer, call: Subresour
     if not namespace:
         raise errors.bad_request("no namespace on request")
     status = authorizer.rules_for(call.user, namespace)
-    return _review("SelfSubjectRulesReview", GROUP, body, metadata={}, spec={}, status=status)
+    return _review_response("SelfSubjectRulesReview", GROUP, body, metadata={}, spec={}, status=status)
 
 
 def check_spec(spec: Mapping[str, Any]) -> Iterator[FieldError]:
-    resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
+    resource = spec.get("resourceAttributes")
+    path = spec.get("nonResourceAttributes")
     if resource is not None and path is not None:
         detail = "cannot be specified in combination with resourceAttributes"
         yield invalid(SPEC.child("nonResourceAttributes"), path, detail)
@@ -72,24 +74,25 @@ def check_spec(spec: Mapping[str, Any]) -> Iterator[FieldError]:
         selector = (resource or {}).get(key)
         if selector is None:
             continue
-        where = SPEC.child("resourceAttributes", key)
-        raw, requirements = selector.get("rawSelector"), selector.get("requirements")
+        selector_path = SPEC.child("resourceAttributes", key)
+        raw = selector.get("rawSelector")
+        requirements = selector.get("requirements")
         if raw and requirements:
             detail = "may not specified at the same time as requirements"
-            yield invalid(where.child("rawSelector"), raw, detail)
+            yield invalid(selector_path.child("rawSelector"), raw, detail)
         if not raw and not requirements:
-            detail = f"when {where} is specified, requirements or rawSelector is required"
-            yield required(where.child("requirements"), detail)
-        for index, one in enumerate(requirements or ()):
-            yield from _requirement(key, one, where.child("requirements").index(index))
+            detail = f"when {selector_path} is specified, requirements or rawSelector is required"
+            yield required(selector_path.child("requirements"), detail)
+        for index, requirement in enumerate(requirements or ()):
+            yield from _validate_requirement(key, requirement, selector_path.child("requirements").index(index))
 
 
-def _requirement(selector: str, one: Mapping[str, Any], path: Path) -> list[FieldError]:
+def _validate_requirement(selector: str, requirement: Mapping[str, Any], path: Path) -> list[FieldError]:
     """Validates a requirement like other selectors, except that a field's name may be any text."""
     if selector == "labelSelector":
-        return [*selector_requirement(dict(one), path, any_operator=True)]
-    found = [] if one.get("key") else [required(path.child("key"), "must be specified")]
-    return [*found, *selector_requirement({**one, "key": "any"}, path, True, any_operator=True)]
+        return [*validate_selector_requirement(dict(requirement), path, any_operator=True)]
+    field_errors = [] if requirement.get("key") else [required(path.child("key"), "must be specified")]
+    return [*field_errors, *validate_selector_requirement({**requirement, "key": "any"}, path, True, any_operator=True)]
 
 
 def review_attributes(user: User, spec: Mapping[str, Any]) -> Attributes:
@@ -97,10 +100,10 @@ def review_attributes(user: User, spec: Mapping[str, Any]) -> Attributes:
     if path is not None:
         return Attributes(user, path.get("verb") or "", path=path.get("path") or "")
     attributes = spec["resourceAttributes"]
-    named = {field: attributes[field] for field in RESOURCE_FIELDS if attributes.get(field)}
+    given_fields = {field: attributes[field] for field in RESOURCE_FIELDS if attributes.get(field)}
     return Attributes(
         user,
-        **{"verb": "", "version": ALL_VERSIONS, **named},
+        **{"verb": "", "version": ALL_VERSIONS, **given_fields},
         field_selector=_field_selector(attributes.get("fieldSelector") or {}),
         label_selector=_label_selector(attributes.get("labelSelector") or {}),
     )
@@ -109,39 +112,48 @@ def review_attributes(user: User, spec: Mapping[str, Any]) -> Attributes:
 async def evaluate_review(authorizer: UnionAuthorizer, kind: str, body: Obj, attributes: Attributes) -> Obj:
     failure = ""
     try:
-        verdict, reason = await authorizer.authorize(attributes)
-    except AuthorizerError as failed:
-        verdict, reason, failure = failed.verdict, failed.reason, failed.message
-    more = {"denied": verdict is AccessDecision.DENY, "reason": reason, "evaluationError": failure}
-    status = {"allowed": verdict is AccessDecision.ALLOW, **{key: value for key, value in more.items() if value}}
-    return _review(kind, GROUP, body, spec=body.get("spec") or {}, status=status)
+        decision, reason = await authorizer.authorize(attributes)
+    except AuthorizerError as error:
+        decision = error.decision
+        reason = error.reason
+        failure = error.message
+    optional = {"denied": decision is AccessDecision.DENY, "reason": reason, "evaluationError": failure}
+    status = {"allowed": decision is AccessDecision.ALLOW, **{key: value for key, value in optional.items() if value}}
+    return _review_response(kind, GROUP, body, spec=body.get("spec") or {}, status=status)
 
 
 def _field_selector(selector: Mapping[str, Any]) -> str:
     """The selector as one text. Requirements that have no text form are left out, which makes the authorization check
     broader.
     """
-    signs = {"In": "=", "NotIn": "!="}
+    operators = {"In": "=", "NotIn": "!="}
     usable = tuple(
-        selectors.FieldRequirement(one["key"], signs[one["operator"]], one["values"][0])
-        for one in selector.get("requirements") or ()
-        if one.get("operator") in signs and len(one.get("values") or ()) == 1 and set(one["key"]).isdisjoint("\\,=!")
+        selectors.FieldRequirement(requirement["key"], operators[requirement["operator"]], requirement["values"][0])
+        for requirement in selector.get("requirements") or ()
+        if requirement.get("operator") in operators
+        and len(requirement.get("values") or ()) == 1
+        and set(requirement["key"]).isdisjoint("\\,=!")
     )
     return selector.get("rawSelector") or str(selectors.FieldSelector(usable))
 
 
 def _label_selector(selector: Mapping[str, Any]) -> str:
-    usable = [one for one in selector.get("requirements") or () if one.get("operator") in selectors.EXPRESSIONS]
+    usable = [
+        requirement
+        for requirement in selector.get("requirements") or ()
+        if requirement.get("operator") in selectors.EXPRESSION_OPERATORS
+    ]
     return selector.get("rawSelector") or str(selectors.from_label_selector({"matchExpressions": usable}))
 
 
-def _review(kind: str, group: str, body: Obj, **parts: Obj) -> Obj:
+def _review_response(kind: str, group: str, body: Obj, **parts: Obj) -> Obj:
     """Builds a review response. `parts` are its top-level fields and may override the metadata."""
-    api_version, metadata = body.get("apiVersion") or f"{group}/v1", dict(body.get("metadata") or {})
+    api_version = body.get("apiVersion") or f"{group}/v1"
+    metadata = dict(body.get("metadata") or {})
     return {"kind": kind, "apiVersion": api_version, "metadata": metadata, **parts}
 
 
-def _filled(metadata: Mapping[str, Any]) -> bool:
+def _has_metadata(metadata: Mapping[str, Any]) -> bool:
     return any(value for key, value in metadata.items() if key not in ("creationTimestamp", "managedFields"))
 
 
@@ -161,19 +173,25 @@ async def token_review(
     status.pop("authenticated", None)
     try:
         identity = await tokens.authenticate_token(token, audiences)
-    except InvalidTokenError as refused:
+    except InvalidTokenError as error:
         # Upstream compares with a token of its own before it asks the others.
-        status["error"] = aggregate(("invalid bearer token", *refused.reasons))
+        status["error"] = aggregate(("invalid bearer token", *error.reasons))
     else:
         if identity is None:
             status["error"] = "invalid bearer token"
         else:
-            status |= {"authenticated": True, "user": identity.user.info(), "audiences": list(identity.audiences)}
+            status |= {
+                "authenticated": True,
+                "user": identity.user.to_user_info(),
+                "audiences": list(identity.audiences),
+            }
             if not identity.audiences:
                 del status["audiences"]
-    return _review("TokenReview", AUTHENTICATION, body, spec=spec, status=status)
+    return _review_response("TokenReview", AUTHENTICATION, body, spec=spec, status=status)
 
 
 async def self_subject_review(clock: Clock, call: SubresourceRequest, body: Obj) -> Obj:
     metadata = {"creationTimestamp": timestamps.format(clock.now())}
-    return _review("SelfSubjectReview", AUTHENTICATION, body, metadata=metadata, status={"userInfo": call.user.info()})
+    return _review_response(
+        "SelfSubjectReview", AUTHENTICATION, body, metadata=metadata, status={"userInfo": call.user.to_user_info()}
+    )

@@ -12,8 +12,8 @@ from apiserver.storage.listing import ListPage
 from apiserver.storage.watch_cache import CacheEntry
 from apiserver.verbs.handler_context import HandlerContext
 from apiserver.verbs.list import send_page
-from apiserver.verbs.render import virtual
-from component_base.late_httpx import httpx
+from apiserver.verbs.render import virtual_entry
+from component_base.lazy_httpx import httpx
 from component_base.size_limits import TooLarge, limited_client
 
 #: Returns "" for a healthy component, otherwise an error message.
@@ -25,7 +25,7 @@ MAX_RESPONSE_BYTES = 64 * 1024
 def https_probe(port: int) -> Probe:
     """Returns a probe of a local component's /healthz. The certificate is not verified, since only health is read."""
 
-    async def ask() -> str:
+    async def probe() -> str:
         try:
             async with limited_client(
                 MAX_RESPONSE_BYTES, verify=False, timeout=PROBE_SECONDS, trust_env=False
@@ -37,31 +37,37 @@ def https_probe(port: int) -> Probe:
             return f'Get "https://127.0.0.1:{port}/healthz": {error}'
         return "" if response.status_code == 200 else response.text[:200]
 
-    return ask
+    return probe
 
 
-async def read(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
-    exchange.choose(listed=not exchange.target.name)
+async def read(context: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
+    exchange.negotiate(is_collection=not exchange.target.name)
     name = exchange.target.name
     if exchange.target.verb == "get":
-        if name not in core.components:
+        if name not in context.components:
             raise errors.not_found("componentstatus", "", name)
-        await exchange.answer_json(200, core.rendered(exchange, info, await _entry(info, name, core.components[name])))
+        await exchange.respond_json(
+            200, context.render(exchange, info, await _entry(info, name, context.components[name]))
+        )
         return
     list_options(exchange, lambda: None)
     labels, fields = read_selectors(exchange.query)
-    for one in fields.requirements:
-        if one.field not in {"metadata.name", "metadata.namespace"}:
+    for requirement in fields.requirements:
+        if requirement.field not in {"metadata.name", "metadata.namespace"}:
             detail = 'is not a known field selector: only "metadata.name", "metadata.namespace"'
-            raise errors.bad_request(f"{quote(one.field)} {detail}")
-    known = core.components if labels.matches({}) else ()
-    names = [one for one in known if name in ("", one) and fields.matches({"metadata.name": one})]
-    entries = await asyncio.gather(*(_entry(info, one, core.components[one]) for one in names))
-    await send_page(core, exchange, info, ListPage(list(entries), core.feed.revision))
+            raise errors.bad_request(f"{quote(requirement.field)} {detail}")
+    candidates = context.components if labels.matches({}) else ()
+    names = [
+        component
+        for component in candidates
+        if name in ("", component) and fields.matches({"metadata.name": component})
+    ]
+    entries = await asyncio.gather(*(_entry(info, component, context.components[component]) for component in names))
+    await send_page(context, exchange, info, ListPage(list(entries), context.reflector.revision))
 
 
 async def _entry(info: ResourceInfo, name: str, probe: Probe) -> CacheEntry:
-    problem = await probe()
-    condition = {"type": "Healthy", "status": "False" if problem else "True", "message": problem or "ok"}
+    failure = await probe()
+    condition = {"type": "Healthy", "status": "False" if failure else "True", "message": failure or "ok"}
     obj = {"kind": info.kind, "apiVersion": info.api_version, "metadata": {"name": name}, "conditions": [condition]}
-    return virtual(obj)
+    return virtual_entry(obj)

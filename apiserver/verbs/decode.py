@@ -6,7 +6,7 @@ from apimachinery import Obj, decode, errors, fields
 from apimachinery.gvk import split_api_version
 from apimachinery.resources import ResourceInfo
 from apiserver.catalog import Catalog
-from apiserver.registry.metadata import dedupe_owner_references, ensure_request_namespace, sent_revision
+from apiserver.registry.metadata import dedupe_owner_references, ensure_request_namespace, parse_resource_version
 from apiserver.request import body
 from apiserver.request.exchange import HttpExchange
 from apiserver.verbs.handler_context import field_validation
@@ -18,45 +18,50 @@ async def read_object(exchange: HttpExchange, info: ResourceInfo) -> Obj:
     mode = field_validation(exchange)
     media = body.object_media_type(exchange)
     data = await body.read(exchange)
-    decoded = await body.decoded(partial(decode.decode, info, data, media), data)
-    exchange.note_object(decoded.obj)
-    obj = accept(exchange, info, decoded, mode)
+    decoded = await body.run_decoder(partial(decode.decode, info, data, media), data)
+    exchange.audit_object(decoded.obj)
+    obj = apply_field_validation(exchange, info, decoded, mode)
     dedupe_owner_references(obj, exchange.warnings)
     return obj
 
 
-def accept(exchange: HttpExchange, info: ResourceInfo, decoded: decode.Decoded, mode: str) -> Obj:
+def apply_field_validation(exchange: HttpExchange, info: ResourceInfo, decoded: decode.Decoded, mode: str) -> Obj:
     """Applies fieldValidation and returns the object. Unknown or duplicate fields warn or raise,
     according to `mode`.
     """
     if decoded.unknown or decoded.duplicates:
         if mode == "Strict":
-            raise _strict_error(info, decoded.findings)
+            raise _strict_error(info, decoded.strict_errors)
         if mode == "Warn":
-            exchange.warnings.extend(decoded.findings)
-    exchange.emptied = decoded.emptied
+            exchange.warnings.extend(decoded.strict_errors)
+    exchange.emptied_fields = decoded.emptied
     obj = decoded.obj
     if not isinstance(obj.get("metadata"), dict):
         obj["metadata"] = {}
     return obj
 
 
-def _strict_error(info: ResourceInfo, complaints: list[str]) -> errors.StatusError:
-    lines = [one for one in complaints if one.startswith("line ")]  # YAML's parser reports its duplicates in one text
-    joined = [*([repeated(lines)] if lines else []), *(one for one in complaints if not one.startswith("line "))]
+def _strict_error(info: ResourceInfo, findings: list[str]) -> errors.StatusError:
+    lines = [
+        finding for finding in findings if finding.startswith("line ")
+    ]  # YAML's parser reports its duplicates in one text
+    joined = [
+        *([format_yaml_duplicates(lines)] if lines else []),
+        *(finding for finding in findings if not finding.startswith("line ")),
+    ]
     message = f"strict decoding error: {', '.join(joined)}"
     return errors.bad_request(f'{info.kind} in version "{info.version}" cannot be handled as a {info.kind}: {message}')
 
 
-def repeated(lines: list[str]) -> str:
+def format_yaml_duplicates(lines: list[str]) -> str:
     return "\n  ".join(["yaml: unmarshal errors:", *lines])
 
 
 def as_resource(catalog: Catalog, api_version: str, kind: str) -> ResourceInfo:
     """Describes a kind that is not a resource, so that its body can be decoded: Scale, Eviction, TokenRequest."""
     group, version = split_api_version(api_version)
-    found = catalog.find_kind(group, version, kind) or resources.find_kind(group, version, kind)
-    return found or ResourceInfo(group, version, kind, plural=kind.lower() + "s")
+    info = catalog.find_kind(group, version, kind) or resources.find_kind(group, version, kind)
+    return info or ResourceInfo(group, version, kind, plural=kind.lower() + "s")
 
 
 def match_url_names(exchange: HttpExchange, info: ResourceInfo, obj: Obj, name: str = "") -> None:
@@ -78,7 +83,7 @@ def require_name(obj: Obj, name: str) -> None:
 
 def require_version(info: ResourceInfo, obj: Obj) -> None:
     """Raises StatusError 422 if the kind is only changed with a resourceVersion, and the object has none."""
-    if sent_revision(obj["metadata"]) or not info.strategy.needs_version:
+    if parse_resource_version(obj["metadata"]) or not info.strategy.requires_resource_version:
         return
-    problem = fields.invalid(fields.Path("metadata").child("resourceVersion"), 0, "must be specified for an update")
-    raise errors.invalid(info.group, info.plural, obj["metadata"]["name"], [problem])
+    field_error = fields.invalid(fields.Path("metadata").child("resourceVersion"), 0, "must be specified for an update")
+    raise errors.invalid(info.group, info.plural, obj["metadata"]["name"], [field_error])

@@ -43,60 +43,60 @@ _VERBS: dict[str, Handler] = {
     "deletecollection": delete.delete_collection,
 }
 #: Their body is the whole parent; the kind's strategy says which fields they may change.
-_PARTS = ("status", "ephemeralcontainers", "resize", "approval", "finalize")
+_WHOLE_OBJECT_SUBRESOURCES = ("status", "ephemeralcontainers", "resize", "approval", "finalize")
 _DEPRECATED = {
     "componentstatuses": "v1 ComponentStatus is deprecated in v1.19+",
     "endpoints": "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice",
 }
 
 
-def dispatch(core: HandlerContext, exchange: HttpExchange) -> Awaitable[None]:
+def dispatch(context: HandlerContext, exchange: HttpExchange) -> Awaitable[None]:
     """Routes an authorized resource request to its verb handler. Raises StatusError."""
     route = exchange.request_head.route
-    if route is not None and route.generation == core.catalog.generation:
-        return route.handler(core, exchange, route.info)
-    return _find(core, exchange)
+    if route is not None and route.generation == context.catalog.generation:
+        return route.handler(context, exchange, route.info)
+    return _route(context, exchange)
 
 
-async def _find(core: HandlerContext, exchange: HttpExchange) -> None:
+async def _route(context: HandlerContext, exchange: HttpExchange) -> None:
     target = exchange.target
-    info = core.catalog.find(target.group, target.version, target.resource)
-    if info is None and not core.catalog.is_builtin_version(target.group, target.version):
+    info = context.catalog.find(target.group, target.version, target.resource)
+    if info is None and not context.catalog.is_builtin_version(target.group, target.version):
         # Another apiserver may have just established the kind: read etcd's newest state.
-        await core.feed.fresh()
-        info = core.catalog.find(target.group, target.version, target.resource)
+        await context.reflector.wait_until_fresh()
+        info = context.catalog.find(target.group, target.version, target.resource)
     if info is None:
-        if target.group not in core.catalog.own_groups:
+        if target.group not in context.catalog.builtin_groups:
             await exchange.respond_not_found()
             return
         raise errors.path_not_found()
-    if (deprecation := _DEPRECATED.get(info.group_resource)) is not None and _takes(info, exchange):
+    if (deprecation := _DEPRECATED.get(info.group_resource)) is not None and _accepts_method(info, exchange):
         exchange.warnings.append(deprecation)
         deprecated.add((target.group, target.version, target.resource, target.subresource))
-    if not _exists(info, target):
+    if not _path_exists(info, target):
         if info.custom is not None:
             await exchange.respond_not_found()
             return
         raise errors.path_not_found()
     if info.custom is not None:
-        await custom(core, exchange, info, info.custom)
+        await prepare_custom_resource(context, exchange, info, info.custom)
     if target.subresource:
-        await subresource(core, exchange, info)
+        await dispatch_subresource(context, exchange, info)
         return
     if target.name and info.verbs == ("create",):  # such virtual resources cannot be read by name
         raise errors.path_not_found()
-    if not _takes(info, exchange):
+    if not _accepts_method(info, exchange):
         raise verb_not_allowed(info, target)
     if target.verb in (("create",) if target.name else ("update", "patch")):
         raise errors.method_not_allowed()
-    if (info.plural, "") in core.answerers and target.verb == "create":
-        await connect.create_virtual_resource(core, exchange, info)
+    if (info.plural, "") in context.virtual_handlers and target.verb == "create":
+        await connect.create_virtual_resource(context, exchange, info)
         return
     if info.kind == "Binding" and not info.group and target.verb == "create":
-        await binding.bind(core, exchange, info)
+        await binding.bind(context, exchange, info)
         return
     if info.kind == "ComponentStatus" and target.verb in ("get", "list"):
-        await component_status.read(core, exchange, info)
+        await component_status.read(context, exchange, info)
         return
     handler = _VERBS.get(target.verb)
     if handler is None or target.verb not in info.verbs or not info.is_stored:
@@ -104,11 +104,11 @@ async def _find(core: HandlerContext, exchange: HttpExchange) -> None:
     if info.namespaced and not target.namespace and target.verb not in ("list", "watch"):
         raise errors.method_not_allowed()
     if info.custom is None and deprecation is None:
-        exchange.request_head.route = Route(core.catalog.generation, handler, info)
-    await handler(core, exchange, info)
+        exchange.request_head.route = Route(context.catalog.generation, handler, info)
+    await handler(context, exchange, info)
 
 
-def _takes(info: ResourceInfo, exchange: HttpExchange) -> bool:
+def _accepts_method(info: ResourceInfo, exchange: HttpExchange) -> bool:
     """Whether the path accepts the HTTP method at all, whatever the resource supports."""
     if exchange.method == "HEAD":
         return info.custom is not None
@@ -120,7 +120,7 @@ def verb_not_allowed(info: ResourceInfo, target: RequestInfo) -> StatusError:
     return errors.method_not_allowed(*((info.plural, info.group, target.verb) if info.custom is not None else ()))
 
 
-def _exists(info: ResourceInfo, target: RequestInfo) -> bool:
+def _path_exists(info: ResourceInfo, target: RequestInfo) -> bool:
     """Whether anything exists under the path for any method: the scope fits, and nothing follows a subresource."""
     if target.rest and target.subresource != "proxy":
         return False
@@ -136,43 +136,45 @@ def _exists(info: ResourceInfo, target: RequestInfo) -> bool:
     return target.verb in ("list", "watch", "deletecollection") or not target.name
 
 
-async def custom(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo, definition: CustomKind) -> None:
+async def prepare_custom_resource(
+    context: HandlerContext, exchange: HttpExchange, info: ResourceInfo, custom_kind: CustomKind
+) -> None:
     """Prepares a custom resource request: warns of deprecation and loads the cache. Raises StatusError 404."""
     target = exchange.target
     if target.subresource and info.subresource(target.subresource) is None:
         raise errors.not_found(info.plural, info.group, target.name)
-    if definition.deprecation:
-        exchange.warnings.append(definition.deprecation)
+    if custom_kind.deprecation:
+        exchange.warnings.append(custom_kind.deprecation)
         deprecated.add((target.group, target.version, target.resource, target.subresource))
     # Conversion may fail or hang for one object, so requests for a single object or namespace can use etcd instead.
     needs_cache = ("watch",) if target.namespace else ("watch", "list", "deletecollection")
-    if definition.convert is None or target.verb in needs_cache:
-        await core.feed.prepared(info)
+    if custom_kind.convert is None or target.verb in needs_cache:
+        await context.reflector.wait_until_loaded(info)
 
 
-async def subresource(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
+async def dispatch_subresource(context: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
     target = exchange.target
-    if target.subresource == "proxy" or (info.plural, target.subresource) in core.connectors:
-        await connect.connect(core, exchange, info)
+    if target.subresource == "proxy" or (info.plural, target.subresource) in context.connectors:
+        await connect.connect(context, exchange, info)
         return
-    known = info.subresource(target.subresource)
-    if known is None:
+    subresource_info = info.subresource(target.subresource)
+    if subresource_info is None:
         raise errors.path_not_found()
-    if (info.plural, target.subresource) in core.answerers and target.verb == "create":
-        await connect.create_virtual_resource(core, exchange, info)
+    if (info.plural, target.subresource) in context.virtual_handlers and target.verb == "create":
+        await connect.create_virtual_resource(context, exchange, info)
         return
-    if target.verb not in known.verbs or not _takes(info, exchange):
+    if target.verb not in subresource_info.verbs or not _accepts_method(info, exchange):
         raise verb_not_allowed(info, target)
-    if known.name in _PARTS:
-        exchange.has_tables = known.name == "status"
+    if subresource_info.name in _WHOLE_OBJECT_SUBRESOURCES:
+        exchange.has_tables = subresource_info.name == "status"
         handler = {"get": get.get, "update": update.update, "patch": patch.patch}[target.verb]
-        await handler(core, exchange, info)
-    elif known.name == "scale":
-        await scale.handle(core, exchange, info)
-    elif known.name == "binding":
-        await binding.bind(core, exchange, info)
-    elif known.name == "eviction":
-        await eviction.evict(core, exchange, info, known)
+        await handler(context, exchange, info)
+    elif subresource_info.name == "scale":
+        await scale.handle(context, exchange, info)
+    elif subresource_info.name == "binding":
+        await binding.bind(context, exchange, info)
+    elif subresource_info.name == "eviction":
+        await eviction.evict(context, exchange, info, subresource_info)
     else:
         raise errors.path_not_found()
 

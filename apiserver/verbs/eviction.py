@@ -3,101 +3,113 @@
 from msgspec.structs import replace
 
 from apimachinery import Obj, errors, timestamps
-from apimachinery.conditions import is_true
+from apimachinery.conditions import is_condition_true
 from apimachinery.fields import Path, invalid
 from apimachinery.patch import managed_fields
 from apimachinery.resources import ResourceInfo, SubresourceInfo
 from apimachinery.selectors import from_label_selector
 from apiserver.interfaces import Operation
 from apiserver.registry import deletion
-from apiserver.registry.metadata import check_preconditions, put_condition
+from apiserver.registry.metadata import check_preconditions, set_condition
 from apiserver.registry.objects import MANAGER
 from apiserver.registry.writer import WriteContext, admission_request
 from apiserver.request.exchange import HttpExchange
 from apiserver.verbs import decode
 from apiserver.verbs.binding import SUCCESS
-from apiserver.verbs.handler_context import HandlerContext, write_of
+from apiserver.verbs.handler_context import HandlerContext, write_context
 from kinds.resources import require
 
 #: How often an eviction is attempted if the pod changes concurrently.
-_TRIES = 5
+_MAX_ATTEMPTS = 5
 #: The most evictions that a budget remembers until its controller has seen them.
 MAX_DISRUPTED = 2000
-_MANY = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support."
-_REFUSED = "Cannot evict pod as it would violate the pod's disruption budget."
+_MULTIPLE_BUDGETS = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support."
+_BUDGET_VIOLATED = "Cannot evict pod as it would violate the pod's disruption budget."
 
-_NOT_NOW = "The disruption budget {} does not allow evicting pods currently"
+_NOT_ALLOWED = "The disruption budget {} does not allow evicting pods currently"
 
 
-async def evict(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo, known: SubresourceInfo) -> None:
-    exchange.choose(tables=False)
-    write = write_of(exchange)
-    body = await decode.read_object(exchange, decode.as_resource(core.catalog, known.api_version, known.kind))
+async def evict(
+    context: HandlerContext, exchange: HttpExchange, info: ResourceInfo, subresource: SubresourceInfo
+) -> None:
+    exchange.negotiate(tables=False)
+    write = write_context(exchange)
+    body = await decode.read_object(
+        exchange, decode.as_resource(context.catalog, subresource.api_version, subresource.kind)
+    )
     decode.match_url_names(exchange, info, body)
-    target, admission = exchange.target, core.writer.admission
+    target = exchange.target
+    admission = context.writer.admission
     request = admission_request(Operation.CREATE, info, "eviction", body, None, write)
-    request.name, request.kind = target.name, ("policy", "v1", "Eviction")
+    request.name = target.name
+    request.kind = ("policy", "v1", "Eviction")
     await admission.mutate(request)
     if (body["metadata"].get("name") or "") != target.name:
         raise errors.bad_request("name in URL does not match name in Eviction object")
-    given = body.get("deleteOptions") or {}
-    _check_options(given, write, target.name)
+    requested = body.get("deleteOptions") or {}
+    _check_options(requested, write, target.name)
     await admission.validate(request)
-    options = deletion.parse_options(given)
+    options = deletion.parse_options(requested)
     write.admit = False  # admission has checked the eviction already
-    await remove(core, info, target.namespace, target.name, options, write)
-    await exchange.answer_object(201, SUCCESS)
+    await evict_pod(context, info, target.namespace, target.name, options, write)
+    await exchange.respond_object(201, SUCCESS)
 
 
-async def remove(
-    core: HandlerContext, info: ResourceInfo, namespace: str, name: str, given: deletion.Options, write: WriteContext
+async def evict_pod(
+    context: HandlerContext,
+    info: ResourceInfo,
+    namespace: str,
+    name: str,
+    requested: deletion.Options,
+    write: WriteContext,
 ) -> None:
     """Deletes a pod if its PodDisruptionBudget allows it.
 
     Raises StatusError in upstream's order: 429 if the budget forbids it, then 409 if the preconditions fail.
     A pod that is exempt because of its state must still be in that state: once Ready, it counts against its budget.
     """
-    for tries_left in reversed(range(_TRIES)):
-        await core.feed.fresh()
-        entry = core.feed.cache(info).get(namespace, name)
+    for tries_left in reversed(range(_MAX_ATTEMPTS)):
+        await context.reflector.wait_until_fresh()
+        entry = context.reflector.cache(info).get(namespace, name)
         if entry is None:
             raise errors.not_found(info.plural, info.group, name)
-        pod, options = entry.shared(), given
+        pod = entry.shared()
+        options = requested
         phase = (pod.get("status") or {}).get("phase")
         disrupts = phase not in ("Succeeded", "Failed", "Pending") and not pod["metadata"].get("deletionTimestamp")
-        lenient = await _check_budget(core, pod, write) if disrupts else ""
-        if lenient or (not disrupts and phase == "Pending" and given.resource_version is None):
-            options = replace(given, resource_version=pod["metadata"]["resourceVersion"])
+        waiving_budget = await _check_budget(context, pod, write) if disrupts else ""
+        if waiving_budget or (not disrupts and phase == "Pending" and requested.resource_version is None):
+            options = replace(requested, resource_version=pod["metadata"]["resourceVersion"])
         try:
-            revision = await _mark(core, info, pod, options, write)
+            revision = await _set_disruption_target(context, info, pod, options, write)
             if options.resource_version is not None:
                 options = replace(options, resource_version=str(revision))
-            await core.writer.delete(info, namespace, name, options, write)
+            await context.writer.delete(info, namespace, name, options, write)
             return
         except errors.StatusError as error:
-            if error.reason != "Conflict" or given.resource_version is not None:
+            if error.reason != "Conflict" or requested.resource_version is not None:
                 raise
-            if lenient:
-                raise _busy(lenient) from error
+            if waiving_budget:
+                raise _still_processing_error(waiving_budget) from error
             if disrupts or not tries_left:  # the budget has counted it, and would do so again
                 raise
 
 
-def _check_options(given: Obj, write: WriteContext, name: str) -> None:
+def _check_options(requested: Obj, write: WriteContext, name: str) -> None:
     """Raises StatusError if the body asks for a dry run of another kind than the query, or for what only DELETE can."""
-    if given.get(deletion.UNSAFE_DELETE_OPTION):
-        place = Path("deleteOptions").child(deletion.UNSAFE_DELETE_OPTION)
-        found = invalid(place, True, "can not be set for pod eviction, try after removing the option")
-        raise errors.invalid("policy", "Eviction", name, [found])
+    if requested.get(deletion.UNSAFE_DELETE_OPTION):
+        path = Path("deleteOptions").child(deletion.UNSAFE_DELETE_OPTION)
+        field_error = invalid(path, True, "can not be set for pod eviction, try after removing the option")
+        raise errors.invalid("policy", "Eviction", name, [field_error])
     query_dry_run = write.options.get("dryRun") or []
-    wanted = given.get("dryRun") or query_dry_run
-    if query_dry_run and wanted != query_dry_run:
-        values = " and ".join(f"[{' '.join(one)}]" for one in (query_dry_run, wanted))
+    dry_run = requested.get("dryRun") or query_dry_run
+    if query_dry_run and dry_run != query_dry_run:
+        values = " and ".join(f"[{' '.join(value)}]" for value in (query_dry_run, dry_run))
         raise errors.bad_request(f"Non-matching dry-run options in request and content: {values}")
-    write.dry_run = bool(wanted)
+    write.dry_run = bool(dry_run)
 
 
-async def _check_budget(core: HandlerContext, pod: Obj, write: WriteContext) -> str:
+async def _check_budget(context: HandlerContext, pod: Obj, write: WriteContext) -> str:
     """Uses up one allowed disruption of the pod's budget, if it has one. Raises StatusError if the budget forbids it.
 
     Returns the budget's name if it lets the pod go because it is not ready, and counts no disruption.
@@ -106,70 +118,74 @@ async def _check_budget(core: HandlerContext, pod: Obj, write: WriteContext) -> 
     metadata = pod["metadata"]
     budgets = [
         entry.shared()
-        for entry in core.feed.cache(info).within(metadata["namespace"])
+        for entry in context.reflector.cache(info).iter_entries(metadata["namespace"])
         if from_label_selector((entry.shared().get("spec") or {}).get("selector")).matches(metadata.get("labels") or {})
     ]
     if not budgets:
         return ""
     if len(budgets) > 1:
-        raise errors.StatusError(500, "", _MANY)
+        raise errors.StatusError(500, "", _MULTIPLE_BUDGETS)
     budget = budgets[0]
     status = budget.get("status") or {}
-    if not is_true(pod, "Ready"):
+    if not is_condition_true(pod, "Ready"):
         policy = (budget.get("spec") or {}).get("unhealthyPodEvictionPolicy")
         desired = status.get("desiredHealthy") or 0
         if policy == "AlwaysAllow" or ((status.get("currentHealthy") or 0) >= desired > 0):
             return str(budget["metadata"]["name"])
-    now = timestamps.format(core.clock.now())
+    now = timestamps.format(context.clock.now())
 
-    async def take(current: Obj) -> Obj:
+    async def decrement(current: Obj) -> Obj:
         return decrement_budget(current, metadata["name"], now)
 
     internal = WriteContext(write.user, write.dry_run, admit=False, raw=True)
-    internal.manage = lambda info, new, old, part: managed_fields.update(info, old, new, MANAGER, now, part)
-    await core.writer.update(info, metadata["namespace"], budget["metadata"]["name"], take, internal, "status")
+    internal.update_managed_fields = lambda info, new, old, subresource: managed_fields.update(
+        info, old, new, MANAGER, now, subresource
+    )
+    await context.writer.update(info, metadata["namespace"], budget["metadata"]["name"], decrement, internal, "status")
     return ""
 
 
 def decrement_budget(budget: Obj, pod: str, now: str) -> Obj:
     """Decrements a PodDisruptionBudget's disruptionsAllowed and returns it. Raises StatusError 429 if none is left."""
-    name, status = budget["metadata"]["name"], budget.setdefault("status", {})
+    name = budget["metadata"]["name"]
+    status = budget.setdefault("status", {})
     if (status.get("observedGeneration") or 0) < (budget["metadata"].get("generation") or 0):
-        raise _busy(name)
+        raise _still_processing_error(name)
     allowed = status.get("disruptionsAllowed") or 0
     disrupted = status.setdefault("disruptedPods", {})
     if allowed < 0 or len(disrupted) > MAX_DISRUPTED:
         many = "too many pending evictions not confirmed by PDB controller"
         cause = "pdb disruptions allowed is negative" if allowed < 0 else many
         error = errors.forbidden("poddisruptionbudget", "policy", name, cause)
-        error.details = {**(error.details or {}), "causes": _causes(f"{_NOT_NOW.format(name)}: {cause}")}
+        error.details = {**(error.details or {}), "causes": _causes(f"{_NOT_ALLOWED.format(name)}: {cause}")}
         raise error
     if allowed == 0:
-        raise budget_violation(_reason(name, status))
+        raise budget_violation(_denial_reason(name, status))
     status["disruptionsAllowed"] = allowed - 1
     disrupted[pod] = now
     if allowed == 1:
         exhausted = {"type": "DisruptionAllowed", "status": "False", "reason": "InsufficientPods", "message": ""}
-        if seen := status.get("observedGeneration"):
-            exhausted["observedGeneration"] = seen
-        put_condition(budget, exhausted, now)
+        if generation := status.get("observedGeneration"):
+            exhausted["observedGeneration"] = generation
+        set_condition(budget, exhausted, now)
     return budget
 
 
-def _reason(name: str, status: Obj) -> str:
+def _denial_reason(name: str, status: Obj) -> str:
     """Returns why a PodDisruptionBudget allows no disruption. Its counts are meaningless if its controller failed to
     sync.
     """
-    have, need = status.get("currentHealthy") or 0, status.get("desiredHealthy") or 0
-    for one in status.get("conditions") or ():
-        if one.get("reason") == "SyncFailed":
-            return f"{_NOT_NOW.format(name)} because it failed sync: {one.get('message')}"
-    if have <= need:
-        return f"The disruption budget {name} needs {need} healthy pods and has {have} currently"
-    return _NOT_NOW.format(name)
+    healthy = status.get("currentHealthy") or 0
+    desired = status.get("desiredHealthy") or 0
+    for condition in status.get("conditions") or ():
+        if condition.get("reason") == "SyncFailed":
+            return f"{_NOT_ALLOWED.format(name)} because it failed sync: {condition.get('message')}"
+    if healthy <= desired:
+        return f"The disruption budget {name} needs {desired} healthy pods and has {healthy} currently"
+    return _NOT_ALLOWED.format(name)
 
 
-def _busy(name: str) -> errors.StatusError:
+def _still_processing_error(name: str) -> errors.StatusError:
     return budget_violation(f"The disruption budget {name} is still being processed by the server.", 10)
 
 
@@ -177,26 +193,28 @@ def budget_violation(cause: str, retry_after: int = 0) -> errors.StatusError:
     details: Obj = {"causes": _causes(cause)}
     if retry_after:
         details["retryAfterSeconds"] = retry_after
-    return errors.StatusError(429, "TooManyRequests", _REFUSED, details)
+    return errors.StatusError(429, "TooManyRequests", _BUDGET_VIOLATED, details)
 
 
 def _causes(message: str) -> list[Obj]:
     return [{"reason": "DisruptionBudget", "message": message}]
 
 
-async def _mark(
-    core: HandlerContext, info: ResourceInfo, pod: Obj, options: deletion.Options, write: WriteContext
+async def _set_disruption_target(
+    context: HandlerContext, info: ResourceInfo, pod: Obj, options: deletion.Options, write: WriteContext
 ) -> int:
     """Writes the reason into the pod's status; returns its new revision. Raises StatusError 409 for another pod."""
     metadata = pod["metadata"]
-    now = timestamps.format(core.clock.now())
+    now = timestamps.format(context.clock.now())
 
     async def change(current: Obj) -> Obj:
         check_preconditions(info, current["metadata"], options.uid, options.resource_version, by_kind=True)
-        why = {"reason": "EvictionByEvictionAPI", "message": "Eviction API: evicting"}
-        put_condition(current, {"type": "DisruptionTarget", "status": "True", "lastProbeTime": None, **why}, now)
+        reason_fields = {"reason": "EvictionByEvictionAPI", "message": "Eviction API: evicting"}
+        set_condition(
+            current, {"type": "DisruptionTarget", "status": "True", "lastProbeTime": None, **reason_fields}, now
+        )
         return current
 
     internal = WriteContext(write.user, write.dry_run, admit=False, raw=True)
-    written = await core.writer.update(info, metadata["namespace"], metadata["name"], change, internal, "status")
-    return written.entry.revision
+    result = await context.writer.update(info, metadata["namespace"], metadata["name"], change, internal, "status")
+    return result.entry.revision

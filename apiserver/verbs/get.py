@@ -8,21 +8,23 @@ from apiserver.storage.watch_cache import CacheEntry
 from apiserver.verbs.handler_context import HandlerContext
 
 
-async def get(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
-    exchange.choose()
-    entry = await read(core, exchange, info)
-    await exchange.answer_json(200, core.rendered(exchange, info, entry))
+async def get(context: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
+    exchange.negotiate()
+    entry = await read(context, exchange, info)
+    await exchange.respond_json(200, context.render(exchange, info, entry))
 
 
-async def read(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> CacheEntry:
+async def read(context: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> CacheEntry:
     """The object that the URL names, as fresh as the query demands. Raises StatusError 404."""
     target = exchange.target
     revision = revision_of(exchange, is_list=info.strategy.expires)  # upstream reads Events from etcd, too
-    cache = core.feed.cache(info)
+    cache = context.reflector.cache(info)
     if revision != 0 and cache.loaded:
-        await (core.feed.fresh() if revision is None else core.feed.reached(revision))
-    place = target.namespace if info.namespaced else "", target.name
-    entry = cache.get(*place) if core.feed.has_all(cache) else await core.writer.latest(info, *place)
+        await (
+            context.reflector.wait_until_fresh() if revision is None else context.reflector.wait_for_revision(revision)
+        )
+    key = target.namespace if info.namespaced else "", target.name
+    entry = cache.get(*key) if context.reflector.is_current(cache) else await context.writer.latest(info, *key)
     if entry is None:
         raise errors.not_found(info.plural, info.group, target.name)
     return entry

@@ -24,7 +24,7 @@ from apiserver.interfaces import (
     VirtualResourceHandler,
     authorize_or_deny,
 )
-from apiserver.registry.versions import served
+from apiserver.registry.versions import to_response_json
 from apiserver.registry.writer import WriteContext, Writer
 from apiserver.request import query_parameters
 from apiserver.request.exchange import HttpExchange
@@ -45,7 +45,7 @@ class HandlerContext:
     """The storage, authorizer and other dependencies passed to every verb handler."""
 
     catalog: Catalog
-    feed: Reflector
+    reflector: Reflector
     lister: Lister
     writer: Writer
     authorizer: Authorizer
@@ -53,7 +53,7 @@ class HandlerContext:
     rng: Rng
     traffic: TrafficRecorder
     #: By (plural, subresource).
-    answerers: dict[tuple[str, str], VirtualResourceHandler] = field(default_factory=dict)
+    virtual_handlers: dict[tuple[str, str], VirtualResourceHandler] = field(default_factory=dict)
     connectors: dict[tuple[str, str], Connector] = field(default_factory=dict)
     #: Control-plane components by name, and the function that asks for their health.
     components: dict[str, Callable[[], Awaitable[str]]] = field(default_factory=dict)
@@ -68,27 +68,27 @@ class HandlerContext:
         include = exchange.query.get("includeObject", "")
         if exchange.representation.transform == "Table" and include not in ("", "None", "Metadata", "Object"):
             detail = "must be 'Metadata', 'Object', 'None', or empty"
-            problem = invalid(Path("includeObject"), include, detail)
-            raise errors.bad_request(f"Unable to convert to Table as requested: {problem}")
-        shown = info.strategy.without_heartbeats if NO_HEARTBEATS.items() <= exchange.query.items() else None
-        return Renderer(info, exchange.representation, include, self.clock, shown)
+            field_error = invalid(Path("includeObject"), include, detail)
+            raise errors.bad_request(f"Unable to convert to Table as requested: {field_error}")
+        projection = info.strategy.without_heartbeats if NO_HEARTBEATS.items() <= exchange.query.items() else None
+        return Renderer(info, exchange.representation, include, self.clock, projection)
 
-    def rendered(self, exchange: HttpExchange, info: ResourceInfo, entry: CacheEntry) -> bytes:
+    def render(self, exchange: HttpExchange, info: ResourceInfo, entry: CacheEntry) -> bytes:
         """One object in the form that the client has chosen, as JSON. Raises StatusError 400 and 406."""
         if not exchange.representation.transform:
-            return served(info, entry)
+            return to_response_json(info, entry)
         exchange.check_single()
         return self.renderer(exchange, info).object(entry)
 
 
-def write_of(exchange: HttpExchange) -> WriteContext:
+def write_context(exchange: HttpExchange) -> WriteContext:
     """Builds the context of a write from the request's user and query. Raises StatusError 422 for invalid options."""
     write = WriteContext(
         exchange.user,
         warnings=exchange.warnings,
         annotations=exchange.annotations,
         verb=exchange.target.verb,
-        turn=exchange.turn,
+        yield_point=exchange.yield_point,
     )
     if not exchange.query:
         return write
@@ -98,7 +98,7 @@ def write_of(exchange: HttpExchange) -> WriteContext:
     if "dryRun" in query:
         write.dry_run = True
         options["dryRun"] = ["All"]
-    write.options, write.patience = options, query_parameters.time_limit(exchange) or inf
+    write.options, write.timeout = options, query_parameters.request_timeout(exchange) or inf
     return write
 
 
@@ -107,7 +107,7 @@ _SELECTING = frozenset(("list", "watch", "deletecollection"))
 _NO_SELECTORS: dict[str, str] = {}
 
 
-def attributes_of(user: User, exchange: HttpExchange) -> Attributes:
+def authorization_attributes(user: User, exchange: HttpExchange) -> Attributes:
     target = exchange.target
     if not target.resource:
         return Attributes(user, target.verb, target.path)
@@ -127,11 +127,11 @@ def attributes_of(user: User, exchange: HttpExchange) -> Attributes:
     )
 
 
-async def require_permission(core: HandlerContext, exchange: HttpExchange, verb: str) -> None:
+async def require_permission(context: HandlerContext, exchange: HttpExchange, verb: str) -> None:
     """Authorizes an additional verb on the request's object. Raises StatusError 403."""
-    attributes = replace(attributes_of(exchange.user, exchange), verb=verb)
-    verdict, reason = await authorize_or_deny(core.authorizer, attributes)
-    if verdict is not AccessDecision.ALLOW:
+    attributes = replace(authorization_attributes(exchange.user, exchange), verb=verb)
+    decision, reason = await authorize_or_deny(context.authorizer, attributes)
+    if decision is not AccessDecision.ALLOW:
         raise forbidden(attributes, reason)
 
 
@@ -151,49 +151,52 @@ class Selection(Struct, frozen=True):
 EVERYTHING = Selection()
 
 
-def selection(exchange: HttpExchange, info: ResourceInfo, indexer: Indexer) -> Selection:
+def compile_selectors(exchange: HttpExchange, info: ResourceInfo, indexer: Indexer) -> Selection:
     """Compiles the request's label and field selectors. Raises StatusError 400 for bad syntax or unknown fields."""
     query = exchange.query
-    label_text, field_text = query.get("labelSelector", ""), query.get("fieldSelector", "")
+    label_text = query.get("labelSelector", "")
+    field_text = query.get("fieldSelector", "")
     name = exchange.target.name
     if not label_text and not field_text and not name:
         return EVERYTHING
     if name and field_text and selected_name(field_text) != name:
         raise errors.bad_request("fieldSelector metadata.name doesn't match requested name")
     labels, fields = query_parameters.read_selectors(query)
-    wanted = [
-        (stored_field(info, indexer, one.field), one.operator in ("=", "=="), one.value)
-        for one in fields.requirements
-        if one.field or one.value
+    field_terms = [
+        (stored_field(info, indexer, term.field), term.operator in ("=", "=="), term.value)
+        for term in fields.requirements
+        if term.field or term.value
     ]
-    if name and not any(field == "metadata.name" for field, _, _ in wanted):
-        wanted.append(("metadata.name", True, name))
+    if name and not any(field == "metadata.name" for field, _, _ in field_terms):
+        field_terms.append(("metadata.name", True, name))
     by_label = None if labels.is_everything else labels.matches
-    texts = (str(labels), ",".join(f"{field}{'=' if equal else '!='}{value}" for field, equal, value in wanted))
-    hint = _hint(labels, wanted)
-    if not wanted:
+    texts = (str(labels), ",".join(f"{field}{'=' if equal else '!='}{value}" for field, equal, value in field_terms))
+    hint = _index_hint(labels, field_terms)
+    if not field_terms:
         return Selection(None if by_label is None else (lambda entry: by_label(entry.labels)), texts, hint)
-    if len(wanted) == 1 and wanted[0][1] and by_label is None:
-        only, _, exact = wanted[0]
-        return Selection(lambda entry: entry.field(only) == exact, texts, hint)
+    if len(field_terms) == 1 and field_terms[0][1] and by_label is None:
+        only_field, _, exact = field_terms[0]
+        return Selection(lambda entry: entry.field(only_field) == exact, texts, hint)
 
     def matches(entry: CacheEntry) -> bool:
         if by_label is not None and not by_label(entry.labels):
             return False
-        return all((entry.field(field) == value) is equal for field, equal, value in wanted)
+        return all((entry.field(field) == value) is equal for field, equal, value in field_terms)
 
     return Selection(matches, texts, hint)
 
 
-def _hint(labels: Selector, wanted: list[tuple[str, bool, str]]) -> IndexHint | None:
+def _index_hint(labels: Selector, field_terms: list[tuple[str, bool, str]]) -> IndexHint | None:
     # Nearly all pods are Running, so that term is less selective than the labels that autoscalers combine with it.
-    exact = [(name, value) for name, equal, value in wanted if equal and (name, value) != ("status.phase", "Running")]
+    exact = [
+        (name, value) for name, equal, value in field_terms if equal and (name, value) != ("status.phase", "Running")
+    ]
     if exact:  # names and uids select fewer objects than kinds and phases do
-        name, value = min(exact, key=lambda one: not one[0].lower().endswith(("name", "uid")))
+        name, value = min(exact, key=lambda term: not term[0].lower().endswith(("name", "uid")))
         return "field", name, value
     # A watch takes memory for each value of its hint.
-    named = (one for one in labels.requirements if one.operator in ("=", "==", "in") and len(one.values) <= 100)
-    return min((("label", one.key, *dict.fromkeys(one.values)) for one in named), key=len, default=None)
+    indexable = (term for term in labels.requirements if term.operator in ("=", "==", "in") and len(term.values) <= 100)
+    return min((("label", term.key, *dict.fromkeys(term.values)) for term in indexable), key=len, default=None)
 
 
 _NAME, _NAMESPACE = NAMES
@@ -205,10 +208,10 @@ def stored_field(info: ResourceInfo, indexer: Indexer, name: str) -> str:
     if info.custom is not None:
         known = name in info.custom.selectable or name == _NAME or (info.namespaced and name == _NAMESPACE)
     else:
-        known = name != _NAMESPACE or kind.knows_namespace
+        known = name != _NAMESPACE or kind.supports_namespace
     stored = kind.aliases.get(name, "" if kind.only_aliases or not known else name)
     if stored not in indexer.selectable:
         if info.custom is None and len(indexer.selectable) == len(NAMES):
             raise errors.bad_request(f'"{name}" is not a known field selector: only "{_NAME}", "{_NAMESPACE}"')
-        raise errors.bad_request(kind.complaint.format(name=name))
+        raise errors.bad_request(kind.unsupported_message.format(name=name))
     return stored

@@ -7,7 +7,7 @@ from apimachinery import Obj, errors, fields, timestamps
 from apimachinery.decode import decode_metadata
 from apimachinery.patch import apply, decode_patched, managed_fields, structured_merge
 from apimachinery.resources import ResourceInfo
-from apimachinery.schema.nodes import DecodeReport, steps_to
+from apimachinery.schema.nodes import DecodeReport, path_steps
 from apiserver.registry import versions
 from apiserver.request import body
 from apiserver.request.exchange import HttpExchange
@@ -26,35 +26,36 @@ def recorder(exchange: HttpExchange, clock: Clock) -> Record:
 
     def record(info: ResourceInfo, new: Obj, old: Obj | None, subresource: str) -> None:
         restored = []
-        for place, value in exchange.emptied:
-            steps = steps_to(place)
-            holder, field = _holder(new, steps), str(steps[-1])
+        for path, value in exchange.emptied_fields:
+            steps = path_steps(path)
+            parent = _parent_of(new, steps)
+            field = str(steps[-1])
             # The client owns an empty field, too, although the object lacks it. Within an item of a list that has one
             # owner, an empty part makes another item.
-            is_lost = field not in holder and old is not None
-            if holder.get(field, "") is None or (
-                is_lost and structured_merge.is_in_atomic_item(managed_fields.root(info), steps[:-1])
+            is_lost = field not in parent and old is not None
+            if parent.get(field, "") is None or (
+                is_lost and structured_merge.is_in_atomic_item(managed_fields.root_schema(info), steps[:-1])
             ):
-                restored.append((holder, field, holder.get(field, _ABSENT)))
-                holder[field] = value
+                restored.append((parent, field, parent.get(field, _ABSENT)))
+                parent[field] = value
         managed_fields.update(info, old, new, name, now, subresource)
-        for holder, field, before in restored:
-            holder[field] = before
-            if before is _ABSENT:
-                del holder[field]
+        for parent, field, original in restored:
+            parent[field] = original
+            if original is _ABSENT:
+                del parent[field]
 
     return record
 
 
-def _holder(obj: Obj, steps: list[str | int]) -> Obj:
+def _parent_of(obj: Obj, steps: list[str | int]) -> Obj:
     """The object that contains the field at the end of `steps`; an empty one if it is gone since decoding."""
-    found: Any = obj
+    node: Any = obj
     for step in steps[:-1]:
         try:
-            found = found[step]
+            node = node[step]
         except (KeyError, IndexError, TypeError):
             return {}
-    return found if isinstance(found, dict) else {}
+    return node if isinstance(node, dict) else {}
 
 
 async def applier(
@@ -63,38 +64,43 @@ async def applier(
     """The change that a server-side apply makes to the object. Raises StatusError 400, 422."""
     manager = exchange.query.get("fieldManager", "")
     if not manager:
-        problem = fields.required(fields.Path("fieldManager"), "is required for apply patch")
-        raise errors.invalid("meta.k8s.io", "PatchOptions", "", [problem])
-    config, duplicates = await body.decoded(lambda: apply.decode(info, data), data)
+        field_error = fields.required(fields.Path("fieldManager"), "is required for apply patch")
+        raise errors.invalid("meta.k8s.io", "PatchOptions", "", [field_error])
+    config, duplicates = await body.run_decoder(lambda: apply.decode(info, data), data)
     if isinstance(config.get("metadata") or {}, dict):  # if not, the configuration is rejected below
-        exchange.note_object(config)
+        exchange.audit_object(config)
     force = is_true(exchange.query.get("force"))
     now = timestamps.format(clock.now())
-    subresource, mark = exchange.target.subresource, len(exchange.warnings)
+    subresource = exchange.target.subresource
+    warning_count = len(exchange.warnings)
 
     async def change(old: Obj) -> Obj:
         live = old or None
         applied = await versions.run_with_conversion(
-            info, lambda able: apply.apply(able, live, config, manager, force, now, subresource), len(data)
+            info,
+            lambda convertible: apply.apply(convertible, live, config, manager, force, now, subresource),
+            len(data),
         )
-        del exchange.warnings[mark:]  # warnings of an earlier attempt
+        del exchange.warnings[warning_count:]  # warnings of an earlier attempt
         if duplicates and mode == "Strict":
-            message = decode.repeated(duplicates)
+            message = decode.format_yaml_duplicates(duplicates)
             raise errors.bad_request(f"error strict decoding YAML: error converting YAML to JSON: {message}")
         exchange.warnings.extend(duplicates if mode == "Warn" else ())
-        sent = config.get("metadata") or {}
-        if live is None and (uid := sent.get("uid")):
+        applied_metadata = config.get("metadata") or {}
+        if live is None and (uid := applied_metadata.get("uid")):
             cause = f"uid mismatch: the provided object specified uid {uid}, and no existing object was found"
             raise errors.conflict(info.plural, info.group, exchange.target.name, cause)
-        if "resourceVersion" in sent:  # an empty one asks for an update of any version, which not every kind allows
-            applied["metadata"]["resourceVersion"] = sent["resourceVersion"] or ""
-        for obj in (applied, *([config] if "name" in sent else ())):  # it may send an empty name
+        if (
+            "resourceVersion" in applied_metadata
+        ):  # an empty one asks for an update of any version, which not every kind allows
+            applied["metadata"]["resourceVersion"] = applied_metadata["resourceVersion"] or ""
+        for obj in (applied, *([config] if "name" in applied_metadata else ())):  # it may send an empty name
             decode.require_name(obj, exchange.target.name)
         decode.match_url_names(exchange, info, applied, exchange.target.name)
         if info.custom is not None:  # typed already, and validation must see its nulls
             new = applied | {"metadata": decode_metadata(applied["metadata"], (None, "metadata"), DecodeReport())}
         else:
-            new = decode_patched.retyped(info, applied, lambda: applied).obj
+            new = decode_patched.decode_patched_object(info, applied, lambda: applied).obj
         if live is not None:
             decode.require_version(info, new)
         return new

@@ -16,7 +16,7 @@ from apimachinery.resources import ResourceInfo
 from apiserver.request import body
 from apiserver.request.exchange import HttpExchange
 from apiserver.verbs import decode, managed_fields
-from apiserver.verbs.handler_context import HandlerContext, field_validation, require_permission, write_of
+from apiserver.verbs.handler_context import HandlerContext, field_validation, require_permission, write_context
 
 Merge = Callable[[Obj], Any]
 JSON_PATCH, MERGE = "application/json-patch+json", "application/merge-patch+json"
@@ -24,44 +24,46 @@ STRATEGIC = "application/strategic-merge-patch+json"
 APPLY = "application/apply-patch+yaml"
 
 
-async def patch(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
-    exchange.choose()
+async def patch(context: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
+    exchange.negotiate()
     target = exchange.target
     media = body.media_type(exchange, "")
     # The schemas of custom resources do not say how to merge lists.
     supported = (JSON_PATCH, MERGE, *((STRATEGIC,) if info.custom is None else ()), APPLY)
     if media not in supported:
         exchange.warnings.clear()
-        raise errors.no_such_patch() if info.custom is None else errors.unsupported_media_type(supported)
-    write = write_of(exchange)
-    await write.turn
+        raise errors.unsupported_patch_type() if info.custom is None else errors.unsupported_media_type(supported)
+    write = write_context(exchange)
+    await write.yield_point
     if "force" in exchange.query and media != APPLY:
-        problem = fields.forbidden(fields.Path("force"), "may not be specified for non-apply patch")
-        raise errors.invalid("meta.k8s.io", "PatchOptions", "", [problem])
+        field_error = fields.forbidden(fields.Path("force"), "may not be specified for non-apply patch")
+        raise errors.invalid("meta.k8s.io", "PatchOptions", "", [field_error])
     mode = field_validation(exchange)
     data = await body.read(exchange)
-    write.size, write.patched = len(data), True
+    write.size = len(data)
+    write.patched = True
     if media == APPLY:
-        change = await managed_fields.applier(exchange, info, data, mode, core.clock)
+        change = await managed_fields.applier(exchange, info, data, mode, context.clock)
     else:
-        exchange.note_patch(data)
-        merge, mark = parse_patch(media, data, info), len(exchange.warnings)
+        exchange.audit_patch(data)
+        merge = parse_patch(media, data, info)
+        warning_count = len(exchange.warnings)
 
         async def change(old: Obj) -> Obj:
-            del exchange.warnings[mark:]  # warnings of an earlier attempt
-            obj = patched(exchange, info, merge, old, mode)
+            del exchange.warnings[warning_count:]  # warnings of an earlier attempt
+            obj = apply_patch(exchange, info, merge, old, mode)
             decode.match_url_names(exchange, info, obj, target.name)
             if target.subresource in ("", "status"):
                 decode.require_version(info, obj)
             return obj
 
-        write.manage = managed_fields.recorder(exchange, core.clock)
+        write.update_managed_fields = managed_fields.recorder(exchange, context.clock)
     create = (
-        partial(require_permission, core, exchange, "create") if media == APPLY and not target.subresource else None
+        partial(require_permission, context, exchange, "create") if media == APPLY and not target.subresource else None
     )
-    written = await core.writer.update(info, target.namespace, target.name, change, write, target.subresource, create)
-    await write.turn
-    await exchange.answer_json(201 if written.created else 200, core.rendered(exchange, info, written.entry))
+    result = await context.writer.update(info, target.namespace, target.name, change, write, target.subresource, create)
+    await write.yield_point
+    await exchange.respond_json(201 if result.created else 200, context.render(exchange, info, result.entry))
 
 
 class ParsedPatch(Struct, frozen=True):
@@ -74,20 +76,20 @@ class ParsedPatch(Struct, frozen=True):
     may_change_kind: bool = True
 
 
-def patched(exchange: HttpExchange, info: ResourceInfo, merge: ParsedPatch, old: Obj, mode: str) -> Obj:
+def apply_patch(exchange: HttpExchange, info: ResourceInfo, parsed_patch: ParsedPatch, old: Obj, mode: str) -> Obj:
     """The patched object, with types checked and unknown fields removed. Raises StatusError 422."""
-    patched_obj = merge.run(old)
-    if isinstance(patched_obj, dict) and merge.may_change_kind:
-        check(info, patched_obj, old["metadata"]["name"], exchange.warnings, mode)
-    decoded = decode_patched.retyped(
-        info, patched_obj, lambda: merge.quoted(patched_obj), old, strategic=not merge.may_change_kind
+    patched_obj = parsed_patch.run(old)
+    if isinstance(patched_obj, dict) and parsed_patch.may_change_kind:
+        check_patched_type(info, patched_obj, old["metadata"]["name"], exchange.warnings, mode)
+    decoded = decode_patched.decode_patched_object(
+        info, patched_obj, lambda: parsed_patch.quoted(patched_obj), old, strategic=not parsed_patch.may_change_kind
     )
-    decoded.unknown[:0] = merge.duplicates
-    if mode == "Strict" and decoded.findings:
+    decoded.unknown[:0] = parsed_patch.duplicates
+    if mode == "Strict" and decoded.strict_errors:
         raise decode_patched.invalid_patch_error(
-            merge.quoted(patched_obj), f"strict decoding error: {', '.join(decoded.findings)}"
+            parsed_patch.quoted(patched_obj), f"strict decoding error: {', '.join(decoded.strict_errors)}"
         )
-    return decode.accept(exchange, info, decoded, mode)
+    return decode.apply_field_validation(exchange, info, decoded, mode)
 
 
 def parse_patch(media: str, data: bytes, info: Any) -> ParsedPatch:
@@ -104,61 +106,69 @@ def parse_patch(media: str, data: bytes, info: Any) -> ParsedPatch:
             except json_patch.PatchError as error:
                 raise error.status() from None
 
-        return ParsedPatch(run, duplicates, lambda made: made)
+        return ParsedPatch(run, duplicates, lambda patched_obj: patched_obj)
     if media == MERGE:
         parsed, duplicates = merge_patch.decode(data)
-        return ParsedPatch(lambda old: merge_patch.apply(old, parsed), duplicates, lambda made: made)
+        return ParsedPatch(lambda old: merge_patch.apply(old, parsed), duplicates, lambda patched_obj: patched_obj)
     change, duplicates = strategic.decode(data)
 
     def merge(old: Obj) -> Any:  # a strategic patch cannot change the kind
-        made = strategic.apply(old, change, info)
-        right = {"apiVersion": info.api_version, "kind": info.kind}
-        return {**made, **{name: value for name, value in right.items() if isinstance(made.get(name), str | None)}}
+        patched_obj = strategic.apply(old, change, info)
+        type_meta = {"apiVersion": info.api_version, "kind": info.kind}
+        return {
+            **patched_obj,
+            **{name: value for name, value in type_meta.items() if isinstance(patched_obj.get(name), str | None)},
+        }
 
     return ParsedPatch(merge, duplicates, lambda _: change, may_change_kind=False)
 
 
-def check(info: ResourceInfo, made: Obj, name: str, warnings: list[str], mode: str) -> None:
+def check_patched_type(info: ResourceInfo, patched_obj: Obj, name: str, warnings: list[str], mode: str) -> None:
     """Raises StatusError 400 or 422 unless the patched object is still of `info`'s kind.
 
     For a built-in kind, missing fields are filled in. `mode` is the request's fieldValidation.
     """
-    if problem := type_meta_error(made):
-        raise decode_patched.invalid_patch_error(made, problem)
-    api_version, kind = made.get("apiVersion") or "", made.get("kind") or ""
+    if message := type_meta_error(patched_obj):
+        raise decode_patched.invalid_patch_error(patched_obj, message)
+    api_version = patched_obj.get("apiVersion") or ""
+    kind = patched_obj.get("kind") or ""
     if (api_version, kind) == (info.api_version, info.kind):
         return
     if info.custom is not None:
-        raise _custom(info, made, api_version, kind, name)
+        raise _custom_resource_type_error(info, patched_obj, api_version, kind, name)
     if not api_version:
         if kind and kind != info.kind:
             internal = f"the internal version of group {quote(info.group)}"
-            raise decode_patched.invalid_patch_error(made, f"no kind {quote(kind)} is registered for {internal}")
+            raise decode_patched.invalid_patch_error(patched_obj, f"no kind {quote(kind)} is registered for {internal}")
         # Upstream's internal version has no names for fields: every field is unknown, also the object's name.
-        unknown = [f"unknown field {quote(one)}" for one in sorted(made) if one not in ("apiVersion", "kind")]
+        unknown = [f"unknown field {quote(key)}" for key in sorted(patched_obj) if key not in ("apiVersion", "kind")]
         if mode == "Strict":
-            raise decode_patched.invalid_patch_error(made, f"strict decoding error: {', '.join(unknown)}")
+            raise decode_patched.invalid_patch_error(patched_obj, f"strict decoding error: {', '.join(unknown)}")
         warnings += unknown if mode == "Warn" else []
         decode.require_name({"metadata": {}}, name)
     if (api_version, kind or info.kind) != (info.api_version, info.kind):
         raise decode_patched.invalid_patch_error(
-            made, f"no kind {quote(kind)} is registered for version {quote(api_version)}"
+            patched_obj, f"no kind {quote(kind)} is registered for version {quote(api_version)}"
         )
-    made["kind"] = info.kind
+    patched_obj["kind"] = info.kind
 
 
-def _custom(info: ResourceInfo, made: Obj, api_version: str, kind: str, name: str) -> StatusError:
+def _custom_resource_type_error(
+    info: ResourceInfo, patched_obj: Obj, api_version: str, kind: str, name: str
+) -> StatusError:
     if not api_version:
         return errors.bad_request("Object 'apiVersion' is missing in 'object has no apiVersion field'")
     if not kind:
-        return decode_patched.invalid_patch_error(made, f"Object 'Kind' is missing in '{fields.to_json(made)}'")
+        return decode_patched.invalid_patch_error(
+            patched_obj, f"Object 'Kind' is missing in '{fields.to_json(patched_obj)}'"
+        )
     try:
         group, _ = split_api_version(api_version)
     except ValueError as error:
-        return decode_patched.invalid_patch_error(made, str(error))
-    found = [
-        fields.invalid(Path(field), actual, f"must be {wanted}")
-        for field, actual, wanted in (("apiVersion", api_version, info.api_version), ("kind", kind, info.kind))
-        if actual != wanted
+        return decode_patched.invalid_patch_error(patched_obj, str(error))
+    field_errors = [
+        fields.invalid(Path(field), actual, f"must be {expected}")
+        for field, actual, expected in (("apiVersion", api_version, info.api_version), ("kind", kind, info.kind))
+        if actual != expected
     ]
-    return errors.invalid(group, kind, name, found)
+    return errors.invalid(group, kind, name, field_errors)

@@ -45,58 +45,67 @@ class Renderer:
     def __init__(
         self,
         info: ResourceInfo,
-        shape: Representation,
+        representation: Representation,
         include_object: str,
         clock: Clock,
-        shown: Projection | None = None,
+        projection: Projection | None = None,
     ) -> None:
-        self.shown = shown
+        self.projection = projection
         self._info = info
-        self._shape = shape
+        self._representation = representation
         self._include = include_object or "Metadata"
         self._clock = clock
-        self._meta = f"meta.k8s.io/{shape.version}"
+        self._meta = f"meta.k8s.io/{representation.version}"
         # Clients who ask for this version get the bytes of the cache's entries.
-        self._as_cached = is_cached_version(info) and info.strategy.shown is None and shown is None
+        self._as_cached = is_cached_version(info) and info.strategy.read_decorator is None and projection is None
 
     @property
     def view(self) -> tuple[object, ...]:
         """A hashable key that is equal for renderers that produce the same output."""
-        shape, include = self._shape, self._include if self._shape.transform == "Table" else ""
-        return self._info.api_version, shape.transform, shape.version, include, shape.media_type, self.shown
+        representation = self._representation
+        include = self._include if self._representation.transform == "Table" else ""
+        return (
+            self._info.api_version,
+            representation.transform,
+            representation.version,
+            include,
+            representation.media_type,
+            self.projection,
+        )
 
     def object(self, entry: CacheEntry, columns: bool = True) -> bytes:
-        match self._shape.transform:
+        match self._representation.transform:
             case "Table":
                 head = self._table_head({"resourceVersion": str(entry.revision)}, columns)
                 return orjson.dumps({**head, "rows": self._rows([entry])})
             case "PartialObjectMetadata" | "PartialObjectMetadataList":
                 return self._partial_json(entry)
-        return self.native(entry)
+        return self.plain_json(entry)
 
-    def native(self, entry: CacheEntry) -> bytes:
-        if self.shown is not None:
-            return entry.part(self.shown)
-        return entry.data if self._as_cached else versions.served(self._info, entry)
+    def plain_json(self, entry: CacheEntry) -> bytes:
+        if self.projection is not None:
+            return entry.projected_json(self.projection)
+        return entry.data if self._as_cached else versions.to_response_json(self._info, entry)
 
     def list_parts(self, page: ListPage) -> tuple[Iterator[bytes], int | None]:
         """The list as JSON in pieces, each made quickly, and their total length if it is known."""
-        if self._shape.transform == "Table" and (order := self._info.strategy.row_order) is not None:
+        if self._representation.transform == "Table" and (order := self._info.strategy.row_order) is not None:
             page = replace(page, entries=sorted(page.entries, key=lambda entry: order(entry.peek())))
         head, field, render = self._list_form(page)
-        if self._shape.pretty and self._shape.media_type == JSON:
-            return _indented(head, field, page.entries, render or self._joined), None
-        opening, end = b'%b,"%b":[' % (orjson.dumps(head)[:-1], field), b"]}\n"
+        if self._representation.pretty and self._representation.media_type == JSON:
+            return _indented_chunks(head, field, page.entries, render or self._join_items), None
+        opening = b'%b,"%b":[' % (orjson.dumps(head)[:-1], field)
+        end = b"]}\n"
         if render is not None:
-            return _between(opening, page.entries, render, end), None
-        size, heads = page.size
-        size += len(opening) + max(0, len(page.entries) - 1) + len(end) - (0 if self._info.custom else heads)
-        return _as_stored(opening, page.entries, end, self._info.custom is not None), size
+            return _rendered_chunks(opening, page.entries, render, end), None
+        size, type_meta_size = page.size
+        size += len(opening) + max(0, len(page.entries) - 1) + len(end) - (0 if self._info.custom else type_meta_size)
+        return _stored_chunks(opening, page.entries, end, self._info.custom is not None), size
 
-    def _joined(self, entries: list[CacheEntry]) -> bytes:
+    def _join_items(self, entries: list[CacheEntry]) -> bytes:
         """Renders comma-separated list items. As in upstream, built-in items omit kind and apiVersion."""
-        items = map(self.native, entries)
-        return b",".join(items if self._info.custom is not None else map(encoding.untyped, items))
+        items = map(self.plain_json, entries)
+        return b",".join(items if self._info.custom is not None else map(encoding.without_type_meta, items))
 
     def _list_form(self, page: ListPage) -> tuple[Obj, bytes, RenderItems | None]:
         """The list's own fields, the name of the field for items, and what renders them (None: as they are stored)."""
@@ -105,22 +114,22 @@ class Renderer:
             metadata["continue"] = page.token.text()
             if page.remaining is not None:
                 metadata["remainingItemCount"] = page.remaining
-        match self._shape.transform:
+        match self._representation.transform:
             case "Table":
-                return self._table_head(metadata, True), b"rows", lambda some: orjson.dumps(self._rows(some))[1:-1]
+                return self._table_head(metadata, True), b"rows", lambda batch: orjson.dumps(self._rows(batch))[1:-1]
             case "PartialObjectMetadataList":
                 head = {"kind": "PartialObjectMetadataList", "apiVersion": self._meta, "metadata": metadata}
-                item = encoding.untyped if self._shape.is_second_choice else bytes
+                item = encoding.without_type_meta if self._representation.is_second_choice else bytes
                 return head, b"items", lambda entries: b",".join([item(self._partial_json(e)) for e in entries])
         if self._info.custom is not None:  # upstream has no Go type for these lists that would omit an empty field
             metadata.setdefault("continue", "")
         head = {"kind": self._info.list_kind, "apiVersion": self._info.api_version, "metadata": metadata}
-        return head, b"items", None if self._as_cached else self._joined
+        return head, b"items", None if self._as_cached else self._join_items
 
     async def protobuf_list(self, page: ListPage) -> bytes:
         """Encodes a list page as protobuf. Raises WireError for kinds that have no protobuf form."""
         items: list[bytes] = []
-        render = self._partial_json if self._shape.transform else self.native
+        render = self._partial_json if self._representation.transform else self.plain_json
         for batch in batches(page.entries):
             items += [protobuf.encode_message(orjson.loads(render(entry))) for entry in batch]
             await next_time_slice()
@@ -131,7 +140,7 @@ class Renderer:
         return self._frame(kind, self.object(entry, first))
 
     def _frame(self, kind: str, data: bytes) -> bytes:
-        if self._shape.media_type == PROTOBUF:
+        if self._representation.media_type == PROTOBUF:
             return protobuf.watch_frame(kind, protobuf.encode(orjson.loads(data)))
         return b'{"type":"%b","object":%b}\n' % (kind.encode(), data)
 
@@ -144,14 +153,15 @@ class Renderer:
         if initial_end:
             metadata["annotations"] = {"k8s.io/initial-events-end": "true"}
         obj: Obj = {"kind": self._info.kind, "apiVersion": self._info.api_version, "metadata": metadata}
-        match self._shape.transform:
+        match self._representation.transform:
             case "Table":
                 head = self._table_head({"resourceVersion": str(revision)}, first)
-                obj = {**head, "rows": self._rows([virtual(obj)])}
+                obj = {**head, "rows": self._rows([virtual_entry(obj)])}
             case "PartialObjectMetadata" | "PartialObjectMetadataList":
-                obj["kind"], obj["apiVersion"] = "PartialObjectMetadata", self._meta
+                obj["kind"] = "PartialObjectMetadata"
+                obj["apiVersion"] = self._meta
             case _ if node := type_of(self._info.group, self._info.version, self._info.kind):
-                node.complete(obj)
+                node.fill_zero_values(obj)
         return self._frame("BOOKMARK", orjson.dumps(obj))
 
     def _table_head(self, metadata: Obj, columns: bool) -> Obj:
@@ -159,7 +169,8 @@ class Renderer:
         return {**head, "columnDefinitions": table.columns(self._info) if columns else None}
 
     def _partial(self, obj: Obj) -> Obj:
-        metadata, change = obj.get("metadata", {}), self._info.strategy.partial_metadata
+        metadata = obj.get("metadata", {})
+        change = self._info.strategy.partial_metadata
         return {
             "kind": "PartialObjectMetadata",
             "apiVersion": self._meta,
@@ -170,7 +181,8 @@ class Renderer:
         """Like `_partial`, but as JSON. The rest of the object is skipped and not decoded."""
         if self._info.strategy.partial_metadata is not None:
             return orjson.dumps(self._partial(entry.peek()))
-        api_version, metadata = self._meta.encode(), _metadata(entry.data).metadata
+        api_version = self._meta.encode()
+        metadata = _metadata(entry.data).metadata
         return b'{"kind":"PartialObjectMetadata","apiVersion":"%b","metadata":%b}' % (api_version, metadata)
 
     def _rows(self, entries: Sequence[CacheEntry]) -> list[Obj]:
@@ -182,32 +194,34 @@ class Renderer:
             if self._info.strategy.row_conditions and (conditions := self._info.strategy.row_conditions(stored)):
                 row["conditions"] = conditions
             if self._include == "Object":
-                row["object"] = stored if self._as_cached else orjson.loads(self.native(entry))
+                row["object"] = stored if self._as_cached else orjson.loads(self.plain_json(entry))
             elif self._include == "Metadata":
                 row["object"] = self._partial(stored)
             rows.append(row)
-        if (settle := self._info.strategy.settle_rows) is not None:
+        if (settle := self._info.strategy.adjust_rows) is not None:
             settle([(entry.peek(), row["cells"]) for entry, row in zip(entries, rows, strict=True)])
         return rows
 
 
 def batches(
-    items: Iterable[T], most: int = BATCH_BYTES, size_of: Callable[[Any], int] = lambda entry: len(entry.kept)
+    items: Iterable[T], max_size: int = BATCH_BYTES, size_of: Callable[[Any], int] = lambda entry: len(entry.payload)
 ) -> Iterator[list[T]]:
-    batch, size = [], 0
+    batch = []
+    size = 0
     for item in items:
         batch.append(item)
-        if (size := size + size_of(item)) >= most:
+        if (size := size + size_of(item)) >= max_size:
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
     if batch:
         yield batch
 
 
-def _as_stored(opening: bytes, entries: list[CacheEntry], end: bytes, is_typed: bool) -> Iterator[bytes]:
+def _stored_chunks(opening: bytes, entries: list[CacheEntry], end: bytes, is_typed: bool) -> Iterator[bytes]:
     """Joins larger batches, since nothing is decoded; each byte is copied once. See `_join_items` for `is_typed`."""
     for batch in batches(entries, STORED_BATCH_BYTES):
-        members = [memoryview(data := one.data)[1 if is_typed else data.index(b'"metadata"') :] for one in batch]
+        members = [memoryview(data := entry.data)[1 if is_typed else data.index(b'"metadata"') :] for entry in batch]
         members[0] = memoryview((opening if batch[0] is entries[0] else b",") + b"{" + members[0])
         if batch[-1] is entries[-1]:
             members[-1] = memoryview(bytes(members[-1]) + end)
@@ -216,25 +230,25 @@ def _as_stored(opening: bytes, entries: list[CacheEntry], end: bytes, is_typed: 
         yield opening + end
 
 
-def _between(opening: bytes, entries: list[CacheEntry], render: RenderItems, end: bytes) -> Iterator[bytes]:
-    before = opening
+def _rendered_chunks(opening: bytes, entries: list[CacheEntry], render: RenderItems, end: bytes) -> Iterator[bytes]:
+    prefix = opening
     for batch in batches(entries):
-        yield before + render(batch)
-        before = b","
+        yield prefix + render(batch)
+        prefix = b","
     yield end if entries else opening + end
 
 
-def _indented(head: Obj, field: bytes, entries: list[CacheEntry], render: RenderItems) -> Iterator[bytes]:
+def _indented_chunks(head: Obj, field: bytes, entries: list[CacheEntry], render: RenderItems) -> Iterator[bytes]:
     """Indented as orjson would do it, but without the whole list in memory."""
-    before = b'%b,\n  "%b": [' % (orjson.dumps(head, option=orjson.OPT_INDENT_2)[:-2], field)
+    prefix = b'%b,\n  "%b": [' % (orjson.dumps(head, option=orjson.OPT_INDENT_2)[:-2], field)
     for batch in batches(entries):
         items = orjson.dumps(orjson.loads(b"[%b]" % render(batch)), option=orjson.OPT_INDENT_2)
-        yield before + items[1:-2].replace(b"\n", b"\n  ")
-        before = b","
-    yield b"\n  ]\n}" if entries else before + b"]\n}"
+        yield prefix + items[1:-2].replace(b"\n", b"\n  ")
+        prefix = b","
+    yield b"\n  ]\n}" if entries else prefix + b"]\n}"
 
 
-def virtual(obj: Obj) -> CacheEntry:
+def virtual_entry(obj: Obj) -> CacheEntry:
     """Wraps an object that is not stored, so that it can be rendered."""
     metadata = obj["metadata"]
     name = metadata.get("name", "")

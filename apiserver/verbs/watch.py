@@ -9,14 +9,14 @@ from functools import partial
 from apimachinery import errors, protobuf
 from apimachinery.resources import ResourceInfo
 from apiserver.openapi.v2_document import GzipStream
-from apiserver.request.exchange import COMPRESSED, HttpExchange
+from apiserver.request.exchange import GZIP_HEADERS, HttpExchange
 from apiserver.request.query_parameters import list_options
 from apiserver.request.request_info import JSON, PROTOBUF
 from apiserver.storage.watch_cache import CacheEntry, Change, ResourceCache
 from apiserver.storage.watchers import Watcher, WatchGroup
-from apiserver.verbs.handler_context import HandlerContext, selection
+from apiserver.verbs.handler_context import HandlerContext, compile_selectors
 from apiserver.verbs.render import Renderer, batches
-from apiserver.websocket_response import WebSocketResponse, frames, is_websocket_request, lines
+from apiserver.websocket_response import WebSocketResponse, is_websocket_request, split_frames, split_lines
 from component_base.tasks import spawn
 
 BOOKMARK_SECONDS = 60.0
@@ -28,76 +28,86 @@ CHUNK_BYTES = 256 * 1024
 STALL_SECONDS = 60.0
 
 
-async def watch(core: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
-    shape = exchange.choose(watch=True, listed=True)
-    cache, hub = core.feed.cache(info), core.feed.hub(info)
-    select = partial(selection, exchange, info, cache.indexer)
+async def watch(context: HandlerContext, exchange: HttpExchange, info: ResourceInfo) -> None:
+    representation = exchange.negotiate(watch=True, is_collection=True)
+    cache, hub = context.reflector.cache(info), context.reflector.hub(info)
+    select = partial(compile_selectors, exchange, info, cache.indexer)
     options = list_options(exchange, select, watch=True)
     revision = options.revision
     # Without a revision, the watch begins with the present state, as if sendInitialEvents were set.
-    initial = not revision if options.initial is None else options.initial
-    chosen = select()
-    matches = chosen.matches
+    initial = not revision if options.send_initial_events is None else options.send_initial_events
+    selected = select()
+    matches = selected.matches
     namespace = exchange.target.namespace if info.namespaced else ""
-    renderer = core.renderer(exchange, info)
-    known = bool(shape.transform) or protobuf.knows(info.group, info.version, info.kind)
-    if shape.media_type == PROTOBUF and not known:
+    renderer = context.renderer(exchange, info)
+    has_protobuf = bool(representation.transform) or protobuf.supports_kind(info.group, info.version, info.kind)
+    if representation.media_type == PROTOBUF and not has_protobuf:
         raise errors.not_acceptable((JSON,))
     # A negative timeout ends the watch immediately.
-    timeout = max(0.0, float(options.timeout or core.min_request_timeout * (1.0 + core.rng.random())))
-    media_type = protobuf.WATCH_MEDIA_TYPE if shape.media_type == PROTOBUF else shape.media_type
-    packed = GzipStream() if options.initial and options.bookmarks and exchange.takes_gzip else None
+    timeout = max(0.0, float(options.timeout or context.min_request_timeout * (1.0 + context.rng.random())))
+    media_type = protobuf.WATCH_MEDIA_TYPE if representation.media_type == PROTOBUF else representation.media_type
+    gzip_stream = GzipStream() if options.send_initial_events and options.bookmarks and exchange.accepts_gzip else None
     if is_websocket_request(exchange.scope):
-        packed = None
-        websocket = WebSocketResponse(exchange.scope, split=frames if shape.media_type == PROTOBUF else lines)
+        gzip_stream = None
+        websocket = WebSocketResponse(
+            exchange.scope, split=split_frames if representation.media_type == PROTOBUF else split_lines
+        )
         exchange.respond_through(websocket.send, websocket.receive)
     entries: Iterable[CacheEntry] = ()
     cache.check_readable()
     # respond at once, however long that revision takes to arrive
-    if not initial and (revision or 0) > core.feed.revision:
-        await begin(exchange, media_type)
+    if not initial and (revision or 0) > context.reflector.revision:
+        await send_headers(exchange, media_type)
     try:
-        changes = await changes_since(core, info, cache, revision, initial)
+        changes = await changes_since(context, info, cache, revision, initial)
     except errors.StatusError as error:
         # The request itself is valid: clients expect an error about its revision among the events.
-        await begin(exchange, media_type)
+        await send_headers(exchange, media_type)
         await exchange.send({"type": "http.response.body", "body": renderer.error(error)})
         return
     # Nothing may be awaited from here until the watcher has joined.
     if initial:
-        entries = list(cache.whole(namespace) if chosen.hint is None else cache.hinted(namespace, "", chosen.hint))
-    at = cache.at(core.feed.revision)
-    after = revision if revision and not initial and revision > at else 0
-    is_direct = packed is None and shape.transform != "PartialObjectMetadataList"
-    watcher = Watcher(core.feed.beat, exchange.sink if is_direct else None)
-    view = (namespace, after, *chosen.texts, *renderer.view)
+        entries = list(
+            cache.list_entries(namespace) if selected.hint is None else cache.iter_indexed(namespace, "", selected.hint)
+        )
+    current_revision = cache.applied_revision(context.reflector.revision)
+    after = revision if revision and not initial and revision > current_revision else 0
+    is_direct = gzip_stream is None and representation.transform != "PartialObjectMetadataList"
+    watcher = Watcher(context.reflector.flush_timer, exchange.sink if is_direct else None)
+    view = (namespace, after, *selected.texts, *renderer.view)
 
-    def sees(entry: CacheEntry) -> bool:
+    def is_selected(entry: CacheEntry) -> bool:
         return (not namespace or entry.namespace == namespace) and (matches is None or matches(entry))
 
-    make = partial(WatchGroup, sees, renderer.event, not namespace and matches is None, after, renderer.shown)
-    group = hub.join(view, make, watcher, chosen.hint, namespace)
-    stream = WatchStream(core, exchange, cache, watcher, renderer, timeout, options.bookmarks, after, packed)
-    core.traffic.opened(watcher, exchange)
+    make = partial(
+        WatchGroup, is_selected, renderer.event, not namespace and matches is None, after, renderer.projection
+    )
+    group = hub.join(view, make, watcher, selected.hint, namespace)
+    stream = WatchStream(context, exchange, cache, watcher, renderer, timeout, options.bookmarks, after, gzip_stream)
+    context.traffic.watch_opened(watcher, exchange)
     try:
-        past: Iterator[bytes] = map(b"".join, batches(group.initial(watcher, entries, changes), CHUNK_BYTES, len))
-        past = itertools.chain([next(past, b"")], past)  # render the first piece before any live event
+        initial_chunks: Iterator[bytes] = map(
+            b"".join, batches(group.initial_events(watcher, entries, changes), CHUNK_BYTES, len)
+        )
+        initial_chunks = itertools.chain(
+            [next(initial_chunks, b"")], initial_chunks
+        )  # render the first piece before any live event
         del entries, changes  # a watch lasts for an hour, and would keep objects that are long gone
-        await stream.run(past, at if initial else None, media_type)
+        await stream.run(initial_chunks, current_revision if initial else None, media_type)
     finally:
-        core.traffic.closed(watcher)
+        context.traffic.watch_closed(watcher)
         hub.leave(view, watcher)
 
 
-async def begin(exchange: HttpExchange, media_type: str, is_packed: bool = False) -> None:
+async def send_headers(exchange: HttpExchange, media_type: str, is_gzipped: bool = False) -> None:
     """Sends the watch response's headers, unless they were already sent."""
     if not exchange.started:
-        await exchange.begin(200, exchange.head(media_type, COMPRESSED if is_packed else ()))
+        await exchange.start_response(200, exchange.response_headers(media_type, GZIP_HEADERS if is_gzipped else ()))
         await exchange.send({"type": "http.response.body", "body": b"", "more_body": True})
 
 
 async def changes_since(
-    core: HandlerContext, info: ResourceInfo, cache: ResourceCache, revision: int | None, initial: bool
+    context: HandlerContext, info: ResourceInfo, cache: ResourceCache, revision: int | None, initial: bool
 ) -> list[Change]:
     """Waits until the cache has reached `revision`, and returns the changes since then.
 
@@ -105,20 +115,20 @@ async def changes_since(
     not come in time. Without an initial state, a watch may begin at such a revision, and waits for later changes.
     """
     if revision is None:
-        await core.feed.fresh(cache)
+        await context.reflector.wait_until_fresh(cache)
     elif revision:
         try:
-            await core.feed.reached(revision, cache)
+            await context.reflector.wait_for_revision(revision, cache)
         except errors.StatusError:
             if initial:
                 raise
-    if core.feed.cache(info) is not cache:  # the CRD has changed, so this cache gets no more events
+    if context.reflector.cache(info) is not cache:  # the CRD has changed, so this cache gets no more events
         raise errors.expired(f"the CRD of {info.group_resource} has just changed: list again")
     if initial or not revision:
         return []
-    changes = cache.since(revision)
+    changes = cache.changes_since(revision)
     if changes is None:
-        raise errors.expired(f"too old resource version: {revision} ({cache.floor})")
+        raise errors.expired(f"too old resource version: {revision} ({cache.oldest_revision})")
     return changes
 
 
@@ -126,84 +136,92 @@ async def changes_since(
 class WatchStream:
     """Streams a watch's events and bookmarks until the client disconnects, it times out, or it is closed."""
 
-    core: HandlerContext
+    context: HandlerContext
     exchange: HttpExchange
     cache: ResourceCache
     watcher: Watcher
     renderer: Renderer
-    seconds: float
+    timeout: float
     bookmarks: bool
     after: int = 0
-    packed: GzipStream | None = None
-    end: float = field(init=False)
+    gzip_stream: GzipStream | None = None
+    deadline: float = field(init=False)
 
     def __post_init__(self) -> None:
-        self.end = self.core.clock.monotonic() + self.seconds
+        self.deadline = self.context.clock.monotonic() + self.timeout
 
-    async def run(self, past: Iterator[bytes], initial_at: int | None, media_type: str) -> None:
+    async def run(self, initial_chunks: Iterator[bytes], initial_at: int | None, media_type: str) -> None:
         exchange = self.exchange
-        await begin(exchange, media_type, self.packed is not None)
-        listening = spawn(self._listen(), f"watch {exchange.path}")
+        await send_headers(exchange, media_type, self.gzip_stream is not None)
+        disconnect_task = spawn(self._close_on_disconnect(), f"watch {exchange.path}")
         try:
-            for piece in past:
-                if piece:
-                    await self._send(piece)
-                del piece
+            for chunk in initial_chunks:
+                if chunk:
+                    await self._send(chunk)
+                del chunk
             if initial_at is not None and self.bookmarks:
                 await self._send(self._bookmark(initial_at, initial_end=True))
-            await self._follow()
+            await self._stream_events()
         except errors.StatusError:
             pass  # as in upstream, a watch ends silently if an event cannot be encoded as requested
         finally:
-            listening.cancel()
-        await exchange.send({"type": "http.response.body", "body": b"" if self.packed is None else self.packed.end()})
+            disconnect_task.cancel()
+        await exchange.send(
+            {"type": "http.response.body", "body": b"" if self.gzip_stream is None else self.gzip_stream.end()}
+        )
 
     def _bookmark(self, revision: int, initial_end: bool = False) -> bytes:
-        first, self.watcher.first = self.watcher.first, False
+        first = self.watcher.first
+        self.watcher.first = False
         return self.renderer.bookmark(revision, initial_end, first)
 
     async def _send(self, data: bytes) -> None:
         """Raises TimeoutError when the client does not read: the connection ends, and what waits for it is freed."""
         self.exchange.check_single()
-        if self.packed is not None and data:
-            data = self.packed.add(data)
+        if self.gzip_stream is not None and data:
+            data = self.gzip_stream.add(data)
         if self.exchange.push(data):
             return
         async with asyncio.timeout(STALL_SECONDS):
             await self.exchange.send({"type": "http.response.body", "body": data, "more_body": True})
 
-    async def _listen(self) -> None:
+    async def _close_on_disconnect(self) -> None:
         """Ends the watch when the client leaves."""
         while (await self.exchange.receive())["type"] != "http.disconnect":
             pass
         self.watcher.close()
 
-    async def _follow(self) -> None:
-        watcher, clock = self.watcher, self.core.clock
-        marked = clock.monotonic()
-        final = self.end - marked <= BEFORE_END_SECONDS  # as in upstream, no final bookmark for so short a watch
+    async def _stream_events(self) -> None:
+        watcher = self.watcher
+        clock = self.context.clock
+        last_bookmark = clock.monotonic()
+        final = (
+            self.deadline - last_bookmark <= BEFORE_END_SECONDS
+        )  # as in upstream, no final bookmark for so short a watch
         while True:
             now = clock.monotonic()
-            until = min(self.end, marked + BOOKMARK_SECONDS) if self.bookmarks else self.end
+            until = min(self.deadline, last_bookmark + BOOKMARK_SECONDS) if self.bookmarks else self.deadline
             if self.bookmarks and not final:
-                until = min(until, max(self.end - BEFORE_END_SECONDS, now))
+                until = min(until, max(self.deadline - BEFORE_END_SECONDS, now))
             woken = await watcher.wait(max(0.0, until - now))
             if self.exchange.is_paused:  # wait before taking the events: until then, all watchers share their memory
                 await self._send(b"")
-            if data := watcher.take():
+            if data := watcher.drain():
                 await self._send(data)
-                watcher.rest()
+                watcher.record_flush()
                 woken, data = True, b""  # free the buffer: the next event may be an hour away
             if watcher.closed:
-                if self.bookmarks and watcher.complete > self.after:  # events may have come while others were sent
-                    await self._send(watcher.take() + self._bookmark(watcher.complete))
+                if (
+                    self.bookmarks and watcher.final_revision > self.after
+                ):  # events may have come while others were sent
+                    await self._send(watcher.drain() + self._bookmark(watcher.final_revision))
                 return
             now = clock.monotonic() + TIMER_SLACK
-            if now >= self.end:
+            if now >= self.deadline:
                 return
             if not woken and self.bookmarks and now >= until:  # while data were sent, more may have come
-                final = final or now >= self.end - BEFORE_END_SECONDS
-                marked = now
-                at = self.cache.at(self.core.feed.revision)
-                if at >= self.after:
-                    await self._send(self._bookmark(at))
+                final = final or now >= self.deadline - BEFORE_END_SECONDS
+                last_bookmark = now
+                current_revision = self.cache.applied_revision(self.context.reflector.revision)
+                if current_revision >= self.after:
+                    await self._send(self._bookmark(current_revision))

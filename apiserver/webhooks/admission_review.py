@@ -39,20 +39,20 @@ class AdmissionResponse:
     annotations: Mapping[str, str] = field(default_factory=dict)
 
 
-def review_of(request: AdmissionRequest, invocation: Invocation, obj: Obj | None, old: Obj | None) -> Review:
+def build_review(request: AdmissionRequest, invocation: Invocation, obj: Obj | None, old: Obj | None) -> Review:
     """Builds an AdmissionReview. `obj` and `old` are already in the webhook's version. Raises `InvalidReviewError`."""
-    version = next((one for one in invocation.hook.versions if one in VERSIONS), None)
+    version = next((candidate for candidate in invocation.hook.versions if candidate in VERSIONS), None)
     if version is None:
         raise InvalidReviewError("webhook does not accept known AdmissionReview versions (v1, v1beta1)")
     uid = str(uuid.uuid4())
-    body = {**attributes(request, invocation.info), "uid": uid, "object": obj, "oldObject": old}
+    body = {**request_fields(request, invocation.info), "uid": uid, "object": obj, "oldObject": old}
     return Review(uid, version, {"kind": "AdmissionReview", "apiVersion": f"{GROUP}/{version}", "request": body})
 
 
-def attributes(request: AdmissionRequest, seen: ResourceInfo) -> Obj:
+def request_fields(request: AdmissionRequest, resource: ResourceInfo) -> Obj:
     """Returns the AdmissionRequest fields, with empty uid and objects. `resource` is the webhook's version."""
     requested_info = request.requested or request.info
-    body: Obj = {"uid": "", "kind": _kind(request, seen), "resource": _resource(seen)}
+    body: Obj = {"uid": "", "kind": _kind(request, resource), "resource": _resource(resource)}
     body["requestKind"], body["requestResource"] = _kind(request, requested_info), _resource(requested_info)
     if request.subresource:
         body["subResource"] = body["requestSubResource"] = request.subresource
@@ -63,7 +63,7 @@ def attributes(request: AdmissionRequest, seen: ResourceInfo) -> Obj:
     kind = _OPTIONS.get(request.operation.value)
     return body | {
         "operation": request.operation.value,
-        "userInfo": request.user.info(),
+        "userInfo": request.user.to_user_info(),
         "object": None,
         "oldObject": None,
         "dryRun": request.dry_run,
@@ -85,7 +85,7 @@ def _resource(info: ResourceInfo) -> Obj:
     return {"group": info.group, "version": info.version, "resource": info.plural}
 
 
-def read(review: Review, body: Obj, mutating: bool) -> AdmissionResponse:
+def parse_response(review: Review, body: Obj, mutating: bool) -> AdmissionResponse:
     """Validates and parses a webhook's AdmissionReview response. Raises `InvalidReviewError`.
 
     As in upstream, v1beta1 responses are checked less strictly, since old webhooks rely on that.
@@ -99,27 +99,31 @@ def read(review: Review, body: Obj, mutating: bool) -> AdmissionResponse:
         raise InvalidReviewError("response.patch is not base64") from None
     patch_type = response.get("patchType")
     if review.version == "v1":
-        _check(review, body, response, patch, patch_type, mutating)
+        _verify_v1_response(review, body, response, patch, patch_type, mutating)
     elif patch:
         patch_type = "JSONPatch"
-    result, warnings, annotations = response.get("status"), response.get("warnings"), response.get("auditAnnotations")
+    result = response.get("status")
+    warnings = response.get("warnings")
+    annotations = response.get("auditAnnotations")
     return AdmissionResponse(
         response.get("allowed") is True,
         result if isinstance(result, dict) else None,
         patch if mutating else b"",
         str(patch_type or ""),
-        tuple(str(one) for one in warnings) if isinstance(warnings, list) else (),
+        tuple(str(warning) for warning in warnings) if isinstance(warnings, list) else (),
         {str(key): str(value) for key, value in annotations.items()} if isinstance(annotations, dict) else {},
     )
 
 
-def _check(review: Review, body: Obj, response: Obj, patch: bytes, patch_type: Any, mutating: bool) -> None:
+def _verify_v1_response(
+    review: Review, body: Obj, response: Obj, patch: bytes, patch_type: Any, mutating: bool
+) -> None:
     if response.get("uid") != review.uid:
         raise InvalidReviewError(f'expected response.uid="{review.uid}", got "{response.get("uid") or ""}"')
-    wanted = f"{GROUP}/{review.version}, Kind=AdmissionReview"
-    found = f"{body.get('apiVersion') or ''}, Kind={body.get('kind') or ''}"
-    if found != wanted:
-        raise InvalidReviewError(f"expected webhook response of {wanted}, got {found}")
+    expected = f"{GROUP}/{review.version}, Kind=AdmissionReview"
+    actual = f"{body.get('apiVersion') or ''}, Kind={body.get('kind') or ''}"
+    if actual != expected:
+        raise InvalidReviewError(f"expected webhook response of {expected}, got {actual}")
     if not mutating:
         if patch:
             raise InvalidReviewError("validating webhook may not return response.patch")
@@ -137,11 +141,12 @@ def denial(name: str, result: Obj | None) -> StatusError:
     """Builds the "admission webhook denied the request" error from the webhook's Status, with a code of
     at least 400.
     """
-    given = result or {}
-    code = given.get("code")
-    reason, message = str(given.get("reason") or ""), str(given.get("message") or "")
+    status = result or {}
+    code = status.get("code")
+    reason = str(status.get("reason") or "")
+    message = str(status.get("message") or "")
     text = f'admission webhook "{name}" denied the request'
     text += f": {message or reason}" if message or reason else " without explanation"
-    details = given.get("details")
+    details = status.get("details")
     code = code if isinstance(code, int) and 400 <= code <= 599 else 400
     return StatusError(code, reason, text, details if isinstance(details, dict) else None)

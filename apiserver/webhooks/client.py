@@ -20,11 +20,11 @@ import orjson
 
 from apimachinery import Obj, errors
 from apimachinery.errors import StatusError
-from apiserver.webhooks.service_resolver import DEADLINE, Address, ServiceResolver, describe
+from apiserver.webhooks.service_resolver import DEADLINE_EXCEEDED, Address, ServiceResolver, describe_dial_error
 from component_base import server_trust
-from component_base.late_httpx import httpx
-from component_base.size_limits import TooLarge, chunks_of, read_limited
-from kubeclient.connection_pool import ConnectionPool, target
+from component_base.lazy_httpx import httpx
+from component_base.size_limits import TooLarge, iter_chunks, read_limited
+from kubeclient.connection_pool import ConnectionPool, request_target
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ class WebhookEndpoint:
     #: Namespace, name, port.
     service: tuple[str, str, int] | None
     #: The CA bundle as PEM; empty to use the system trust store.
-    authority: bytes
+    ca_bundle: bytes
 
     @property
     def server_name(self) -> str:
@@ -69,16 +69,18 @@ class WebhookEndpoint:
 def parse_client_config(client_config: Obj) -> WebhookEndpoint:
     """Parses the `clientConfig` of webhook configurations and CustomResourceDefinitions. Raises WebhookError."""
     try:
-        authority = base64.b64decode(client_config.get("caBundle") or "", validate=True)
+        ca_bundle = base64.b64decode(client_config.get("caBundle") or "", validate=True)
     except ValueError:
         raise WebhookError("unable to load root certificates: the caBundle is not base64") from None
     service = client_config.get("service")
     if not service:
-        return WebhookEndpoint(str(client_config.get("url") or ""), None, authority)
-    namespace, name, port = service["namespace"], service["name"], int(service.get("port") or 443)
+        return WebhookEndpoint(str(client_config.get("url") or ""), None, ca_bundle)
+    namespace = service["namespace"]
+    name = service["name"]
+    port = int(service.get("port") or 443)
     path = str(service.get("path") or "/")
     path = path if path.startswith("/") else f"/{path}"
-    return WebhookEndpoint(f"https://{name}.{namespace}.svc:{port}{path}", (namespace, name, port), authority)
+    return WebhookEndpoint(f"https://{name}.{namespace}.svc:{port}{path}", (namespace, name, port), ca_bundle)
 
 
 class WebhookClient:
@@ -94,7 +96,7 @@ class WebhookClient:
         body: Obj,
         timeout: float,
         limit: int = MAX_RESPONSE_BYTES,
-        callers: WebhookCredentials | None = None,
+        credentials: WebhookCredentials | None = None,
     ) -> Obj:
         """POSTs `body` to a webhook and returns the JSON response. `credentials` authenticate the apiserver.
 
@@ -109,38 +111,42 @@ class WebhookClient:
             parts._replace(path=path, query=f"{parts.query}&{timeout_query}" if parts.query else timeout_query)
         )
         address = self._address(hook, url)
-        user, token = callers.find(hook.server_name, parts.port or 443) if callers is not None else (None, "")
+        user, token = credentials.find(hook.server_name, parts.port or 443) if credentials is not None else (None, "")
         headers = {**_HEADERS, "Authorization": f"Bearer {token}"} if token else _HEADERS
         try:
             async with asyncio.timeout(timeout):
-                connections = await self._to(hook, address, user)
+                connections = await self._get_pool(hook, address, user)
                 for _ in range(MAX_ATTEMPTS):
-                    status, data, location, pause = await _post(connections, url, headers, orjson.dumps(body), limit)
-                    if status in (307, 308) and _server(moved := urljoin(url, location)) == _server(url):
-                        url = moved  # FastAPI and Flask redirect to the trailing slash that was removed
-                    elif (status == 429 or status >= 500) and pause.isdecimal():
-                        await asyncio.sleep(min(float(pause), timeout))
+                    status, data, location, retry_after = await _post(
+                        connections, url, headers, orjson.dumps(body), limit
+                    )
+                    if status in (307, 308) and _origin(redirect_url := urljoin(url, location)) == _origin(url):
+                        url = redirect_url  # FastAPI and Flask redirect to the trailing slash that was removed
+                    elif (status == 429 or status >= 500) and retry_after.isdecimal():
+                        await asyncio.sleep(min(float(retry_after), timeout))
                     else:
                         break
         except TimeoutError:
-            raise WebhookError(f'Post "{url}": {DEADLINE}') from None
+            raise WebhookError(f'Post "{url}": {DEADLINE_EXCEEDED}') from None
         except TooLarge as error:
             raise WebhookError(str(error)) from None
         except (httpx.TransportError, OSError) as error:
-            raise WebhookError(f'Post "{url}": {describe(error, address.authority, hook.server_name)}') from error
+            raise WebhookError(
+                f'Post "{url}": {describe_dial_error(error, address.authority, hook.server_name)}'
+            ) from error
         except ValueError as error:
             raise WebhookError(f'Post "{url}": {error}') from error
-        found = json_object(data)
+        response = json_object(data)
         if not 200 <= status <= 206:
-            error_body = data[:2048].decode("utf-8", "replace") if found is None else found
+            error_body = data[:2048].decode("utf-8", "replace") if response is None else response
             raise WebhookError(errors.from_body(status, error_body).message)
-        if found is None:
+        if response is None:
             raise WebhookError("the response is not a JSON object")
-        return found
+        return response
 
     async def close(self) -> None:
-        for one in self._connections.values():
-            await one.close()
+        for pool in self._connections.values():
+            await pool.close()
 
     def _address(self, hook: WebhookEndpoint, url: str) -> Address:
         if hook.service is not None:
@@ -153,17 +159,21 @@ class WebhookClient:
             raise WebhookError(f'Post "{url}": the URL of a webhook must be https://host[:port]/path')
         return Address(parts.hostname, parts.port or 443)
 
-    async def _to(self, hook: WebhookEndpoint, address: Address, user: KubeConfig | None) -> ConnectionPool:
-        key = (hook.authority, origin := urlunsplit((*urlsplit(hook.url)[:2], "", "", "")), address, user)
+    async def _get_pool(self, hook: WebhookEndpoint, address: Address, user: KubeConfig | None) -> ConnectionPool:
+        key = (hook.ca_bundle, origin := urlunsplit((*urlsplit(hook.url)[:2], "", "", "")), address, user)
         if key not in self._connections:
             try:
-                made_by = replace(user, ca=hook.authority).ssl_context if user else None
-                context = await asyncio.to_thread(made_by or partial(server_trust.context, hook.authority))
+                make_context = replace(user, ca=hook.ca_bundle).ssl_context if user else None
+                context = await asyncio.to_thread(make_context or partial(server_trust.client_context, hook.ca_bundle))
             except (ValueError, KubeConfigError) as error:
                 raise WebhookError(f"unable to load root certificates: {error}") from error
-            at = address.host, address.port
+            endpoint = address.host, address.port
             connections = ConnectionPool(
-                origin, context, idle=IDLE_CONNECTIONS, connect_seconds=lambda: CONNECT_SECONDS, at=at
+                origin,
+                context,
+                max_idle=IDLE_CONNECTIONS,
+                connect_seconds=lambda: CONNECT_SECONDS,
+                dial_address=endpoint,
             )
             self._connections.setdefault(key, connections)
             if len(self._connections) > MAX_SERVERS:
@@ -172,7 +182,7 @@ class WebhookClient:
         return self._connections[key]
 
 
-def _server(url: str) -> tuple[str, str | None, int]:
+def _origin(url: str) -> tuple[str, str | None, int]:
     parts = urlsplit(url)
     return parts.scheme, parts.hostname, parts.port or 443
 
@@ -182,13 +192,13 @@ async def _post(
 ) -> tuple[int, bytes, str, str]:
     """Status, body, Location and Retry-After."""
     parts = urlsplit(url)
-    request = "POST", target(f"{parts.path}?{parts.query}", ()), headers, body, None
+    request = "POST", request_target(f"{parts.path}?{parts.query}", ()), headers, body, None
     try:
         reply = await connections.send(*request)
     except httpx.RemoteProtocolError:  # the other side was closing a kept connection
         reply = await connections.send(*request)
     try:
-        data = await read_limited(chunks_of(reply.chunk), limit)
+        data = await read_limited(iter_chunks(reply.chunk), limit)
         return reply.status, data, "".join(reply.header("location")), "".join(reply.header("retry-after"))
     finally:
         await reply.close()
@@ -197,7 +207,7 @@ async def _post(
 def json_object(data: bytes) -> Obj | None:
     """Parses a response body as a JSON object. Returns None if it is anything else."""
     try:
-        found = orjson.loads(data)
+        parsed = orjson.loads(data)
     except orjson.JSONDecodeError:
         return None
-    return found if isinstance(found, dict) else None
+    return parsed if isinstance(parsed, dict) else None

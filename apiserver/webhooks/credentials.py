@@ -6,7 +6,7 @@ from pathlib import Path
 import yaml
 
 from component_base.clock import Clock
-from kubeclient.kubeconfig import KubeConfig, KubeConfigError, TokenSource, document
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError, TokenSource, build_kubeconfig
 
 
 class WebhookCredentials:
@@ -17,18 +17,26 @@ class WebhookCredentials:
 
     def __init__(self, file: str, clock: Clock) -> None:
         """Raises ValueError that names the file."""
-        path, self._clock = Path(file), clock
+        path = Path(file)
+        self._clock = clock
         try:
             if not path.is_absolute():
                 raise KubeConfigError("it must be an absolute path")
-            whole = yaml.safe_load(path.read_text())
-            chosen = {one["name"]: one["context"].get("user") for one in whole.get("contexts") or ()}
-            users = {one["name"]: one.get("user") or {} for one in whole["users"]}
-            users = {"*": users.get(chosen.get(whole.get("current-context")), {})} | users
-            configs = {name: KubeConfig.of(document(_ANY, user, "any"), path) for name, user in users.items()}
+            kubeconfig = yaml.safe_load(path.read_text())
+            context_users = {entry["name"]: entry["context"].get("user") for entry in kubeconfig.get("contexts") or ()}
+            users = {entry["name"]: entry.get("user") or {} for entry in kubeconfig["users"]}
+            users = {"*": users.get(context_users.get(kubeconfig.get("current-context")), {})} | users
+            configs = {
+                name: KubeConfig.from_document(build_kubeconfig(_PLACEHOLDER_CLUSTER, user, "any"), path)
+                for name, user in users.items()
+            }
             for name, config in configs.items():
-                if others := [key for key, value in users[name].items() if value and key not in _KNOWN]:
-                    raise KubeConfigError(f"user {name}: {others[0]} is not supported; give a token or a certificate")
+                if unsupported := [
+                    key for key, value in users[name].items() if value and key not in _SUPPORTED_USER_FIELDS
+                ]:
+                    raise KubeConfigError(
+                        f"user {name}: {unsupported[0]} is not supported; give a token or a certificate"
+                    )
                 config.ssl_context()
                 if config.token_file is not None:
                     config.token_file.read_bytes()
@@ -36,20 +44,29 @@ class WebhookCredentials:
             raise ValueError(f"kubeConfigFile: {file}: {error}") from None
         except (LookupError, TypeError, AttributeError):
             raise ValueError(f"kubeConfigFile: {file}: not a kubeconfig with users") from None
-        self._known = {name: (config, TokenSource(config)) for name, config in configs.items()}
+        self._by_name = {name: (config, TokenSource(config)) for name, config in configs.items()}
 
     def find(self, host: str, port: int) -> tuple[KubeConfig, str]:
         """Returns the TLS credentials and the bearer token ("" if none) for a webhook's host and port."""
-        config, source = next(self._known[name] for name in _names(host, port) if name in self._known)
+        config, source = next(
+            self._by_name[name] for name in _candidate_user_names(host, port) if name in self._by_name
+        )
         return config, source.token(self._clock.monotonic()) or ""
 
 
-_KNOWN = ("token", "tokenFile", "client-certificate", "client-certificate-data", "client-key", "client-key-data")
+_SUPPORTED_USER_FIELDS = (
+    "token",
+    "tokenFile",
+    "client-certificate",
+    "client-certificate-data",
+    "client-key",
+    "client-key-data",
+)
 #: In place of the webhook, whose address is known only when it is called.
-_ANY = {"server": "https://webhook"}
+_PLACEHOLDER_CLUSTER = {"server": "https://webhook"}
 
 
-def _names(host: str, port: int) -> Iterator[str]:
+def _candidate_user_names(host: str, port: int) -> Iterator[str]:
     for target in (f"{host}:{port}", host) if port == 443 else (f"{host}:{port}",):
         yield target
         while "." in target:

@@ -13,10 +13,10 @@ import orjson
 
 from apimachinery import Obj, errors
 from apiserver.webhooks.client import WebhookError, json_object
-from apiserver.webhooks.service_resolver import DEADLINE, describe
+from apiserver.webhooks.service_resolver import DEADLINE_EXCEEDED, describe_dial_error
 from component_base.clock import Clock
 from component_base.durations import format_duration
-from component_base.late_httpx import httpx
+from component_base.lazy_httpx import httpx
 from component_base.size_limits import limited_client
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError, TokenSource
 from serving.config_file import without_nulls
@@ -25,7 +25,7 @@ T = TypeVar("T")
 TIMEOUT_SECONDS = 10.0
 MAX_RESPONSE_BYTES = 1024 * 1024
 #: Upstream's exponential backoff.
-TRIES, INITIAL_BACKOFF_SECONDS, BACKOFF_FACTOR = 5, 0.5, 1.5
+MAX_ATTEMPTS, INITIAL_BACKOFF_SECONDS, BACKOFF_FACTOR = 5, 0.5, 1.5
 
 
 class KubeconfigWebhook:
@@ -49,7 +49,8 @@ class KubeconfigWebhook:
 
     async def post(self, body: bytes, query: bytes = b"") -> httpx.Response:
         """POSTs JSON to the webhook. Raises WebhookError, chained to the httpx error, if there is no response."""
-        url, name = self.url, self.config.tls_server_name
+        url = self.url
+        name = self.config.tls_server_name
         headers = {"content-type": "application/json", "accept": "application/json"}
         if token := await asyncio.to_thread(self._token.token, self._clock.monotonic()):
             headers["authorization"] = f"Bearer {token}"
@@ -58,8 +59,8 @@ class KubeconfigWebhook:
         try:
             return await self._client.post(url, content=body, headers=headers, extensions=extensions)
         except (httpx.RequestError, OSError) as error:
-            why = describe(error, f"{url.host}:{url.port or 443}", name or url.host)
-            raise WebhookError(f'Post "{url}": {why}') from error
+            reason = describe_dial_error(error, f"{url.host}:{url.port or 443}", name or url.host)
+            raise WebhookError(f'Post "{url}": {reason}') from error
 
     async def close(self) -> None:
         await self._client.aclose()
@@ -67,34 +68,34 @@ class KubeconfigWebhook:
 
 class ReviewClient:
     def __init__(
-        self, path: str, clock: Clock, seconds: float = 0.0, first_pause: float = INITIAL_BACKOFF_SECONDS
+        self, path: str, clock: Clock, timeout: float = 0.0, initial_backoff: float = INITIAL_BACKOFF_SECONDS
     ) -> None:
         """`timeout`, in seconds, limits each call and is sent to the server. Raises ValueError for a bad kubeconfig."""
         self._server = KubeconfigWebhook(path, clock)
         self._clock = clock
-        self._seconds = seconds or TIMEOUT_SECONDS
-        self._first_pause = first_pause
-        self._query = f"?timeout={format_duration(seconds)}".encode() if seconds else b""
+        self._timeout = timeout or TIMEOUT_SECONDS
+        self._initial_backoff = initial_backoff
+        self._query = f"?timeout={format_duration(timeout)}".encode() if timeout else b""
         self.close = self._server.close
 
-    async def ask(self, review: Obj, shape: type[T]) -> T:
+    async def send_review(self, review: Obj, status_type: type[T]) -> T:
         """Sends a review, with retries, and returns the response's `status` decoded as `status_type`.
 
         Raises WebhookError, also on a type mismatch, such as the string "false" for a boolean.
         """
-        for attempt in range(TRIES):
+        for attempt in range(MAX_ATTEMPTS):
             if attempt:
-                await self._clock.sleep(self._first_pause * BACKOFF_FACTOR ** (attempt - 1))
+                await self._clock.sleep(self._initial_backoff * BACKOFF_FACTOR ** (attempt - 1))
             try:
-                async with asyncio.timeout(self._seconds):
-                    return await self._once(review, shape)
+                async with asyncio.timeout(self._timeout):
+                    return await self._send_once(review, status_type)
             except _TransientError as error:
                 failure = str(error)
             except TimeoutError:
-                raise WebhookError(f'Post "{self._server.url}": {DEADLINE}') from None
+                raise WebhookError(f'Post "{self._server.url}": {DEADLINE_EXCEEDED}') from None
         raise WebhookError(failure)
 
-    async def _once(self, review: Obj, shape: type[T]) -> T:
+    async def _send_once(self, review: Obj, status_type: type[T]) -> T:
         try:
             response = await self._server.post(orjson.dumps(review), self._query)
         except WebhookError as error:
@@ -103,13 +104,13 @@ class ReviewClient:
             raise
         if response.status_code in (429, 500, 502, 503, 504):
             raise _TransientError(errors.from_body(response.status_code, response.text[:1024]).message)
-        found = json_object(response.content)
-        if not 200 <= response.status_code < 300 or found is None:
+        body = json_object(response.content)
+        if not 200 <= response.status_code < 300 or body is None:
             raise WebhookError(f"{response.url} returned HTTP {response.status_code} and no review")
-        if any(found.get(name, review[name]) != review[name] for name in ("apiVersion", "kind")):
-            raise WebhookError(f"{response.url} returned {found.get('kind')} in {found.get('apiVersion')}")
+        if any(body.get(name, review[name]) != review[name] for name in ("apiVersion", "kind")):
+            raise WebhookError(f"{response.url} returned {body.get('kind')} in {body.get('apiVersion')}")
         try:
-            return msgspec.convert(without_nulls(found).get("status", {}), shape)
+            return msgspec.convert(without_nulls(body).get("status", {}), status_type)
         except msgspec.ValidationError as error:
             raise WebhookError(f"{response.url}: status: {error}") from None
 

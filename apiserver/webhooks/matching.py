@@ -15,7 +15,7 @@ from apimachinery.resources import ResourceInfo
 from apimachinery.selectors import EVERYTHING, Selector, from_label_selector
 from apiserver.catalog import Catalog
 from apiserver.interfaces import AdmissionRequest, Objects, Operation
-from kinds.rbac.rules import is_listed
+from kinds.rbac.rules import contains_or_wildcard
 from kinds.resources import require
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ _POLICIES = ("ValidatingAdmissionPolicy", "MutatingAdmissionPolicy")
 #: one could block its own deletion. Static manifests apply to everything.
 POLICY_KINDS = frozenset((*_POLICIES, *(f"{kind}Binding" for kind in _POLICIES)))
 EXEMPT_KINDS = POLICY_KINDS | {"ValidatingWebhookConfiguration", "MutatingWebhookConfiguration"}
-DEFAULT_SECONDS = 10
+DEFAULT_TIMEOUT_SECONDS = 10
 
 
 class Webhook:
@@ -39,16 +39,16 @@ class Webhook:
         #: Unique among all webhooks.
         self.key = configuration, self.name, index
         self.rules: tuple[Obj, ...] = tuple(hook.get("rules") or ())
-        self.namespaces = selector_of(hook.get("namespaceSelector"))
-        self.objects = selector_of(hook.get("objectSelector"))
+        self.namespace_selector = selector_of(hook.get("namespaceSelector"))
+        self.object_selector = selector_of(hook.get("objectSelector"))
         self.client_config: Obj = hook["clientConfig"]
         self.conditions: tuple[Obj, ...] = tuple(hook.get("matchConditions") or ())
         self.ignore_failures = hook.get("failurePolicy") == "Ignore"
-        self.equivalent = hook.get("matchPolicy") != "Exact"
+        self.match_equivalent = hook.get("matchPolicy") != "Exact"
         self.reinvoke = hook.get("reinvocationPolicy") == "IfNeeded"
         self.side_effects: str = hook.get("sideEffects") or "Unknown"
         self.versions: tuple[str, ...] = tuple(hook.get("admissionReviewVersions") or ())
-        self.timeout = float(hook.get("timeoutSeconds") or DEFAULT_SECONDS)
+        self.timeout = float(hook.get("timeoutSeconds") or DEFAULT_TIMEOUT_SECONDS)
 
     @cached_property
     def compiled_conditions(self) -> "MatchConditions":
@@ -93,18 +93,19 @@ class WebhookIndex:
     def __init__(self, objects: Objects, plural: str, catalog: Catalog) -> None:
         self._catalog = catalog
         self._configurations: dict[tuple[bool, str], tuple[Webhook, ...]] = {}
-        self._known: dict[tuple[object, ...], tuple[Invocation, ...]] = {}
+        self._candidate_cache: dict[tuple[object, ...], tuple[Invocation, ...]] = {}
         self._generation = -1
-        self.listeners = {plural: self._changed}
-        objects.on_change(require(f"{REGISTRATION}/v1", plural), self._changed)
+        self.listeners = {plural: self._on_change}
+        objects.on_change(require(f"{REGISTRATION}/v1", plural), self._on_change)
 
-    def _changed(self, old: Obj | None, new: Obj | None) -> None:
+    def _on_change(self, old: Obj | None, new: Obj | None) -> None:
         key = rank(new or old or {})
-        self._known.clear()
+        self._candidate_cache.clear()
         if new is None:
             self._configurations.pop(key, None)
         else:
-            name, hooks = new["metadata"]["name"], new.get("webhooks") or ()
+            name = new["metadata"]["name"]
+            hooks = new.get("webhooks") or ()
             self._configurations[key] = tuple(Webhook(name, index, hook) for index, hook in enumerate(hooks))
 
     def candidates(self, attributes: RuleAttributes) -> tuple[Invocation, ...]:
@@ -112,7 +113,7 @@ class WebhookIndex:
         if not self._configurations:
             return ()
         if self._generation != self._catalog.generation:
-            self._known.clear()
+            self._candidate_cache.clear()
             self._generation = self._catalog.generation
         info = attributes.info
         key = (
@@ -123,23 +124,28 @@ class WebhookIndex:
             attributes.operation,
             attributes.namespaced,
         )
-        found = self._known.get(key)
-        if found is None:
-            found = self._known[key] = tuple(self._match(attributes))
-        return found
+        invocations = self._candidate_cache.get(key)
+        if invocations is None:
+            invocations = self._candidate_cache[key] = tuple(self._match(attributes))
+        return invocations
 
     def _match(self, attributes: RuleAttributes) -> Iterable[Invocation]:
-        others = equivalents(attributes, self._catalog)
+        equivalent_resources = equivalents(attributes, self._catalog)
         for key in sorted(self._configurations):
             if key[0] and attributes.info.group == REGISTRATION and attributes.info.kind in EXEMPT_KINDS:
                 return
             for hook in self._configurations[key]:
                 if any(matches(rule, attributes, attributes.info) for rule in hook.rules):
                     yield Invocation(hook, attributes.info)
-                elif hook.equivalent:
-                    seen = [one for rule in hook.rules for one in others if matches(rule, attributes, one)]
-                    if seen:
-                        yield Invocation(hook, seen[0])
+                elif hook.match_equivalent:
+                    matched = [
+                        resource
+                        for rule in hook.rules
+                        for resource in equivalent_resources
+                        if matches(rule, attributes, resource)
+                    ]
+                    if matched:
+                        yield Invocation(hook, matched[0])
 
 
 def equivalents(attributes: RuleAttributes, served: Iterable[ResourceInfo]) -> list[ResourceInfo]:
@@ -148,18 +154,18 @@ def equivalents(attributes: RuleAttributes, served: Iterable[ResourceInfo]) -> l
     """
     info = attributes.info
     return [
-        one
-        for one in (served if info.custom is None else info.custom.resources)
-        if (one.etcd_prefix == info.etcd_prefix or one.group_resource == info.group_resource)
-        and one.is_stored
-        and (one.group, one.version) != (info.group, info.version)
-        and (not attributes.subresource or one.subresource(attributes.subresource) is not None)
+        resource
+        for resource in (served if info.custom is None else info.custom.resources)
+        if (resource.etcd_prefix == info.etcd_prefix or resource.group_resource == info.group_resource)
+        and resource.is_stored
+        and (resource.group, resource.version) != (info.group, info.version)
+        and (not attributes.subresource or resource.subresource(attributes.subresource) is not None)
     ]
 
 
-def selector_of(given: Obj | None) -> Selector:
+def selector_of(selector: Obj | None) -> Selector:
     """Parses a namespaceSelector or objectSelector. A missing one matches everything, like the empty default."""
-    return from_label_selector(given) if given else EVERYTHING
+    return from_label_selector(selector) if selector else EVERYTHING
 
 
 def matches(rule: Obj, attributes: RuleAttributes, info: ResourceInfo) -> bool:
@@ -167,10 +173,14 @@ def matches(rule: Obj, attributes: RuleAttributes, info: ResourceInfo) -> bool:
     scope = rule.get("scope") or "*"
     if scope != "*" and (scope == "Namespaced") is not attributes.namespaced:
         return False
-    named = {f"{plural}/{part}" for plural in ("*", info.plural) for part in ("*", attributes.subresource)}
+    patterns = {
+        f"{plural}/{subresource}" for plural in ("*", info.plural) for subresource in ("*", attributes.subresource)
+    }
     return (
-        is_listed(rule.get("operations"), attributes.operation.value)
-        and is_listed(rule.get("apiGroups"), info.group)
-        and is_listed(rule.get("apiVersions"), info.version)
-        and any((one if "/" in one else f"{one}/") in named for one in rule.get("resources") or ())
+        contains_or_wildcard(rule.get("operations"), attributes.operation.value)
+        and contains_or_wildcard(rule.get("apiGroups"), info.group)
+        and contains_or_wildcard(rule.get("apiVersions"), info.version)
+        and any(
+            (resource if "/" in resource else f"{resource}/") in patterns for resource in rule.get("resources") or ()
+        )
     )

@@ -28,18 +28,18 @@ class Address:
     @property
     def authority(self) -> str:
         """host:port, as in a URL and a Host header."""
-        return hosts.authority(self.host, self.port)
+        return hosts.join_host_port(self.host, self.port)
 
 
 class ServiceResolver:
     """Resolves a Service to a random ready endpoint, among the addresses that pass the proxy address check."""
 
     def __init__(
-        self, objects: Objects, rng: Rng, may_go: Callable[[str], bool] = proxy_address_check.is_proxyable_ip
+        self, objects: Objects, rng: Rng, is_allowed: Callable[[str], bool] = proxy_address_check.is_proxyable_ip
     ) -> None:
         self._objects = objects
         self._rng = rng
-        self._may_go = may_go
+        self._is_allowed = is_allowed
 
     def resolve(self, namespace: str, name: str, port: int) -> Address:
         """Returns an address for a Service port. Raises StatusError 404 for no Service, 503 for no such port or
@@ -51,20 +51,20 @@ class ServiceResolver:
         spec = service.get("spec") or {}
         if spec.get("type") == "ExternalName":
             return Address(str(spec.get("externalName") or ""), port)
-        found = list(self._ready(namespace, name, port_name(service, port)))
-        if not found:
+        addresses = list(self._ready_endpoints(namespace, name, port_name(service, port)))
+        if not addresses:
             raise errors.service_unavailable(f'no endpoints available for service "{name}"')
-        return found[self._rng.randrange(len(found))]
+        return addresses[self._rng.randrange(len(addresses))]
 
-    def _ready(self, namespace: str, name: str, port_name: str) -> Iterator[Address]:
-        for one in self._objects.labelled(SLICES, namespace, SERVICE_LABEL, name):
-            ports = [port for port in one.get("ports") or () if (port.get("name") or "") == port_name]
+    def _ready_endpoints(self, namespace: str, name: str, port_name: str) -> Iterator[Address]:
+        for endpoint_slice in self._objects.list_by_label(SLICES, namespace, SERVICE_LABEL, name):
+            ports = [port for port in endpoint_slice.get("ports") or () if (port.get("name") or "") == port_name]
             number = ports[0].get("port") if ports else None
-            if not number or one.get("addressType") == "FQDN":
+            if not number or endpoint_slice.get("addressType") == "FQDN":
                 continue
-            for endpoint in one.get("endpoints") or ():
+            for endpoint in endpoint_slice.get("endpoints") or ():
                 is_ready = (endpoint.get("conditions") or {}).get("ready") is not False
-                if is_ready and endpoint.get("addresses") and self._may_go(endpoint["addresses"][0]):
+                if is_ready and endpoint.get("addresses") and self._is_allowed(endpoint["addresses"][0]):
                     yield Address(endpoint["addresses"][0], number)
 
 
@@ -87,23 +87,23 @@ _GO_ERRNO = {
     errno.ENETUNREACH: "network is unreachable",
     errno.ETIMEDOUT: "connection timed out",
 }
-DEADLINE = "context deadline exceeded"
+DEADLINE_EXCEEDED = "context deadline exceeded"
 
 
-def chain(error: BaseException) -> Iterator[BaseException]:
+def exception_chain(error: BaseException) -> Iterator[BaseException]:
     """The exception, its cause, the cause of that, and so on."""
-    seen: BaseException | None = error
-    while seen is not None:
-        yield seen
-        if isinstance(seen, BaseExceptionGroup):
-            for one in seen.exceptions:
-                yield from chain(one)
-        seen = seen.__cause__ or seen.__context__
+    current: BaseException | None = error
+    while current is not None:
+        yield current
+        if isinstance(current, BaseExceptionGroup):
+            for member in current.exceptions:
+                yield from exception_chain(member)
+        current = current.__cause__ or current.__context__
 
 
-def describe(error: BaseException, authority: str, server_name: str) -> str:
+def describe_dial_error(error: BaseException, authority: str, server_name: str) -> str:
     """Formats a failure to connect to `authority` (host:port) as Go would."""
-    causes = list(chain(error))
+    causes = list(exception_chain(error))
     for cause in causes:
         if isinstance(cause, ssl.SSLCertVerificationError):
             if cause.verify_code in (_EXPIRED, _NOT_YET):
@@ -115,15 +115,15 @@ def describe(error: BaseException, authority: str, server_name: str) -> str:
             return "net/http: TLS handshake timeout"
         if isinstance(cause, ssl.SSLError):
             return f"tls: {cause.reason or cause}".lower().replace("_", " ")
-    numbers = [cause.errno for cause in causes if isinstance(cause, OSError) and cause.errno]
+    errnos = [cause.errno for cause in causes if isinstance(cause, OSError) and cause.errno]
     texts = " ".join(str(cause) for cause in causes)
     if match := re.search(r"\[Errno (\d+)\]", texts):
-        numbers.append(int(match.group(1)))
+        errnos.append(int(match.group(1)))
     if re.search(r"getaddrinfo|Name or service not known|No address associated", texts):
         return f"dial tcp: lookup {authority.rpartition(':')[0].strip('[]')}: no such host"
-    if not numbers and "All connection attempts failed" in texts:
-        numbers.append(errno.ECONNREFUSED)
-    for number in numbers:
+    if not errnos and "All connection attempts failed" in texts:
+        errnos.append(errno.ECONNREFUSED)
+    for number in errnos:
         text = _GO_ERRNO.get(number, os.strerror(number).lower())
         return f"dial tcp {authority}: connect: {text}" if number != errno.ECONNRESET else f"read tcp: {text}"
     if re.search("disconnected|EndOfStream|closed the connection", texts):

@@ -13,10 +13,10 @@ from component_base.http2.stream import Http2Stream
 from component_base.rpc import Code
 
 if TYPE_CHECKING:
-    from component_base.http2.host import ServerConnection
+    from component_base.http2.server import ServerConnection
 
 
-Begin = Callable[[bytes, rpc.DirectCall], bool]
+DirectHandler = Callable[[bytes, rpc.DirectCall], bool]
 
 
 class HostedMethod:
@@ -27,20 +27,20 @@ class HostedMethod:
         self.path = rpc.method_path(method)
         self.call: Callable[..., Any] | None = getattr(handler, rpc.handler_name(method.name), None)
         #: Handles a call without a task, or returns False to leave it to `call`; see `rpc`.
-        self.begin: Begin | None = getattr(handler, f"begin_{rpc.handler_name(method.name)}", None)
+        self.begin: DirectHandler | None = getattr(handler, f"begin_{rpc.handler_name(method.name)}", None)
         #: Handles the requests of a stream one by one, without a task.
         self.open: Callable[[rpc.DirectStream], Callable[[bytes], None]] | None = getattr(
             handler, f"open_{rpc.handler_name(method.name)}", None
         )
         self.decode: Callable[[bytes], Any] = rpc.request_class(method).FromString
-        self.streams_in = bool(method.client_streaming)
-        self.streams_out = bool(method.server_streaming)
+        self.client_streaming = bool(method.client_streaming)
+        self.server_streaming = bool(method.server_streaming)
         self.started = self.received = self.sent = 0
         self.handled: dict[Code, int] = {Code.OK: 0}
         #: Call durations in seconds; None unless the metric is enabled.
         self.durations: Distribution | None = None
 
-    def ended(self, code: Code) -> None:
+    def count_handled(self, code: Code) -> None:
         self.handled[code] = self.handled.get(code, 0) + 1
 
 
@@ -48,8 +48,18 @@ class ServerCall(Http2Stream):
     """A call that is being served; it implements rpc.DirectCall itself."""
 
     __slots__ = (
-        "_begun_at", "_connection", "_headers", "encoding", "has_begun", "is_direct", "is_whole", "method", "over",
-        "take", "task", "timer",
+        "_connection",
+        "_headers",
+        "_started_at",
+        "done",
+        "encoding",
+        "headers_sent",
+        "is_direct",
+        "is_single_frame",
+        "method",
+        "on_request",
+        "task",
+        "timer",
     )  # fmt: skip
 
     def __init__(self, connection: "ServerConnection", stream_id: int, method: HostedMethod, headers: Headers) -> None:
@@ -57,19 +67,19 @@ class ServerCall(Http2Stream):
         self._connection = connection
         self._headers = headers
         self.method = method
-        self._begun_at = 0.0 if method.durations is None else asyncio.get_running_loop().time()
+        self._started_at = 0.0 if method.durations is None else asyncio.get_running_loop().time()
         self.encoding = ""
-        self.has_begun = False
+        self.headers_sent = False
         self.is_direct = False
-        self.is_whole = False  # whether it came in one frame
-        self.take: Callable[[bytes], None] | None = None
+        self.is_single_frame = False  # whether it came in one frame
+        self.on_request: Callable[[bytes], None] | None = None
         self.task: asyncio.Task[None] | None = None
         #: Set by code that waits for the end of a call without a task.
-        self.over: asyncio.Future[None] | None = None
+        self.done: asyncio.Future[None] | None = None
         self.timer: asyncio.TimerHandle | None = None
 
-    def limit(self, seconds: float) -> None:
-        self.timer = asyncio.get_running_loop().call_later(seconds, self._connection.time_out, self)
+    def set_timeout(self, timeout: float) -> None:
+        self.timer = asyncio.get_running_loop().call_later(timeout, self._connection.time_out, self)
 
     # rpc.CallContext
 
@@ -84,27 +94,27 @@ class ServerCall(Http2Stream):
     def cancelled(self) -> bool:
         return self.id not in self._connection.streams
 
-    def until_over(self) -> asyncio.Future[None]:
+    def wait_done(self) -> asyncio.Future[None]:
         """Returns a future that is done when the call has ended."""
         if self.task is not None:
             return self.task
-        self.over = asyncio.get_running_loop().create_future()
-        return self.over
+        self.done = asyncio.get_running_loop().create_future()
+        return self.done
 
-    def settle(self) -> None:
+    def finalize(self) -> None:
         """Cleans up after the call has ended, in whatever way."""
-        if self.method.durations is not None and self._begun_at:
-            self.method.durations.observe(asyncio.get_running_loop().time() - self._begun_at)
-            self._begun_at = 0.0  # Runs twice if a response is cancelled while it is being sent.
-        if self.over is not None and not self.over.done():
-            self.over.set_result(None)
+        if self.method.durations is not None and self._started_at:
+            self.method.durations.observe(asyncio.get_running_loop().time() - self._started_at)
+            self._started_at = 0.0  # Runs twice if a response is cancelled while it is being sent.
+        if self.done is not None and not self.done.done():
+            self.done.set_result(None)
 
     # rpc.DirectCall
 
-    def answer(self, response: bytes) -> None:
+    def respond(self, response: bytes) -> None:
         self._connection.respond(self, response)
 
-    def refuse(self, error: Exception) -> None:
+    def fail(self, error: Exception) -> None:
         self._connection.fail_call(self, error)
 
     # rpc.DirectStream
@@ -115,7 +125,7 @@ class ServerCall(Http2Stream):
     # rpc.Pushing
 
     def push(self, response: bytes) -> bool:
-        if not (self.has_begun and self._connection.has_room(self, len(response))):
+        if not (self.headers_sent and self._connection.can_send_now(self, len(response))):
             return False
         self._connection.send_response(self, response)
         return True

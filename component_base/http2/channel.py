@@ -27,23 +27,23 @@ from component_base.http2.connection import (
     ENHANCE_YOUR_CALM,
     HEADERS,
     MAX_STREAM_ID,
-    MOST_IN_WHOLE,
+    MAX_UNARY_FRAME_BYTES,
     PREFACE,
     REFUSED_STREAM,
-    WHOLE,
+    UNARY_FRAME,
     Http2Connection,
-    frame,
+    encode_frame,
 )
 from component_base.http2.headers import Headers
 from component_base.http2.pings import Keepalive
 from component_base.http2.stream import Http2Stream
-from component_base.http2.streaming import Take, responses_of
+from component_base.http2.streaming import ReadMessage, iter_responses
 from component_base.rpc import ClientTls, Code, RpcError
 from component_base.tasks import spawn
 
-_UNREACHED: Final = "failed to connect to all addresses"
+_CONNECT_FAILED: Final = "failed to connect to all addresses"
 _REFUSED: Final = "the peer takes no new calls"
-NOT_BEGUN: Final = (_UNREACHED, _REFUSED)
+SAFE_TO_RETRY_PREFIXES: Final = (_CONNECT_FAILED, _REFUSED)
 #: Limits of one response: from a plugin, from the container runtime, which lists a whole node, and from the datastore.
 PLUGIN_MESSAGE_BYTES: Final = 16 << 20
 RUNTIME_MESSAGE_BYTES: Final = 128 << 20
@@ -52,9 +52,9 @@ _CONNECT_SECONDS: Final = 10.0
 _IDLE_SECONDS: Final = 7200.0
 #: For so long after a failed attempt to connect, new calls fail with the same error.
 _RETRY_SECONDS: Final = 0.1
-_MOST_LIMITS: Final = 64
+_MAX_DEADLINE_QUEUES: Final = 64
 #: gRPC has eight digits for the timeout.
-_MOST_SECONDS: Final = 99_999_999
+_MAX_TIMEOUT_SECONDS: Final = 99_999_999
 _CODES: Final = {str(code.value): code for code in Code}
 #: The gRPC status for each HTTP/2 error code of a reset (grpc/grpc doc/PROTOCOL-HTTP2.md).
 _RESETS: Final = {CANCEL: Code.CANCELLED, ENHANCE_YOUR_CALM: Code.RESOURCE_EXHAUSTED}
@@ -63,11 +63,11 @@ _RESETS: Final = {CANCEL: Code.CANCELLED, ENHANCE_YOUR_CALM: Code.RESOURCE_EXHAU
 class _Call(Http2Stream):
     """A running call. `status` is set when it has ended: the code and the peer's message."""
 
-    __slots__ = ("failure", "over", "status")
+    __slots__ = ("done", "failure", "status")
 
-    def __init__(self, stream_id: int, window: int, over: asyncio.Future[None]) -> None:
+    def __init__(self, stream_id: int, window: int, done: asyncio.Future[None]) -> None:
         super().__init__(stream_id, window)
-        self.over = over
+        self.done = done
         self.status: tuple[Code, str] | None = None
         #: The exception raised by the request iterator, if any.
         self.failure: Exception | None = None
@@ -75,10 +75,10 @@ class _Call(Http2Stream):
     def finish(self, code: Code, message: str) -> None:
         if self.status is None:
             self.status = (code, message)
-        if not self.over.done():
-            self.over.set_result(None)
+        if not self.done.done():
+            self.done.set_result(None)
         self.ended = True
-        self.arrived()
+        self.wake_reader()
 
 
 class RequestStream:
@@ -93,7 +93,7 @@ class RequestStream:
 
     def send(self, request: bytes) -> None:
         if not self._call.ended:
-            self._connection.send_message(self._call, request, at_once=True)
+            self._connection.send_message(self._call, request, immediately=True)
 
     def cancel(self) -> None:
         """Cancels the call. Its reader gets the responses already received, then RpcError CANCELLED."""
@@ -107,31 +107,31 @@ class RequestStream:
         """Duplicates the socket for `is_peer_unreachable`, on any thread. The connection stays open until the copy is
         closed.
         """
-        found = self._connection.transport.get_extra_info("socket")
-        return None if found is None else found.dup()
+        sock = self._connection.transport.get_extra_info("socket")
+        return None if sock is None else sock.dup()
 
-    async def drained(self) -> None:
+    async def drain(self) -> None:
         """Returns when the stream accepts more requests, or the call has ended."""
-        await self._connection.drained(self._call)
+        await self._connection.drain(self._call)
 
 
 class _Method(NamedTuple):
     """What all calls of a method share."""
 
-    block: bytes
+    header_block: bytes
     decode: Callable[[bytes], Any]
-    takes_stream: bool
+    client_streaming: bool
 
 
 class _ClientConnection(Http2Connection):
     def __init__(self, keepalive_seconds: float, max_message_bytes: int = PLUGIN_MESSAGE_BYTES) -> None:
-        super().__init__(max_message_bytes, Keepalive(keepalive_seconds, asks_when_idle=False))
+        super().__init__(max_message_bytes, Keepalive(keepalive_seconds, ping_when_idle=False))
         self._next_id = 1
-        self._limits: dict[float, Deadlines[_Call]] = {}
-        self.is_leaving = False
+        self._deadlines: dict[float, Deadlines[_Call]] = {}
+        self.is_draining = False
         #: The number of unary calls that await a response.
-        self.waiting = 0
-        self.was_alone = True
+        self.pending_unary = 0
+        self.was_only_call = True
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.write(PREFACE)
@@ -140,25 +140,25 @@ class _ClientConnection(Http2Connection):
 
     @property
     def is_usable(self) -> bool:
-        return not (self.is_closed or self.is_leaving or self._next_id >= MAX_STREAM_ID)
+        return not (self.is_closed or self.is_draining or self._next_id >= MAX_STREAM_ID)
 
     def open(self, payload: bytes, kind: int = HEADERS) -> tuple[_Call, bytes]:
         """Makes a new call, and the frame that begins it."""
         call = self.streams[self._next_id] = _Call(self._next_id, self.initial_window, self._loop.create_future())
         self._next_id += 2
-        return call, frame(kind, END_HEADERS, call.id, payload)
+        return call, encode_frame(kind, END_HEADERS, call.id, payload)
 
-    def limit(self, call: _Call, seconds: float | None) -> Deadlines[_Call] | None:
+    def start_deadline(self, call: _Call, timeout: float | None) -> Deadlines[_Call] | None:
         """Starts the call's timeout and returns the queue shared by all calls with the same timeout."""
-        if seconds is None:
+        if timeout is None:
             return None
-        found = self._limits.get(seconds)
-        if found is None:
-            if len(self._limits) >= _MOST_LIMITS:
-                self._limits.clear()  # running calls keep the old ones, new calls get new ones
-            found = self._limits[seconds] = Deadlines(seconds, self._expire)
-        found.begin(call)
-        return found
+        deadlines = self._deadlines.get(timeout)
+        if deadlines is None:
+            if len(self._deadlines) >= _MAX_DEADLINE_QUEUES:
+                self._deadlines.clear()  # running calls keep the old ones, new calls get new ones
+            deadlines = self._deadlines[timeout] = Deadlines(timeout, self._expire)
+        deadlines.begin(call)
+        return deadlines
 
     def _expire(self, call: _Call) -> None:
         self.end(call, Code.DEADLINE_EXCEEDED, "context deadline exceeded")
@@ -179,27 +179,27 @@ class _ClientConnection(Http2Connection):
             else:
                 return None
         message = call.messages.popleft()
-        self.credit(call)
+        self.replenish_window(call)
         return decode(message)
 
-    def leave(self, call: _Call, sender: asyncio.Task[None] | None, limit: Deadlines[_Call] | None) -> None:
+    def cancel_stream(self, call: _Call, sender: asyncio.Task[None] | None, deadlines: Deadlines[_Call] | None) -> None:
         """Cancels a streaming call if it is not over."""
         if sender is not None:
             sender.cancel()
-        if limit is not None:
-            limit.end(call)
+        if deadlines is not None:
+            deadlines.end(call)
         self.end(call, Code.CANCELLED, "the client has cancelled the call")
 
-    def on_headers(self, stream_id: int, headers: Headers, ends: bool) -> None:
+    def on_headers(self, stream_id: int, headers: Headers, end_stream: bool) -> None:
         call: _Call | None = self.streams.get(stream_id)
         if call is None:
             return
-        if ends and not call.unsent:
+        if end_stream and not call.unsent:
             del self.streams[stream_id]
-        if (outcome := _outcome(headers, ends)) is not None:
+        if (outcome := _status_from_headers(headers, end_stream)) is not None:
             self.end(call, *outcome)
 
-    def on_whole(self, stream_id: int, response: bytes) -> None:
+    def on_unary_frame(self, stream_id: int, response: bytes) -> None:
         call: _Call | None = self.streams.pop(stream_id, None)
         if call is not None:
             call.messages.append(response)
@@ -208,7 +208,7 @@ class _ClientConnection(Http2Connection):
     def on_message(self, call: _Call) -> None:
         if call.ended:
             self.end(call, Code.INTERNAL, "the peer ended a call without a status")
-        call.arrived()
+        call.wake_reader()
 
     def on_reset(self, call: _Call, code: int) -> None:
         if self.is_closed:
@@ -224,7 +224,7 @@ class _ClientConnection(Http2Connection):
         )
 
     def on_goaway(self, last_stream_id: int) -> None:
-        self.is_leaving = True
+        self.is_draining = True
         for call in [call for call in self.streams.values() if call.id > last_stream_id]:
             self.end(call, Code.UNAVAILABLE, _REFUSED)
         if not self.streams:
@@ -232,13 +232,13 @@ class _ClientConnection(Http2Connection):
 
 
 @functools.lru_cache(maxsize=64)
-def _outcome(headers: Headers, ends: bool) -> tuple[Code, str] | None:
+def _status_from_headers(headers: Headers, end_stream: bool) -> tuple[Code, str] | None:
     """The status of a call that has ended, None if it continues. Cached, since most responses have the same headers."""
-    found = dict(headers)
-    if "grpc-status" in found:
-        return _CODES.get(found["grpc-status"], Code.UNKNOWN), unquote(found.get("grpc-message", ""))
-    if ends or found.get(":status") != "200":
-        return Code.UNAVAILABLE, f"unexpected HTTP status {found.get(':status')} instead of a gRPC response"
+    fields = dict(headers)
+    if "grpc-status" in fields:
+        return _CODES.get(fields["grpc-status"], Code.UNKNOWN), unquote(fields.get("grpc-message", ""))
+    if end_stream or fields.get(":status") != "200":
+        return Code.UNAVAILABLE, f"unexpected HTTP status {fields.get(':status')} instead of a gRPC response"
     return None
 
 
@@ -250,7 +250,7 @@ class Http2Channel:
         target: str,
         tls: ClientTls | None = None,
         keepalive_seconds: float = 30.0,
-        gone_seconds: float | None = None,
+        dead_peer_timeout: float | None = None,
         max_message_bytes: int = PLUGIN_MESSAGE_BYTES,
     ) -> None:
         """Creates the channel without connecting.
@@ -261,8 +261,8 @@ class Http2Channel:
         A response of more than `max_message_bytes` fails its call with RESOURCE_EXHAUSTED.
         """
         self._max_message_bytes = max_message_bytes
-        self._gone_seconds = gone_seconds
-        self._connect_seconds = gone_seconds or _CONNECT_SECONDS
+        self._dead_peer_timeout = dead_peer_timeout
+        self._connect_timeout = dead_peer_timeout or _CONNECT_SECONDS
         self._target = target
         self._tls = tls
         # On a unix socket no pings are needed, since the kernel closes the socket of a dead process. Those of grpc-go,
@@ -270,9 +270,9 @@ class Http2Channel:
         self._keepalive = _IDLE_SECONDS if target.startswith("unix:") else keepalive_seconds
         self._connection: _ClientConnection | None = None
         #: The current connection and earlier ones, whose calls continue after a GOAWAY.
-        self._opened: list[_ClientConnection] = []
+        self._open_connections: list[_ClientConnection] = []
         self._connecting: asyncio.Task[None] | None = None
-        self._failed: tuple[float, str] | None = None
+        self._last_failure: tuple[float, str] | None = None
         self._methods: dict[tuple[ServiceDescriptor, str], _Method] = {}
         self._is_closed = False
 
@@ -285,8 +285,8 @@ class Http2Channel:
         metadata: Mapping[str, str] | None = None,
     ) -> Any:
         """Returns the only response; `request` may be encoded already, and is an async iterator for a stream."""
-        method = self._method(service, name)
-        if method.takes_stream:
+        method = self._get_method(service, name)
+        if method.client_streaming:
             async with contextlib.aclosing(self.stream(service, name, request, timeout, metadata)) as responses:
                 return await anext(responses)
         connection = self._connection
@@ -295,26 +295,29 @@ class Http2Channel:
         message = request if isinstance(request, bytes) else request.SerializeToString()
         # Calls of one event-loop iteration share a system call and the peer's fsync. Flush at once only if neither this
         # call nor the previous one overlapped with another.
-        is_alone, connection.was_alone = connection.was_alone and not connection.waiting, not connection.waiting
-        if connection.takes_whole and not metadata and len(message) <= MOST_IN_WHOLE:
+        is_only_call = connection.was_only_call and not connection.pending_unary
+        connection.was_only_call = not connection.pending_unary
+        if connection.supports_unary_frame and not metadata and len(message) <= MAX_UNARY_FRAME_BYTES:
             # The timeout is enforced on the client only.
-            call, whole = connection.open(len(method.block).to_bytes(2, "big") + method.block + message, WHOLE)
-            connection.write(whole, at_once=is_alone)
+            call, call_frame = connection.open(
+                len(method.header_block).to_bytes(2, "big") + method.header_block + message, UNARY_FRAME
+            )
+            connection.write(call_frame, immediately=is_only_call)
         else:
-            call, head = connection.open(method.block + _extra(timeout, metadata))
-            connection.write(head)
-            connection.send_message(call, message, ends=True, at_once=is_alone)
-        connection.waiting += 1
-        limit = connection.limit(call, timeout)
+            call, headers_frame = connection.open(method.header_block + _encode_call_headers(timeout, metadata))
+            connection.write(headers_frame)
+            connection.send_message(call, message, end_stream=True, immediately=is_only_call)
+        connection.pending_unary += 1
+        deadlines = connection.start_deadline(call, timeout)
         try:
-            await call.over
+            await call.done
         except asyncio.CancelledError:
             connection.reset(call, CANCEL)
             raise
         finally:
-            connection.waiting -= 1
-            if limit is not None:
-                limit.end(call)
+            connection.pending_unary -= 1
+            if deadlines is not None:
+                deadlines.end(call)
         assert call.status is not None
         if call.status[0] is not Code.OK:
             raise RpcError(*call.status)
@@ -335,7 +338,7 @@ class Http2Channel:
 
         Closing the iterator (or leaving its loop by an exception) cancels the call.
         """
-        return responses_of(functools.partial(self._begin_stream, service, name, requests, timeout, metadata))
+        return iter_responses(functools.partial(self._begin_stream, service, name, requests, timeout, metadata))
 
     async def _begin_stream(
         self,
@@ -344,23 +347,23 @@ class Http2Channel:
         requests: Any,
         timeout: float | None,
         metadata: Mapping[str, str] | None,
-    ) -> tuple[Take, Callable[[], None]]:
-        method = self._method(service, name)
+    ) -> tuple[ReadMessage, Callable[[], None]]:
+        method = self._get_method(service, name)
         connection = self._connection
         if connection is None or not connection.is_usable:
             connection = await self._connect(timeout)
-        call, head = connection.open(method.block + _extra(timeout, metadata))
-        connection.write(head)
+        call, headers_frame = connection.open(method.header_block + _encode_call_headers(timeout, metadata))
+        connection.write(headers_frame)
         sender = None
-        if method.takes_stream:
+        if method.client_streaming:
             if callable(requests):
                 requests(RequestStream(connection, call))
             else:
-                sender = spawn(_send(connection, call, requests), f"requests of {name}")
+                sender = spawn(_send_requests(connection, call, requests), f"requests of {name}")
         else:
-            connection.send_message(call, requests.SerializeToString(), ends=True)
-        leave = functools.partial(connection.leave, call, sender, connection.limit(call, timeout))
-        return functools.partial(connection.next_response, call, method.decode), leave
+            connection.send_message(call, requests.SerializeToString(), end_stream=True)
+        cancel = functools.partial(connection.cancel_stream, call, sender, connection.start_deadline(call, timeout))
+        return functools.partial(connection.next_response, call, method.decode), cancel
 
     async def close(self) -> None:
         self.close_now()
@@ -369,7 +372,7 @@ class Http2Channel:
         """Closes the channel. With `aborts`, it does not wait for the peer, which may have stopped reading."""
         self._is_closed = True
         self.stop_connecting()
-        for connection in self._opened:
+        for connection in self._open_connections:
             if aborts:
                 connection.abort()
             elif not connection.is_closed:
@@ -387,41 +390,43 @@ class Http2Channel:
         if self._is_closed:
             raise RpcError(Code.CANCELLED, "the channel is closed")
         loop = asyncio.get_running_loop()
-        if self._failed is not None and loop.time() < self._failed[0]:
-            raise RpcError(Code.UNAVAILABLE, self._failed[1])
+        if self._last_failure is not None and loop.time() < self._last_failure[0]:
+            raise RpcError(Code.UNAVAILABLE, self._last_failure[1])
         if self._connecting is None or self._connecting.done():
-            self._connecting = spawn(self._attempt(), f"connecting to {self._target}")
+            self._connecting = spawn(self._try_connect(), f"connecting to {self._target}")
         attempt = self._connecting  # when it has ended, another call may begin the next one before this call goes on
         await asyncio.wait([attempt], timeout=timeout)
         if not attempt.done():
             raise RpcError(Code.DEADLINE_EXCEEDED, f"timed out connecting to {self._target}")
         if self._connection is None or not self._connection.is_usable:
-            reason = self._failed[1] if self._failed else f"{_UNREACHED}; connection attempt aborted"
+            reason = self._last_failure[1] if self._last_failure else f"{_CONNECT_FAILED}; connection attempt aborted"
             raise RpcError(Code.UNAVAILABLE, reason)
         return self._connection
 
-    async def _attempt(self) -> None:
+    async def _try_connect(self) -> None:
         loop = asyncio.get_running_loop()
         self._connection = None
         try:
-            async with asyncio.timeout(self._connect_seconds):
+            async with asyncio.timeout(self._connect_timeout):
                 self._connection = await self._open()
-            self._opened = [one for one in (*self._opened, self._connection) if not one.is_closed]
-            self._failed = None
-            self._connect_seconds = self._gone_seconds or _CONNECT_SECONDS
+            self._open_connections = [
+                connection for connection in (*self._open_connections, self._connection) if not connection.is_closed
+            ]
+            self._last_failure = None
+            self._connect_timeout = self._dead_peer_timeout or _CONNECT_SECONDS
         except (OSError, ValueError) as error:
-            reason = f"{_UNREACHED}; last: {self._target}: {str(error) or type(error).__name__}"
-            self._failed = (loop.time() + _RETRY_SECONDS, reason)
+            reason = f"{_CONNECT_FAILED}; last: {self._target}: {str(error) or type(error).__name__}"
+            self._last_failure = (loop.time() + _RETRY_SECONDS, reason)
             if isinstance(error, TimeoutError):  # maybe this host is busy
-                self._connect_seconds = min(_CONNECT_SECONDS, self._connect_seconds * 2)
+                self._connect_timeout = min(_CONNECT_SECONDS, self._connect_timeout * 2)
 
     async def _open(self) -> _ClientConnection:
         loop = asyncio.get_running_loop()
         if self._target.startswith("unix:"):
             path = self._target.removeprefix("unix:").removeprefix("//")
             path = f"\0{path[2:]}" if path.startswith("/@") else path  # abstract socket, used by KMS plugins
-            _, made = await loop.create_unix_connection(self._protocol, sock=linux.connected(path))
-            return made
+            _, protocol = await loop.create_unix_connection(self._new_protocol, sock=linux.connect_unix(path))
+            return protocol
         host, _, port = self._target.rpartition(":")
         host = host.strip("[]")
         context: ssl.SSLContext | None = None
@@ -429,24 +434,26 @@ class Http2Channel:
             # Made for each connection, since the certificate on disk may be renewed while the channel exists.
             context = await asyncio.to_thread(_client_context, self._tls)
         name = (self._tls.server_name or host) if self._tls is not None else None
-        transport, made = await loop.create_connection(
-            self._protocol, host, int(port), ssl=context, server_hostname=name
+        transport, protocol = await loop.create_connection(
+            self._new_protocol, host, int(port), ssl=context, server_hostname=name
         )
-        if self._gone_seconds is not None:
+        if self._dead_peer_timeout is not None:
             # The kernel probes a silent host every second, until the dead-peer timeout.
             connection = transport.get_extra_info("socket")
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * math.ceil(self._gone_seconds))
-        return made
+            connection.setsockopt(
+                socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * math.ceil(self._dead_peer_timeout)
+            )
+        return protocol
 
-    def _protocol(self) -> _ClientConnection:
+    def _new_protocol(self) -> _ClientConnection:
         return _ClientConnection(self._keepalive, self._max_message_bytes)
 
-    def _method(self, service: ServiceDescriptor, name: str) -> _Method:
-        found = self._methods.get((service, name))
-        if found is None:
+    def _get_method(self, service: ServiceDescriptor, name: str) -> _Method:
+        cached = self._methods.get((service, name))
+        if cached is None:
             method = rpc.find_method(service, name)
             authority = "localhost" if self._target.startswith("unix:") else self._target
             block = hpack.encode(
@@ -460,12 +467,12 @@ class Http2Channel:
                     ("user-agent", "grpc-skiff/1.0"),
                 )
             )
-            found = _Method(block, rpc.response_class(method).FromString, method.client_streaming)
-            self._methods[service, name] = found
-        return found
+            cached = _Method(block, rpc.response_class(method).FromString, method.client_streaming)
+            self._methods[service, name] = cached
+        return cached
 
 
-async def _send(connection: _ClientConnection, call: _Call, requests: AsyncIterator[Any]) -> None:
+async def _send_requests(connection: _ClientConnection, call: _Call, requests: AsyncIterator[Any]) -> None:
     """If the iterator raises, the call is cancelled; the reader of the responses gets the error."""
     try:
         async for request in requests:
@@ -473,23 +480,23 @@ async def _send(connection: _ClientConnection, call: _Call, requests: AsyncItera
                 return
             connection.send_message(call, request.SerializeToString())
             if call.unsent:
-                await connection.drained(call)
+                await connection.drain(call)
         if not call.ended:
-            connection.send_after(call, frame(DATA, END_STREAM, call.id))
+            connection.send_after(call, encode_frame(DATA, END_STREAM, call.id))
     except Exception as error:  # noqa: BLE001 - it is raised to the caller
         call.failure = error
         connection.end(call, Code.CANCELLED, "the request iterator failed")
 
 
-def _extra(timeout: float | None, metadata: Mapping[str, str] | None) -> bytes:
+def _encode_call_headers(timeout: float | None, metadata: Mapping[str, str] | None) -> bytes:
     extra = hpack.encode(tuple(metadata.items())) if metadata else b""
-    return extra if timeout is None else extra + _timeout_block(timeout)
+    return extra if timeout is None else extra + _encode_timeout_header(timeout)
 
 
 @functools.lru_cache(maxsize=64)
-def _timeout_block(timeout: float) -> bytes:
+def _encode_timeout_header(timeout: float) -> bytes:
     """Rounded up, so that the server decodes equal header blocks only once; this end keeps the exact deadline."""
-    text = f"{min(math.ceil(timeout), _MOST_SECONDS)}S" if timeout >= 5 else f"{math.ceil(timeout * 1000)}m"
+    text = f"{min(math.ceil(timeout), _MAX_TIMEOUT_SECONDS)}S" if timeout >= 5 else f"{math.ceil(timeout * 1000)}m"
     return hpack.encode((("grpc-timeout", text),))
 
 

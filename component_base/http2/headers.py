@@ -35,7 +35,7 @@ _HARD_LIMIT_BYTES: Final = 4 * 1024 * 1024
 _HARD_LIMIT_FIELDS: Final = 10 * MAX_FIELDS
 #: The largest block that is cached, and the most fields in it.
 _CACHED_BYTES, _CACHED_FIELDS = 2048, 32
-_KEPT_TEXT: Final = 1024
+_TRUNCATED_VALUE_LENGTH: Final = 1024
 #: A sentinel appended to an oversized header list, whose values are truncated.
 TRUNCATED: Final = ("", "")
 
@@ -47,17 +47,18 @@ class HeaderError(Exception):
 class HeaderDecoder:
     """Decodes the headers of one direction of one connection."""
 
-    def __init__(self, most_bytes: int = MAX_HEADER_BYTES, cached_blocks: int = _CACHED_BLOCKS) -> None:
-        self._most_bytes, self._cached_blocks = most_bytes, cached_blocks
-        self._dynamic: deque[tuple[str, str]] = deque()
+    def __init__(self, max_bytes: int = MAX_HEADER_BYTES, cached_blocks: int = _CACHED_BLOCKS) -> None:
+        self._max_bytes = max_bytes
+        self._cached_blocks = cached_blocks
+        self._dynamic_table: deque[tuple[str, str]] = deque()
         self._size = 0
         self._limit = _TABLE_BYTES
-        self._known: dict[bytes, Headers] = {}
+        self._cache: dict[bytes, Headers] = {}
 
     def decode(self, block: bytes) -> Headers:
-        found = self._known.get(block)
-        if found is not None:
-            return found
+        cached = self._cache.get(block)
+        if cached is not None:
+            return cached
         self._changes = 0
         try:
             headers = self._decode(block)
@@ -65,74 +66,76 @@ class HeaderDecoder:
             raise HeaderError(f"malformed header block: {error}") from None
         is_small = len(block) <= _CACHED_BYTES and len(headers) <= _CACHED_FIELDS
         if self._cached_blocks and is_small and not self._changes and headers[-1:] != (TRUNCATED,):
-            if len(self._known) >= self._cached_blocks:
-                self._known.clear()
-            self._known[block] = headers
+            if len(self._cache) >= self._cached_blocks:
+                self._cache.clear()
+            self._cache[block] = headers
         return headers
 
     def memory(self) -> int:
         """Estimates the bytes that the cached blocks hold."""
-        return len(self._known) * 4 * _CACHED_BYTES
+        return len(self._cache) * 4 * _CACHED_BYTES
 
     def _decode(self, block: bytes) -> Headers:
         headers: list[tuple[str, str]] = []
-        position, end, total = 0, len(block), 0
+        position = 0
+        end = len(block)
+        total = 0
         while position < end:
             if len(headers) + self._changes > _HARD_LIMIT_FIELDS:
                 raise ValueError("too many headers")
             first = block[position]
             if first & 0x80:
-                index, position = _integer(block, position, 7)
-                header = self._entry(index)
+                index, position = _decode_integer(block, position, 7)
+                header = self._table_entry(index)
             elif first & 0x40:
-                header, position = self._literal(block, position, 6)
-                self._dynamic.appendleft(header)
+                header, position = self._decode_literal(block, position, 6)
+                self._dynamic_table.appendleft(header)
                 self._size += len(header[0]) + len(header[1]) + _ENTRY_OVERHEAD
                 self._evict()
             elif first & 0x20:
-                limit, position = _integer(block, position, 5)
+                limit, position = _decode_integer(block, position, 5)
                 if limit > _TABLE_BYTES:
                     raise ValueError("table size beyond the setting")
                 self._limit = limit
                 self._evict()
                 continue
             else:
-                header, position = self._literal(block, position, 4)
+                header, position = self._decode_literal(block, position, 4)
             total += len(header[0]) + len(header[1]) + _ENTRY_OVERHEAD
             if total > _HARD_LIMIT_BYTES:
                 raise ValueError("headers are too large")
             headers.append(header)
         # Oversized headers fail only their own call: the others still need the resulting dynamic table.
-        most_bytes = min(self._most_bytes, 4 * _TABLE_BYTES + 10 * end)  # only repeated fields expand further
-        if total > most_bytes or len(headers) > MAX_FIELDS:
-            return (*((name, value[:_KEPT_TEXT]) for name, value in headers[:100]), TRUNCATED)
+        max_bytes = min(self._max_bytes, 4 * _TABLE_BYTES + 10 * end)  # only repeated fields expand further
+        if total > max_bytes or len(headers) > MAX_FIELDS:
+            return (*((name, value[:_TRUNCATED_VALUE_LENGTH]) for name, value in headers[:100]), TRUNCATED)
         return tuple(headers)
 
-    def _literal(self, block: bytes, position: int, bits: int) -> tuple[tuple[str, str], int]:
-        index, position = _integer(block, position, bits)
+    def _decode_literal(self, block: bytes, position: int, bits: int) -> tuple[tuple[str, str], int]:
+        index, position = _decode_integer(block, position, bits)
         if index:
-            name = self._entry(index)[0]
+            name = self._table_entry(index)[0]
         else:
-            name, position = _string(block, position)
-        value, position = _string(block, position)
+            name, position = _decode_string(block, position)
+        value, position = _decode_string(block, position)
         return (name, value), position
 
-    def _entry(self, index: int) -> tuple[str, str]:
+    def _table_entry(self, index: int) -> tuple[str, str]:
         if not index:
             raise ValueError("index 0")
         if index <= _STATIC_SIZE:
             return _STATIC[index - 1]
-        return self._dynamic[index - _STATIC_SIZE - 1]
+        return self._dynamic_table[index - _STATIC_SIZE - 1]
 
     def _evict(self) -> None:
         self._changes += 1
-        self._known.clear()
+        self._cache.clear()
         while self._size > self._limit:
-            name, value = self._dynamic.pop()
+            name, value = self._dynamic_table.pop()
             self._size -= len(name) + len(value) + _ENTRY_OVERHEAD
 
 
-def _integer(block: bytes, position: int, bits: int) -> tuple[int, int]:
+def _decode_integer(block: bytes, position: int, bits: int) -> tuple[int, int]:
     limit = (1 << bits) - 1
     value = block[position] & limit
     position += 1
@@ -150,9 +153,9 @@ def _integer(block: bytes, position: int, bits: int) -> tuple[int, int]:
             raise ValueError("an integer is too long")
 
 
-def _string(block: bytes, position: int) -> tuple[str, int]:
+def _decode_string(block: bytes, position: int) -> tuple[str, int]:
     is_huffman = block[position] & 0x80
-    length, position = _integer(block, position, 7)
+    length, position = _decode_integer(block, position, 7)
     end = position + length
     if end > len(block):
         raise ValueError("a string goes beyond the block")
@@ -162,13 +165,13 @@ def _string(block: bytes, position: int) -> tuple[str, int]:
 
 def encode(headers: Headers) -> bytes:
     """Encodes headers as literals. The block is valid on every connection, so it can be made once and reused."""
-    return b"".join([_field(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers])
+    return b"".join([_encode_field(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers])
 
 
-def _field(name: bytes, value: bytes) -> bytes:
+def _encode_field(name: bytes, value: bytes) -> bytes:
     if (index := _INDEXES.get((name, value))) is not None:
         return _BYTES[index | 0x80]
-    return b"".join((b"\0", _length(len(name)), name, _length(len(value)), value))
+    return b"".join((b"\0", _encode_length(len(name)), name, _encode_length(len(value)), value))
 
 
 def encode_head(fields: list[tuple[bytes, bytes]]) -> bytes:
@@ -178,9 +181,9 @@ def encode_head(fields: list[tuple[bytes, bytes]]) -> bytes:
         if 10 in value or 13 in value:
             raise ValueError(f"the header {name!r} contains a line break")
         if (lower := name.lower()) not in CONNECTION_HEADERS:
-            parts.append(_field(lower, value))
+            parts.append(_encode_field(lower, value))
     return b"".join(parts)
 
 
-def _length(value: int) -> bytes:
+def _encode_length(value: int) -> bytes:
     return _BYTES[value] if value < 127 else bytes(encode_integer(value, 7))

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-_TOO_MANY: Final = 2
+_MAX_PING_STRIKES: Final = 2
 _IDLE_SECONDS: Final = 7200.0
 #: How long, and up to which size, PING acknowledgements wait to be sent with other data.
 _ACK_DELAY_SECONDS: Final = 0.02
@@ -33,7 +33,7 @@ class Keepalive:
     #: Seconds to wait after a ping before the connection is closed.
     pong_seconds: float = 10.0
     #: Whether to ping while no call is running. Servers count strikes for clients that do.
-    asks_when_idle: bool = True
+    ping_when_idle: bool = True
     min_ping_seconds: float = 0.0
 
 
@@ -59,24 +59,24 @@ class Pings:
     # -- Our pings
 
     def start(self, connection: Http2Connection) -> None:
-        self._timer = self._loop.call_later(self._keepalive.ping_seconds, self._ask, connection)
+        self._timer = self._loop.call_later(self._keepalive.ping_seconds, self._ping_if_silent, connection)
 
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
-    def _ask(self, connection: Http2Connection) -> None:
+    def _ping_if_silent(self, connection: Http2Connection) -> None:
         """Pings a silent connection, and closes it if the silence continues."""
-        if connection.heard or not (connection.streams or self._keepalive.asks_when_idle):
-            connection.heard = False
+        if connection.has_received or not (connection.streams or self._keepalive.ping_when_idle):
+            connection.has_received = False
             self.start(connection)
             return
         connection.ping()
-        self._timer = self._loop.call_later(self._keepalive.pong_seconds, self._judge, connection)
+        self._timer = self._loop.call_later(self._keepalive.pong_seconds, self._on_ping_timeout, connection)
 
-    def _judge(self, connection: Http2Connection) -> None:
-        if connection.heard:
+    def _on_ping_timeout(self, connection: Http2Connection) -> None:
+        if connection.has_received:
             self.start(connection)
         else:
             log.info("closing connection: keepalive ping not acknowledged within %g s", self._keepalive.pong_seconds)
@@ -84,7 +84,7 @@ class Pings:
 
     # -- The peer's pings
 
-    def answer(self, connection: Http2Connection, pong: bytes) -> None:
+    def queue_ack(self, connection: Http2Connection, pong: bytes) -> None:
         """Queues a PING acknowledgement.
 
         Go clients ping after nearly every response to estimate bandwidth. While calls are running, the acknowledgement
@@ -102,14 +102,15 @@ class Pings:
         if self.pongs and not connection.is_closed:
             connection.write(b"")
 
-    def is_too_many(self, connection: Http2Connection) -> bool:
+    def exceeds_ping_limit(self, connection: Http2Connection) -> bool:
         """Counts a ping of the peer; True if the connection must be closed."""
-        now, pinged_at = self._loop.time(), self._pinged_at
+        now = self._loop.time()
+        pinged_at = self._pinged_at
         self._pinged_at = now
-        apart = self._keepalive.min_ping_seconds
-        if connection.has_answered or not apart:
-            connection.has_answered = False
+        min_interval = self._keepalive.min_ping_seconds
+        if connection.has_sent_data or not min_interval:
+            connection.has_sent_data = False
             self._strikes = 0
-        elif now - pinged_at < (apart if connection.streams else _IDLE_SECONDS):
+        elif now - pinged_at < (min_interval if connection.streams else _IDLE_SECONDS):
             self._strikes += 1
-        return self._strikes > _TOO_MANY
+        return self._strikes > _MAX_PING_STRIKES

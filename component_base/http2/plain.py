@@ -18,18 +18,18 @@ import httptools
 from component_base.http2 import headers as hpack
 from component_base.http2.headers import Headers
 from component_base.http2.stream import Http2Stream
-from component_base.http2.streaming import parts_of
+from component_base.http2.streaming import iter_body_chunks
 from component_base.listening.heads import MAX_FIELDS, Field, HeadError, head_memory, too_many_fields, validate_head
 from component_base.tasks import spawn
 
 if TYPE_CHECKING:
-    from component_base.http2.host import ServerConnection
+    from component_base.http2.server import ServerConnection
 
 log = logging.getLogger(__name__)
 
 TEXT: Final = "text/plain; charset=utf-8"
 _MAX_HEAD: Final = 16384
-_MAX_WAITING: Final = 100
+_MAX_PIPELINED_REQUESTS: Final = 100
 _LINGER_SECONDS: Final = 2.0
 _PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
 
@@ -63,14 +63,14 @@ class PlainResponse:
     headers: tuple[tuple[str, str], ...] = ()
 
 
-ServePlain = Callable[[PlainRequest], Awaitable[PlainResponse]]
+PlainHandler = Callable[[PlainRequest], Awaitable[PlainResponse]]
 
 
 async def not_found(request: PlainRequest) -> PlainResponse:
     return PlainResponse(404, TEXT, b"404 page not found\n")
 
 
-def _request(
+def _build_request(
     connection: "ServerConnection", method: str, target: str, headers: Mapping[str, str], body: bytes
 ) -> PlainRequest:
     path, _, query = target.partition("?")
@@ -78,7 +78,7 @@ def _request(
     return PlainRequest(method, path, query, headers, body, is_tls, connection.peer_certificate)
 
 
-async def _served(connection: "ServerConnection", serve: ServePlain, request: PlainRequest) -> PlainResponse:
+async def _call_handler(connection: "ServerConnection", serve: PlainHandler, request: PlainRequest) -> PlainResponse:
     try:
         if connection.guard is not None:
             size = request.memory()
@@ -103,35 +103,35 @@ class Exchange(Http2Stream):
         self.task: asyncio.Task[None] | None = None
         self.timer: asyncio.TimerHandle | None = None
 
-    def until_over(self) -> asyncio.Task[None] | None:
+    def wait_done(self) -> asyncio.Task[None] | None:
         return self.task
 
-    def settle(self) -> None:
+    def finalize(self) -> None:
         """Nothing to do: only its own task waits for the end of an exchange."""
 
-    def begin(self, connection: "ServerConnection", serve: ServePlain) -> None:
-        self.task = spawn(self._answer(connection, serve), "HTTP/2 request")
+    def begin(self, connection: "ServerConnection", serve: PlainHandler) -> None:
+        self.task = spawn(self._respond(connection, serve), "HTTP/2 request")
 
-    async def _answer(self, connection: "ServerConnection", serve: ServePlain) -> None:
+    async def _respond(self, connection: "ServerConnection", serve: PlainHandler) -> None:
         headers = dict(self._headers)
         method = headers.get(":method", "")
-        request = _request(connection, method, headers.get(":path", ""), headers, bytes(self.begun))
-        response = await _served(connection, serve, request)
-        lines = ((":status", str(response.status)), ("content-type", response.content_type))
-        more = tuple((name.lower(), value) for name, value in response.headers)
-        connection.send_headers(self.id, hpack.encode(lines + more), False)
-        async with aclosing(parts_of(response.body, method)) as parts:
+        request = _build_request(connection, method, headers.get(":path", ""), headers, bytes(self.read_buffer))
+        response = await _call_handler(connection, serve, request)
+        base_headers = ((":status", str(response.status)), ("content-type", response.content_type))
+        extra_headers = tuple((name.lower(), value) for name, value in response.headers)
+        connection.send_headers(self.id, hpack.encode(base_headers + extra_headers), False)
+        async with aclosing(iter_body_chunks(response.body, method)) as parts:
             async for part in parts:
                 connection.send_bytes(self, part)
-                await connection.drained(self)
-        connection.send_bytes(self, b"", ends=True)
+                await connection.drain(self)
+        connection.send_bytes(self, b"", end_stream=True)
         connection.streams.pop(self.id, None)
 
 
 class Http1:
     """The HTTP/1.1 side of one connection: processes one request after the other."""
 
-    def __init__(self, connection: "ServerConnection", serve: ServePlain, max_body: int) -> None:
+    def __init__(self, connection: "ServerConnection", serve: PlainHandler, max_body: int) -> None:
         self._connection = connection
         self._serve = serve
         self._max_body = max_body
@@ -145,26 +145,26 @@ class Http1:
         #: Bytes since the last part of a body or end of a head: trailers have the same limit as heads.
         self._head_bytes = 0
         self._is_in_head = True
-        self._is_over = False
+        self._is_rejected = False
         self._requests: asyncio.Queue[tuple[PlainRequest, bool]] = asyncio.Queue()
-        self._task: asyncio.Task[None] | None = spawn(self._answer_for_ever(), "HTTP/1 requests")
+        self._task: asyncio.Task[None] | None = spawn(self._serve_requests(), "HTTP/1 requests")
 
     def data_received(self, data: bytes) -> None:
-        if self._is_over or self._parser is None:
+        if self._is_rejected or self._parser is None:
             return
         self._head_bytes += len(data)
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade:
-            self._end(400, b"protocol upgrade is not supported\n")
+            self._reject(400, b"protocol upgrade is not supported\n")
         except httptools.HttpParserError as error:
             cause = error.__context__
             if isinstance(cause, HeadError):
-                self._end(cause.status, f"{cause}\n".encode())
+                self._reject(cause.status, f"{cause}\n".encode())
             else:
-                self._end(400, b"malformed HTTP request\n")
+                self._reject(400, b"malformed HTTP request\n")
         if self._head_bytes > _MAX_HEAD:
-            self._end(431, b"the head of the request is too large\n")
+            self._reject(431, b"the head of the request is too large\n")
 
     def memory(self) -> int:
         """Estimates the bytes that incomplete and queued requests hold."""
@@ -189,7 +189,8 @@ class Http1:
                 raise too_many_fields()
 
     def on_headers_complete(self) -> None:
-        self._is_in_head, self._head_bytes = False, 0
+        self._is_in_head = False
+        self._head_bytes = 0
         validate_head(self._target, self._fields)
         self._headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in self._fields}
         if self._parser is not None and self._parser.get_method() == b"POST":  # a call in JSON
@@ -206,21 +207,22 @@ class Http1:
     def on_message_complete(self) -> None:
         self._is_in_head = True
         assert self._parser is not None, "only the parser calls this"
-        if self._requests.qsize() >= _MAX_WAITING or self._queued_bytes > self._max_body:
+        if self._requests.qsize() >= _MAX_PIPELINED_REQUESTS or self._queued_bytes > self._max_body:
             raise HeadError(503, "too many pipelined requests")
-        method, target = self._parser.get_method().decode("latin-1"), self._target.decode("latin-1")
-        request = _request(self._connection, method, target, self._headers, bytes(self._body))
+        method = self._parser.get_method().decode("latin-1")
+        target = self._target.decode("latin-1")
+        request = _build_request(self._connection, method, target, self._headers, bytes(self._body))
         self._target, self._fields, self._headers, self._body = b"", [], {}, bytearray()
         self._queued_bytes += request.memory()
         self._requests.put_nowait((request, self._parser.should_keep_alive()))
 
     # -- Responses
 
-    def _end(self, status: int, reason: bytes) -> None:
+    def _reject(self, status: int, reason: bytes) -> None:
         """Rejects a request that has not been read completely."""
-        if self._is_over or self._connection.is_closed:
+        if self._is_rejected or self._connection.is_closed:
             return
-        self._is_over = True
+        self._is_rejected = True
         if self._task is not None:
             self._task.cancel()
         self._write_head(PlainResponse(status, TEXT, reason), f"Content-Length: {len(reason)}", False)
@@ -233,33 +235,33 @@ class Http1:
         else:
             self._connection.close()
 
-    async def _answer_for_ever(self) -> None:
-        while await self._answer_next():
-            await self._connection.writable()
+    async def _serve_requests(self) -> None:
+        while await self._serve_next_request():
+            await self._connection.wait_writable()
         self._connection.close()
 
-    async def _answer_next(self) -> bool:
+    async def _serve_next_request(self) -> bool:
         """Responds to the next request; returns whether the connection stays open."""
-        request, goes_on = await self._requests.get()
+        request, keep_alive = await self._requests.get()
         self._queued_bytes -= request.memory()
-        response = await _served(self._connection, self._serve, request)
+        response = await _call_handler(self._connection, self._serve, request)
         if isinstance(response.body, bytes):
-            self._write_head(response, f"Content-Length: {len(response.body)}", goes_on)
+            self._write_head(response, f"Content-Length: {len(response.body)}", keep_alive)
             if request.method != "HEAD":
                 self._connection.transport.write(response.body)
-            return goes_on
-        self._write_head(response, "Transfer-Encoding: chunked", goes_on)
-        async with aclosing(parts_of(response.body, request.method)) as parts:
+            return keep_alive
+        self._write_head(response, "Transfer-Encoding: chunked", keep_alive)
+        async with aclosing(iter_body_chunks(response.body, request.method)) as parts:
             async for part in parts:
                 self._connection.transport.write(b"%x\r\n%b\r\n" % (len(part), part))
-                await self._connection.writable()
+                await self._connection.wait_writable()
         self._connection.transport.write(b"0\r\n\r\n")
-        return goes_on
+        return keep_alive
 
-    def _write_head(self, response: PlainResponse, length: str, goes_on: bool) -> None:
+    def _write_head(self, response: PlainResponse, length: str, keep_alive: bool) -> None:
         lines = [f"HTTP/1.1 {response.status} {_PHRASES.get(response.status, '')}"]
         lines += [f"{name}: {value}" for name, value in response.headers]
         lines += [f"Content-Type: {response.content_type}", length]
-        if not goes_on:
+        if not keep_alive:
             lines.append("Connection: close")
         self._connection.transport.write("\r\n".join([*lines, "\r\n"]).encode("latin-1"))

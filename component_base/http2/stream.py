@@ -13,8 +13,18 @@ class Http2Stream:
     """One call. Its messages arrive in `messages`; once `ended` is set, no more follow."""
 
     __slots__ = (
-        "_arrival", "begun", "ended", "head_memory", "id", "is_held", "messages", "room", "tail", "uncredited",
-        "unsent", "window",
+        "_arrival",
+        "drain_event",
+        "ended",
+        "head_memory",
+        "id",
+        "is_read_paused",
+        "messages",
+        "read_buffer",
+        "trailing_frames",
+        "uncredited",
+        "unsent",
+        "window",
     )  # fmt: skip
 
     #: Whether the body is plain bytes instead of gRPC messages.
@@ -24,20 +34,20 @@ class Http2Stream:
         self.id = stream_id
         self.window = window
         #: The bytes received so far of the next message.
-        self.begun = bytearray()
+        self.read_buffer = bytearray()
         self.messages: deque[bytes] = deque()
         self.ended = False
         self.uncredited = 0
         #: Estimated bytes of the headers that it keeps; only known on unauthenticated connections.
         self.head_memory = 0
         #: Whether window updates are withheld because the reader of a non-gRPC stream is behind.
-        self.is_held = False
+        self.is_read_paused = False
         self.unsent: deque[memoryview] = deque()
-        self.tail = b""
-        self.room: asyncio.Event | None = None
+        self.trailing_frames = b""
+        self.drain_event: asyncio.Event | None = None
         self._arrival: asyncio.Future[None] | None = None
 
-    def arrived(self) -> None:
+    def wake_reader(self) -> None:
         """Wakes the code that waits in `wait`."""
         arrival = self._arrival
         if arrival is not None and not arrival.done():
@@ -51,12 +61,12 @@ class Http2Stream:
         finally:
             self._arrival = None
 
-    def sent(self) -> None:
-        if self.room is not None:
-            self.room.set()
+    def wake_writers(self) -> None:
+        if self.drain_event is not None:
+            self.drain_event.set()
 
     def memory(self) -> int:
         """Estimates the bytes that the stream holds. A partly sent buffer stays in memory as a whole."""
         unsent = sum([_ITEM_BYTES + memoryview(part.obj).nbytes for part in self.unsent])
         unread = sum([_ITEM_BYTES + len(message) for message in self.messages])
-        return _STREAM_BYTES + self.head_memory + len(self.begun) + unread + unsent
+        return _STREAM_BYTES + self.head_memory + len(self.read_buffer) + unread + unsent

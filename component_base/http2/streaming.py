@@ -5,28 +5,30 @@ from contextlib import aclosing
 from typing import Any
 
 #: Returns the next message, or None after the last.
-Take = Callable[[], Awaitable[Any]]
+ReadMessage = Callable[[], Awaitable[Any]]
 
 
-async def responses_of(begin: Callable[[], Awaitable[tuple[Take, Callable[[], None]]]]) -> AsyncGenerator[Any, None]:
+async def iter_responses(
+    begin: Callable[[], Awaitable[tuple[ReadMessage, Callable[[], None]]]],
+) -> AsyncGenerator[Any, None]:
     """Yields the responses of a streaming call.
 
     `begin` runs on the first iteration; it returns a function that reads a response and one that ends the call.
     """
-    take, end = await begin()
+    read_message, end = await begin()
     try:
-        while (message := await take()) is not None:
+        while (message := await read_message()) is not None:
             yield message
     finally:
         end()
 
 
-async def each_of(take: Take) -> AsyncGenerator[Any, None]:
-    while (message := await take()) is not None:
+async def iter_messages(read_message: ReadMessage) -> AsyncGenerator[Any, None]:
+    while (message := await read_message()) is not None:
         yield message
 
 
-async def parts_of(body: bytes | AsyncGenerator[bytes], method: str) -> AsyncGenerator[bytes]:
+async def iter_body_chunks(body: bytes | AsyncGenerator[bytes], method: str) -> AsyncGenerator[bytes]:
     """Yields the body chunks of a non-gRPC response."""
     if isinstance(body, bytes):
         if method != "HEAD":

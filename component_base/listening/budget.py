@@ -57,7 +57,9 @@ class CpuBucket:
     __slots__ = ("_at", "_balance", "_share")
 
     def __init__(self, share: float, now: float) -> None:
-        self._share, self._balance, self._at = share, CPU_BURST, now
+        self._share = share
+        self._balance = CPU_BURST
+        self._at = now
 
     def charge(self, seconds: float, now: float) -> None:
         """Takes `seconds` from the balance; a negative number is a refund."""
@@ -103,7 +105,7 @@ class Budget:
             groups.setdefault(client.address, []).append(client)
         return list(groups.values())
 
-    def hold(self, client: Client, size: int) -> None:
+    def update_usage(self, client: Client, size: int) -> None:
         """Records that `client` holds `size` bytes, and evicts clients, perhaps this one, until the rest fit."""
         self._total += size - self._held.get(client, 0)
         self._held[client] = size
@@ -170,7 +172,8 @@ class Budget:
 
     def _run_jobs(self) -> None:
         now = asyncio.get_running_loop().time()
-        self._iteration_jobs, self._iteration_seconds = 0, 0.0
+        self._iteration_jobs = 0
+        self._iteration_seconds = 0.0
         try:
             while self._queues and self._has_time(now):
                 address = next(iter(self._queues))

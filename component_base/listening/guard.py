@@ -90,11 +90,12 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
         self._budget.charge(-self._cpu_seconds, self._loop.time())
         self._set_option(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 0)
         self.write = self._transport.write  # type: ignore[method-assign]
-        self._loop.call_soon(self._step_aside)  # the caller may be in the middle of parsing
+        self._loop.call_soon(self._detach)  # the caller may be in the middle of parsing
 
     def check_certificate(self) -> bool:
         """Keeps the connections of a client that opens a large pool before its first request."""
-        is_valid, self.has_valid_certificate = self.has_valid_certificate, None
+        is_valid = self.has_valid_certificate
+        self.has_valid_certificate = None
         if is_valid is not None and not self._has_run_request and is_valid():
             self.authenticate()
         return self.is_authenticated
@@ -116,10 +117,10 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
             if self._has_run_request:
                 await self.wait_for_cpu()
             self._has_run_request = True
-            return await self._metered(handle().__await__())
+            return await self._run_metered(handle().__await__())
         finally:
             del self._requests[task]
-            self._account()
+            self._update_memory_usage()
 
     async def wait_for_cpu(self) -> None:
         """Returns when the connection may do more work. Call it within `run`."""
@@ -127,10 +128,10 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
             return
         granted = asyncio.Event()
         self._defer(granted.set)
-        self._account()
+        self._update_memory_usage()
         await granted.wait()
 
-    def _step_aside(self) -> None:
+    def _detach(self) -> None:
         while self._jobs:
             self._jobs.popleft()()
         if self._protocol is None or self._transport.is_closing():
@@ -157,7 +158,7 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
             held += _WRITE_BYTES * min(self._buffered_writes, unsent // _SMALLEST_WRITE)
         return held
 
-    def _account(self) -> None:
+    def _update_memory_usage(self) -> None:
         if self.is_authenticated or self.is_evicted:
             return
         if self._protocol is None and not self._requests:
@@ -168,7 +169,7 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
         if self._held > MAX_CONNECTION_BYTES:
             self.evict("connection_memory")
             return
-        self._budget.hold(self, self._held)
+        self._budget.update_usage(self, self._held)
         self._adjust_reading()
 
     def evict(self, budget: str) -> None:
@@ -202,14 +203,15 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
         """Ends a piece of work that began at this `time.thread_time`."""
         if self.is_authenticated:
             return
-        self._account()
-        seconds, now = time.thread_time() - started, self._loop.time()
+        self._update_memory_usage()
+        seconds = time.thread_time() - started
+        now = self._loop.time()
         self._cpu_seconds += seconds
         self._cpu.charge(seconds, now)
         self._budget.charge(seconds, now)
 
     @types.coroutine
-    def _metered(self, steps: Generator[Any, Any, Result]) -> Generator[Any, Any, Result]:
+    def _run_metered(self, steps: Generator[Any, Any, Result]) -> Generator[Any, Any, Result]:
         """Awaits a coroutine, and charges each of its steps."""
         thrown: BaseException | None = None
         while True:
@@ -306,8 +308,9 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
         return stays_open
 
     def connection_lost(self, error: Exception | None) -> None:
-        protocol, self._protocol = self._protocol, None
-        self._account()
+        protocol = self._protocol
+        self._protocol = None
+        self._update_memory_usage()
         protocol.connection_lost(error)
 
     def pause_writing(self) -> None:
@@ -327,7 +330,7 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
         if self._transport.get_write_buffer_size():
             self._buffered_writes += 1
             self._largest_write = max(self._largest_write, len(data))
-            self._account()
+            self._update_memory_usage()
 
     def pause_reading(self) -> None:
         self._is_paused_by_protocol = True

@@ -68,7 +68,8 @@ def join_fields(fields: Iterable[Field], separator: str) -> dict[str, str]:
     joined: dict[str, str] = {}
     repeated: dict[str, list[str]] = {}
     for raw_name, raw_value in fields:
-        name, value = raw_name.decode("latin-1"), raw_value.decode("latin-1")
+        name = raw_name.decode("latin-1")
+        value = raw_value.decode("latin-1")
         if name in joined:
             repeated.setdefault(name, [joined[name]]).append(value)
         else:

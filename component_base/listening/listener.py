@@ -47,7 +47,7 @@ class Listener:
     def __init__(
         self,
         bound: socket.socket,
-        protocols: Callable[[], asyncio.BaseProtocol],
+        protocol_factory: Callable[[], asyncio.BaseProtocol],
         has_tls: bool = False,
         accept_delay: Callable[[], float] = lambda: 0.0,
     ) -> None:
@@ -56,7 +56,10 @@ class Listener:
         `accept_delay` returns for how many seconds a new connection is left to other processes on the same socket.
         """
         self._loop = asyncio.get_running_loop()
-        self._socket, self._protocols, self._has_tls, self._accept_delay = bound, protocols, has_tls, accept_delay
+        self._socket = bound
+        self._protocol_factory = protocol_factory
+        self._has_tls = has_tls
+        self._accept_delay = accept_delay
         bound.setblocking(False)  # another process may take a connection first
         bound.listen(BACKLOG)
         self.port: int = bound.getsockname()[1]
@@ -75,18 +78,19 @@ class Listener:
         await self._task
 
     async def _accept_forever(self) -> None:
-        waiting, undelayed = asyncio.Event(), 0
+        readable = asyncio.Event()
+        undelayed = 0
         while True:
-            self._loop.add_reader(self._socket, waiting.set)
-            await waiting.wait()
+            self._loop.add_reader(self._socket, readable.set)
+            await readable.wait()
             if (undelayed := undelayed - 1) < 0 and (seconds := self._accept_delay()):
                 await self._pause(seconds)
                 # The others may hang or be full. So one delay counts for an eighth of the queue (tcpi_unacked).
                 tcp_info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 28)
                 undelayed = struct.unpack("24xI", tcp_info)[0] // 8
             if self._has_tls:
-                await self._wait_for_room()
-            waiting.clear()
+                await self._wait_for_capacity()
+            readable.clear()
             try:
                 for _ in range(_FLOOD_BATCH if not self._has_tls and current_budget().has_waiting_jobs else 1):
                     self._accept()
@@ -100,7 +104,7 @@ class Listener:
         self._loop.remove_reader(self._socket)
         await asyncio.sleep(seconds)
 
-    async def _wait_for_room(self) -> None:
+    async def _wait_for_capacity(self) -> None:
         """Keeps a crowd of real clients from evicting each other in the middle of their handshakes."""
         budget = current_budget()
         if budget.is_full and (oldest := budget.next_to_evict()).address not in budget.flooding:
@@ -112,16 +116,18 @@ class Listener:
         for _ in range(BACKLOG):
             connection, peer = self._socket.accept()
             connection.setblocking(False)
-            ended = select.poll()
-            ended.register(connection, getattr(select, "POLLRDHUP", select.POLLHUP))
-            if not self._has_tls or not ended.poll(0):  # without TLS, it may have sent all and wait for the response
+            hangup_poll = select.poll()
+            hangup_poll.register(connection, getattr(select, "POLLRDHUP", select.POLLHUP))
+            if not self._has_tls or not hangup_poll.poll(
+                0
+            ):  # without TLS, it may have sent all and wait for the response
                 spawn(self._connect(connection, peer[0].removeprefix("::ffff:")), "begin a connection")
                 return
             connection.close()
 
     async def _connect(self, connection: socket.socket, address: str) -> None:
         with suppress(OSError):
-            await self._loop.connect_accepted_socket(lambda: Guard(self._protocols(), address), connection)
+            await self._loop.connect_accepted_socket(lambda: Guard(self._protocol_factory(), address), connection)
 
 
 def start_stream_server(handle: StreamHandler, address: str, port: int, limit: int = 1 << 16) -> Listener:
@@ -130,10 +136,12 @@ def start_stream_server(handle: StreamHandler, address: str, port: int, limit: i
     `limit` is that of the StreamReader. Raises OSError.
     """
 
-    def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    def on_connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         guard = guard_of(writer.transport)
         assert guard is not None
         task = spawn(guard.run(partial(handle, reader, writer, guard), lambda: 0), "serve a connection")
         task.add_done_callback(lambda _: writer.close())
 
-    return Listener(listen(address, port), lambda: asyncio.StreamReaderProtocol(asyncio.StreamReader(limit), connected))
+    return Listener(
+        listen(address, port), lambda: asyncio.StreamReaderProtocol(asyncio.StreamReader(limit), on_connect)
+    )

@@ -11,11 +11,11 @@ from apimachinery import Obj
 from apimachinery.errors import tolerate
 from controller_manager.views import AnyObject
 from kubeclient.informer import InformerFactory
-from kubeclient.rest import APPLY, RestClient
+from kubeclient.rest import APPLY_PATCH, RestClient
 from kubeclient.runner import ImperativeController
 
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
-MANAGER = "validatingadmissionpolicy-status"
+FIELD_MANAGER = "validatingadmissionpolicy-status"
 
 
 class PolicyStatusController(ImperativeController):
@@ -25,7 +25,7 @@ class PolicyStatusController(ImperativeController):
 
     def __init__(self, informers: InformerFactory, client: RestClient) -> None:
         self._client = client
-        self.followed = self._policies = informers.of(POLICIES, AnyObject)
+        self.primary_informer = self._policies = informers.informer_for(POLICIES, AnyObject)
 
     async def sync(self, key: str, now: float) -> float | None:
         if self._policies.get(key) is None:
@@ -34,43 +34,50 @@ class PolicyStatusController(ImperativeController):
         generation = policy["metadata"].get("generation") or 0
         if generation <= ((policy.get("status") or {}).get("observedGeneration") or 0):
             return None
-        found = await self._warnings(policy)
-        status = {"observedGeneration": generation, "typeChecking": {"expressionWarnings": found} if found else {}}
-        kind = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingAdmissionPolicy"}
-        body = {**kind, "metadata": {"name": key}, "status": status}
-        params = {"fieldManager": MANAGER, "force": "true"}
-        await self._client.patch(f"{POLICIES}/{key}/status", body, APPLY, params)
+        warnings = await self._type_check(policy)
+        status = {
+            "observedGeneration": generation,
+            "typeChecking": {"expressionWarnings": warnings} if warnings else {},
+        }
+        type_meta = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingAdmissionPolicy"}
+        body = {**type_meta, "metadata": {"name": key}, "status": status}
+        params = {"fieldManager": FIELD_MANAGER, "force": "true"}
+        await self._client.patch(f"{POLICIES}/{key}/status", body, APPLY_PATCH, params)
         return None
 
-    async def _warnings(self, policy: Obj) -> list[Obj]:
+    async def _type_check(self, policy: Obj) -> list[Obj]:
         from apimachinery.cel.types import Type
-        from controller_manager.admission_policies.type_checking import named_resources, warnings
+        from controller_manager.admission_policies.type_checking import expression_warnings, resources_to_check
         from kinds.admissionregistration.expressions.openapi import SchemaTypes
 
-        known, fetched = SchemaTypes(), set[str]()
+        schema_types = SchemaTypes()
+        fetched_paths = set[str]()
 
-        async def type_of(group: str, version: str, kind: str) -> Type | None:
+        async def fetch_type(group: str, version: str, kind: str) -> Type | None:
             path = f"/openapi/v3/apis/{group}/{version}" if group else f"/openapi/v3/api/{version}"
-            if path not in fetched:
-                fetched.add(path)
-                document = await self._read(path)
-                known.add((document.get("components") or {}).get("schemas") or {})
-            return known.kind(group, version, kind)
+            if path not in fetched_paths:
+                fetched_paths.add(path)
+                document = await self._get_json(path)
+                schema_types.add((document.get("components") or {}).get("schemas") or {})
+            return schema_types.type_for_kind(group, version, kind)
 
         kinds: dict[tuple[str, str, str], Type] = {}
-        for group, version, plural in named_resources(policy):
-            listed = await self._read(f"/apis/{group}/{version}" if group else f"/api/{version}")
-            for kind in (one["kind"] for one in listed.get("resources") or () if one["name"] == plural):
-                what = await type_of(group, version, kind)
-                if what is not None:
-                    kinds[group, version, kind] = what
-        param_kind, params = policy["spec"].get("paramKind"), None
+        for group, version, plural in resources_to_check(policy):
+            resource_list = await self._get_json(f"/apis/{group}/{version}" if group else f"/api/{version}")
+            for kind in (
+                resource["kind"] for resource in resource_list.get("resources") or () if resource["name"] == plural
+            ):
+                object_type = await fetch_type(group, version, kind)
+                if object_type is not None:
+                    kinds[group, version, kind] = object_type
+        param_kind = policy["spec"].get("paramKind")
+        param_type = None
         if param_kind is not None:
             group, _, version = param_kind["apiVersion"].rpartition("/")
-            params = await type_of(group, version, param_kind["kind"])
-        return warnings(policy, kinds.items(), params, known)
+            param_type = await fetch_type(group, version, param_kind["kind"])
+        return expression_warnings(policy, kinds.items(), param_type, schema_types)
 
-    async def _read(self, path: str) -> Obj:
+    async def _get_json(self, path: str) -> Obj:
         """Fetches a discovery or OpenAPI document. Returns {} on 403 or 404."""
         with tolerate(403, 404):
             return json.loads(await self._client.get_bytes(path))

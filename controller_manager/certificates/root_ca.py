@@ -9,16 +9,16 @@ from collections.abc import Callable
 
 from controller_manager.views import ConfigMap, Namespace
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import NOTHING, Create, Delete, Patch, Plan
-from kubeclient.rest import MERGE
+from kubeclient.plan import EMPTY_PLAN, Create, Delete, Patch, Plan
+from kubeclient.rest import MERGE_PATCH
 from kubeclient.runner import Controller
 from kubeclient.views import TrustBundle
 
 BUNDLES = "/apis/certificates.k8s.io/v1/clustertrustbundles"
 SIGNER = "kubernetes.io/kube-apiserver-serving"
-NAME = "kube-root-ca.crt"
-DESCRIPTION = "kubernetes.io/description"
-TEXT = (
+CONFIG_MAP_NAME = "kube-root-ca.crt"
+DESCRIPTION_ANNOTATION = "kubernetes.io/description"
+DESCRIPTION_TEXT = (
     "Contains a CA bundle that can be used to verify the kube-apiserver when using internal endpoints such as the "
     "internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of Kubernetes "
     "clusters."
@@ -32,29 +32,32 @@ class RootCaPublisher(Controller):
 
     def __init__(self, informers: InformerFactory, root_ca: str) -> None:
         self._root_ca = root_ca
-        self._namespaces = informers.of("/api/v1/namespaces", Namespace)
-        self._maps = informers.of("/api/v1/configmaps", ConfigMap, NAME)
+        self._namespaces = informers.informer_for("/api/v1/namespaces", Namespace)
+        self._config_maps = informers.informer_for("/api/v1/configmaps", ConfigMap, CONFIG_MAP_NAME)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._namespaces.add_key_handler(enqueue)
-        self._maps.add_key_handler(lambda key: enqueue(key.partition("/")[0]))
+        self._config_maps.add_key_handler(lambda key: enqueue(key.partition("/")[0]))
 
     def reconcile(self, key: str, now: float) -> Plan:
         namespace = self._namespaces.get(key)
         if namespace is None or namespace.metadata.deletionTimestamp is not None:
-            return NOTHING
+            return EMPTY_PLAN
         data = {"ca.crt": self._root_ca}
-        found = self._maps.get(f"{key}/{NAME}")
+        config_map = self._config_maps.get(f"{key}/{CONFIG_MAP_NAME}")
         path = f"/api/v1/namespaces/{key}/configmaps"
-        meta = {"name": NAME, "namespace": key, "annotations": {DESCRIPTION: TEXT}}
-        if found is None:
+        meta = {"name": CONFIG_MAP_NAME, "namespace": key, "annotations": {DESCRIPTION_ANNOTATION: DESCRIPTION_TEXT}}
+        if config_map is None:
             body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": data}
-            return Plan([[Create(path, body, exists_is_fine=True)]])
-        if found.data == data:
-            return NOTHING
-        surplus: dict[str, str | None] = dict.fromkeys(found.data, None)
-        change = {"metadata": {"annotations": {DESCRIPTION: TEXT}}, "data": {**surplus, **data}}
-        return Plan([[Patch(f"{path}/{NAME}", change, MERGE)]])
+            return Plan([[Create(path, body, ignore_exists=True)]])
+        if config_map.data == data:
+            return EMPTY_PLAN
+        removed_keys: dict[str, str | None] = dict.fromkeys(config_map.data, None)
+        patch = {
+            "metadata": {"annotations": {DESCRIPTION_ANNOTATION: DESCRIPTION_TEXT}},
+            "data": {**removed_keys, **data},
+        }
+        return Plan([[Patch(f"{path}/{CONFIG_MAP_NAME}", patch, MERGE_PATCH)]])
 
 
 class TrustBundlePublisher(Controller):
@@ -67,7 +70,7 @@ class TrustBundlePublisher(Controller):
     def __init__(self, informers: InformerFactory, root_ca: str) -> None:
         self._root_ca = root_ca
         self._name = f"{SIGNER.replace('/', ':')}:{hashlib.sha256(root_ca.encode()).hexdigest()[:24]}"
-        self._bundles = informers.of(BUNDLES, TrustBundle)
+        self._bundles = informers.informer_for(BUNDLES, TrustBundle)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._bundles.add_handler(lambda old, new: enqueue(SIGNER))
@@ -75,12 +78,12 @@ class TrustBundlePublisher(Controller):
 
     def reconcile(self, key: str, now: float) -> Plan:
         spec = {"signerName": SIGNER, "trustBundle": self._root_ca}
-        mine = {name: one for name, one in self._bundles.items() if one.spec.signerName == SIGNER}
-        found = mine.pop(self._name, None)
-        old = [Delete(f"{BUNDLES}/{name}", one.metadata.uid) for name, one in mine.items()]
-        if found is None:
+        signer_bundles = {name: bundle for name, bundle in self._bundles.items() if bundle.spec.signerName == SIGNER}
+        current = signer_bundles.pop(self._name, None)
+        deletions = [Delete(f"{BUNDLES}/{name}", bundle.metadata.uid) for name, bundle in signer_bundles.items()]
+        if current is None:
             body = {"apiVersion": "certificates.k8s.io/v1", "kind": "ClusterTrustBundle"}
-            return Plan([[Create(BUNDLES, {**body, "metadata": {"name": self._name}, "spec": spec})], old])
-        if found.spec.trustBundle != self._root_ca:
-            return Plan([[Patch(f"{BUNDLES}/{self._name}", {"spec": spec}, MERGE)], old])
-        return Plan([old])
+            return Plan([[Create(BUNDLES, {**body, "metadata": {"name": self._name}, "spec": spec})], deletions])
+        if current.spec.trustBundle != self._root_ca:
+            return Plan([[Patch(f"{BUNDLES}/{self._name}", {"spec": spec}, MERGE_PATCH)], deletions])
+        return Plan([deletions])

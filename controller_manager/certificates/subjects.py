@@ -13,7 +13,7 @@ SERVING_USAGES = ({"key encipherment", "digital signature", "server auth"}, {"di
 NODE_PREFIX, NODES_GROUP = "system:node:", "system:nodes"
 #: The user as whom a node's proxy and DNS server read the cluster.
 AGENT_PREFIX, AGENTS_GROUP = "system:node-agent:", "system:node-agents"
-INVALID = (
+INVALID_CSR_MESSAGE = (
     "the request must be PEM, signed by its own ECDSA, RSA or Ed25519 key, with well-formed extensions and at most "
     "one common name"
 )
@@ -31,11 +31,11 @@ class Subject:
     dns: tuple[str, ...] = ()
     ips: tuple[str, ...] = ()
     #: Alternative names of other kinds.
-    others: tuple[x509.GeneralName, ...] = ()
+    other_sans: tuple[x509.GeneralName, ...] = ()
 
     @property
-    def has_alternatives(self) -> bool:
-        return bool(self.dns or self.ips or self.others)
+    def has_sans(self) -> bool:
+        return bool(self.dns or self.ips or self.other_sans)
 
     @property
     def node_name(self) -> str:
@@ -47,7 +47,7 @@ class Subject:
         return self.organizations == (NODES_GROUP,) and self.name.startswith(NODE_PREFIX)
 
 
-def subject_of(request: str) -> Subject | None:
+def parse_subject(request: str) -> Subject | None:
     """Parses the subject of a base64-encoded PEM CSR. Returns None if the CSR is invalid."""
     try:
         parsed = x509.load_pem_x509_csr(base64.b64decode(request))
@@ -57,28 +57,29 @@ def subject_of(request: str) -> Subject | None:
         return None
     if len(parsed.subject.get_attributes_for_oid(NameOID.COMMON_NAME)) > 1:
         return None
-    name, groups = common_name(parsed.subject), organizations(parsed.subject)
+    name = common_name(parsed.subject)
+    groups = organizations(parsed.subject)
     try:
-        alternative = parsed.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        sans = parsed.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
         return Subject(name, groups)
     except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
         return None
-    dns = tuple(alternative.get_values_for_type(x509.DNSName))
-    ips = tuple(str(ip) for ip in alternative.get_values_for_type(x509.IPAddress))
-    others = tuple(one for one in alternative if not isinstance(one, x509.DNSName | x509.IPAddress))
-    return Subject(name, groups, dns, ips, others) if "".join(dns).isascii() else None
+    dns = tuple(sans.get_values_for_type(x509.DNSName))
+    ips = tuple(str(ip) for ip in sans.get_values_for_type(x509.IPAddress))
+    other_sans = tuple(san for san in sans if not isinstance(san, x509.DNSName | x509.IPAddress))
+    return Subject(name, groups, dns, ips, other_sans) if "".join(dns).isascii() else None
 
 
 def is_node_client(usages: list[str], subject: Subject) -> bool:
-    return subject.is_node and not subject.has_alternatives and set(usages) in CLIENT_USAGES
+    return subject.is_node and not subject.has_sans and set(usages) in CLIENT_USAGES
 
 
 def is_node_serving(usages: list[str], subject: Subject) -> bool:
-    has_place = bool(subject.dns or subject.ips) and not subject.others
-    return subject.is_node and has_place and set(usages) in SERVING_USAGES
+    has_valid_sans = bool(subject.dns or subject.ips) and not subject.other_sans
+    return subject.is_node and has_valid_sans and set(usages) in SERVING_USAGES
 
 
 def is_node_agent(usages: list[str], subject: Subject) -> bool:
-    has_name = subject.name.removeprefix(AGENT_PREFIX) not in ("", subject.name) and not subject.has_alternatives
+    has_name = subject.name.removeprefix(AGENT_PREFIX) not in ("", subject.name) and not subject.has_sans
     return subject.organizations == (AGENTS_GROUP,) and has_name and set(usages) in CLIENT_USAGES

@@ -41,7 +41,7 @@ class CronJob(Struct, frozen=True):
 
 
 #: Seconds added to the requeue delay to allow for clock skew: slightly late is better than too early.
-MARGIN = 0.1
+NEXT_SCHEDULE_DELTA = 0.1
 MAX_MISSED_RUNS = 100
 
 
@@ -53,17 +53,17 @@ class DueRun:
     `too_many_missed` means that enough runs were missed for a warning.
     """
 
-    at: float | None = None
-    again: float | None = None
-    too_many: bool = False
+    scheduled_time: float | None = None
+    requeue_after: float | None = None
+    too_many_missed: bool = False
 
 
-def zone_of(cronjob: CronJob) -> tzinfo:
+def get_time_zone(cronjob: CronJob) -> tzinfo:
     """Returns the CronJob's time zone, UTC by default. Raises ValueError if the host does not know it."""
-    text = cronjob.spec.schedule
+    schedule = cronjob.spec.schedule
     name = cronjob.spec.timeZone
-    if name is None and text.startswith(("TZ=", "CRON_TZ=")):
-        name = text.partition("=")[2].partition(" ")[0]
+    if name is None and schedule.startswith(("TZ=", "CRON_TZ=")):
+        name = schedule.partition("=")[2].partition(" ")[0]
     if not name or name == "UTC":
         return UTC
     import zoneinfo
@@ -74,7 +74,7 @@ def zone_of(cronjob: CronJob) -> tzinfo:
         raise ValueError(f"unknown time zone {name}") from None
 
 
-def due(cronjob: CronJob, schedule: cron.Schedule, zone: tzinfo, now: float) -> DueRun:
+def compute_due_run(cronjob: CronJob, schedule: cron.Schedule, zone: tzinfo, now: float) -> DueRun:
     """Returns the run that is due at `now`, if any, and the delay until the next one."""
     created = timestamps.parse_or(cronjob.metadata.creationTimestamp, now)
     since = timestamps.parse_or(cronjob.status.lastScheduleTime, created)
@@ -83,16 +83,18 @@ def due(cronjob: CronJob, schedule: cron.Schedule, zone: tzinfo, now: float) -> 
     earliest = since
     if cronjob.spec.startingDeadlineSeconds is not None:
         earliest = max(earliest, now - cronjob.spec.startingDeadlineSeconds)
-    at, missed = latest(schedule, zone, earliest, now)
-    last, missed_in_all = latest(schedule, zone, since, now)
+    scheduled_time, missed = most_recent_schedule_time(schedule, zone, earliest, now)
+    last, total_missed = most_recent_schedule_time(schedule, zone, since, now)
     if last is None:
-        last = since if missed_in_all == 0 else now
-    following = schedule.next(last, zone)  # `@every` counts from its last start
-    again = max(following + MARGIN - now, MARGIN) if following is not None else None
-    return DueRun(at, again, at is not None and missed > MAX_MISSED_RUNS)
+        last = since if total_missed == 0 else now
+    next_time = schedule.next(last, zone)  # `@every` counts from its last start
+    requeue_after = max(next_time + NEXT_SCHEDULE_DELTA - now, NEXT_SCHEDULE_DELTA) if next_time is not None else None
+    return DueRun(scheduled_time, requeue_after, scheduled_time is not None and missed > MAX_MISSED_RUNS)
 
 
-def latest(schedule: cron.Schedule, zone: tzinfo, since: float, now: float) -> tuple[float | None, int]:
+def most_recent_schedule_time(
+    schedule: cron.Schedule, zone: tzinfo, since: float, now: float
+) -> tuple[float | None, int]:
     """Returns the latest scheduled time in (`since`, `now`], and approximately how many scheduled times that has."""
     first = schedule.next(since, zone)
     if first is None or first > now:
@@ -103,8 +105,9 @@ def latest(schedule: cron.Schedule, zone: tzinfo, since: float, now: float) -> t
     interval = max(round(second - first), 1)
     missed = int(now - first) // interval + 1
     # Intervals vary, so start one interval early and step forward.
-    moment = schedule.next(first + (missed - 2) * interval, zone)
-    found = None
-    while moment is not None and moment <= now:
-        found, moment = moment, schedule.next(moment, zone)
-    return found, missed
+    candidate = schedule.next(first + (missed - 2) * interval, zone)
+    most_recent = None
+    while candidate is not None and candidate <= now:
+        most_recent = candidate
+        candidate = schedule.next(candidate, zone)
+    return most_recent, missed

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from apimachinery import Obj
 from controller_manager.ownership import ControllerOwner
-from controller_manager.views import Condition, Node, Pod, PodSpec, Strategy, decoded
+from controller_manager.views import Condition, Node, Pod, PodSpec, Strategy, decode_raw
 from kinds.podspec.node_matching import NAME_FIELD, node_matches, tolerates
 from kubeclient.views import LabelSelector, Meta
 
@@ -49,9 +49,9 @@ HASH_LABEL = "controller-revision-hash"
 GENERATION_LABEL = "pod-template-generation"
 #: Deprecated in upstream, but still set on pods for tools that read it.
 GENERATION_ANNOTATION = "deprecated.daemonset.template.generation"
-REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+REQUIRED_AFFINITY_FIELD = "requiredDuringSchedulingIgnoredDuringExecution"
 
-_TOLERATED = (
+_TOLERATED_TAINTS = (
     ("node.kubernetes.io/not-ready", "NoExecute"),
     ("node.kubernetes.io/unreachable", "NoExecute"),
     ("node.kubernetes.io/disk-pressure", "NoSchedule"),
@@ -59,29 +59,29 @@ _TOLERATED = (
     ("node.kubernetes.io/pid-pressure", "NoSchedule"),
     ("node.kubernetes.io/unschedulable", "NoSchedule"),
 )
-_NETWORK = ("node.kubernetes.io/network-unavailable", "NoSchedule")
+_NETWORK_UNAVAILABLE_TAINT = ("node.kubernetes.io/network-unavailable", "NoSchedule")
 
 
-def template_of(found: DaemonSet) -> Obj:
+def create_pod_template(daemonset: DaemonSet) -> Obj:
     """Returns the DaemonSet's pod template with the default daemon tolerations added.
 
     All pods of a plan share it, since hundreds of large copies need gigabytes.
     """
-    template = decoded(found.spec.template)
+    template = decode_raw(daemonset.spec.template)
     spec = template.get("spec") or {}
-    wanted = [*_TOLERATED, _NETWORK] if spec.get("hostNetwork") else _TOLERATED
-    added = [{"key": key, "operator": "Exists", "effect": effect} for key, effect in wanted]
+    taints = [*_TOLERATED_TAINTS, _NETWORK_UNAVAILABLE_TAINT] if spec.get("hostNetwork") else _TOLERATED_TAINTS
+    added = [{"key": key, "operator": "Exists", "effect": effect} for key, effect in taints]
     # Daemon pods tolerate these taints forever: a matching toleration in the template loses its tolerationSeconds.
-    given = [{**one, "tolerationSeconds": None} for one in added]
-    own = [t for t in spec.get("tolerations") or () if {**t, "tolerationSeconds": None} not in given]
-    return {**template, "spec": {**spec, "tolerations": [*own, *added]}}
+    normalized = [{**toleration, "tolerationSeconds": None} for toleration in added]
+    user_tolerations = [t for t in spec.get("tolerations") or () if {**t, "tolerationSeconds": None} not in normalized]
+    return {**template, "spec": {**spec, "tolerations": [*user_tolerations, *added]}}
 
 
-def pod_spec(found: DaemonSet) -> PodSpec:
-    return msgspec.convert(template_of(found)["spec"], PodSpec)
+def pod_spec(daemonset: DaemonSet) -> PodSpec:
+    return msgspec.convert(create_pod_template(daemonset)["spec"], PodSpec)
 
 
-def fit(spec: PodSpec, node: Node) -> tuple[bool, bool]:
+def node_should_run_daemon_pod(spec: PodSpec, node: Node) -> tuple[bool, bool]:
     """Returns whether a daemon pod should be scheduled on the node, and whether an existing pod may keep running."""
     if spec.nodeName and spec.nodeName != node.metadata.name:
         return False, False
@@ -94,7 +94,7 @@ def fit(spec: PodSpec, node: Node) -> tuple[bool, bool]:
     return effects.isdisjoint({"NoExecute", "NoSchedule"}), "NoExecute" not in effects
 
 
-def node_of(pod: Pod) -> str:
+def target_node_name(pod: Pod) -> str:
     """Returns the name of the node on which the pod runs or will run, or ""."""
     if pod.spec.nodeName:
         return pod.spec.nodeName
@@ -107,13 +107,16 @@ def node_of(pod: Pod) -> str:
     return ""
 
 
-def pod_for(daemonset: DaemonSet, owner: ControllerOwner, node: str, revision_hash: str, template: Obj) -> Obj:
+def new_daemon_pod(daemonset: DaemonSet, owner: ControllerOwner, node: str, revision_hash: str, template: Obj) -> Obj:
     metadata = template.get("metadata") or {}
     labels = {**(metadata.get("labels") or {}), HASH_LABEL: revision_hash}
     if generation := daemonset.metadata.annotations.get(GENERATION_ANNOTATION):
         labels[GENERATION_LABEL] = generation
     spec = template["spec"]
     affinity = dict(spec.get("affinity") or {})
-    wanted = [{"matchFields": [{"key": NAME_FIELD, "operator": "In", "values": [node]}]}]
-    affinity["nodeAffinity"] = {**(affinity.get("nodeAffinity") or {}), REQUIRED: {"nodeSelectorTerms": wanted}}
-    return owner.pod({**template, "spec": {**spec, "affinity": affinity}}, labels=labels)
+    terms = [{"matchFields": [{"key": NAME_FIELD, "operator": "In", "values": [node]}]}]
+    affinity["nodeAffinity"] = {
+        **(affinity.get("nodeAffinity") or {}),
+        REQUIRED_AFFINITY_FIELD: {"nodeSelectorTerms": terms},
+    }
+    return owner.new_pod({**template, "spec": {**spec, "affinity": affinity}}, labels=labels)

@@ -11,30 +11,32 @@ from msgspec.structs import replace
 
 from apimachinery import timestamps
 from controller_manager import conditions
-from controller_manager.deployment.rollout import bounds
-from controller_manager.views import Condition, Deployment, DeploymentStatus, ReplicaSet, condition
+from controller_manager.deployment.rollout import replica_bounds
+from controller_manager.views import Condition, Deployment, DeploymentStatus, ReplicaSet, find_condition
 
 AVAILABLE = Condition("Available", "True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
 UNAVAILABLE = Condition(
     "Available", "False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability."
 )
-NEW_AVAILABLE = "NewReplicaSetAvailable"
-TIMED_OUT = "ProgressDeadlineExceeded"
+NEW_RS_AVAILABLE_REASON = "NewReplicaSetAvailable"
+TIMED_OUT_REASON = "ProgressDeadlineExceeded"
 
 
-def counts(deployment: Deployment, current: ReplicaSet | None, sets: Sequence[ReplicaSet]) -> DeploymentStatus:
+def count_replicas(
+    deployment: Deployment, current: ReplicaSet | None, replica_sets: Sequence[ReplicaSet]
+) -> DeploymentStatus:
     """Returns the Deployment's status with replica counts only, without conditions."""
-    total = sum(rs.status.replicas for rs in sets)
-    available = sum(rs.status.availableReplicas for rs in sets)
-    wanted = sum(rs.spec.replicas for rs in sets)
+    total = sum(rs.status.replicas for rs in replica_sets)
+    available = sum(rs.status.availableReplicas for rs in replica_sets)
+    desired = sum(rs.spec.replicas for rs in replica_sets)
     return DeploymentStatus(
         observedGeneration=deployment.metadata.generation,
         replicas=total,
         updatedReplicas=current.status.replicas if current else 0,
-        readyReplicas=sum(rs.status.readyReplicas for rs in sets),
+        readyReplicas=sum(rs.status.readyReplicas for rs in replica_sets),
         availableReplicas=available,
-        unavailableReplicas=max(0, wanted - available),
-        terminatingReplicas=sum(rs.status.terminatingReplicas or 0 for rs in sets),
+        unavailableReplicas=max(0, desired - available),
+        terminatingReplicas=sum(rs.status.terminatingReplicas or 0 for rs in replica_sets),
         collisionCount=deployment.status.collisionCount,
     )
 
@@ -43,51 +45,63 @@ def is_complete(deployment: Deployment, status: DeploymentStatus) -> bool:
     return status.updatedReplicas == status.replicas == status.availableReplicas == deployment.spec.replicas
 
 
-def has_deadline(deployment: Deployment) -> bool:
+def has_progress_deadline(deployment: Deployment) -> bool:
     return deployment.spec.progressDeadlineSeconds not in (None, 2**31 - 1)
 
 
-def deadline_left(deployment: Deployment, now: float) -> float | None:
+def seconds_until_deadline(deployment: Deployment, now: float) -> float | None:
     """Seconds until the roll-out counts as stuck; None when it is done, paused or has no deadline."""
-    progressing = condition(deployment.status.conditions, "Progressing")
-    if progressing is None or not has_deadline(deployment) or deployment.spec.paused:
+    progressing = find_condition(deployment.status.conditions, "Progressing")
+    if progressing is None or not has_progress_deadline(deployment) or deployment.spec.paused:
         return None
-    if progressing.reason in (NEW_AVAILABLE, TIMED_OUT):
+    if progressing.reason in (NEW_RS_AVAILABLE_REASON, TIMED_OUT_REASON):
         return None
     since = timestamps.parse_or(progressing.lastUpdateTime, now)
     return since + (deployment.spec.progressDeadlineSeconds or 0) - now
 
 
-def with_conditions(
-    deployment: Deployment, current: ReplicaSet | None, sets: Sequence[ReplicaSet], now: float, in_progress: bool
+def calculate_status(
+    deployment: Deployment,
+    current: ReplicaSet | None,
+    replica_sets: Sequence[ReplicaSet],
+    now: float,
+    in_progress: bool,
 ) -> DeploymentStatus:
     """Returns the Deployment's full status. With `in_progress`, also updates Progressing and ReplicaFailure."""
-    new = counts(deployment, current, sets)
-    least, _ = bounds(deployment)
-    available = AVAILABLE if new.availableReplicas >= least else UNAVAILABLE
-    result = _updated(deployment.status.conditions, available, now)
+    new = count_replicas(deployment, current, replica_sets)
+    min_available, _ = replica_bounds(deployment)
+    available = AVAILABLE if new.availableReplicas >= min_available else UNAVAILABLE
+    result = _set_condition(deployment.status.conditions, available, now)
     if not in_progress:
         return replace(new, conditions=result)
-    if has_deadline(deployment):
-        result = _with_progress(deployment, current, new, result, now)
+    if has_progress_deadline(deployment):
+        result = _update_progressing(deployment, current, new, result, now)
     else:
-        result = conditions.without(result, "Progressing")
-    ordered = [current, *sets] if current is not None else sets
-    failure = next((f for rs in ordered if (f := condition(rs.status.conditions, "ReplicaFailure"))), None)
-    result = conditions.without(result, "ReplicaFailure") if failure is None else _updated(result, failure, now)
+        result = conditions.remove_condition(result, "Progressing")
+    ordered = [current, *replica_sets] if current is not None else replica_sets
+    failure = next((f for rs in ordered if (f := find_condition(rs.status.conditions, "ReplicaFailure"))), None)
+    result = (
+        conditions.remove_condition(result, "ReplicaFailure")
+        if failure is None
+        else _set_condition(result, failure, now)
+    )
     return replace(new, conditions=result)
 
 
-def _with_progress(
-    deployment: Deployment, current: ReplicaSet | None, new: DeploymentStatus, known: list[Condition], now: float
+def _update_progressing(
+    deployment: Deployment, current: ReplicaSet | None, new: DeploymentStatus, existing: list[Condition], now: float
 ) -> list[Condition]:
-    shown = condition(known, "Progressing")
-    if new.replicas == new.updatedReplicas and shown is not None and shown.reason == NEW_AVAILABLE:
-        return known
+    progressing = find_condition(existing, "Progressing")
+    if (
+        new.replicas == new.updatedReplicas
+        and progressing is not None
+        and progressing.reason == NEW_RS_AVAILABLE_REASON
+    ):
+        return existing
     subject = f'ReplicaSet "{current.metadata.name}"' if current else f'Deployment "{deployment.metadata.name}"'
     if is_complete(deployment, new):
-        text = f"{subject} has successfully progressed."
-        return _updated(known, Condition("Progressing", "True", NEW_AVAILABLE, text), now)
+        message = f"{subject} has successfully progressed."
+        return _set_condition(existing, Condition("Progressing", "True", NEW_RS_AVAILABLE_REASON, message), now)
     old = deployment.status
     if (  # more updated, ready or available pods, or fewer old ones
         new.updatedReplicas > old.updatedReplicas
@@ -95,34 +109,34 @@ def _with_progress(
         or new.readyReplicas > old.readyReplicas
         or new.availableReplicas > old.availableReplicas
     ):
-        text = f"{subject} is progressing."
-        return _updated(known, Condition("Progressing", "True", "ReplicaSetUpdated", text), now, touch=True)
-    left = deadline_left(deployment, now)
-    if left is not None and left <= 0:
-        text = f"{subject} has timed out progressing."
-        return _updated(known, Condition("Progressing", "False", TIMED_OUT, text), now)
-    return known
+        message = f"{subject} is progressing."
+        return _set_condition(existing, Condition("Progressing", "True", "ReplicaSetUpdated", message), now, force=True)
+    remaining = seconds_until_deadline(deployment, now)
+    if remaining is not None and remaining <= 0:
+        message = f"{subject} has timed out progressing."
+        return _set_condition(existing, Condition("Progressing", "False", TIMED_OUT_REASON, message), now)
+    return existing
 
 
-def _updated(known: Sequence[Condition], new: Condition, now: float, touch: bool = False) -> list[Condition]:
+def _set_condition(existing: Sequence[Condition], new: Condition, now: float, force: bool = False) -> list[Condition]:
     """Returns `existing` with the condition of that type removed and `new` appended.
 
     Nothing changes if status and reason are the same, unless `force` is set.
     """
-    when = timestamps.format(now)
-    old = condition(known, new.type)
-    if old is not None and (old.status, old.reason) == (new.status, new.reason) and not touch:
-        return list(known)
-    moved = when if old is None or old.status != new.status else old.lastTransitionTime
-    new = replace(new, lastUpdateTime=when, lastTransitionTime=moved)
-    return [*conditions.without(known, new.type), new]
+    timestamp = timestamps.format(now)
+    old = find_condition(existing, new.type)
+    if old is not None and (old.status, old.reason) == (new.status, new.reason) and not force:
+        return list(existing)
+    transition_time = timestamp if old is None or old.status != new.status else old.lastTransitionTime
+    new = replace(new, lastUpdateTime=timestamp, lastTransitionTime=transition_time)
+    return [*conditions.remove_condition(existing, new.type), new]
 
 
-def progress_note(deployment: Deployment, reason: str, message: str, now: float) -> list[Condition]:
+def set_progressing(deployment: Deployment, reason: str, message: str, now: float) -> list[Condition]:
     """Returns the Deployment's conditions with Progressing set to this reason and message."""
-    known = {"DeploymentPaused": "Unknown", "DeploymentResumed": "Unknown", "ReplicaSetCreateError": "False"}
-    status = known.get(reason, "True")
-    return _updated(deployment.status.conditions, Condition("Progressing", status, reason, message), now)
+    status_by_reason = {"DeploymentPaused": "Unknown", "DeploymentResumed": "Unknown", "ReplicaSetCreateError": "False"}
+    status = status_by_reason.get(reason, "True")
+    return _set_condition(deployment.status.conditions, Condition("Progressing", status, reason, message), now)
 
 
 def to_json(status: DeploymentStatus) -> dict[str, Any]:

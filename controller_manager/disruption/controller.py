@@ -16,19 +16,25 @@ import msgspec
 from apimachinery import timestamps
 from apimachinery.errors import StatusError
 from controller_manager.conditions import set_condition, to_json
-from controller_manager.disruption.health import DELETION_TIMEOUT, Budget, BudgetHealth, BudgetStatus, assess
+from controller_manager.disruption.health import (
+    DELETION_TIMEOUT,
+    PdbHealth,
+    PdbStatus,
+    PodDisruptionBudget,
+    compute_health,
+)
 from controller_manager.statefulset.identity import StatefulSet
-from controller_manager.views import Condition, Deployment, Pod, ReplicaSet, ReplicationController, condition
+from controller_manager.views import Condition, Deployment, Pod, ReplicaSet, ReplicationController, find_condition
 from kubeclient.discovery import DiscoveryCache
 from kubeclient.events import reference_to
 from kubeclient.informer import Informer, InformerFactory
-from kubeclient.plan import NOTHING, Action, Event, Patch, Plan, merge_status
+from kubeclient.plan import EMPTY_PLAN, Action, Event, Patch, Plan, merge_status
 from kubeclient.rest import RestClient
 from kubeclient.runner import Controller
 from kubeclient.views import OwnerReference
 
 COLLECTION = "/apis/policy/v1/poddisruptionbudgets"
-_POD = "pod:"
+_POD_KEY_PREFIX = "pod:"
 RETRY_SECONDS = 30.0
 
 
@@ -39,120 +45,133 @@ class DisruptionController(Controller):
 
     def __init__(self, informers: InformerFactory, client: RestClient) -> None:
         self._client = client
-        self._kinds = DiscoveryCache(client)
-        self._budgets = informers.of(COLLECTION, Budget)
-        self._pods = informers.of("/api/v1/pods", Pod)
-        self._deployments = informers.of("/apis/apps/v1/deployments", Deployment)
-        self._sized: dict[tuple[str, str], Informer[Any]] = {
-            ("apps", "ReplicaSet"): informers.of("/apis/apps/v1/replicasets", ReplicaSet),
-            ("apps", "StatefulSet"): informers.of("/apis/apps/v1/statefulsets", StatefulSet),
-            ("", "ReplicationController"): informers.of("/api/v1/replicationcontrollers", ReplicationController),
+        self._discovery = DiscoveryCache(client)
+        self._pdbs = informers.informer_for(COLLECTION, PodDisruptionBudget)
+        self._pods = informers.informer_for("/api/v1/pods", Pod)
+        self._deployments = informers.informer_for("/apis/apps/v1/deployments", Deployment)
+        self._workload_informers: dict[tuple[str, str], Informer[Any]] = {
+            ("apps", "ReplicaSet"): informers.informer_for("/apis/apps/v1/replicasets", ReplicaSet),
+            ("apps", "StatefulSet"): informers.informer_for("/apis/apps/v1/statefulsets", StatefulSet),
+            ("", "ReplicationController"): informers.informer_for(
+                "/api/v1/replicationcontrollers", ReplicationController
+            ),
         }
         #: PDB key -> UID of a custom controller of its pods -> replica count, or an error message.
-        self._sizes: dict[str, dict[str, int | str]] = {}
+        self._custom_scales: dict[str, dict[str, int | str]] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        def concerned(pod: Pod) -> list[str]:
-            keys = [one.metadata.key for one in self._covering(pod)]
+        def keys_for_pod(pod: Pod) -> list[str]:
+            keys = [pdb.metadata.key for pdb in self._pdbs_for_pod(pod)]
             return (
-                [*keys, _POD + pod.metadata.key]
+                [*keys, _POD_KEY_PREFIX + pod.metadata.key]
                 if len(keys) > 1 or _stale_disruption_condition(pod) is not None
                 else keys
             )
 
-        self._budgets.add_key_handler(enqueue)
-        self._pods.add_key_handler(enqueue, concerned)
+        self._pdbs.add_key_handler(enqueue)
+        self._pods.add_key_handler(enqueue, keys_for_pod)
 
     def reconcile(self, key: str, now: float) -> Plan:
-        budget, sizes = self._budgets.get(key), self._sizes.pop(key, {})
-        if key.startswith(_POD):
-            pod = self._pods.get(key.removeprefix(_POD))
-            return NOTHING if pod is None else self._judge(pod, now)
-        if budget is None:
-            return NOTHING
-        reference = reference_to("policy/v1", "PodDisruptionBudget", budget.metadata)
-        pods = self._covered(budget)
+        pdb = self._pdbs.get(key)
+        sizes = self._custom_scales.pop(key, {})
+        if key.startswith(_POD_KEY_PREFIX):
+            pod = self._pods.get(key.removeprefix(_POD_KEY_PREFIX))
+            return EMPTY_PLAN if pod is None else self._reconcile_pod(pod, now)
+        if pdb is None:
+            return EMPTY_PLAN
+        reference = reference_to("policy/v1", "PodDisruptionBudget", pdb.metadata)
+        pods = self._pods_for_pdb(pdb)
 
-        def scale(pod: Pod) -> tuple[str, int]:
+        def get_scale(pod: Pod) -> tuple[str, int]:
             controller = pod.metadata.controller
             assert controller is not None
-            if (known := self._known_size(pod, controller)) is not None:
-                return known
+            if (builtin := self._builtin_scale(pod, controller)) is not None:
+                return builtin
             size = sizes.get(controller.uid, f'found no controllers for pod "{pod.metadata.name}"')
             if isinstance(size, str):
                 raise ValueError(size)
             return controller.uid, size
 
         try:
-            health = assess(budget, pods, scale, now)
+            health = compute_health(pdb, pods, get_scale, now)
         except ValueError as error:
-            return _failed(budget, reference, str(error), now)
-        return Plan([_change(budget, health, now), _events(budget, reference, pods, health)], health.recheck)
+            return _fail_safe(pdb, reference, str(error), now)
+        return Plan(
+            [_plan_status_update(pdb, health, now), _health_events(pdb, reference, pods, health)], health.recheck_after
+        )
 
     async def prepare(self, key: str) -> None:
-        budget = self._budgets.get(key)
+        pdb = self._pdbs.get(key)
         sizes: dict[str, int | str] = {}
         # For other budgets, only the pods count.
-        if budget is not None and (budget.spec.maxUnavailable is not None or isinstance(budget.spec.minAvailable, str)):
-            for pod in self._covered(budget):
+        if pdb is not None and (pdb.spec.maxUnavailable is not None or isinstance(pdb.spec.minAvailable, str)):
+            for pod in self._pods_for_pdb(pdb):
                 owner = pod.metadata.controller
-                if owner is not None and owner.uid not in sizes and self._known_size(pod, owner) is None:
-                    sizes[owner.uid] = await self._ask(pod, owner)
-        self._sizes[key] = sizes
+                if owner is not None and owner.uid not in sizes and self._builtin_scale(pod, owner) is None:
+                    sizes[owner.uid] = await self._fetch_scale(pod, owner)
+        self._custom_scales[key] = sizes
 
-    async def _ask(self, pod: Pod, owner: OwnerReference) -> int | str:
+    async def _fetch_scale(self, pod: Pod, owner: OwnerReference) -> int | str:
         """Reads a controller's scale subresource. Returns the replica count, or an error message."""
         group = owner.apiVersion.rpartition("/")[0]
-        lost = f'found no controllers for pod "{pod.metadata.name}"'
+        not_found = f'found no controllers for pod "{pod.metadata.name}"'
         try:
-            resource = (await self._kinds.find(group, owner.kind))[0]
+            resource = (await self._discovery.find(group, owner.kind))[0]
             scale = await self._client.find(f"{resource.path(pod.metadata.namespace, owner.name)}/scale")
             if scale is None:
-                resource = (await self._kinds.find(group, owner.kind, anew=True))[0]
-                what = resource.group_resource
-                return lost if "scale" in resource.subresources else f"{what} does not implement the scale subresource"
+                resource = (await self._discovery.find(group, owner.kind, refresh=True))[0]
+                name = resource.group_resource
+                return (
+                    not_found
+                    if "scale" in resource.subresources
+                    else f"{name} does not implement the scale subresource"
+                )
         except LookupError:
             return f'no matches for kind "{owner.kind}" in version "{owner.apiVersion}"'
         except StatusError as error:  # omit the error text: each new text would trigger another sync
             return f'the scale of {owner.kind} "{owner.name}" cannot be read: {error.code} {error.reason}'
-        return int(scale["spec"].get("replicas") or 0) if scale["metadata"].get("uid") == owner.uid else lost
+        return int(scale["spec"].get("replicas") or 0) if scale["metadata"].get("uid") == owner.uid else not_found
 
-    def _covering(self, pod: Pod) -> list[Budget]:
-        namespace, labels = pod.metadata.namespace, pod.metadata.labels
-        near = self._budgets.selecting(namespace, labels, lambda it: it.spec.selector and it.spec.selector.matchLabels)
-        return [budget for budget in near if budget.covers(labels)]
+    def _pdbs_for_pod(self, pod: Pod) -> list[PodDisruptionBudget]:
+        namespace = pod.metadata.namespace
+        labels = pod.metadata.labels
+        candidates = self._pdbs.selecting(namespace, labels, lambda p: p.spec.selector and p.spec.selector.matchLabels)
+        return [pdb for pdb in candidates if pdb.selects(labels)]
 
-    def _covered(self, budget: Budget) -> list[Pod]:
-        exact = budget.spec.selector.matchLabels if budget.spec.selector else {}
-        nearby = self._pods.labelled(budget.metadata.namespace, exact)
-        return [pod for pod in nearby if budget.covers(pod.metadata.labels)]
+    def _pods_for_pdb(self, pdb: PodDisruptionBudget) -> list[Pod]:
+        match_labels = pdb.spec.selector.matchLabels if pdb.spec.selector else {}
+        candidates = self._pods.with_labels(pdb.metadata.namespace, match_labels)
+        return [pod for pod in candidates if pdb.selects(pod.metadata.labels)]
 
-    def _known_size(self, pod: Pod, owner: OwnerReference) -> tuple[str, int] | None:
+    def _builtin_scale(self, pod: Pod, owner: OwnerReference) -> tuple[str, int] | None:
         """Returns the UID and replica count of a built-in controller, or None if it is not in the cache."""
-        informer = self._sized.get((owner.apiVersion.rpartition("/")[0], owner.kind))
-        found = informer.get(f"{pod.metadata.namespace}/{owner.name}") if informer is not None else None
-        if found is None or found.metadata.uid != owner.uid:
+        informer = self._workload_informers.get((owner.apiVersion.rpartition("/")[0], owner.kind))
+        workload = informer.get(f"{pod.metadata.namespace}/{owner.name}") if informer is not None else None
+        if workload is None or workload.metadata.uid != owner.uid:
             return None
-        above = found.metadata.controller
-        if above is not None and above.kind == "Deployment":
+        parent = workload.metadata.controller
+        if parent is not None and parent.kind == "Deployment":
             # The sizes of its ReplicaSets change during a roll-out, so the Deployment's own size counts.
-            deployment = self._deployments.get(f"{pod.metadata.namespace}/{above.name}")
-            if deployment is not None and deployment.metadata.uid == above.uid:
-                return above.uid, deployment.spec.replicas
-        return owner.uid, found.spec.replicas
+            deployment = self._deployments.get(f"{pod.metadata.namespace}/{parent.name}")
+            if deployment is not None and deployment.metadata.uid == parent.uid:
+                return parent.uid, deployment.spec.replicas
+        return owner.uid, workload.spec.replicas
 
-    def _judge(self, pod: Pod, now: float) -> Plan:
+    def _reconcile_pod(self, pod: Pod, now: float) -> Plan:
         """Warns if several PDBs match a pod, which blocks eviction, and clears a stale DisruptionTarget condition."""
-        meta, events = pod.metadata, []
-        if len(budgets := self._covering(pod)) > 1:
-            text = f'Pod "{meta.namespace}"/"{meta.name}" matches multiple PodDisruptionBudgets.  '
-            text += f'Chose "{budgets[0].metadata.name}" arbitrarily.'
-            events.append(Event(reference_to("v1", "Pod", meta), "Warning", "MultiplePodDisruptionBudgets", text))
-        if (mark := _stale_disruption_condition(pod)) is None:
+        meta = pod.metadata
+        events = []
+        if len(pdbs := self._pdbs_for_pod(pod)) > 1:
+            event_message = f'Pod "{meta.namespace}"/"{meta.name}" matches multiple PodDisruptionBudgets.  '
+            event_message += f'Chose "{pdbs[0].metadata.name}" arbitrarily.'
+            events.append(
+                Event(reference_to("v1", "Pod", meta), "Warning", "MultiplePodDisruptionBudgets", event_message)
+            )
+        if (target := _stale_disruption_condition(pod)) is None:
             return Plan([events])
-        left = timestamps.parse_or(mark.lastTransitionTime, now) + DELETION_TIMEOUT - now
-        if left > 0:
-            return Plan([events], left)
+        remaining = timestamps.parse_or(target.lastTransitionTime, now) + DELETION_TIMEOUT - now
+        if remaining > 0:
+            return Plan([events], remaining)
         cleared: dict[str, Any] = {"type": "DisruptionTarget", "status": "False", "reason": None, "message": None}
         cleared |= {"observedGeneration": meta.generation, "lastTransitionTime": timestamps.format(now)}
         path = f"{meta.path('/api/v1/pods')}/status"
@@ -161,13 +180,15 @@ class DisruptionController(Controller):
 
 def _stale_disruption_condition(pod: Pod) -> Condition | None:
     """Returns the DisruptionTarget condition of a pod that is still active, unless a kubelet set it."""
-    mark = condition(pod.status.conditions, "DisruptionTarget")
-    if mark is None or mark.status != "True" or mark.reason == "TerminationByKubelet":
+    target = find_condition(pod.status.conditions, "DisruptionTarget")
+    if target is None or target.status != "True" or target.reason == "TerminationByKubelet":
         return None
-    return mark if pod.is_active else None
+    return target if pod.is_active else None
 
 
-def _events(budget: Budget, reference: dict[str, Any], pods: Sequence[Pod], health: BudgetHealth) -> list[Action]:
+def _health_events(
+    pdb: PodDisruptionBudget, reference: dict[str, Any], pods: Sequence[Pod], health: PdbHealth
+) -> list[Action]:
     events: list[Action] = []
     if not pods:
         events.append(Event(reference, "Normal", "NoPods", "No matching pods found"))
@@ -177,44 +198,53 @@ def _events(budget: Budget, reference: dict[str, Any], pods: Sequence[Pod], heal
             'correctly. To account for these pods please set ".spec.minAvailable" to an integer value.'
         )
         events.append(Event(reference, "Warning", "UnmanagedPods", message))
-    message = f"Pod was expected by PDB {budget.metadata.key} to be deleted but it wasn't"
+    message = f"Pod was expected by PDB {pdb.metadata.key} to be deleted but it wasn't"
     for pod in health.overdue:
         events.append(Event(reference_to("v1", "Pod", pod.metadata), "Warning", "NotDeleted", message))
     return events
 
 
-def _change(budget: Budget, health: BudgetHealth, now: float) -> list[Action]:
-    reason, generation = "SufficientPods" if health.allowed > 0 else "InsufficientPods", budget.metadata.generation
-    marked = _marked(budget, str(health.allowed > 0), reason, "", generation, now)
-    new = BudgetStatus(
-        health.healthy, health.desired, health.expected, health.allowed, generation, health.disrupted, marked
+def _plan_status_update(pdb: PodDisruptionBudget, health: PdbHealth, now: float) -> list[Action]:
+    reason = "SufficientPods" if health.disruptions_allowed > 0 else "InsufficientPods"
+    generation = pdb.metadata.generation
+    conditions = _set_disruption_allowed(pdb, str(health.disruptions_allowed > 0), reason, "", generation, now)
+    new = PdbStatus(
+        health.healthy,
+        health.desired,
+        health.expected,
+        health.disruptions_allowed,
+        generation,
+        health.disrupted,
+        conditions,
     )
-    if new == budget.status:
+    if new == pdb.status:
         return []
     body = msgspec.to_builtins(new)
-    body["conditions"] = _as_json(marked)
-    gone: dict[str, Any] = dict.fromkeys(budget.status.disruptedPods.keys() - health.disrupted.keys())
-    body["disruptedPods"] = {**gone, **health.disrupted}
-    return [merge_status(budget.metadata.path(COLLECTION), body, budget.metadata.resourceVersion)]
+    body["conditions"] = _conditions_to_json(conditions)
+    removed: dict[str, Any] = dict.fromkeys(pdb.status.disruptedPods.keys() - health.disrupted.keys())
+    body["disruptedPods"] = {**removed, **health.disrupted}
+    return [merge_status(pdb.metadata.path(COLLECTION), body, pdb.metadata.resourceVersion)]
 
 
-def _failed(budget: Budget, reference: dict[str, Any], message: str, now: float) -> Plan:
+def _fail_safe(pdb: PodDisruptionBudget, reference: dict[str, Any], message: str, now: float) -> Plan:
     """Plans a status that allows no disruptions, for when the expected pod count is unknown."""
-    marked = _marked(budget, "False", "SyncFailed", message, budget.status.observedGeneration, now)
-    text = f"Failed to calculate the number of expected pods: {message}"
-    event = Event(reference, "Warning", "CalculateExpectedPodCountFailed", text)
-    if budget.status.disruptionsAllowed == 0 and marked == budget.status.conditions:
+    conditions = _set_disruption_allowed(pdb, "False", "SyncFailed", message, pdb.status.observedGeneration, now)
+    event_message = f"Failed to calculate the number of expected pods: {message}"
+    event = Event(reference, "Warning", "CalculateExpectedPodCountFailed", event_message)
+    if pdb.status.disruptionsAllowed == 0 and conditions == pdb.status.conditions:
         return Plan(requeue_after=RETRY_SECONDS)
-    body = {"disruptionsAllowed": 0, "conditions": _as_json(marked)}
-    patch = merge_status(budget.metadata.path(COLLECTION), body, budget.metadata.resourceVersion)
+    body = {"disruptionsAllowed": 0, "conditions": _conditions_to_json(conditions)}
+    patch = merge_status(pdb.metadata.path(COLLECTION), body, pdb.metadata.resourceVersion)
     return Plan([[patch], [event]], RETRY_SECONDS)
 
 
-def _marked(budget: Budget, status: str, reason: str, message: str, generation: int, now: float) -> list[Condition]:
+def _set_disruption_allowed(
+    pdb: PodDisruptionBudget, status: str, reason: str, message: str, generation: int, now: float
+) -> list[Condition]:
     # The server drops a generation of 0, and the condition would seem to be new each time.
-    mark = Condition("DisruptionAllowed", status, reason, message, observedGeneration=generation or None)
-    return set_condition(budget.status.conditions, mark, now)
+    new = Condition("DisruptionAllowed", status, reason, message, observedGeneration=generation or None)
+    return set_condition(pdb.status.conditions, new, now)
 
 
-def _as_json(marks: Sequence[Condition]) -> list[dict[str, Any]]:
-    return [{"message": "", **one} for one in to_json(marks)]
+def _conditions_to_json(conditions: Sequence[Condition]) -> list[dict[str, Any]]:
+    return [{"message": "", **entry} for entry in to_json(conditions)]

@@ -6,17 +6,17 @@ from dataclasses import dataclass, field
 from msgspec import Struct
 
 from apimachinery import timestamps
-from controller_manager.views import Condition, Pod, scaled
+from controller_manager.views import Condition, Pod, resolve_int_or_percent
 from kubeclient.views import LabelSelector, Meta
 
 
-class BudgetSpec(Struct, frozen=True):
+class PdbSpec(Struct, frozen=True):
     selector: LabelSelector | None = None
     minAvailable: int | str | None = None
     maxUnavailable: int | str | None = None
 
 
-class BudgetStatus(Struct, frozen=True):
+class PdbStatus(Struct, frozen=True):
     currentHealthy: int = 0
     desiredHealthy: int = 0
     expectedPods: int = 0
@@ -27,12 +27,12 @@ class BudgetStatus(Struct, frozen=True):
     conditions: list[Condition] = []
 
 
-class Budget(Struct, frozen=True):
+class PodDisruptionBudget(Struct, frozen=True):
     metadata: Meta
-    spec: BudgetSpec = BudgetSpec()
-    status: BudgetStatus = BudgetStatus()
+    spec: PdbSpec = PdbSpec()
+    status: PdbStatus = PdbStatus()
 
-    def covers(self, labels: dict[str, str]) -> bool:
+    def selects(self, labels: dict[str, str]) -> bool:
         return self.spec.selector is not None and self.spec.selector.matches(labels)
 
 
@@ -40,11 +40,11 @@ class Budget(Struct, frozen=True):
 DELETION_TIMEOUT = 120.0
 
 #: Returns the UID and desired replica count of a pod's controller. Raises ValueError if unknown.
-Scale = Callable[[Pod], tuple[str, int]]
+ScaleFinder = Callable[[Pod], tuple[str, int]]
 
 
 @dataclass(frozen=True, slots=True)
-class BudgetHealth:
+class PdbHealth:
     healthy: int
     desired: int
     expected: int
@@ -52,46 +52,47 @@ class BudgetHealth:
     #: Evicted pods that still exist after the time-out.
     overdue: tuple[Pod, ...] = ()
     unmanaged: bool = False
-    recheck: float | None = None
+    recheck_after: float | None = None
 
     @property
-    def allowed(self) -> int:
+    def disruptions_allowed(self) -> int:
         """The number of allowed disruptions. Zero without expected pods, so new pods are protected until counted."""
         return max(self.healthy - self.desired, 0) if self.expected > 0 else 0
 
 
-def assess(budget: Budget, pods: Sequence[Pod], scale: Scale, now: float) -> BudgetHealth:
+def compute_health(pdb: PodDisruptionBudget, pods: Sequence[Pod], get_scale: ScaleFinder, now: float) -> PdbHealth:
     """Counts a PDB's healthy, desired and disrupted pods. Raises ValueError if a needed controller scale is unknown."""
-    expected, desired, unmanaged = _wanted(budget, pods, scale)
+    expected, desired, unmanaged = _expected_pod_count(pdb, pods, get_scale)
     disrupted: dict[str, str | None] = {}
     overdue: list[Pod] = []
     recheck: float | None = None
     for pod in pods:
-        if pod.metadata.name not in budget.status.disruptedPods or pod.metadata.deletionTimestamp is not None:
+        if pod.metadata.name not in pdb.status.disruptedPods or pod.metadata.deletionTimestamp is not None:
             continue
-        when = budget.status.disruptedPods[pod.metadata.name]
-        left = timestamps.parse_or(when, 0.0) + DELETION_TIMEOUT - now  # null is the zero time: long ago
-        if left < 0:
+        evicted_at = pdb.status.disruptedPods[pod.metadata.name]
+        remaining = timestamps.parse_or(evicted_at, 0.0) + DELETION_TIMEOUT - now  # null is the zero time: long ago
+        if remaining < 0:
             overdue.append(pod)
         else:
-            disrupted[pod.metadata.name] = when
-            recheck = min(left, recheck if recheck is not None else left)
-    staying = (pod for pod in pods if pod.metadata.deletionTimestamp is None and pod.metadata.name not in disrupted)
-    healthy = sum(pod.is_ready for pod in staying)
-    return BudgetHealth(healthy, desired, expected, disrupted, tuple(overdue), unmanaged, recheck)
+            disrupted[pod.metadata.name] = evicted_at
+            recheck = min(remaining, recheck if recheck is not None else remaining)
+    undisrupted = (pod for pod in pods if pod.metadata.deletionTimestamp is None and pod.metadata.name not in disrupted)
+    healthy = sum(pod.is_ready for pod in undisrupted)
+    return PdbHealth(healthy, desired, expected, disrupted, tuple(overdue), unmanaged, recheck)
 
 
-def _wanted(budget: Budget, pods: Sequence[Pod], scale: Scale) -> tuple[int, int, bool]:
+def _expected_pod_count(pdb: PodDisruptionBudget, pods: Sequence[Pod], get_scale: ScaleFinder) -> tuple[int, int, bool]:
     """Returns (expectedPods, desiredHealthy, whether pods without a controller were ignored)."""
-    least, most = budget.spec.minAvailable, budget.spec.maxUnavailable
-    if most is None and isinstance(least, int):
-        return len(pods), least, False
-    if most is None and least is None:
+    min_available = pdb.spec.minAvailable
+    max_unavailable = pdb.spec.maxUnavailable
+    if max_unavailable is None and isinstance(min_available, int):
+        return len(pods), min_available, False
+    if max_unavailable is None and min_available is None:
         return 0, 0, False
     managed = [pod for pod in pods if pod.metadata.controller is not None]
-    expected = sum(dict(scale(pod) for pod in managed).values())
-    if most is not None:
-        desired = max(expected - scaled(most, expected, round_up=True), 0)
+    expected = sum(dict(get_scale(pod) for pod in managed).values())
+    if max_unavailable is not None:
+        desired = max(expected - resolve_int_or_percent(max_unavailable, expected, round_up=True), 0)
     else:
-        desired = scaled(least or 0, expected, round_up=True)
+        desired = resolve_int_or_percent(min_available or 0, expected, round_up=True)
     return expected, desired, len(managed) < len(pods)

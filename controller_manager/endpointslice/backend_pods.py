@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from controller_manager.views import Endpoint, EndpointPort, Node, ObjectReference, Pod, Service, ServicePort
 from kubeclient.views import EndpointConditions, ForName, Hints
 
-ZONE = "topology.kubernetes.io/zone"
+ZONE_LABEL = "topology.kubernetes.io/zone"
 Ports = tuple[EndpointPort, ...]
 
 
@@ -20,55 +20,56 @@ class BackendPod:
     ports: Ports
 
 
-def families(service: Service) -> list[str]:
+def ip_families(service: Service) -> list[str]:
     if service.spec.ipFamilies:
         return service.spec.ipFamilies
     return ["IPv6" if ":" in service.spec.clusterIP else "IPv4"]
 
 
-def members(service: Service, pods: Iterable[Pod]) -> Iterator[BackendPod]:
+def iter_backends(service: Service, pods: Iterable[Pod]) -> Iterator[BackendPod]:
     """Yields a Service's backends, one per pod and IP family. Skips terminal pods and pods without an IP."""
     for pod in pods:
         if pod.is_terminal:
             continue
-        numbers = [(port, target(port, pod)) for port in service.spec.ports]
-        ports = tuple(EndpointPort(p.name, n, p.protocol, p.appProtocol) for p, n in numbers if n is not None)
+        resolved = [(port, find_port(port, pod)) for port in service.spec.ports]
+        ports = tuple(EndpointPort(p.name, n, p.protocol, p.appProtocol) for p, n in resolved if n is not None)
         addresses = [ip.ip for ip in pod.status.podIPs] or [pod.status.podIP]
-        for family in families(service):
+        for family in ip_families(service):
             address = next((a for a in addresses if a and (":" in a) == (family == "IPv6")), None)
             if address is not None:
                 yield BackendPod(pod, address, family, ports)
 
 
-def target(port: ServicePort, pod: Pod) -> int | None:
+def find_port(port: ServicePort, pod: Pod) -> int | None:
     """Resolves a targetPort for a pod, or returns None. Names are looked up in containers and sidecars."""
-    wanted = port.targetPort
-    if wanted is None or wanted in (0, ""):
+    target_port = port.targetPort
+    if target_port is None or target_port in (0, ""):
         return port.port
-    if isinstance(wanted, int):
-        return wanted
+    if isinstance(target_port, int):
+        return target_port
     sidecars = [c for c in pod.spec.initContainers if c.restartPolicy == "Always"]
     for container in [*pod.spec.containers, *sidecars]:
-        for offered in container.ports:
-            if offered.name == wanted and offered.protocol == port.protocol:
-                return offered.containerPort
+        for container_port in container.ports:
+            if container_port.name == target_port and container_port.protocol == port.protocol:
+                return container_port.containerPort
     return None
 
 
-def endpoint(service: Service, member: BackendPod, node: Node | None) -> Endpoint:
+def pod_to_endpoint(service: Service, backend: BackendPod, node: Node | None) -> Endpoint:
     """Builds the pod's entry in an EndpointSlice."""
-    pod = member.pod
+    pod = backend.pod
     serving = pod.is_ready
     terminating = pod.metadata.deletionTimestamp is not None
     ready = service.spec.publishNotReadyAddresses or (serving and not terminating)
-    zone, distribution = node.metadata.labels.get(ZONE) if node is not None else None, service.spec.trafficDistribution
+    zone = node.metadata.labels.get(ZONE_LABEL) if node is not None else None
+    distribution = service.spec.trafficDistribution
     # KEP-4444 and KEP-3015: hints that direct clients in the same zone, or on the same node, to the endpoint.
     zones = [ForName(zone)] if zone and distribution in ("PreferClose", "PreferSameZone", "PreferSameNode") else []
     nodes = [ForName(pod.spec.nodeName)] if pod.spec.nodeName and distribution == "PreferSameNode" else []
     return Endpoint(
-        addresses=[member.address],
+        addresses=[backend.address],
         conditions=EndpointConditions(ready, serving, terminating),
-        hostname=hostname(service, pod) or None,
+        hostname=endpoint_hostname(service, pod) or None,
         nodeName=pod.spec.nodeName or None,
         targetRef=ObjectReference("Pod", pod.metadata.namespace, pod.metadata.name, pod.metadata.uid),
         zone=zone,
@@ -76,6 +77,6 @@ def endpoint(service: Service, member: BackendPod, node: Node | None) -> Endpoin
     )
 
 
-def hostname(service: Service, pod: Pod) -> str:
+def endpoint_hostname(service: Service, pod: Pod) -> str:
     """Returns the pod's hostname if its subdomain is this Service, which gives it a DNS name; otherwise ""."""
     return pod.spec.hostname if pod.spec.hostname and pod.spec.subdomain == service.metadata.name else ""

@@ -12,119 +12,137 @@ from collections.abc import Iterable, Mapping
 from msgspec.structs import replace
 
 from apimachinery.quantity import Quantity
-from controller_manager.endpointslice.backend_pods import ZONE
+from controller_manager.endpointslice.backend_pods import ZONE_LABEL
 from controller_manager.endpointslice.slices import SliceChanges
-from controller_manager.views import Endpoint, EndpointSlice, Node, Service, is_true
+from controller_manager.views import Endpoint, EndpointSlice, Node, Service, is_condition_true
 from kubeclient.views import ForName, Hints
 
 #: The first annotation takes precedence if a Service has both.
-ANNOTATIONS = ("service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode")
-CONTROL_PLANE = {"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"}
+TOPOLOGY_ANNOTATIONS = ("service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode")
+CONTROL_PLANE_LABELS = {"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"}
 #: The maximum load of an endpoint, relative to the average.
-OVERLOAD = 1.2
+OVERLOAD_THRESHOLD = 1.2
 
 
-def is_automatic(service: Service) -> bool:
-    notes = service.metadata.annotations
-    return next((notes[name] for name in ANNOTATIONS if name in notes), "") in ("Auto", "auto")
+def hints_enabled(service: Service) -> bool:
+    service_annotations = service.metadata.annotations
+    return next((service_annotations[name] for name in TOPOLOGY_ANNOTATIONS if name in service_annotations), "") in (
+        "Auto",
+        "auto",
+    )
 
 
-def shares(nodes: Iterable[Node]) -> dict[str, float]:
+def cpu_ratios_by_zone(nodes: Iterable[Node]) -> dict[str, float]:
     """Each zone's share of the CPUs of all ready workers; empty for one zone, or if a worker lacks zone or CPUs."""
-    found: Counter[str] = Counter()
+    cpu_by_zone: Counter[str] = Counter()
     for node in nodes:
-        if CONTROL_PLANE & node.metadata.labels.keys() or not is_true(node.status.conditions, "Ready"):
+        if CONTROL_PLANE_LABELS & node.metadata.labels.keys() or not is_condition_true(node.status.conditions, "Ready"):
             continue
-        zone, cpu = node.metadata.labels.get(ZONE), node.status.allocatable.get("cpu", "0")
+        zone = node.metadata.labels.get(ZONE_LABEL)
+        cpu = node.status.allocatable.get("cpu", "0")
         if not zone or not Quantity.parse(cpu):
             return {}
-        found[zone] += Quantity.parse(cpu).milli_value()
-    return {zone: cpu / found.total() for zone, cpu in found.items()} if len(found) > 1 else {}
+        cpu_by_zone[zone] += Quantity.parse(cpu).milli_value()
+    return {zone: cpu / cpu_by_zone.total() for zone, cpu in cpu_by_zone.items()} if len(cpu_by_zone) > 1 else {}
 
 
-def is_overloaded(slices: Iterable[EndpointSlice], by_zone: Mapping[str, float]) -> bool:
+def is_overloaded(slices: Iterable[EndpointSlice], cpu_ratios: Mapping[str, float]) -> bool:
     """Whether a zone has fewer endpoints than it needs."""
-    hinted = sum((_hinted(found.endpoints or ()) or Counter() for found in slices), Counter[str]())
+    hinted = sum(
+        (_count_hints(endpoint_slice.endpoints or ()) or Counter() for endpoint_slice in slices), Counter[str]()
+    )
     if not hinted:
         return False
-    return not by_zone or any(hinted[zone] < _least(share, hinted.total()) for zone, share in by_zone.items())
+    return not cpu_ratios or any(
+        hinted[zone] < _min_endpoints(ratio, hinted.total()) for zone, ratio in cpu_ratios.items()
+    )
 
 
 def add_hints(
-    layout: SliceChanges, existing: Iterable[EndpointSlice], family: str, by_zone: Mapping[str, float]
+    changes: SliceChanges, existing: Iterable[EndpointSlice], family: str, cpu_ratios: Mapping[str, float]
 ) -> str:
     """Adds hints to the endpoints of one address family, in place.
 
     Slices with outdated hints are added to `changes`. Returns why hints are disabled, or "".
     """
-    open_ones = [endpoints for group, endpoints in layout.created if group[0] == family]
-    open_ones += [endpoints for found, endpoints in layout.changed if found.addressType == family]
-    touched = {found.metadata.uid for found in (*layout.deleted, *(found for found, _ in layout.changed))}
-    resting = [one for one in existing if one.addressType == family and one.metadata.uid not in touched]
-    everywhere = [*open_ones, *(found.endpoints or () for found in resting)]
-    ready = [endpoint for endpoints in everywhere for endpoint in endpoints if endpoint.conditions.ready]
+    editable = [endpoints for group, endpoints in changes.created if group[0] == family]
+    editable += [endpoints for endpoint_slice, endpoints in changes.changed if endpoint_slice.addressType == family]
+    touched = {
+        endpoint_slice.metadata.uid
+        for endpoint_slice in (*changes.deleted, *(endpoint_slice for endpoint_slice, _ in changes.changed))
+    }
+    unchanged = [s for s in existing if s.addressType == family and s.metadata.uid not in touched]
+    all_endpoints = [*editable, *(endpoint_slice.endpoints or () for endpoint_slice in unchanged)]
+    ready = [endpoint for endpoints in all_endpoints for endpoint in endpoints if endpoint.conditions.ready]
     total = len(ready)
-    least = {zone: _least(share, total) for zone, share in by_zone.items()}
-    spare = total - sum(least.values())
-    why, numbers = "", f" ({total} endpoints, {len(by_zone)} zones)"
-    if not by_zone:
-        why = "Insufficient Node information: allocatable CPU or zone not specified on one or more nodes"
-    elif len(by_zone) > total:
-        why = f"Insufficient number of endpoints{numbers}"
+    minimum = {zone: _min_endpoints(ratio, total) for zone, ratio in cpu_ratios.items()}
+    spare = total - sum(minimum.values())
+    disabled_reason = ""
+    counts = f" ({total} endpoints, {len(cpu_ratios)} zones)"
+    if not cpu_ratios:
+        disabled_reason = "Insufficient Node information: allocatable CPU or zone not specified on one or more nodes"
+    elif len(cpu_ratios) > total:
+        disabled_reason = f"Insufficient number of endpoints{counts}"
     elif spare < 0:
-        why = (
-            f"Unable to allocate minimum required endpoints to each zone without exceeding overload threshold{numbers}"
+        disabled_reason = (
+            f"Unable to allocate minimum required endpoints to each zone without exceeding overload threshold{counts}"
         )
     elif not all(endpoint.zone for endpoint in ready):
-        why = "One or more endpoints do not have a zone specified"
-    given: Counter[str] = Counter()
-    for found in resting:
-        endpoints = list(found.endpoints or ())
-        zones = _hinted(endpoints)
-        if why:
+        disabled_reason = "One or more endpoints do not have a zone specified"
+    allocated: Counter[str] = Counter()
+    for endpoint_slice in unchanged:
+        endpoints = list(endpoint_slice.endpoints or ())
+        zones = _count_hints(endpoints)
+        if disabled_reason:
             fits = not any(endpoint.hints for endpoint in endpoints)
         else:
-            fits = zones is not None and all(z in least and given[z] + n <= least[z] + spare for z, n in zones.items())
+            fits = zones is not None and all(
+                z in minimum and allocated[z] + n <= minimum[z] + spare for z, n in zones.items()
+            )
         if fits:
-            given += zones or Counter()
+            allocated += zones or Counter()
         else:
-            layout.changed.append((found, endpoints))
-            open_ones.append(endpoints)
-    given.update(e.zone for endpoints in open_ones for e in endpoints if e.conditions.ready and e.zone)
-    wanted = {zone: max(share * total, least[zone]) for zone, share in by_zone.items()}
-    giving, receiving = _exchange({zone: given[zone] - number for zone, number in wanted.items()})
-    for endpoints in open_ones:
-        for place, endpoint in enumerate(endpoints):
-            zone = None if why or not endpoint.conditions.ready else endpoint.zone
-            if zone and giving[zone] and (taker := next(iter(+receiving), None)):
+            changes.changed.append((endpoint_slice, endpoints))
+            editable.append(endpoints)
+    allocated.update(e.zone for endpoints in editable for e in endpoints if e.conditions.ready and e.zone)
+    desired = {zone: max(ratio * total, minimum[zone]) for zone, ratio in cpu_ratios.items()}
+    giving, receiving = _giving_and_receiving_zones(
+        {zone: allocated[zone] - number for zone, number in desired.items()}
+    )
+    for endpoints in editable:
+        for index, endpoint in enumerate(endpoints):
+            zone = None if disabled_reason or not endpoint.conditions.ready else endpoint.zone
+            if zone and giving[zone] and (receiver := next(iter(+receiving), None)):
                 giving[zone] -= 1
-                receiving[taker] -= 1
-                zone = taker
-            endpoints[place] = replace(endpoint, hints=Hints([ForName(zone)]) if zone else None)
-    return why
+                receiving[receiver] -= 1
+                zone = receiver
+            endpoints[index] = replace(endpoint, hints=Hints([ForName(zone)]) if zone else None)
+    return disabled_reason
 
 
-def _least(share: float, total: int) -> int:
-    return math.ceil(share * total / OVERLOAD)
+def _min_endpoints(ratio: float, total: int) -> int:
+    return math.ceil(ratio * total / OVERLOAD_THRESHOLD)
 
 
-def _hinted(endpoints: Iterable[Endpoint]) -> Counter[str] | None:
+def _count_hints(endpoints: Iterable[Endpoint]) -> Counter[str] | None:
     """Counts the hinted endpoints per zone. Returns None if a ready endpoint has no hint."""
     ready = [endpoint.hints.forZones if endpoint.hints else [] for endpoint in endpoints if endpoint.conditions.ready]
     return Counter(zone.name for zones in ready for zone in zones) if all(ready) else None
 
 
-def _exchange(surplus: dict[str, float]) -> tuple[Counter[str], Counter[str]]:
+def _giving_and_receiving_zones(surplus: dict[str, float]) -> tuple[Counter[str], Counter[str]]:
     """Returns how many endpoints each zone gives to other zones, and how many each receives."""
     giving: Counter[str] = Counter()
     receiving: Counter[str] = Counter()
     while surplus:
-        most, fewest = max(surplus, key=surplus.__getitem__), min(surplus, key=surplus.__getitem__)
-        more, less = surplus[most], -surplus[fewest]
-        if min(more, less) < 0.5 or max(more, less) < 1:
+        giver = max(surplus, key=surplus.__getitem__)
+        receiver = min(surplus, key=surplus.__getitem__)
+        excess = surplus[giver]
+        deficit = -surplus[receiver]
+        if min(excess, deficit) < 0.5 or max(excess, deficit) < 1:
             break
-        giving[most] += 1
-        receiving[fewest] += 1
-        surplus[most] -= 1
-        surplus[fewest] += 1
+        giving[giver] += 1
+        receiving[receiver] += 1
+        surplus[giver] -= 1
+        surplus[receiver] += 1
     return giving, receiving

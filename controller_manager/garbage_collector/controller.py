@@ -31,17 +31,17 @@ from controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, Owner
 from controller_manager.views import CRDS, AnyObject
 from kubeclient import discovery
 from kubeclient.events import EventRecorder, reference_to
-from kubeclient.executor import MAX_SLICE
+from kubeclient.executor import MAX_BATCH_CONCURRENCY
 from kubeclient.failures import failures
 from kubeclient.informer import Informer, InformerFactory, wait_synced
-from kubeclient.rest import MERGE, RestClient
+from kubeclient.rest import MERGE_PATCH, RestClient
 from kubeclient.runner import ImperativeController
 from kubeclient.views import OwnerReference
 
 log = logging.getLogger(__name__)
 
 #: Kinds whose objects own nothing, have no owners that matter, and change all the time.
-IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
+IGNORED_RESOURCES = frozenset({("", "events"), ("events.k8s.io", "events")})
 RESYNC_SECONDS = 30.0
 #: Maximum delay of watch events: the collector watches nearly all objects, and few changes need work.
 WATCH_DELAY_SECONDS = 0.1
@@ -59,11 +59,11 @@ class GarbageCollector(ImperativeController):
         self._clock = clock
         self._recorder = recorder
         self._shared = shared
-        self._troubles = ErrorIsolator(self.name)
+        self._errors = ErrorIsolator(self.name)
         self._graph = OwnerGraph()
-        self._informers = shared.collected
+        self._informers = shared.gc_informers
         #: The tasks of the informers that are not shared.
-        self.running: dict[str, asyncio.Task[None]] = {}
+        self.watch_tasks: dict[str, asyncio.Task[None]] = {}
         self._enqueue: Callable[[str], None] = lambda uid: None
         #: Objects to check again: an owner was not served or not in the graph, or dependents were not listed yet.
         self._unresolved: set[str] = set()
@@ -72,81 +72,84 @@ class GarbageCollector(ImperativeController):
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._enqueue = enqueue
 
-    async def follow_kinds(self) -> None:
+    async def run_discovery(self) -> None:
         """Runs for ever: starts and stops informers when kinds appear and disappear in discovery."""
         while True:
-            with self._troubles.of("the list of kinds"):
+            with self._errors.isolate("the list of kinds"):
                 try:
-                    await self._follow_once()
+                    await self._resync_informers()
                 except failures() as error:
                     log.warning("API discovery failed: %s", str(error) or type(error).__name__)
             await self._clock.sleep(RESYNC_SECONDS)
 
-    async def _follow_once(self) -> None:
+    async def _resync_informers(self) -> None:
         stale: set[str] = set()
-        served = await discovery.resources(self._client, stale, all_versions=True)
+        served = await discovery.discover_resources(self._client, stale, all_versions=True)
         self._graph.served = {(r.api_version, kind): r for r in served for kind in (r.kind, r.kind.lower())}
         preferred = {(r.group, r.plural): r for r in reversed(served)}  # the first version wins
-        found = {
-            r.collection: r for name, r in preferred.items() if name not in IGNORED and set(r.verbs) >= REQUIRED_VERBS
+        deletable = {
+            r.collection: r
+            for name, r in preferred.items()
+            if name not in IGNORED_RESOURCES and set(r.verbs) >= REQUIRED_VERBS
         }
-        new = found.keys() - self._informers.keys()
+        new = deletable.keys() - self._informers.keys()
         for path in new:
-            informer = self._shared.at(path)
+            informer = self._shared.find(path)
             if informer is None:
                 informer = Informer(
-                    self._client, path, AnyObject, self._clock, metadata_only=True, rest_seconds=WATCH_DELAY_SECONDS
+                    self._client, path, AnyObject, self._clock, metadata_only=True, batch_seconds=WATCH_DELAY_SECONDS
                 )
-                self.running[path] = asyncio.ensure_future(informer.run())
+                self.watch_tasks[path] = asyncio.ensure_future(informer.run())
             informer.add_handler(partial(self._on_change, path))
             self._informers[path] = informer
         self._is_listing = bool(new)
         # A kind whose objects cannot be listed, as without its conversion webhook, must not block the others.
         await first_of(wait_synced([self._informers[path] for path in new]), self._clock.sleep(RESYNC_SECONDS))
         self._is_listing = False
-        for path in self._informers.keys() - found.keys():
+        for path in self._informers.keys() - deletable.keys():
             if path.rpartition("/")[0] not in stale:  # failed discovery does not mean that the objects are gone
-                self._retire(
-                    path, next((self._informers[one] for one in found if equal_ignoring_version(one, path)), None)
+                self._stop_informer(
+                    path,
+                    next((self._informers[other] for other in deletable if equal_ignoring_version(other, path)), None),
                 )
         # Check objects again whose owner had an unknown kind: it may be known now, and the owner deleted.
-        again, self._unresolved = self._unresolved, set()
-        for uid in again:
+        retry, self._unresolved = self._unresolved, set()
+        for uid in retry:
             self._enqueue(uid)
 
-    def _retire(self, path: str, successor: Informer[AnyObject] | None) -> None:
+    def _stop_informer(self, path: str, successor: Informer[AnyObject] | None) -> None:
         """Stops watching a version, unless no other watch covers its objects: their owners would not wait for them."""
         *_, group, _, plural = path.split("/")
-        is_defined = CRDS in self._informers and self._informers[CRDS].get(f"{plural}.{group}")
-        if len(self._informers[path]) and (is_defined if successor is None else not successor.synced.is_set()):
+        has_crd = CRDS in self._informers and self._informers[CRDS].get(f"{plural}.{group}")
+        if len(self._informers[path]) and (has_crd if successor is None else not successor.synced.is_set()):
             return
         del self._informers[path]
-        if path in self.running:
-            self.running.pop(path).cancel()
+        if path in self.watch_tasks:
+            self.watch_tasks.pop(path).cancel()
         for uid in self._graph.forget_kind(path):
             self._enqueue(uid)
         if successor is not None:
-            for one in successor.values():  # the old watch may have been the last to show it
-                self._on_change(successor.path, None, one)
+            for obj in successor.values():  # the old watch may have been the last to show it
+                self._on_change(successor.path, None, obj)
 
     def _on_change(self, path: str, old: AnyObject | None, new: AnyObject | None) -> None:
-        wanted: set[str] = set()
+        to_enqueue: set[str] = set()
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
-            wanted |= self._graph.forget(old.metadata.uid)
+            to_enqueue |= self._graph.forget(old.metadata.uid)
         if new is not None:
-            wanted |= self._graph.observe(path, new.metadata)
-        for uid in wanted:
+            to_enqueue |= self._graph.observe(path, new.metadata)
+        for uid in to_enqueue:
             self._enqueue(uid)
-        while self._graph.misplaced:
-            self._report(*self._graph.misplaced.pop())
+        while self._graph.invalid_namespace_refs:
+            self._report_invalid_namespace(*self._graph.invalid_namespace_refs.pop())
 
-    def _report(self, vertex: Vertex, owner: OwnerReference) -> None:
+    def _report_invalid_namespace(self, vertex: Vertex, owner: OwnerReference) -> None:
         resource = next(r for r in self._graph.served.values() if r.collection == vertex.collection)
         namespace = vertex.meta.namespace
         description = f"{owner.apiVersion}/{owner.kind}, namespace: {namespace}, name: {owner.name}, uid: {owner.uid}"
-        about = reference_to(resource.api_version, resource.kind, vertex.meta)
+        reference = reference_to(resource.api_version, resource.kind, vertex.meta)
         message = f'ownerRef [{description}] does not exist in namespace "{namespace}"'
-        self._recorder.event(about, "Warning", "OwnerRefInvalidNamespace", message)
+        self._recorder.event(reference, "Warning", "OwnerRefInvalidNamespace", message)
 
     async def sync(self, key: str, now: float) -> float | None:
         vertex = self._graph.vertices.get(key)
@@ -157,31 +160,35 @@ class GarbageCollector(ImperativeController):
             return None
         if vertex.orphans_dependents:
             # A dependent that a late watch has not shown yet would keep its reference, and so be deleted.
-            begun = self._clock.monotonic()
-            vertex.complete_at = vertex.complete_at or begun + 2 * WATCH_DELAY_SECONDS
-            if begun < vertex.complete_at:
-                return vertex.complete_at - begun
-            await for_each(list(vertex.dependents), partial(self._orphan, key), MAX_SLICE)
+            monotonic_now = self._clock.monotonic()
+            vertex.dependents_known_at = vertex.dependents_known_at or monotonic_now + 2 * WATCH_DELAY_SECONDS
+            if monotonic_now < vertex.dependents_known_at:
+                return vertex.dependents_known_at - monotonic_now
+            await for_each(list(vertex.dependents), partial(self._orphan_dependent, key), MAX_BATCH_CONCURRENCY)
             await self._remove_finalizer(vertex, ORPHAN)
             return None
         if vertex.waits_for_dependents:
-            blocking = self._graph.blocking(vertex)
+            blocking = self._graph.blocking_dependents(vertex)
             for dependent in blocking:
                 if not dependent.is_deleting:
                     self._enqueue(dependent.uid)
             if not blocking:
                 await self._remove_finalizer(vertex, FOREGROUND)
         if vertex.owners and not (vertex.is_deleting and not vertex.waits_for_dependents):
-            await self._judge(copy(vertex))  # the watch may mutate the vertex during owner lookups
+            await self._attempt_to_delete(copy(vertex))  # the watch may mutate the vertex during owner lookups
         return None
 
-    async def _orphan(self, owner: str, uid: str) -> None:
+    async def _orphan_dependent(self, owner_uid: str, uid: str) -> None:
         if (dependent := self._graph.vertices.get(uid)) is not None and not dependent.is_virtual:
-            await self._write(dependent, "ownerReferences", [o for o in dependent.owners if o.uid != owner])
+            await self._patch_metadata(
+                dependent, "ownerReferences", [o for o in dependent.owners if o.uid != owner_uid]
+            )
 
-    async def _judge(self, vertex: Vertex) -> None:
+    async def _attempt_to_delete(self, vertex: Vertex) -> None:
         """Deletes the object if no owner remains; otherwise removes its dangling ownerReferences."""
-        solid, waiting, dangling = [], [], []
+        solid = []
+        waiting = []
+        dangling = []
         for owner in vertex.owners:
             resource = self._graph.served.get((owner.apiVersion, owner.kind))
             if resource is None:
@@ -189,9 +196,11 @@ class GarbageCollector(ImperativeController):
                 return
             if resource.namespaced and not vertex.meta.namespace:
                 return
-            if await self._is_absent(vertex, owner, resource.path(vertex.meta.namespace, owner.name)):
+            if await self._is_dangling(vertex, owner, resource.path(vertex.meta.namespace, owner.name)):
                 dangling.append(owner)
-            elif (above := self._graph.vertices.get(owner.uid)) is not None and above.waits_for_dependents:
+            elif (
+                owner_vertex := self._graph.vertices.get(owner.uid)
+            ) is not None and owner_vertex.waits_for_dependents:
                 waiting.append(owner)
             else:
                 solid.append(owner)
@@ -199,47 +208,54 @@ class GarbageCollector(ImperativeController):
             return
         if solid:
             # Other owners still exist: only references to absent owners are removed.
-            gone = {owner.uid for owner in (*dangling, *waiting)}
-            await self._write(vertex, "ownerReferences", [owner for owner in solid if owner.uid not in gone])
+            removed_uids = {owner.uid for owner in (*dangling, *waiting)}
+            await self._patch_metadata(
+                vertex, "ownerReferences", [owner for owner in solid if owner.uid not in removed_uids]
+            )
             return
         if waiting and self._graph.is_in_blocking_cycle(vertex):
-            free = [structs.replace(o, blockOwnerDeletion=o.blockOwnerDeletion and False) for o in vertex.owners]
-            await self._write(vertex, "ownerReferences", free)
+            unblocked = [structs.replace(o, blockOwnerDeletion=o.blockOwnerDeletion and False) for o in vertex.owners]
+            await self._patch_metadata(vertex, "ownerReferences", unblocked)
             return  # the change will enqueue it again
         if vertex.is_deleting:
             return
         policy = "Orphan" if ORPHAN in vertex.meta.finalizers else "Background"
         if (waiting and vertex.dependents) or FOREGROUND in vertex.meta.finalizers:
             policy = "Foreground"
-        checked = {"uid": vertex.uid, "resourceVersion": vertex.meta.resourceVersion}
-        options = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": policy, "preconditions": checked}
+        preconditions = {"uid": vertex.uid, "resourceVersion": vertex.meta.resourceVersion}
+        options = {
+            "apiVersion": "v1",
+            "kind": "DeleteOptions",
+            "propagationPolicy": policy,
+            "preconditions": preconditions,
+        }
         # After a 409 it is processed again: it has changed since it was checked.
-        await _unless_gone(self._client.delete(vertex.path, options))
+        await _ignore_not_found(self._client.delete(vertex.path, options))
 
-    async def _is_absent(self, vertex: Vertex, owner: OwnerReference, path: str) -> bool:
-        above = self._graph.vertices.get(owner.uid)
-        if above is not None and self._graph.names(vertex, owner, above):
+    async def _is_dangling(self, vertex: Vertex, owner: OwnerReference, path: str) -> bool:
+        owner_vertex = self._graph.vertices.get(owner.uid)
+        if owner_vertex is not None and self._graph.reference_matches(vertex, owner, owner_vertex):
             return False
-        if above is not None and equal_ignoring_version(above.absent_at, path):
+        if owner_vertex is not None and equal_ignoring_version(owner_vertex.absent_path, path):
             return True
-        found = await _unless_gone(self._client.get(path))
-        if (found.get("metadata") or {}).get("uid") == owner.uid:
+        live = await _ignore_not_found(self._client.get(path))
+        if (live.get("metadata") or {}).get("uid") == owner.uid:
             self._unresolved.add(vertex.uid)  # it may be deleted before a watch shows it
             return False
-        if above is not None:
-            above.absent_at = path
+        if owner_vertex is not None:
+            owner_vertex.absent_path = path
         return True
 
-    async def _write(self, vertex: Vertex, field: str, kept: Sequence[object]) -> None:
+    async def _patch_metadata(self, vertex: Vertex, field: str, items: Sequence[object]) -> None:
         """Replaces a list in the object's metadata, unless the object has changed."""
-        meta = {"uid": vertex.uid, "resourceVersion": vertex.meta.resourceVersion, field: to_builtins(kept) or None}
-        await _unless_gone(self._client.patch(vertex.path, {"metadata": meta}, MERGE))
+        meta = {"uid": vertex.uid, "resourceVersion": vertex.meta.resourceVersion, field: to_builtins(items) or None}
+        await _ignore_not_found(self._client.patch(vertex.path, {"metadata": meta}, MERGE_PATCH))
 
     async def _remove_finalizer(self, vertex: Vertex, finalizer: str) -> None:
-        await self._write(vertex, "finalizers", [one for one in vertex.meta.finalizers if one != finalizer])
+        await self._patch_metadata(vertex, "finalizers", [f for f in vertex.meta.finalizers if f != finalizer])
 
 
-async def _unless_gone(request: Awaitable[Obj]) -> Obj:
+async def _ignore_not_found(request: Awaitable[Obj]) -> Obj:
     """Awaits a request, and returns {} if the object does not exist.
 
     A 404 without details is raised: it only means that the API version is not served.

@@ -25,9 +25,9 @@ class Vertex(Struct, gc=False):
     #: The UIDs of its dependents. A dict, since most objects have none and an empty set takes three times the memory.
     dependents: dict[str, None] = {}
     #: For orphan deletion: the time by which all dependents have been observed, 0.0 before the first check.
-    complete_at: float = 0.0
+    dependents_known_at: float = 0.0
     #: The REST path at which it was deleted or last not found. Another reference may name a different, valid path.
-    absent_at: str = ""
+    absent_path: str = ""
 
     @property
     def path(self) -> str:
@@ -63,69 +63,81 @@ class OwnerGraph:
         self.served: dict[tuple[str, str], Resource] = {}
         #: New invalid references: across namespaces, or from cluster-scoped objects to namespaced owners. The
         #: controller drains the list.
-        self.misplaced: list[tuple[Vertex, OwnerReference]] = []
+        self.invalid_namespace_refs: list[tuple[Vertex, OwnerReference]] = []
 
     def observe(self, collection: str, meta: Meta) -> set[str]:
         if (vertex := self.vertices.get(meta.uid)) is None:
             vertex = self.vertices[meta.uid] = Vertex(meta.uid, "", meta)
         if not (meta.ownerReferences or vertex.owners or vertex.dependents or meta.deletionTimestamp):  # fast path
-            vertex.collection, vertex.meta, vertex.absent_at = collection, meta, ""
+            vertex.collection = collection
+            vertex.meta = meta
+            vertex.absent_path = ""
             return set()
-        was_virtual, before, blocked = vertex.is_virtual, {o.uid for o in vertex.owners}, _blocked(vertex)
-        vertex.collection, vertex.meta = collection, meta
-        doubtful: set[str] = set()
+        was_virtual = vertex.is_virtual
+        old_owners = {o.uid for o in vertex.owners}
+        blocked = _blocked_owner_uids(vertex)
+        vertex.collection = collection
+        vertex.meta = meta
+        mismatched: set[str] = set()
         if was_virtual:
-            before, vertex.absent_at = set(), ""
-            doubtful = self._greet(vertex)
-        after = {owner.uid for owner in vertex.owners}
-        for gone in before - after:
-            self._unlink(gone, meta.uid)
+            old_owners = set()
+            vertex.absent_path = ""
+            mismatched = self._mismatched_dependents(vertex)
+        new_owners = {owner.uid for owner in vertex.owners}
+        for removed_uid in old_owners - new_owners:
+            self._unlink(removed_uid, meta.uid)
         for owner in vertex.owners:
-            if (above := self.vertices.get(owner.uid)) is None:
+            if (owner_vertex := self.vertices.get(owner.uid)) is None:
                 virtual = Meta(name=owner.name, namespace=meta.namespace, uid=owner.uid)
-                above = self.vertices[owner.uid] = Vertex(owner.uid, "", virtual)
-            above.dependents[meta.uid] = None
-            if owner.uid not in before:
-                self._check_place(vertex, owner, above)
-        return doubtful | self._to_look_at(vertex, (before - after) | (blocked - _blocked(vertex)))
+                owner_vertex = self.vertices[owner.uid] = Vertex(owner.uid, "", virtual)
+            owner_vertex.dependents[meta.uid] = None
+            if owner.uid not in old_owners:
+                self._check_namespace(vertex, owner, owner_vertex)
+        return mismatched | self._uids_to_enqueue(
+            vertex, (old_owners - new_owners) | (blocked - _blocked_owner_uids(vertex))
+        )
 
-    def _greet(self, vertex: Vertex) -> set[str]:
+    def _mismatched_dependents(self, vertex: Vertex) -> set[str]:
         """Returns the dependents of a formerly virtual owner whose ownerReference does not match the observed
         object.
         """
-        doubtful = set()
+        mismatched = set()
         for dependent in map(self.vertices.__getitem__, vertex.dependents):
             for owner in dependent.owners:
-                if owner.uid == vertex.uid and not self.names(dependent, owner, vertex):
-                    doubtful.add(dependent.uid)
-                    self._check_place(dependent, owner, vertex)
-        return doubtful
+                if owner.uid == vertex.uid and not self.reference_matches(dependent, owner, vertex):
+                    mismatched.add(dependent.uid)
+                    self._check_namespace(dependent, owner, vertex)
+        return mismatched
 
-    def _check_place(self, vertex: Vertex, owner: OwnerReference, above: Vertex) -> None:
-        if not above.is_virtual and above.meta.namespace not in ("", vertex.meta.namespace):
-            self.misplaced.append((vertex, owner))
+    def _check_namespace(self, vertex: Vertex, owner: OwnerReference, owner_vertex: Vertex) -> None:
+        if not owner_vertex.is_virtual and owner_vertex.meta.namespace not in ("", vertex.meta.namespace):
+            self.invalid_namespace_refs.append((vertex, owner))
 
-    def names(self, vertex: Vertex, owner: OwnerReference, above: Vertex) -> bool:
+    def reference_matches(self, vertex: Vertex, owner: OwnerReference, owner_vertex: Vertex) -> bool:
         """Returns whether an ownerReference matches the observed owner in group, kind, name and namespace."""
         resource = self.served.get((owner.apiVersion, owner.kind))
         if (
             resource is None
-            or not equal_ignoring_version(resource.collection, above.collection)
-            or owner.name != above.meta.name
+            or not equal_ignoring_version(resource.collection, owner_vertex.collection)
+            or owner.name != owner_vertex.meta.name
         ):
             return False
-        return above.meta.namespace in ("", vertex.meta.namespace)
+        return owner_vertex.meta.namespace in ("", vertex.meta.namespace)
 
-    def _to_look_at(self, vertex: Vertex, freed_owners: set[str]) -> set[str]:
-        wanted = {uid for uid in freed_owners if (o := self.vertices.get(uid)) and o.waits_for_dependents}
+    def _uids_to_enqueue(self, vertex: Vertex, unblocked_owners: set[str]) -> set[str]:
+        to_enqueue = {uid for uid in unblocked_owners if (o := self.vertices.get(uid)) and o.waits_for_dependents}
         if vertex.waits_for_dependents or vertex.orphans_dependents:
-            wanted.add(vertex.uid)
-            wanted.update(vertex.dependents)
+            to_enqueue.add(vertex.uid)
+            to_enqueue.update(vertex.dependents)
         # An object with owners is processed after each change, since one of its owners may be gone already.
-        for owner, above in ((one, self.vertices[one.uid]) for one in vertex.owners):
-            if above.is_virtual or above.waits_for_dependents or not self.names(vertex, owner, above):
-                wanted.add(vertex.uid)
-        return wanted
+        for owner, owner_vertex in ((ref, self.vertices[ref.uid]) for ref in vertex.owners):
+            if (
+                owner_vertex.is_virtual
+                or owner_vertex.waits_for_dependents
+                or not self.reference_matches(vertex, owner, owner_vertex)
+            ):
+                to_enqueue.add(vertex.uid)
+        return to_enqueue
 
     def forget(self, uid: str, is_deleted: bool = True) -> set[str]:
         """Removes an object and returns the UIDs to enqueue. `is_deleted` means that no API lookup has to
@@ -133,22 +145,22 @@ class OwnerGraph:
         """
         if (vertex := self.vertices.pop(uid, None)) is None:
             return set()
-        wanted = set(vertex.dependents)
+        to_enqueue = set(vertex.dependents)
         for owner in vertex.owners:
             self._unlink(owner.uid, uid)
-            above = self.vertices.get(owner.uid)
-            if above is not None and above.waits_for_dependents:
-                wanted.add(above.uid)
+            owner_vertex = self.vertices.get(owner.uid)
+            if owner_vertex is not None and owner_vertex.waits_for_dependents:
+                to_enqueue.add(owner_vertex.uid)
         if vertex.dependents:
             # Stays as a virtual vertex while dependents refer to it.
-            path = vertex.path if is_deleted and not vertex.is_virtual else vertex.absent_at
-            self.vertices[uid] = Vertex(uid, "", vertex.meta, vertex.dependents, absent_at=path)
-        return wanted
+            path = vertex.path if is_deleted and not vertex.is_virtual else vertex.absent_path
+            self.vertices[uid] = Vertex(uid, "", vertex.meta, vertex.dependents, absent_path=path)
+        return to_enqueue
 
     def forget_kind(self, collection: str) -> set[str]:
         """Removes all objects of a kind that is no longer watched, since no delete events will arrive for them."""
-        gone = [vertex.uid for vertex in self.vertices.values() if vertex.collection == collection]
-        return set().union(*(self.forget(uid, is_deleted=False) for uid in gone))
+        uids = [vertex.uid for vertex in self.vertices.values() if vertex.collection == collection]
+        return set().union(*(self.forget(uid, is_deleted=False) for uid in uids))
 
     def _unlink(self, owner_uid: str, uid: str) -> None:
         owner = self.vertices.get(owner_uid)
@@ -158,17 +170,22 @@ class OwnerGraph:
         if owner.is_virtual and not owner.dependents:
             del self.vertices[owner_uid]
 
-    def blocking(self, vertex: Vertex) -> list[Vertex]:
+    def blocking_dependents(self, vertex: Vertex) -> list[Vertex]:
         """The dependents that block the foreground deletion of their owner."""
-        return [one for one in map(self.vertices.__getitem__, vertex.dependents) if vertex.uid in _blocked(one)]
+        return [
+            dependent
+            for dependent in map(self.vertices.__getitem__, vertex.dependents)
+            if vertex.uid in _blocked_owner_uids(dependent)
+        ]
 
     def is_in_blocking_cycle(self, vertex: Vertex) -> bool:
         """Returns whether the object is part of a cycle of blockOwnerDeletion references in foreground deletion."""
-        seen, left = set[str](), [vertex]
-        while left and vertex.uid not in seen:
-            below = [one for one in self.blocking(left.pop()) if one.uid not in seen]
-            seen.update(one.uid for one in below)
-            left += [one for one in below if one.waits_for_dependents]
+        seen = set[str]()
+        stack = [vertex]
+        while stack and vertex.uid not in seen:
+            blockers = [dependent for dependent in self.blocking_dependents(stack.pop()) if dependent.uid not in seen]
+            seen.update(dependent.uid for dependent in blockers)
+            stack += [dependent for dependent in blockers if dependent.waits_for_dependents]
         return vertex.uid in seen
 
 
@@ -177,5 +194,5 @@ def equal_ignoring_version(path: str, other: str) -> bool:
     return path == other or _VERSION.sub(r"\1", path) == _VERSION.sub(r"\1", other)
 
 
-def _blocked(vertex: Vertex) -> set[str]:
+def _blocked_owner_uids(vertex: Vertex) -> set[str]:
     return {owner.uid for owner in vertex.owners if owner.blockOwnerDeletion}

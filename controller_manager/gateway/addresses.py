@@ -16,7 +16,7 @@ import msgspec
 
 from apimachinery import Obj
 from controller_manager.endpointslice.slices import MANAGED_BY, SERVICE_NAME
-from controller_manager.gateway.references import Problem
+from controller_manager.gateway.references import ConditionFailure
 from controller_manager.gateway.route_attachment import GatewayState
 from controller_manager.ingress.controller import addresses_of, proxy_service_spec
 from controller_manager.ingress.published import GATEWAY_SOURCE
@@ -26,12 +26,12 @@ from kubeclient.contracts import routes
 from kubeclient.contracts.routes import HTTP_PORT, HTTPS_PORT, NAMESPACE, OTHER_PORTS, SERVICE, WeightedBackend
 from kubeclient.views import Meta
 
-MANAGER, OURS = "gateway.skiff", "app.kubernetes.io/managed-by"
+MANAGER, APP_MANAGED_BY_LABEL = "gateway.skiff", "app.kubernetes.io/managed-by"
 #: Upstream's label for resources generated for a Gateway.
-GATEWAY_NAME = "gateway.networking.k8s.io/gateway-name"
+GATEWAY_NAME_LABEL = "gateway.networking.k8s.io/gateway-name"
 #: An unroutable address for a backend without endpoints, whose share of packets must not go to other backends.
-_NOWHERE = EndpointSlice(Meta(name="nowhere"), endpoints=[Endpoint(["240.0.0.1"])])
-COMMON = {80: HTTP_PORT, 443: HTTPS_PORT}
+_BLACKHOLE_SLICE = EndpointSlice(Meta(name="nowhere"), endpoints=[Endpoint(["240.0.0.1"])])
+DEFAULT_HOST_PORTS = {80: HTTP_PORT, 443: HTTPS_PORT}
 
 
 @dataclass(slots=True)
@@ -48,111 +48,134 @@ class GatewayService:
     labels: dict[str, str] = field(default_factory=dict)
     annotations: dict[str, str] = field(default_factory=dict)
 
-    def body(self) -> Obj:
-        ports = [{"name": f"tcp-{port}", "port": port, "targetPort": at} for port, at in self.ports.items() if at]
+    def to_manifest(self) -> Obj:
+        ports = [
+            {"name": f"tcp-{port}", "port": port, "targetPort": host_port}
+            for port, host_port in self.ports.items()
+            if host_port
+        ]
         # A named port has no endpoints but those of `udp_slices`.
         ports += [{"name": f"udp-{port}", "port": port, "targetPort": "udp", "protocol": "UDP"} for port in self.udp]
         spec = {**proxy_service_spec(ports, "Cluster" if self.udp else "Local"), "loadBalancerIP": self.address or None}
-        labels = {**self.labels, OURS: MANAGER}
+        labels = {**self.labels, APP_MANAGED_BY_LABEL: MANAGER}
         metadata = {"name": self.name, "namespace": NAMESPACE, "labels": labels, "annotations": self.annotations}
         return {"metadata": metadata, "spec": spec}
 
 
-def name_of(gateway: str) -> str:
+def generated_name(gateway: str) -> str:
     """The name of the Service and the Secret for a Gateway. Names of Ingresses' Secrets have a dot."""
     return f"gateway-{hashlib.sha256(gateway.encode()).hexdigest()[:16]}"
 
 
-def fronts(
-    states: Iterable[GatewayState], present: Mapping[str, Service], is_shared: bool
+def desired_services(
+    states: Iterable[GatewayState], existing: Mapping[str, Service], is_shared: bool
 ) -> dict[str, list[GatewayService]]:
     """Returns each Gateway's desired LoadBalancer Services, keeping the host ports of the `existing` Services."""
-    kept = {
+    allocated = {
         (name, port.port): port.targetPort
-        for name, service in present.items()
+        for name, service in existing.items()
         for port in service.spec.ports
         if isinstance(port.targetPort, int) and port.targetPort in OTHER_PORTS
     }
-    free = iter(sorted(set(OTHER_PORTS) - set(kept.values())))
+    free_ports = iter(sorted(set(OTHER_PORTS) - set(allocated.values())))
     shared: dict[str, GatewayService] = {}
-    found = {}
+    by_gateway = {}
     for state in states:
-        meta, spec = state.gateway.metadata, state.gateway.spec
-        base, mine = name_of(meta.key), []
+        meta = state.gateway.metadata
+        spec = state.gateway.spec
+        base_name = generated_name(meta.key)
+        gateway_services = []
         udp = {
-            one.spec.port: [share for _, rule in one.sites.get("", ())[:1] for share in rule.shares]
-            for one in state.served
-            if one.spec.protocol == "UDP"
+            listener.spec.port: [
+                weighted for _, rule in listener.rules_by_host.get("", ())[:1] for weighted in rule.shares
+            ]
+            for listener in state.usable_listeners
+            if listener.spec.protocol == "UDP"
         }
-        tcp = sorted({one.spec.port for one in state.served if one.spec.protocol != "UDP"})
+        tcp = sorted({listener.spec.port for listener in state.usable_listeners if listener.spec.protocol != "UDP"})
         if is_shared:
             for port in tcp:
-                name = SERVICE if port in COMMON else f"gateway-port-{port}"
-                mine.append(shared.setdefault(name, GatewayService(name)))
-                if port not in mine[-1].ports:
-                    mine[-1].ports[port] = COMMON.get(port) or kept.get((name, port)) or next(free, 0)
-            for port, shares in udp.items():
+                name = SERVICE if port in DEFAULT_HOST_PORTS else f"gateway-port-{port}"
+                gateway_services.append(shared.setdefault(name, GatewayService(name)))
+                if port not in gateway_services[-1].ports:
+                    gateway_services[-1].ports[port] = (
+                        DEFAULT_HOST_PORTS.get(port) or allocated.get((name, port)) or next(free_ports, 0)
+                    )
+            for port, backends in udp.items():
                 name = f"gateway-udp-port-{port}"
-                mine.append(shared.setdefault(name, GatewayService(name, udp={port: shares})))
+                gateway_services.append(shared.setdefault(name, GatewayService(name, udp={port: backends})))
         elif udp or tcp:
-            ports = {port: kept.get((base, port)) or next(free, 0) for port in tcp}
-            labels = {**spec.infrastructure.get("labels", {}), GATEWAY_NAME: meta.name[:63].rstrip("-.")}
-            notes = {**spec.infrastructure.get("annotations", {}), GATEWAY_SOURCE: meta.key}
-            for number, address in enumerate([one["value"] for one in spec.addresses if one.get("value")] or [""]):
-                name = f"{base}-{number}" if number else base
-                mine.append(GatewayService(name, address, ports, udp, labels, notes))
-        found[meta.key] = mine
-    return found
+            ports = {port: allocated.get((base_name, port)) or next(free_ports, 0) for port in tcp}
+            labels = {**spec.infrastructure.get("labels", {}), GATEWAY_NAME_LABEL: meta.name[:63].rstrip("-.")}
+            service_annotations = {**spec.infrastructure.get("annotations", {}), GATEWAY_SOURCE: meta.key}
+            for index, address in enumerate([entry["value"] for entry in spec.addresses if entry.get("value")] or [""]):
+                name = f"{base_name}-{index}" if index else base_name
+                gateway_services.append(GatewayService(name, address, ports, udp, labels, service_annotations))
+        by_gateway[meta.key] = gateway_services
+    return by_gateway
 
 
-def assigned(
-    state: GatewayState, mine: Sequence[GatewayService], present: Mapping[str, Service]
-) -> tuple[list[str], Problem | None]:
+def assigned_addresses(
+    state: GatewayState, gateway_services: Sequence[GatewayService], existing: Mapping[str, Service]
+) -> tuple[list[str], ConditionFailure | None]:
     """Returns the Gateway's addresses, and a (reason, message) if any are missing."""
-    services = [present[one.name] for one in mine if one.name in present]
-    found = [addresses_of(service) for service in services]
-    requested = [one["value"] for one in state.gateway.spec.addresses if one.get("value")]
-    if all(one.address for one in mine):
-        addresses = [address for one in found for address in one]
+    services = [existing[desired.name] for desired in gateway_services if desired.name in existing]
+    service_addresses = [addresses_of(service) for service in services]
+    requested = [entry["value"] for entry in state.gateway.spec.addresses if entry.get("value")]
+    if all(desired.address for desired in gateway_services):
+        addresses = [address for ips in service_addresses for address in ips]
     else:  # all of them lead to the same nodes
-        addresses = [address for address in (found or [{}])[0] if all(address in one for one in found)]
+        addresses = [
+            address for address in (service_addresses or [{}])[0] if all(address in ips for ips in service_addresses)
+        ]
         addresses = [address for address in addresses if not requested or address in requested]
-    if any(0 in one.ports.values() for one in mine):
+    if any(0 in desired.ports.values() for desired in gateway_services):
         return addresses, ("NoResources", f"all {len(OTHER_PORTS)} host ports for Gateways are in use")
-    text = next(filter(None, map(failure_message, services)), "the load balancer has not assigned an address yet")
-    if lacking := [address for address in requested if address not in addresses]:
-        return addresses, ("AddressNotUsable", f"{lacking[0]} cannot be used: {text}")
-    return addresses, None if addresses else ("AddressNotAssigned", text)
+    message = next(filter(None, map(failure_message, services)), "the load balancer has not assigned an address yet")
+    if missing := [address for address in requested if address not in addresses]:
+        return addresses, ("AddressNotUsable", f"{missing[0]} cannot be used: {message}")
+    return addresses, None if addresses else ("AddressNotAssigned", message)
 
 
-def udp_slices(front: GatewayService, behind: Callable[[str], Iterable[EndpointSlice]]) -> Iterator[Obj]:
+def udp_slices(service: GatewayService, get_slices: Callable[[str], Iterable[EndpointSlice]]) -> Iterator[Obj]:
     """Yields the EndpointSlices that send a Gateway's UDP ports directly to their weighted backends.
 
     `get_slices` returns a backend Service's slices by its key.
     """
-    for port, shares in front.udp.items():
-        known = [
+    for port, backends in service.udp.items():
+        slices_by_backend = [
             [
-                (piece, its.port)
-                for piece in behind(f"{share.backend.namespace}/{share.backend.service}")
-                for its in piece.ports or ()
-                if (its.name, its.protocol) == (share.backend.port, "UDP")
+                (backend_slice, slice_port.port)
+                for backend_slice in get_slices(f"{weighted.backend.namespace}/{weighted.backend.service}")
+                for slice_port in backend_slice.ports or ()
+                if (slice_port.name, slice_port.protocol) == (weighted.backend.port, "UDP")
             ]
-            for share in shares
+            for weighted in backends
         ]
-        ready = [
-            sum(pod.conditions.ready is not False for one, _ in mine for pod in one.endpoints or ()) for mine in known
+        ready_counts = [
+            sum(endpoint.conditions.ready is not False for s, _ in backend_slices for endpoint in s.endpoints or ())
+            for backend_slices in slices_by_backend
         ]
-        unit = sum(share.weight for share in shares) / routes.ALL_SHARES
-        parts = [max(1, round(share.weight / unit / (count or 1))) for share, count in zip(shares, ready, strict=True)]
-        for place, mine in enumerate(known):
-            for piece, number in mine if ready[place] or not any(ready) else [(_NOWHERE, 9)]:
-                name = f"{front.name}-{port}-{place}-{piece.metadata.name}"[:253]
-                labels = {SERVICE_NAME: front.name, MANAGED_BY: MANAGER}
-                notes = {routes.SHARES: str(parts[place] // gcd(*parts))}
+        unit = sum(weighted.weight for weighted in backends) / routes.MAX_WEIGHT
+        weights = [
+            max(1, round(weighted.weight / unit / (count or 1)))
+            for weighted, count in zip(backends, ready_counts, strict=True)
+        ]
+        for index, backend_slices in enumerate(slices_by_backend):
+            for backend_slice, target_port in (
+                backend_slices if ready_counts[index] or not any(ready_counts) else [(_BLACKHOLE_SLICE, 9)]
+            ):
+                name = f"{service.name}-{port}-{index}-{backend_slice.metadata.name}"[:253]
+                labels = {SERVICE_NAME: service.name, MANAGED_BY: MANAGER}
+                slice_annotations = {routes.WEIGHT_ANNOTATION: str(weights[index] // gcd(*weights))}
                 yield {
-                    "metadata": {"name": name, "namespace": NAMESPACE, "labels": labels, "annotations": notes},
-                    "addressType": piece.addressType,
-                    "endpoints": msgspec.to_builtins(piece.endpoints or []),
-                    "ports": [{"name": f"udp-{port}", "port": number, "protocol": "UDP"}],
+                    "metadata": {
+                        "name": name,
+                        "namespace": NAMESPACE,
+                        "labels": labels,
+                        "annotations": slice_annotations,
+                    },
+                    "addressType": backend_slice.addressType,
+                    "endpoints": msgspec.to_builtins(backend_slice.endpoints or []),
+                    "ports": [{"name": f"udp-{port}", "port": target_port, "protocol": "UDP"}],
                 }

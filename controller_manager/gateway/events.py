@@ -5,31 +5,33 @@ from collections.abc import Iterable, Iterator, Mapping
 from controller_manager.gateway.kinds import GROUP, Gateway, Route
 from controller_manager.gateway.route_attachment import ResolvedGateways
 from controller_manager.ingress.certificates import ExpiryCheck
-from controller_manager.ingress.host_owners import NOT_SHARED, STILL_SHARED
+from controller_manager.ingress.host_owners import HOST_NOT_SHARED, HOST_SHARED_SINCE_UPGRADE
 from kubeclient.contracts.nginx import UNENFORCEABLE
 from kubeclient.events import reference_to
 from kubeclient.plan import Event
 
 
-def warnings(decision: ResolvedGateways, routes: Mapping[str, Iterable[Route]], expiry: ExpiryCheck) -> Iterator[Event]:
+def warning_events(
+    resolved: ResolvedGateways, routes: Mapping[str, Iterable[Route]], expiry: ExpiryCheck
+) -> Iterator[Event]:
     """Yields an event for each expired certificate, contested host and closed route. `routes` are by kind."""
-    for state in decision.gateways.values():
+    for state in resolved.gateways.values():
         for message in state.notices:
-            yield _warning("Gateway", state.gateway, STILL_SHARED, message)
+            yield _warning("Gateway", state.gateway, HOST_SHARED_SINCE_UPGRADE, message)
         for listener in state.listeners:
             kind = "Gateway" if listener.owner is state.gateway else "ListenerSet"
             for reason, message in expiry.warnings(listener.secrets):
                 yield _warning(kind, listener.owner, reason, message)
-            if listener.is_conflicted and listener.refused is not None:
-                yield _warning(kind, listener.owner, *listener.refused)
-    for kind, found in routes.items():
-        for route in found:
-            for parent in decision.routes.get((kind, route.metadata.key), ()):
+            if listener.is_conflicted and listener.rejection is not None:
+                yield _warning(kind, listener.owner, *listener.rejection)
+    for kind, routes_of_kind in routes.items():
+        for route in routes_of_kind:
+            for parent in resolved.routes.get((kind, route.metadata.key), ()):
                 for message in parent.denials:
-                    yield _warning(kind, route, NOT_SHARED, message)
+                    yield _warning(kind, route, HOST_NOT_SHARED, message)
                 if parent.unresolved is not None and parent.unresolved[0] == UNENFORCEABLE:
                     yield _warning(kind, route, *parent.unresolved)
 
 
-def _warning(kind: str, about: Gateway | Route, reason: str, message: str) -> Event:
-    return Event(reference_to(f"{GROUP}/v1", kind, about.metadata), "Warning", reason, message)
+def _warning(kind: str, obj: Gateway | Route, reason: str, message: str) -> Event:
+    return Event(reference_to(f"{GROUP}/v1", kind, obj.metadata), "Warning", reason, message)

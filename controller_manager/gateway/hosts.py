@@ -8,10 +8,27 @@ what `allowedRoutes` and `allowedListeners` admit, on that Gateway only.
 from collections.abc import Iterable, Iterator, Mapping
 
 from controller_manager.gateway.kinds import GROUP, Gateway, Listener, Route
-from controller_manager.gateway.listeners import Labels, ListenerState, intersect, selects
+from controller_manager.gateway.listeners import (
+    ListenerState,
+    NamespaceLabelsGetter,
+    allows_namespace,
+    intersect_hostnames,
+)
 from controller_manager.ingress.certificates import sni_names
-from controller_manager.ingress.host_owners import HostOwners, HostRequest, Published, is_solver, solves_for_all
-from kubeclient.contracts.host_names import SHARE_HOSTS, HostClaim, listed_namespaces, overlapping, pattern
+from controller_manager.ingress.host_owners import (
+    HostOwners,
+    HostRequest,
+    PublishedRoutes,
+    is_acme_solver,
+    is_trusted_solver_namespace,
+)
+from kubeclient.contracts.host_names import (
+    SHARE_HOSTS,
+    HostClaim,
+    host_pattern,
+    listed_namespaces,
+    overlapping_patterns,
+)
 from kubeclient.contracts.routes import SiteCertificate
 
 #: A Gateway or ListenerSet, and its Gateway.
@@ -25,8 +42,12 @@ class GatewayHosts:
     set of owners.
     """
 
-    def __init__(self, parents: Mapping[tuple[str, str], Parent], labels: Labels, is_shared: bool) -> None:
-        self._parents, self._labels, self._is_shared = parents, labels, is_shared
+    def __init__(
+        self, parents: Mapping[tuple[str, str], Parent], labels: NamespaceLabelsGetter, is_shared: bool
+    ) -> None:
+        self._parents = parents
+        self._labels = labels
+        self._is_shared = is_shared
         #: By Gateway and hostname.
         self._listeners: dict[tuple[str, str], list[tuple[Gateway, Listener]]] = {}
         self._requests: list[HostRequest] = []
@@ -37,46 +58,53 @@ class GatewayHosts:
             for listener in owner.spec.listeners:
                 if host := listener.hostname.lower():
                     self._listeners.setdefault((gateway.metadata.key, host), []).append((owner, listener))
-                    self._requests.append(self._request(owner, (owner, gateway), host))
+                    self._requests.append(self._host_request(owner, (owner, gateway), host))
 
     def add_route(self, route: Route) -> None:
-        if not _is_solver(route):
+        if not _is_acme_solver(route):
             self._requests += self._route_requests(route)
 
-    def resolve(self, published: Published) -> None:
+    def resolve(self, published: PublishedRoutes) -> None:
         by_gateway: dict[str, list[HostRequest]] = {gateway.metadata.key: [] for _, gateway in self._parents.values()}
         for request in self._requests:
             by_gateway[request.source].append(request)
         shared = HostOwners(published, self._requests) if self._is_shared else None
         for key, requests in by_gateway.items():
-            own = {key: published.own[key]} if key in published.own else {}
-            owners = self._owners[key] = shared or HostOwners(Published(own), requests)
+            own_documents = {key: published.own[key]} if key in published.own else {}
+            owners = self._owners[key] = shared or HostOwners(PublishedRoutes(own_documents), requests)
             self.notices[key] = sorted(set(filter(None, map(owners.upgrade_notice, requests))))
 
-    def denial(self, user: Gateway | Route, parent: Parent, host: str) -> str:
+    def denial_reason(self, requester: Gateway | Route, parent: Parent, host: str) -> str:
         """Returns why a route, or a listener of a Gateway or ListenerSet, may not use a host; "" if it may."""
-        request = self._request(user, parent, host)
+        request = self._host_request(requester, parent, host)
         owners = self._owners[request.source]
-        if isinstance(user, Route) and _is_solver(user):
-            return "" if solves_for_all(request.namespace, self._labels(request.namespace)) else owners.borrow(request)
-        return owners.denial(request)
+        if isinstance(requester, Route) and _is_acme_solver(requester):
+            return (
+                ""
+                if is_trusted_solver_namespace(request.namespace, self._labels(request.namespace))
+                else owners.check_non_owning_use(request)
+            )
+        return owners.denial_reason(request)
 
     def claims(self, gateway: str) -> tuple[HostClaim, ...]:
         return self._owners[gateway].claims(gateway)
 
     def certificates(self, listener: ListenerState, gateway: Gateway) -> Iterator[SiteCertificate]:
         """Yields the certificates of a listener without a hostname, which the proxy selects by the names in them."""
-        owners, parent = self._owners[gateway.metadata.key], (listener.owner, gateway)
+        owners = self._owners[gateway.metadata.key]
+        parent = (listener.owner, gateway)
         names = {certificate: sni_names(certificate.pem) for certificate in listener.certificates}
-        unnamed = sorted(set(listener.sites).difference(*names.values()))
-        for certificate, listed in names.items():
-            requests = {name: self._request(listener.owner, parent, pattern(name, one_label=True)) for name in listed}
-            hosts = [name for name, request in requests.items() if not owners.borrow(request)]
-            if listed and len(hosts) == len(listed):
+        unlisted_hosts = sorted(set(listener.rules_by_host).difference(*names.values()))
+        for certificate, sans in names.items():
+            requests = {
+                name: self._host_request(listener.owner, parent, host_pattern(name, one_label=True)) for name in sans
+            }
+            hosts = [name for name, request in requests.items() if not owners.check_non_owning_use(request)]
+            if sans and len(hosts) == len(sans):
                 yield certificate
                 hosts = []
             if self._is_shared:  # an exact entry wins over another namespace's certificate for the same wildcard
-                hosts += [host for host in unnamed if f"*.{host.partition('.')[2]}" in listed]
+                hosts += [host for host in unlisted_hosts if f"*.{host.partition('.')[2]}" in sans]
             if hosts:
                 yield SiteCertificate(certificate.pem, tuple(hosts))
 
@@ -87,27 +115,31 @@ class GatewayHosts:
             if parent is None or ref.group != GROUP:
                 continue
             for listener in parent[0].spec.listeners:
-                is_named = ref.sectionName in (None, listener.name) and ref.port in (None, listener.port)
-                if is_named and selects(listener.allowedRoutes.namespaces, parent[0], namespace, self._labels):
-                    for host in intersect(listener.hostname, route.spec.hostnames):
-                        yield self._request(route, parent, host)
+                is_referenced = ref.sectionName in (None, listener.name) and ref.port in (None, listener.port)
+                if is_referenced and allows_namespace(
+                    listener.allowedRoutes.namespaces, parent[0], namespace, self._labels
+                ):
+                    for host in intersect_hostnames(listener.hostname, route.spec.hostnames):
+                        yield self._host_request(route, parent, host)
 
-    def _request(self, user: Gateway | Route, parent: Parent, host: str) -> HostRequest:
+    def _host_request(self, requester: Gateway | Route, parent: Parent, host: str) -> HostRequest:
         holder, gateway = parent
-        namespace = user.metadata.namespace
+        namespace = requester.metadata.namespace
         delegated_by = set()
-        for hostname in overlapping(host):
+        for hostname in overlapping_patterns(host):
             for owner, listener in self._listeners.get((gateway.metadata.key, hostname), ()):
                 allowed = listener.allowedRoutes.namespaces
-                admits_route = isinstance(user, Route) and selects(allowed, owner, namespace, self._labels)
+                admits_route = isinstance(requester, Route) and allows_namespace(
+                    allowed, owner, namespace, self._labels
+                )
                 admits_set = owner is gateway and holder is not gateway
                 if admits_route or admits_set:
                     delegated_by.add((owner.metadata.namespace, hostname))
         parents = tuple(sorted({holder.metadata.namespace, gateway.metadata.namespace} - {namespace}))
-        shared_with = listed_namespaces(user.metadata.annotations, SHARE_HOSTS)
+        shared_with = listed_namespaces(requester.metadata.annotations, SHARE_HOSTS)
         return HostRequest(gateway.metadata.key, host, namespace, shared_with, parents, frozenset(delegated_by))
 
 
-def _is_solver(route: Route) -> bool:
+def _is_acme_solver(route: Route) -> bool:
     matches = (match for rule in route.spec.rules for match in rule.matches or [{}])
-    return is_solver([(match.get("path") or {}).get("value", "/") for match in matches])
+    return is_acme_solver([(match.get("path") or {}).get("value", "/") for match in matches])

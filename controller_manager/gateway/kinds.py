@@ -11,7 +11,7 @@ from apimachinery import Obj
 from kubeclient.views import LabelSelector, Meta
 
 GROUP = "gateway.networking.k8s.io"
-ROOT = f"/apis/{GROUP}/v1"
+API_PATH = f"/apis/{GROUP}/v1"
 
 
 class ParentRef(Struct, frozen=True):

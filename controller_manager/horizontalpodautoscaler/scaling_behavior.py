@@ -7,34 +7,38 @@ that was demanded within the stabilization window. With `behavior`, its own wind
 import math
 from dataclasses import dataclass, field
 
-from controller_manager.horizontalpodautoscaler.views import Behavior, Rules
+from controller_manager.horizontalpodautoscaler.views import Behavior, ScalingRules
 
-UP_FACTOR, UP_MINIMUM = 2, 4
+SCALE_UP_LIMIT_FACTOR, SCALE_UP_LIMIT_MINIMUM = 2, 4
 #: The maximum stabilization window and policy period that validation allows, in seconds.
-LONGEST_WINDOW, LONGEST_PERIOD = 3600.0, 1800.0
+MAX_WINDOW, MAX_PERIOD = 3600.0, 1800.0
 
 #: A time, and a number of replicas.
-Entry = tuple[float, int]
+TimestampedReplicas = tuple[float, int]
 
 
 @dataclass(slots=True)
 class ScalingHistory:
     """An HPA's recent recommendations and scale events; a scale-down is a negative change."""
 
-    wanted: list[Entry] = field(default_factory=list)
-    changes: list[Entry] = field(default_factory=list)
+    recommendations: list[TimestampedReplicas] = field(default_factory=list)
+    scale_events: list[TimestampedReplicas] = field(default_factory=list)
 
-    def note(self, replicas: int, now: float) -> None:
-        self.wanted = [one for one in self.wanted if one[0] >= now - LONGEST_WINDOW] + [(now, replicas)]
+    def record_recommendation(self, replicas: int, now: float) -> None:
+        self.recommendations = [entry for entry in self.recommendations if entry[0] >= now - MAX_WINDOW] + [
+            (now, replicas)
+        ]
 
-    def scaled(self, before: int, after: int, now: float) -> None:
-        self.changes = [one for one in self.changes if one[0] > now - LONGEST_PERIOD] + [(now, after - before)]
+    def record_scale_event(self, before: int, after: int, now: float) -> None:
+        self.scale_events = [entry for entry in self.scale_events if entry[0] > now - MAX_PERIOD] + [
+            (now, after - before)
+        ]
 
 
 @dataclass(frozen=True, slots=True)
 class ReplicaBounds:
-    least: int
-    most: int
+    minimum: int
+    maximum: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,26 +46,26 @@ class ScalingStep:
     """The next replica count, with the (reason, message) of the AbleToScale and ScalingLimited conditions."""
 
     replicas: int
-    able: tuple[str, str]
+    able_to_scale: tuple[str, str]
     is_limited: bool
-    limit: tuple[str, str]
+    scaling_limited: tuple[str, str]
 
 
-READY = ("ReadyForNewScale", "recommended size matches current size")
-_HELD = "recent recommendations were {} than current one, applying the {} recent recommendation"
-HELD_UP = ("ScaleUpStabilized", _HELD.format("lower", "lowest"))
-HELD_DOWN = ("ScaleDownStabilized", _HELD.format("higher", "highest"))
-TOO_MANY = ("TooManyReplicas", "the desired replica count is more than the maximum replica count")
-TOO_FEW = ("TooFewReplicas", "the desired replica count is less than the minimum replica count")
-TOO_FAST_UP = ("ScaleUpLimit", "the desired replica count is increasing faster than the maximum scale rate")
-TOO_FAST_DOWN = ("ScaleDownLimit", "the desired replica count is decreasing faster than the maximum scale rate")
-WITHIN = ("DesiredWithinRange", "the desired count is within the acceptable range")
+READY_FOR_NEW_SCALE = ("ReadyForNewScale", "recommended size matches current size")
+_STABILIZED_MESSAGE = "recent recommendations were {} than current one, applying the {} recent recommendation"
+SCALE_UP_STABILIZED = ("ScaleUpStabilized", _STABILIZED_MESSAGE.format("lower", "lowest"))
+SCALE_DOWN_STABILIZED = ("ScaleDownStabilized", _STABILIZED_MESSAGE.format("higher", "highest"))
+TOO_MANY_REPLICAS = ("TooManyReplicas", "the desired replica count is more than the maximum replica count")
+TOO_FEW_REPLICAS = ("TooFewReplicas", "the desired replica count is less than the minimum replica count")
+SCALE_UP_LIMIT = ("ScaleUpLimit", "the desired replica count is increasing faster than the maximum scale rate")
+SCALE_DOWN_LIMIT = ("ScaleDownLimit", "the desired replica count is decreasing faster than the maximum scale rate")
+DESIRED_WITHIN_RANGE = ("DesiredWithinRange", "the desired count is within the acceptable range")
 
 
-def next_step(
+def normalize_desired_replicas(
     current: int,
-    wanted: int,
-    allowed: ReplicaBounds,
+    desired: int,
+    bounds: ReplicaBounds,
     behavior: Behavior | None,
     window: float,
     history: ScalingHistory,
@@ -72,51 +76,67 @@ def next_step(
     `window`: seconds of stabilization before scaling down, for autoscalers that do not set it.
     """
     if behavior is None:
-        stable = max([wanted, *(replicas for at, replicas in history.wanted if at >= now - window)])
-        held = HELD_DOWN
-        replicas, reason = _bounded(stable, allowed, max(UP_FACTOR * current, UP_MINIMUM), None)
+        stabilized = max(
+            [desired, *(replicas for timestamp, replicas in history.recommendations if timestamp >= now - window)]
+        )
+        stabilized_reason = SCALE_DOWN_STABILIZED
+        replicas, reason = _clamp(
+            stabilized, bounds, max(SCALE_UP_LIMIT_FACTOR * current, SCALE_UP_LIMIT_MINIMUM), None
+        )
     else:
-        own = behavior.scaleDown.stabilizationWindowSeconds
-        down_window = window if own is None else own
+        configured = behavior.scaleDown.stabilizationWindowSeconds
+        down_window = window if configured is None else configured
         up_window = behavior.scaleUp.stabilizationWindowSeconds or 0
         # Changes the size only as far as all sizes that were demanded within the windows allow.
-        lowest = min([wanted, *(replicas for at, replicas in history.wanted if at > now - up_window)])
-        highest = max([wanted, *(replicas for at, replicas in history.wanted if at > now - down_window)])
-        stable = min(max(current, lowest), highest)
-        held = HELD_UP if wanted >= current else HELD_DOWN
-        replicas, reason = _by_policies(current, stable, allowed, behavior, history, now)
-    history.note(wanted, now)
-    return ScalingStep(replicas, READY if stable == wanted else held, replicas != stable, reason)
+        lowest = min(
+            [desired, *(replicas for timestamp, replicas in history.recommendations if timestamp > now - up_window)]
+        )
+        highest = max(
+            [desired, *(replicas for timestamp, replicas in history.recommendations if timestamp > now - down_window)]
+        )
+        stabilized = min(max(current, lowest), highest)
+        stabilized_reason = SCALE_UP_STABILIZED if desired >= current else SCALE_DOWN_STABILIZED
+        replicas, reason = _apply_policies(current, stabilized, bounds, behavior, history, now)
+    history.record_recommendation(desired, now)
+    return ScalingStep(
+        replicas, READY_FOR_NEW_SCALE if stabilized == desired else stabilized_reason, replicas != stabilized, reason
+    )
 
 
-def _bounded(wanted: int, allowed: ReplicaBounds, up: int, down: int | None) -> tuple[int, tuple[str, str]]:
+def _clamp(desired: int, bounds: ReplicaBounds, up_limit: int, down_limit: int | None) -> tuple[int, tuple[str, str]]:
     """Clamps the replica count to `bounds` and the rate limits. Also returns ScalingLimited's (reason, message)."""
-    most, too_many = (up, TOO_FAST_UP) if up < allowed.most else (allowed.most, TOO_MANY)
-    least, too_few = (down, TOO_FAST_DOWN) if down is not None and down > allowed.least else (allowed.least, TOO_FEW)
-    if wanted < least:
-        return least, too_few
-    return (most, too_many) if wanted > most else (wanted, WITHIN)
+    maximum, too_many = (up_limit, SCALE_UP_LIMIT) if up_limit < bounds.maximum else (bounds.maximum, TOO_MANY_REPLICAS)
+    minimum, too_few = (
+        (down_limit, SCALE_DOWN_LIMIT)
+        if down_limit is not None and down_limit > bounds.minimum
+        else (bounds.minimum, TOO_FEW_REPLICAS)
+    )
+    if desired < minimum:
+        return minimum, too_few
+    return (maximum, too_many) if desired > maximum else (desired, DESIRED_WITHIN_RANGE)
 
 
-def _by_policies(
-    current: int, wanted: int, allowed: ReplicaBounds, behavior: Behavior, history: ScalingHistory, now: float
+def _apply_policies(
+    current: int, desired: int, bounds: ReplicaBounds, behavior: Behavior, history: ScalingHistory, now: float
 ) -> tuple[int, tuple[str, str]]:
-    if wanted > current:
-        up = max(current, _limit(current, behavior.scaleUp, 1, history, now))
-        return _bounded(wanted, ReplicaBounds(0, allowed.most), up, None)
-    if wanted < current:
-        down = min(current, _limit(current, behavior.scaleDown, -1, history, now))
-        return _bounded(wanted, ReplicaBounds(allowed.least, current), current, down)
-    return wanted, WITHIN
+    if desired > current:
+        up = max(current, _scale_limit(current, behavior.scaleUp, 1, history, now))
+        return _clamp(desired, ReplicaBounds(0, bounds.maximum), up, None)
+    if desired < current:
+        down = min(current, _scale_limit(current, behavior.scaleDown, -1, history, now))
+        return _clamp(desired, ReplicaBounds(bounds.minimum, current), current, down)
+    return desired, DESIRED_WITHIN_RANGE
 
 
-def _limit(current: int, rules: Rules, direction: int, history: ScalingHistory, now: float) -> int:
+def _scale_limit(current: int, rules: ScalingRules, direction: int, history: ScalingHistory, now: float) -> int:
     """The farthest size that the policies allow, up (1) or down (-1)."""
     if rules.selectPolicy == "Disabled" or not rules.policies:
         return current
     sizes = []
     for policy in rules.policies:
-        start = current - sum(change for at, change in history.changes if at > now - policy.periodSeconds)
+        start = current - sum(
+            change for timestamp, change in history.scale_events if timestamp > now - policy.periodSeconds
+        )
         if policy.type == "Pods":
             sizes.append(start + direction * policy.value)
         elif direction > 0:

@@ -7,52 +7,52 @@ from apimachinery.quantity import Quantity
 from controller_manager.views import Condition, PodStatus
 from kubeclient.views import LabelSelector, Meta
 
-Amount = str | int | float
+RawQuantity = str | int | float
 
 
-def milli(amount: Amount) -> int:
+def milli_value(quantity: RawQuantity) -> int:
     """Converts a quantity to integer milli-units, in which upstream also calculates."""
-    return Quantity.parse(amount).milli_value()
+    return Quantity.parse(quantity).milli_value()
 
 
-class Reference(Struct, frozen=True):
+class CrossVersionObjectReference(Struct, frozen=True):
     kind: str = ""
     name: str = ""
     apiVersion: str = ""
 
 
-class MetricName(Struct, frozen=True):
+class MetricIdentifier(Struct, frozen=True):
     name: str = ""
     selector: LabelSelector | None = None
 
 
 class MetricTarget(Struct, frozen=True):
     type: str = ""
-    value: Amount | None = None
-    averageValue: Amount | None = None
+    value: RawQuantity | None = None
+    averageValue: RawQuantity | None = None
     averageUtilization: int | None = None
 
 
-class Source(Struct, frozen=True):
+class MetricSource(Struct, frozen=True):
     """An HPA metric source of any type: a resource (`name`, `container`) or a named metric (`metric`)."""
 
     name: str = ""
     container: str = ""
-    metric: MetricName = MetricName()
-    describedObject: Reference = Reference()
+    metric: MetricIdentifier = MetricIdentifier()
+    describedObject: CrossVersionObjectReference = CrossVersionObjectReference()
     target: MetricTarget = MetricTarget()
 
 
 class MetricSpec(Struct, frozen=True):
     type: str = ""
-    resource: Source | None = None
-    containerResource: Source | None = None
-    pods: Source | None = None
-    object: Source | None = None
-    external: Source | None = None
+    resource: MetricSource | None = None
+    containerResource: MetricSource | None = None
+    pods: MetricSource | None = None
+    object: MetricSource | None = None
+    external: MetricSource | None = None
 
     @property
-    def source(self) -> Source | None:
+    def source(self) -> MetricSource | None:
         return self.resource or self.containerResource or self.pods or self.object or self.external
 
 
@@ -62,20 +62,20 @@ class ScalingPolicy(Struct, frozen=True):
     periodSeconds: int = 0
 
 
-class Rules(Struct, frozen=True):
+class ScalingRules(Struct, frozen=True):
     stabilizationWindowSeconds: int | None = None
     selectPolicy: str = "Max"
     policies: list[ScalingPolicy] = []
-    tolerance: Amount | None = None
+    tolerance: RawQuantity | None = None
 
 
 class Behavior(Struct, frozen=True):
-    scaleUp: Rules = Rules()
-    scaleDown: Rules = Rules()
+    scaleUp: ScalingRules = ScalingRules()
+    scaleDown: ScalingRules = ScalingRules()
 
 
 class AutoscalerSpec(Struct, frozen=True):
-    scaleTargetRef: Reference = Reference()
+    scaleTargetRef: CrossVersionObjectReference = CrossVersionObjectReference()
     minReplicas: int | None = None
     maxReplicas: int = 0
     metrics: list[MetricSpec] = []
@@ -97,20 +97,20 @@ class Autoscaler(Struct, frozen=True):
     status: AutoscalerStatus = AutoscalerStatus()
 
 
-class Requirements(Struct, frozen=True):
-    requests: dict[str, Amount] | None = None
+class ResourceRequirements(Struct, frozen=True):
+    requests: dict[str, RawQuantity] | None = None
 
 
 class Container(Struct, frozen=True):
     name: str = ""
     restartPolicy: str = ""
-    resources: Requirements = Requirements()
+    resources: ResourceRequirements = ResourceRequirements()
 
 
 class PodSpec(Struct, frozen=True):
     containers: list[Container] = []
     initContainers: list[Container] = []
-    resources: Requirements | None = None
+    resources: ResourceRequirements | None = None
 
 
 class Pod(Struct, frozen=True):

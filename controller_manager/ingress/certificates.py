@@ -12,14 +12,14 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import NameOID
 
 from apimachinery.names import dns1123_subdomain
-from component_base.private_keys import load_key, signs
-from component_base.server_trust import load_pair
+from component_base.private_keys import can_sign, load_key
+from component_base.server_trust import load_key_pair
 from controller_manager.views import Secret
-from kubeclient.plan import soonest
+from kubeclient.plan import min_delay
 
 _ENCODING = serialization.Encoding.PEM
 #: tls.crt and tls.key, in base64.
-_Pair = tuple[str, str]
+_KeyPair = tuple[str, str]
 
 
 class KeyPairCache:
@@ -27,43 +27,46 @@ class KeyPairCache:
 
     def __init__(self) -> None:
         #: Key pair -> (PEM, error message).
-        self._known: dict[_Pair, tuple[str, str]] = {}
-        self._used: dict[_Pair, tuple[str, str]] = {}
+        self._previous: dict[_KeyPair, tuple[str, str]] = {}
+        self._used: dict[_KeyPair, tuple[str, str]] = {}
 
-    async def check(self, secrets: Iterable[Secret | None]) -> None:
+    async def prevalidate(self, secrets: Iterable[Secret | None]) -> None:
         """Validates uncached Secrets, yielding after each so that other tasks, such as Lease renewal, can run."""
         for secret in secrets:
-            if secret is not None and not any(_pair(secret.data) in one for one in (self._used, self._known)):
+            if secret is not None and not any(
+                _key_pair(secret.data) in cache for cache in (self._used, self._previous)
+            ):
                 with suppress(ValueError):  # the cached error is raised again at the next call
                     self.chain_and_key(secret.data)
                 await asyncio.sleep(0)
 
     def chain_and_key(self, data: Mapping[str, str]) -> str:
         """Returns the PEM chain and key from a Secret's data. Raises ValueError, whose message reveals no secrets."""
-        pair = _pair(data)
-        found = self._used.get(pair) or self._known.get(pair)
-        if found is None:
+        pair = _key_pair(data)
+        result = self._used.get(pair) or self._previous.get(pair)
+        if result is None:
             try:
-                found = _checked(*pair), ""
+                result = _validate_key_pair(*pair), ""
             except Exception as error:  # noqa: BLE001 - the libraries have many errors for odd certificates
-                is_told = isinstance(error, ValueError)
-                found = "", str(error) if is_told else f"it cannot be read ({type(error).__name__})"
-        self._used[pair] = found
-        pem, wrong = found
-        if wrong:
-            raise ValueError(wrong)
+                has_safe_message = isinstance(error, ValueError)
+                result = "", str(error) if has_safe_message else f"it cannot be read ({type(error).__name__})"
+        self._used[pair] = result
+        pem, message = result
+        if message:
+            raise ValueError(message)
         return pem
 
-    def forget_others(self) -> None:
+    def evict_unused(self) -> None:
         """Evicts the cache entries that were not used since the last call."""
-        self._known, self._used = self._used, {}
+        self._previous = self._used
+        self._used = {}
 
 
-def _pair(data: Mapping[str, str]) -> _Pair:
+def _key_pair(data: Mapping[str, str]) -> _KeyPair:
     return data.get("tls.crt", ""), data.get("tls.key", "")
 
 
-def names(pem: str) -> tuple[str, ...]:
+def dns_names(pem: str) -> tuple[str, ...]:
     """Returns the first certificate's DNS SANs, or its common name if it has no SAN extension.
 
     Invalid host names are dropped, since the certificate's author chose them. Raises ValueError if the names are
@@ -71,13 +74,13 @@ def names(pem: str) -> tuple[str, ...]:
     """
     certificate = x509.load_pem_x509_certificate(pem.encode())
     try:
-        found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
-        listed = found.value.get_values_for_type(x509.DNSName)
+        extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+        hostnames = extension.value.get_values_for_type(x509.DNSName)
     except x509.ExtensionNotFound:
-        listed = [str(one.value) for one in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+        hostnames = [str(attr.value) for attr in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     except Exception as error:  # an extension can be wrong in many ways, each with an error of its own
         raise ValueError("the names in the certificate cannot be read, and spec.tls lists no hosts") from error
-    return tuple(name for name in map(str.lower, listed) if not dns1123_subdomain(name.removeprefix("*.")))
+    return tuple(name for name in map(str.lower, hostnames) if not dns1123_subdomain(name.removeprefix("*.")))
 
 
 def sni_names(pem: str) -> list[str]:
@@ -87,9 +90,9 @@ def sni_names(pem: str) -> list[str]:
     """
     try:
         subject = x509.load_pem_x509_certificate(pem.encode()).subject
-        common = [str(one.value).lower() for one in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
-        valid = [name for name in common if not dns1123_subdomain(name.removeprefix("*."))]
-        return sorted({*names(pem), *valid}) or [""]
+        common_names = [str(attr.value).lower() for attr in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+        valid = [name for name in common_names if not dns1123_subdomain(name.removeprefix("*."))]
+        return sorted({*dns_names(pem), *valid}) or [""]
     except ValueError:
         return []
 
@@ -104,21 +107,21 @@ class ExpiryCheck:
 
     def warnings(self, certificates: Mapping[str, str]) -> list[tuple[str, str]]:
         """Returns the reason and message of an event for each expired one. Takes PEM by the name of the Secret."""
-        found = []
+        events = []
         for secret, pem in certificates.items():
             try:
                 expiry = x509.load_pem_x509_certificate(pem.encode()).not_valid_after_utc
             except ValueError:  # a year that datetime does not have
                 continue
             if (remaining := expiry.timestamp() - self._now) > 0:
-                self.requeue_after = soonest(self.requeue_after, remaining)
+                self.requeue_after = min_delay(self.requeue_after, remaining)
             else:
-                text = f'the certificate in secret "{secret}" expired on {expiry:%Y-%m-%d at %H:%M} UTC'
-                found.append(("CertificateExpired", f"{text}, so clients reject it; renew it"))
-        return found
+                message = f'the certificate in secret "{secret}" expired on {expiry:%Y-%m-%d at %H:%M} UTC'
+                events.append(("CertificateExpired", f"{message}, so clients reject it; renew it"))
+        return events
 
 
-def _checked(certificate: str, private_key: str) -> str:
+def _validate_key_pair(certificate: str, private_key: str) -> str:
     """Encodes the parsed certificates and key again, so that nothing else in the Secret gets into a proxy's files."""
     for name, text in (("tls.crt", certificate), ("tls.key", private_key)):
         if not text:
@@ -133,12 +136,12 @@ def _checked(certificate: str, private_key: str) -> str:
         raise ValueError("tls.key is not an unencrypted private key in PEM format") from error
     if key.public_key() != chain[0].public_key():
         raise ValueError("tls.key does not match the first certificate of tls.crt")
-    plain = key.private_bytes(_ENCODING, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    pem = b"".join(one.public_bytes(_ENCODING) for one in chain) + plain
+    key_pem = key.private_bytes(_ENCODING, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    pem = b"".join(cert.public_bytes(_ENCODING) for cert in chain) + key_pem
     try:  # load it as a server would: OpenSSL rejects short keys, for example
-        load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem)
+        load_key_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem)
     except ssl.SSLError as error:
         raise ValueError(f"OpenSSL rejects it: {error.reason}") from error
-    if not signs(key):
+    if not can_sign(key):
         raise ValueError("tls.key does not produce valid signatures")
     return pem.decode()

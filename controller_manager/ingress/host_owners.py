@@ -15,31 +15,31 @@ from kubeclient.contracts.host_names import (
     EVERY_NAMESPACE,
     SHARE_HOSTS,
     HostClaim,
-    overlapping,
-    pattern,
+    host_pattern,
+    overlapping_patterns,
 )
 from kubeclient.contracts.routes import MAX_BYTES, RoutesDocument
 
 #: Reasons of events and conditions.
-NOT_SHARED, STILL_SHARED = "HostNotShared", "HostSharedSinceUpgrade"
+HOST_NOT_SHARED, HOST_SHARED_SINCE_UPGRADE = "HostNotShared", "HostSharedSinceUpgrade"
 #: Label of a Namespace whose ACME HTTP-01 solvers may answer for every host.
-ACME_SOLVER = "skiff.dev/acme-solver"
+ACME_SOLVER_LABEL = "skiff.dev/acme-solver"
 #: RFC 8555, section 8.3.
 _CHALLENGE = re.compile(r"/\.well-known/acme-challenge/[\w-]+", re.ASCII)
 
 
-def is_solver(paths: Sequence[str]) -> bool:
+def is_acme_solver(paths: Sequence[str]) -> bool:
     """Returns whether an object with these paths serves nothing but ACME challenges. It then claims no host."""
     return bool(paths) and all(map(_CHALLENGE.fullmatch, paths))
 
 
-def solves_for_all(namespace: str, labels: Mapping[str, str]) -> bool:
+def is_trusted_solver_namespace(namespace: str, labels: Mapping[str, str]) -> bool:
     """Returns whether a namespace with these labels may answer challenges for the hosts of others.
 
     Whoever answers can obtain a certificate for the host, and anybody can copy a solver's labels. So this depends on
     the Namespace object, which its tenants cannot edit.
     """
-    return labels.get(ACME_SOLVER, "true" if namespace == "cert-manager" else "") == "true"
+    return labels.get(ACME_SOLVER_LABEL, "true" if namespace == "cert-manager" else "") == "true"
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ class HostRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class Published:
+class PublishedRoutes:
     """The documents that are served now, by the key of their Ingress or Gateway."""
 
     own: Mapping[str, RoutesDocument] = field(default_factory=dict)
@@ -67,7 +67,7 @@ class Published:
 class HostOwners:
     """The owners of all hosts after `requests`. Published claims keep their order, new ones follow as given."""
 
-    def __init__(self, published: Published, requests: Iterable[HostRequest]) -> None:
+    def __init__(self, published: PublishedRoutes, requests: Iterable[HostRequest]) -> None:
         self._orders: dict[tuple[str, str], int] = {}
         self._owners: dict[str, dict[str, int]] = {}
         self._grants: dict[tuple[str, str], set[str]] = {}
@@ -92,19 +92,19 @@ class HostOwners:
             is_new = request is not None and claim.order != ADOPTED
             if is_new and not claim.host:
                 continue
-            reason = self._conflict(request) if request is not None and is_new else ""
+            reason = self._conflict_message(request) if request is not None and is_new else ""
             if request is not None:
                 self._results[request] = reason
             if not reason:
                 self._accept(claim, request)
 
-    def denial(self, request: HostRequest) -> str:
+    def denial_reason(self, request: HostRequest) -> str:
         """Returns why a request is denied, or ""."""
-        return self._results[request] if request in self._results else self.borrow(request)
+        return self._results[request] if request in self._results else self.check_non_owning_use(request)
 
-    def borrow(self, request: HostRequest) -> str:
+    def check_non_owning_use(self, request: HostRequest) -> str:
         """Returns why a use that confers no ownership is denied, or "". Certificates and ACME solvers are such uses."""
-        reason = self._conflict(request) if request.host else ""
+        reason = self._conflict_message(request) if request.host else ""
         if reason and self._is_adopted(request):
             self._accept(self._claim(request), request)
             return ""
@@ -121,18 +121,19 @@ class HostOwners:
         delegated = {host for _, host in request.delegated_by}
         others = {
             namespace
-            for host in (*overlapping(request.host), "")
+            for host in (*overlapping_patterns(request.host), "")
             if host not in delegated
             for namespace, order in self._owners.get(host, {}).items()
             if order == ADOPTED
-            and not self._shares(request.namespace, request.host, namespace)
-            and not self._shares(namespace, host, request.namespace)
+            and not self._is_shared_with(request.namespace, request.host, namespace)
+            and not self._is_shared_with(namespace, host, request.namespace)
         }
         if not others:
             return ""
         names = ",".join(sorted(others)[:10])
         return (
-            f"host {_shown(request.host)} stays shared with namespace {names}, whose rules covered it before the "
+            f"host {_display_host(request.host)} stays shared with namespace {names}, "
+            f"whose rules covered it before the "
             f"upgrade; confirm this with the annotation {SHARE_HOSTS}={names}, or remove those rules"
         )
 
@@ -153,33 +154,34 @@ class HostOwners:
         if request is not None:
             self._accepted.setdefault(request.source, {})[claim] = None
 
-    def _shares(self, owner: str, host: str, namespace: str) -> bool:
+    def _is_shared_with(self, owner: str, host: str, namespace: str) -> bool:
         granted = self._grants.get((owner, host), ())
         return namespace == owner or namespace in granted or EVERY_NAMESPACE in granted
 
-    def _conflict(self, request: HostRequest) -> str:
+    def _conflict_message(self, request: HostRequest) -> str:
         oldest = float("inf")
-        for host in overlapping(request.host):
+        for host in overlapping_patterns(request.host):
             owners = self._owners.get(host)
             if not owners or min(owners.values()) >= oldest:
                 continue  # a wildcard does not cover names that were claimed before it
             oldest = min(owners.values())
             is_delegated = any((owner, host) in request.delegated_by for owner in owners)
-            if not is_delegated and not any(self._shares(owner, host, request.namespace) for owner in owners):
+            if not is_delegated and not any(self._is_shared_with(owner, host, request.namespace) for owner in owners):
                 return (
-                    f"host {_shown(request.host)} belongs to namespace {min(owners)}, which used {_shown(host)} first; "
+                    f"host {_display_host(request.host)} belongs to namespace {min(owners)}, "
+                    f"which used {_display_host(host)} first; "
                     f"to share it, annotate the Ingress, Gateway or route there with {SHARE_HOSTS}={request.namespace}"
                 )
         return ""
 
 
-def fitting(claims: Sequence[HostClaim]) -> tuple[HostClaim, ...]:
+def truncate_claims(claims: Sequence[HostClaim]) -> tuple[HostClaim, ...]:
     """Returns the first claims that fit into half a document, for an object that is too large to be served."""
     total = 0
-    for number, claim in enumerate(claims):
+    for index, claim in enumerate(claims):
         total += len(msgspec.json.encode(claim)) + len(",")
         if total > MAX_BYTES // 2:
-            return tuple(claims[:number])
+            return tuple(claims[:index])
     return tuple(claims)
 
 
@@ -195,13 +197,15 @@ def _claims(documents: Mapping[str, RoutesDocument]) -> list[HostClaim]:
 
 def _routed_hosts(document: RoutesDocument) -> Set[str]:
     hosts = {listener.host for listener in document.listeners if listener.host}
-    return hosts | {pattern(site.host, site.one_label) for listener in document.listeners for site in listener.sites}
+    return hosts | {
+        host_pattern(site.host, site.one_label) for listener in document.listeners for site in listener.sites
+    }
 
 
 def _certified_hosts(document: RoutesDocument) -> Set[str]:
     certificates = (certificate for listener in document.listeners for certificate in listener.certificates)
-    return {pattern(host, one_label=True) for certificate in certificates for host in certificate.hosts}
+    return {host_pattern(host, one_label=True) for certificate in certificates for host in certificate.hosts}
 
 
-def _shown(host: str) -> str:
+def _display_host(host: str) -> str:
     return host.replace("?", "*")

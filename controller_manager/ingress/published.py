@@ -5,12 +5,12 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from controller_manager.views import Secret
-from kubeclient.contracts.routes import TYPE, RoutesDocument, unpack
+from kubeclient.contracts.routes import SECRET_TYPE, RoutesDocument, unpack
 
 #: Annotations of a published Secret, with the `namespace/name` of the object it was made from.
 INGRESS_SOURCE, GATEWAY_SOURCE = "skiff.dev/ingress", "skiff.dev/gateway"
 #: Annotation of a Gateway's Secret: whether it uses ports 80 or 443 of the Ingresses' Service.
-SHARED = "skiff.dev/shares-ports"
+SHARES_PORTS_ANNOTATION = "skiff.dev/shares-ports"
 
 
 class PublishedDocuments:
@@ -21,14 +21,15 @@ class PublishedDocuments:
 
     def read(self, secrets: Iterable[Secret]) -> tuple[dict[str, RoutesDocument], dict[str, RoutesDocument]]:
         """Returns the documents of Ingresses and of Gateways, by their keys. `secrets` are those of our namespace."""
-        cached, self._cache = self._cache, {}
-        found: dict[str, dict[str, RoutesDocument]] = {INGRESS_SOURCE: {}, GATEWAY_SOURCE: {}}
+        cached = self._cache
+        self._cache = {}
+        by_annotation: dict[str, dict[str, RoutesDocument]] = {INGRESS_SOURCE: {}, GATEWAY_SOURCE: {}}
         for secret in secrets:
-            for annotation, documents in found.items():
-                if secret.type == TYPE and (source := secret.metadata.annotations.get(annotation)):
+            for annotation, documents in by_annotation.items():
+                if secret.type == SECRET_TYPE and (source := secret.metadata.annotations.get(annotation)):
                     version = secret.metadata.name, secret.metadata.resourceVersion
                     documents[source] = self._cache[version] = cached.get(version) or _decode(secret)
-        return found[INGRESS_SOURCE], found[GATEWAY_SOURCE]
+        return by_annotation[INGRESS_SOURCE], by_annotation[GATEWAY_SOURCE]
 
 
 def _decode(secret: Secret) -> RoutesDocument:
@@ -36,6 +37,6 @@ def _decode(secret: Secret) -> RoutesDocument:
         document = unpack(secret.data)
     except ValueError:  # the proxies do not serve it either
         return RoutesDocument()
-    if document.claims is None and secret.metadata.annotations.get(SHARED) == "false":
+    if document.claims is None and secret.metadata.annotations.get(SHARES_PORTS_ANNOTATION) == "false":
         return replace(document, has_own_address=True)
     return document

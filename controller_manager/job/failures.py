@@ -4,21 +4,21 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from apimachinery import timestamps
-from controller_manager.job.views import FAILURES, IGNORED_FAILURES, ExitCodes, FailurePolicy, Job
-from controller_manager.views import Pod, condition, number_in
+from controller_manager.job.views import INDEX_FAILURE_COUNT, INDEX_IGNORED_FAILURE_COUNT, ExitCodes, FailurePolicy, Job
+from controller_manager.views import Pod, find_condition, int_annotation
 
-FIRST_DELAY, MAX_DELAY = 10.0, 600.0
+INITIAL_BACKOFF, MAX_BACKOFF = 10.0, 600.0
 
 
 @dataclass(frozen=True, slots=True)
 class PodFailureOutcome:
-    counts: bool = True
+    is_counted: bool = True
     action: str = ""
     #: Why the Job fails; "" if this pod alone does not make it fail.
     message: str = ""
 
 
-def is_failed(job: Job, pod: Pod) -> bool:
+def is_pod_failed(job: Job, pod: Pod) -> bool:
     """Returns whether a Job's pod counts as failed.
 
     With podReplacementPolicy `Failed`, a pod that is being deleted has not failed yet.
@@ -32,40 +32,40 @@ def is_failed(job: Job, pod: Pod) -> bool:
 
 def match_failure_policy(policy: FailurePolicy | None, pod: Pod) -> PodFailureOutcome:
     """Returns the outcome of the first podFailurePolicy rule that matches a failed pod."""
-    place = f"{pod.metadata.namespace}/{pod.metadata.name}"
-    for number, rule in enumerate((policy.rules if policy else None) or ()):
+    pod_key = f"{pod.metadata.namespace}/{pod.metadata.name}"
+    for index, rule in enumerate((policy.rules if policy else None) or ()):
         if rule.onExitCodes is not None:
-            if (ended := _by_exit_code(pod, rule.onExitCodes)) is None:
+            if (match := _match_exit_codes(pod, rule.onExitCodes)) is None:
                 continue
-            name, code = ended
-            cause = f"Container {name} for pod {place} failed with exit code {code}"
+            name, code = match
+            cause = f"Container {name} for pod {pod_key} failed with exit code {code}"
         else:
             patterns = {(p.type, p.status) for p in rule.onPodConditions}
             found = next((c for c in pod.status.conditions if (c.type, c.status) in patterns), None)
             if found is None:
                 continue
-            cause = f"Pod {place} has condition {found.type}"
-        message = f"{cause} matching {rule.action} rule at index {number}" if rule.action == "FailJob" else ""
+            cause = f"Pod {pod_key} has condition {found.type}"
+        message = f"{cause} matching {rule.action} rule at index {index}" if rule.action == "FailJob" else ""
         return PodFailureOutcome(rule.action != "Ignore", rule.action, message)
     return PodFailureOutcome()
 
 
-def _by_exit_code(pod: Pod, wanted: ExitCodes) -> tuple[str, int] | None:
+def _match_exit_codes(pod: Pod, requirement: ExitCodes) -> tuple[str, int] | None:
     for status in [*pod.status.containerStatuses, *pod.status.initContainerStatuses]:
-        ended = status.state.terminated
-        if ended is None or ended.exitCode == 0 or wanted.containerName not in (None, status.name):
+        terminated = status.state.terminated
+        if terminated is None or terminated.exitCode == 0 or requirement.containerName not in (None, status.name):
             continue
-        if (ended.exitCode in wanted.values) == (wanted.operator == "In"):
-            return status.name, ended.exitCode
+        if (terminated.exitCode in requirement.values) == (requirement.operator == "In"):
+            return status.name, terminated.exitCode
     return None
 
 
 def finish_time(pod: Pod, now: float) -> float:
     """Returns when the pod's last container exited; else when the pod became unready, was deleted, or was created."""
-    ends = [s.state.terminated.finishedAt if s.state.terminated else None for s in pod.status.containerStatuses]
-    if ends and all(ends):
-        return max(timestamps.parse_or(end, now) for end in ends)
-    ready = condition(pod.status.conditions, "Ready")
+    finish_times = [s.state.terminated.finishedAt if s.state.terminated else None for s in pod.status.containerStatuses]
+    if finish_times and all(finish_times):
+        return max(timestamps.parse_or(finished_at, now) for finished_at in finish_times)
+    ready = find_condition(pod.status.conditions, "Ready")
     if ready is not None and ready.status == "False" and ready.lastTransitionTime:
         return timestamps.parse_or(ready.lastTransitionTime, now)
     if pod.metadata.deletionTimestamp is not None:
@@ -79,33 +79,35 @@ class Backoff:
     """Counts failures since the last success, each pod once; anew after a restart of the controller, as in upstream."""
 
     #: The Job's uid.
-    job: str
-    failed: dict[str, float] = field(default_factory=dict)
+    job_uid: str
+    failure_times: dict[str, float] = field(default_factory=dict)
     #: When finished pods first determined the Job's outcome, or counted for `maxFailedIndexes`, while others still ran.
     decided_at: float | None = None
 
-    def note(self, succeeded: Iterable[Pod], failed: Iterable[Pod], now: float) -> None:
+    def record(self, succeeded: Iterable[Pod], failed: Iterable[Pod], now: float) -> None:
         """Records newly finished pods. A failure in a later call counts even within the same second as a success."""
-        self.failed |= {pod.metadata.uid: finish_time(pod, now) for pod in failed}
-        last = max((finish_time(pod, now) for pod in succeeded), default=0.0)
-        self.failed = {uid: at for uid, at in self.failed.items() if at > last}
+        self.failure_times |= {pod.metadata.uid: finish_time(pod, now) for pod in failed}
+        last_success = max((finish_time(pod, now) for pod in succeeded), default=0.0)
+        self.failure_times = {
+            uid: failed_at for uid, failed_at in self.failure_times.items() if failed_at > last_success
+        }
 
     def remaining(self, now: float) -> float:
-        return delay(len(self.failed), max(self.failed.values(), default=0.0), now)
+        return remaining_backoff(len(self.failure_times), max(self.failure_times.values(), default=0.0), now)
 
 
-def delay(failures: int, last: float, now: float) -> float:
+def remaining_backoff(failures: int, last_failure: float, now: float) -> float:
     """Returns the remaining seconds of the exponential backoff (10, 20, 40, …) after the last failure."""
     if failures == 0:
         return 0.0
-    whole: float = min(FIRST_DELAY * 2 ** min(failures - 1, 10), MAX_DELAY)
-    return max(whole - (now - last), 0.0)
+    backoff: float = min(INITIAL_BACKOFF * 2 ** min(failures - 1, 10), MAX_BACKOFF)
+    return max(backoff - (now - last_failure), 0.0)
 
 
-def failures_of(pod: Pod) -> int:
+def index_failure_count(pod: Pod) -> int:
     """The earlier counted failures of the pod's index."""
-    return number_in(pod.metadata.annotations, FAILURES)
+    return int_annotation(pod.metadata.annotations, INDEX_FAILURE_COUNT)
 
 
-def all_failures_of(pod: Pod) -> int:
-    return failures_of(pod) + number_in(pod.metadata.annotations, IGNORED_FAILURES)
+def index_total_failure_count(pod: Pod) -> int:
+    return index_failure_count(pod) + int_annotation(pod.metadata.annotations, INDEX_IGNORED_FAILURE_COUNT)

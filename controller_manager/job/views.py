@@ -7,11 +7,11 @@ from controller_manager.views import Condition
 from kubeclient.views import LabelSelector, Meta
 
 COLLECTION = "/apis/batch/v1/jobs"
-FINALIZER = "batch.kubernetes.io/job-tracking"
-INDEX = "batch.kubernetes.io/job-completion-index"
-FAILURES = "batch.kubernetes.io/job-index-failure-count"
-IGNORED_FAILURES = "batch.kubernetes.io/job-index-ignored-failure-count"
-MANAGED_HERE = "kubernetes.io/job-controller"
+TRACKING_FINALIZER = "batch.kubernetes.io/job-tracking"
+COMPLETION_INDEX = "batch.kubernetes.io/job-completion-index"
+INDEX_FAILURE_COUNT = "batch.kubernetes.io/job-index-failure-count"
+INDEX_IGNORED_FAILURE_COUNT = "batch.kubernetes.io/job-index-ignored-failure-count"
+JOB_CONTROLLER_NAME = "kubernetes.io/job-controller"
 
 
 class ExitCodes(Struct, frozen=True):
@@ -59,7 +59,7 @@ class JobSpec(Struct, frozen=True):
     podFailurePolicy: FailurePolicy | None = None
     successPolicy: SuccessPolicy | None = None
     podReplacementPolicy: str = "TerminatingOrFailed"
-    managedBy: str = MANAGED_HERE
+    managedBy: str = JOB_CONTROLLER_NAME
     template: msgspec.Raw = msgspec.Raw(b"{}")
 
     @property
@@ -67,7 +67,7 @@ class JobSpec(Struct, frozen=True):
         return self.completionMode == "Indexed"
 
 
-class Uncounted(Struct, frozen=True, omit_defaults=True):
+class UncountedTerminatedPods(Struct, frozen=True, omit_defaults=True):
     """Finished pods that are not in the counters yet; they keep their finalizer until they are listed here."""
 
     succeeded: list[str] = []
@@ -84,15 +84,15 @@ class JobStatus(Struct, frozen=True):
     completionTime: str | None = None
     completedIndexes: str = ""
     failedIndexes: str | None = None
-    uncountedTerminatedPods: Uncounted | None = None
+    uncountedTerminatedPods: UncountedTerminatedPods | None = None
     conditions: list[Condition] = []
 
-    def has(self, kind: str) -> Condition | None:
-        return next((c for c in self.conditions if c.type == kind and c.status == "True"), None)
+    def true_condition(self, condition_type: str) -> Condition | None:
+        return next((c for c in self.conditions if c.type == condition_type and c.status == "True"), None)
 
     @property
     def finished(self) -> Condition | None:
-        return self.has("Complete") or self.has("Failed")
+        return self.true_condition("Complete") or self.true_condition("Failed")
 
 
 class Job(Struct, frozen=True):

@@ -18,7 +18,7 @@ from kubeclient.contracts.load_balancers import LoadBalancerIPPool
 #: limited to 256 kB (`host_ports.MAX_RESPONSE_LENGTH`).
 MAX_PORTS = 1500
 #: The most ports or addresses that a message lists; the rest are counted.
-MAX_NAMED = 10
+MAX_LISTED = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,9 +27,9 @@ class AddressRequest:
 
     key: str
     ports: tuple[Port, ...]
-    present: frozenset[str] = frozenset()  # the addresses in its status
-    home: str = ""  # the node that announces its pool address
-    requested: str = ""  # spec.loadBalancerIP
+    current_ips: frozenset[str] = frozenset()  # the addresses in its status
+    announcing_node: str = ""  # the node that announces its pool address
+    requested_ip: str = ""  # spec.loadBalancerIP
     families: tuple[str, ...] = ("IPv4",)
     local_nodes: frozenset[str] | None = None  # nodes with ready endpoints, if only these may serve it
 
@@ -41,7 +41,7 @@ class Host:
     name: str
     address: str
     is_ready: bool = True
-    notes: Mapping[Port, str] = field(default_factory=dict)
+    port_annotations: Mapping[Port, str] = field(default_factory=dict)
 
     @property
     def family(self) -> str:
@@ -56,8 +56,8 @@ class AddressAssignment:
     """
 
     addresses: tuple[str, ...] = ()
-    home: str = ""
-    complaint: str = ""
+    announcing_node: str = ""
+    error: str = ""
     waits_for: str = ""
 
 
@@ -65,158 +65,175 @@ class AddressAssignment:
 class PortOwners:
     """The Service that owns each port, on one address or on all nodes."""
 
-    at: dict[tuple[str, Port], str] = field(default_factory=dict)
-    on_nodes: dict[Port, str] = field(default_factory=dict)
+    external_ips: dict[tuple[str, Port], str] = field(default_factory=dict)
+    node_ports: dict[Port, str] = field(default_factory=dict)
     #: Ports that load balancers hold according to their status, or are assigned in this sync.
-    given: dict[tuple[str, Port], str] = field(default_factory=dict)
+    assigned: dict[tuple[str, Port], str] = field(default_factory=dict)
 
-    def outside(self, address: str, port: Port, key: str) -> str:
+    def other_owner(self, address: str, port: Port, key: str) -> str:
         """Returns the key of another Service that uses the port as a nodePort or on an external IP, or ""."""
-        found = self.at.get((address, port)) or self.on_nodes.get(port, "")
-        return "" if found == key else found
+        owner = self.external_ips.get((address, port)) or self.node_ports.get(port, "")
+        return "" if owner == key else owner
 
 
-def bounded(requests: Sequence[AddressRequest]) -> tuple[list[AddressRequest], dict[str, AddressAssignment]]:
+def apply_port_limit(requests: Sequence[AddressRequest]) -> tuple[list[AddressRequest], dict[str, AddressAssignment]]:
     """Returns the requests that fit within MAX_PORTS, and a rejection for each other. Pass them in order of
     precedence.
     """
     ports: set[Port] = set()
-    fitting: list[AddressRequest] = []
+    accepted: list[AddressRequest] = []
     rejected: dict[str, AddressAssignment] = {}
     for request in requests:
         if len(ports.union(request.ports)) <= MAX_PORTS:
             ports.update(request.ports)
-            fitting.append(request)
+            accepted.append(request)
         else:
-            text = f"it has {len(request.ports)} ports; the nodes have {MAX_PORTS - len(ports)} left of {MAX_PORTS}"
-            rejected[request.key] = AddressAssignment(complaint=f"{text} for load balancers")
-    return fitting, rejected
+            message = f"it has {len(request.ports)} ports; the nodes have {MAX_PORTS - len(ports)} left of {MAX_PORTS}"
+            rejected[request.key] = AddressAssignment(error=f"{message} for load balancers")
+    return accepted, rejected
 
 
-def on_nodes(wish: AddressRequest, hosts: Sequence[Host], claims: PortOwners) -> AddressAssignment:
+def assign_node_ips(request: AddressRequest, hosts: Sequence[Host], port_owners: PortOwners) -> AddressAssignment:
     """Assigns node IPs to a Service and records its ports in `port_owners`. Call it in order of precedence."""
-    eligible = [host for host in hosts if host.address and host.family in wish.families]
-    eligible = [host for host in eligible if wish.local_nodes is None or host.name in wish.local_nodes]
+    eligible = [host for host in hosts if host.address and host.family in request.families]
+    eligible = [host for host in eligible if request.local_nodes is None or host.name in request.local_nodes]
     # If no node is ready, the old addresses are still the best that clients can try.
     eligible = [host for host in eligible if host.is_ready] or [
-        host for host in eligible if host.address in wish.present
+        host for host in eligible if host.address in request.current_ips
     ]
-    granted, conflicts = [], []
+    granted = []
+    conflicts = []
     for host in eligible:
-        taken = [(port, _holder(wish, host, port, claims)) for port in wish.ports]
-        users = [(f"{number}/{protocol.upper()}", who) for (protocol, number), who in taken if who]
-        conflicts += [f"port {port} of node {host.name} is used by {who}" for port, who in users]
-        if not users and all(host.notes.get(port, CHECK_REQUEST) != CHECK_REQUEST for port in wish.ports):
+        owners = [(port, _port_user(request, host, port, port_owners)) for port in request.ports]
+        in_use = [(f"{number}/{protocol.upper()}", owner) for (protocol, number), owner in owners if owner]
+        conflicts += [f"port {port} of node {host.name} is used by {owner}" for port, owner in in_use]
+        if not in_use and all(
+            host.port_annotations.get(port, CHECK_REQUEST) != CHECK_REQUEST for port in request.ports
+        ):
             granted.append(host.address)
-    claims.given |= {(address, port): wish.key for address in granted for port in wish.ports}
-    error = "; ".join(shortened(list(dict.fromkeys(conflicts))))  # a node may have two addresses
+    port_owners.assigned |= {(address, port): request.key for address in granted for port in request.ports}
+    error = "; ".join(truncate_list(list(dict.fromkeys(conflicts))))  # a node may have two addresses
     return AddressAssignment(
-        tuple(sorted(granted)), complaint=error, waits_for="" if eligible else _waiting_reason(wish)
+        tuple(sorted(granted)), error=error, waits_for="" if eligible else _waiting_reason(request)
     )
 
 
-def shortened(parts: Sequence[str]) -> Sequence[str]:
-    return [*parts[:MAX_NAMED], f"and {more} more"] if (more := len(parts) - MAX_NAMED) > 0 else parts
+def truncate_list(items: Sequence[str]) -> Sequence[str]:
+    return [*items[:MAX_LISTED], f"and {omitted} more"] if (omitted := len(items) - MAX_LISTED) > 0 else items
 
 
-def _waiting_reason(wish: AddressRequest) -> str:
-    is_local = wish.local_nodes is not None
+def _waiting_reason(request: AddressRequest) -> str:
+    is_local = request.local_nodes is not None
     return "a node with a ready endpoint (externalTrafficPolicy is Local)" if is_local else "a node that is ready"
 
 
-def _holder(wish: AddressRequest, host: Host, port: Port, claims: PortOwners) -> str:
+def _port_user(request: AddressRequest, host: Host, port: Port, port_owners: PortOwners) -> str:
     """Returns what else uses a port of the host, or "". A load balancer that already has the address keeps it."""
-    other = claims.given.get((host.address, port), "")
-    if not other and host.address not in wish.present:
-        other = claims.outside(host.address, port, wish.key)
-    return f"Service {other}" if other not in ("", wish.key) else host_ports.holder(host.notes.get(port, ""))
+    other = port_owners.assigned.get((host.address, port), "")
+    if not other and host.address not in request.current_ips:
+        other = port_owners.other_owner(host.address, port, request.key)
+    return (
+        f"Service {other}"
+        if other not in ("", request.key)
+        else host_ports.parse_holder(host.port_annotations.get(port, ""))
+    )
 
 
-def from_pool(
+def assign_pool_ips(
     requests: Sequence[AddressRequest],
     hosts: Sequence[Host],
     pool: LoadBalancerIPPool,
-    used: dict[str, str],
-    named: dict[str, set[str]],
+    reserved: dict[str, str],
+    external_ips: dict[str, set[str]],
 ) -> dict[str, AddressAssignment]:
     """Assigns each Service one pool address per IP family.
 
     `reserved` maps reserved addresses to their owners. `external_ips` maps `externalIPs` to the keys of their Services;
     a load balancer that already has such an address keeps it.
     """
-    owners = {address: f"Service {request.key}" for request in reversed(requests) for address in request.present} | used
+    owners = {
+        address: f"Service {request.key}" for request in reversed(requests) for address in request.current_ips
+    } | reserved
     assignments: dict[str, AddressAssignment] = {}
     # All Services share one iterator over the pool: an address that was skipped once is still in use.
-    rest = {family: pool.of_family(family) for family in pool.sizes}
-    naming = {key for address, keys in named.items() if address for key in keys}
+    remaining = {family: pool.addresses_in_family(family) for family in pool.sizes}
+    with_external_ips = {key for address, keys in external_ips.items() if address for key in keys}
     nodes = {host.name: host.is_ready for host in hosts}
     ready = [name for name, is_ready in nodes.items() if is_ready]
     for request in requests:
-        owner_of = partial(_owner, wish=request, owners=owners, named=named)
+        owner_of = partial(_conflicting_owner, request=request, owners=owners, external_ips=external_ips)
         families = [family for family in request.families if family in pool.sizes]
         # Exception: an address in `externalIPs` is free for the Service that lists it.
-        untried = pool.of_family if request.key in naming else rest.__getitem__
-        chosen = [_choose(request, family, pool, owner_of, untried(family)) for family in families]
+        candidates = pool.addresses_in_family if request.key in with_external_ips else remaining.__getitem__
+        chosen = [_choose_pool_ip(request, family, pool, owner_of, candidates(family)) for family in families]
         addresses = tuple(address for address, _ in chosen if address)
-        error = next((text for _, text in chosen if text), "")
+        error = next((message for _, message in chosen if message), "")
         if not families:
             error = f"the cluster's pool has no {' or '.join(request.families)} addresses"
-        elif not error and request.requested and pool.find(request.requested) not in addresses:
-            error = f"spec.loadBalancerIP: {request.requested} has another family than the Service or the pool"
+        elif not error and request.requested_ip and pool.find(request.requested_ip) not in addresses:
+            error = f"spec.loadBalancerIP: {request.requested_ip} has another family than the Service or the pool"
         owners |= dict.fromkeys(addresses, f"Service {request.key}")
-        home = _announcing_node(request, addresses[0], nodes, ready) if addresses else ""
+        announcer = _announcing_node(request, addresses[0], nodes, ready) if addresses else ""
         assignments[request.key] = AddressAssignment(
-            addresses, home, error, "" if home or error else _waiting_reason(request)
+            addresses, announcer, error, "" if announcer or error else _waiting_reason(request)
         )
     return assignments
 
 
-def _owner(address: str, wish: AddressRequest, owners: Mapping[str, str], named: Mapping[str, Set[str]]) -> str:
+def _conflicting_owner(
+    address: str, request: AddressRequest, owners: Mapping[str, str], external_ips: Mapping[str, Set[str]]
+) -> str:
     """Returns the node or other Service that holds the address, or ""."""
-    others = named.get(address, set()) - {wish.key} if address not in wish.present else set()
+    others = external_ips.get(address, set()) - {request.key} if address not in request.current_ips else set()
     owner = owners.get(address) or (f"Service {min(others)}" if others else "")
-    return "" if owner == f"Service {wish.key}" else owner
+    return "" if owner == f"Service {request.key}" else owner
 
 
-def _choose(
-    wish: AddressRequest, family: str, pool: LoadBalancerIPPool, owner_of: Callable[[str], str], untried: Iterator[str]
+def _choose_pool_ip(
+    request: AddressRequest,
+    family: str,
+    pool: LoadBalancerIPPool,
+    owner_of: Callable[[str], str],
+    candidates: Iterator[str],
 ) -> tuple[str, str]:
     """Returns (address, ""), or ("", error message) if no address can be assigned."""
-    if wish.requested and (":" in wish.requested) == (family == "IPv6"):
-        if not (requested := pool.find(wish.requested)):
-            return "", f"spec.loadBalancerIP: {wish.requested} is not in the cluster's pool"
+    if request.requested_ip and (":" in request.requested_ip) == (family == "IPv6"):
+        if not (requested := pool.find(request.requested_ip)):
+            return "", f"spec.loadBalancerIP: {request.requested_ip} is not in the cluster's pool"
         owner = owner_of(requested)
-        return ("", f"spec.loadBalancerIP: {wish.requested} belongs to {owner}") if owner else (requested, "")
-    free = [one for one in wish.present if (":" in one) == (family == "IPv6") and pool.find(one) and not owner_of(one)]
-    found = min(free) if free else next((address for address in untried if not owner_of(address)), "")
-    return found, "" if found else f"all {pool.sizes[family]} addresses of the cluster's pool are in use"
+        return ("", f"spec.loadBalancerIP: {request.requested_ip} belongs to {owner}") if owner else (requested, "")
+    free = [
+        ip for ip in request.current_ips if (":" in ip) == (family == "IPv6") and pool.find(ip) and not owner_of(ip)
+    ]
+    chosen = min(free) if free else next((address for address in candidates if not owner_of(address)), "")
+    return chosen, "" if chosen else f"all {pool.sizes[family]} addresses of the cluster's pool are in use"
 
 
-def _announcing_node(wish: AddressRequest, address: str, nodes: Mapping[str, bool], ready: Sequence[str]) -> str:
+def _announcing_node(request: AddressRequest, address: str, nodes: Mapping[str, bool], ready: Sequence[str]) -> str:
     """Returns the node that announces the address: the current node if eligible, else one chosen by hash to spread
     load.
 
     `nodes` maps names to readiness. If no node is ready, the current node stays, since it may still work.
     """
-    if wish.local_nodes is not None:
-        nodes = {name: nodes[name] for name in wish.local_nodes if name in nodes}
+    if request.local_nodes is not None:
+        nodes = {name: nodes[name] for name in request.local_nodes if name in nodes}
         ready = sorted(name for name, is_ready in nodes.items() if is_ready)
-    if wish.home in nodes and (nodes[wish.home] or not ready):
-        return wish.home
+    if request.announcing_node in nodes and (nodes[request.announcing_node] or not ready):
+        return request.announcing_node
     return ready[int.from_bytes(hashlib.sha256(address.encode()).digest()) % len(ready)] if ready else ""
 
 
 def port_annotation_changes(
-    requests: Sequence[AddressRequest], host: Host, claims: PortOwners
+    requests: Sequence[AddressRequest], host: Host, port_owners: PortOwners
 ) -> dict[Port, str | None]:
     """Returns changes to a Node's host-port annotations: new port requests, and None for obsolete annotations.
 
     Ports of other Services are not requested, or a load balancer with an address could add and so take them.
     """
-    wanted = {
+    desired = {
         port
         for request in requests
         for port in request.ports
-        if (host.address, port) in claims.given or not claims.outside(host.address, port, request.key)
+        if (host.address, port) in port_owners.assigned or not port_owners.other_owner(host.address, port, request.key)
     }
-    return {port: CHECK_REQUEST if port in wanted else None for port in sorted(wanted ^ host.notes.keys())}
+    return {port: CHECK_REQUEST if port in desired else None for port in sorted(desired ^ host.port_annotations.keys())}

@@ -11,28 +11,28 @@ import msgspec
 
 from component_base.error_isolation import ErrorIsolator
 from controller_manager.conditions import set_condition, to_json
-from controller_manager.endpointslice.backend_pods import families
+from controller_manager.endpointslice.backend_pods import ip_families
 from controller_manager.endpointslice.controller import COLLECTION
-from controller_manager.endpointslice.slices import service_of
+from controller_manager.endpointslice.slices import service_keys
 from controller_manager.load_balancer import assignment
 from controller_manager.load_balancer.assignment import AddressAssignment, AddressRequest, Host, PortOwners
-from controller_manager.views import Condition, EndpointSlice, Node, Service, condition
+from controller_manager.views import Condition, EndpointSlice, Node, Service, find_condition
 from kubeclient.contracts import host_ports
 from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, CLASS, LoadBalancerIPPool
 from kubeclient.events import reference_to
 from kubeclient.informer import InformerFactory
 from kubeclient.plan import Action, Batches, Event, Patch, Plan
-from kubeclient.rest import MERGE
+from kubeclient.rest import MERGE_PATCH
 from kubeclient.runner import Controller
 from kubeclient.views import BalancerPort, LoadBalancerIngress
 
 #: The only key: there is one decision for all Services.
-ALL = "load balancers"
+SYNC_KEY = "load balancers"
 #: The condition of a Service that says whether it has an address.
-READY = "LoadBalancerReady"
-ENSURED, WAITING, FAILED = "EnsuredLoadBalancer", "EnsuringLoadBalancer", "SyncLoadBalancerFailed"
+READY_CONDITION = "LoadBalancerReady"
+ENSURED, ENSURING, SYNC_FAILED = "EnsuredLoadBalancer", "EnsuringLoadBalancer", "SyncLoadBalancerFailed"
 #: Upstream's label for nodes that load balancers leave out.
-EXCLUDED = "node.kubernetes.io/exclude-from-external-load-balancers"
+EXCLUDE_NODE_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
 
 
 class LoadBalancerController(Controller):
@@ -40,188 +40,220 @@ class LoadBalancerController(Controller):
 
     def __init__(self, informers: InformerFactory, pool: LoadBalancerIPPool | None = None) -> None:
         """Without a pool, Services get the nodes' own addresses."""
-        self._services = informers.of("/api/v1/services", Service)
-        self._nodes = informers.of("/api/v1/nodes", Node)
-        self._slices = informers.of(COLLECTION, EndpointSlice)
-        self._services.add_index("load balancer", lambda service: [ALL] if _is_ours(service) else [])
+        self._services = informers.informer_for("/api/v1/services", Service)
+        self._nodes = informers.informer_for("/api/v1/nodes", Node)
+        self._slices = informers.informer_for(COLLECTION, EndpointSlice)
+        self._services.add_index("load balancer", lambda service: [SYNC_KEY] if _is_managed(service) else [])
         self._services.add_index(
-            "waiting", lambda service: [ALL] if _is_ours(service) and failure_message(service) else []
+            "waiting", lambda service: [SYNC_KEY] if _is_managed(service) and failure_message(service) else []
         )
-        self._services.add_index("former", lambda service: [ALL] if _is_former(service) else [])
-        self._services.add_index("outside", _outside)
-        self._services.add_index("external", lambda service: [ALL] if service.spec.externalIPs else [])
-        self._slices.add_index("service", service_of)
+        self._services.add_index("former", lambda service: [SYNC_KEY] if _needs_cleanup(service) else [])
+        self._services.add_index("outside", _node_ports_and_external_ips)
+        self._services.add_index("external", lambda service: [SYNC_KEY] if service.spec.externalIPs else [])
+        self._slices.add_index("service", service_keys)
         self._pool = pool
-        self._troubles = ErrorIsolator(self.name)
+        self._errors = ErrorIsolator(self.name)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        def of_service(one: Service) -> list[str]:
+        def keys_for_service(service: Service) -> list[str]:
             # Services keep the ports they have, so changes of other Services only matter if one waits for a port.
-            may_block = _outside(one) and self._services.indexed("waiting", ALL)
-            return [ALL] if _is_ours(one) or _is_former(one) or may_block else []
+            may_block = _node_ports_and_external_ips(service) and self._services.by_index("waiting", SYNC_KEY)
+            return [SYNC_KEY] if _is_managed(service) or _needs_cleanup(service) or may_block else []
 
-        def of_node(node: Node) -> list[str]:
-            return [ALL] if self._services.indexed("load balancer", ALL) or _host(node).notes else []
+        def keys_for_node(node: Node) -> list[str]:
+            return (
+                [SYNC_KEY]
+                if self._services.by_index("load balancer", SYNC_KEY) or _to_host(node).port_annotations
+                else []
+            )
 
         def on_slice(key: str) -> None:
             service = self._services.get(key)
-            if service is not None and _is_ours(service) and service.spec.externalTrafficPolicy == "Local":
-                enqueue(ALL)
+            if service is not None and _is_managed(service) and service.spec.externalTrafficPolicy == "Local":
+                enqueue(SYNC_KEY)
 
-        self._services.add_key_handler(enqueue, of_service)
-        self._nodes.add_key_handler(enqueue, of_node, lambda one: (_host(one), _serves(one), one.status.addresses))
-        self._slices.add_key_handler(on_slice, service_of)
+        self._services.add_key_handler(enqueue, keys_for_service)
+        self._nodes.add_key_handler(
+            enqueue, keys_for_node, lambda node: (_to_host(node), _is_eligible_node(node), node.status.addresses)
+        )
+        self._slices.add_key_handler(on_slice, service_keys)
 
     def reconcile(self, key: str, now: float) -> Plan:
         # Services that have an address keep it; among the others, the oldest comes first.
-        ours = self._services.indexed("load balancer", ALL)
-        first = sorted(ours, key=lambda s: (not _present(s), s.metadata.creationTimestamp or "", s.metadata.key))
-        services = {one.metadata.key: one for one in first}
-        requests, results = list(self._troubles.each(services, self._wish).values()), dict[str, AddressAssignment]()
-        serving = {name: node for name, node in sorted(self._nodes.items()) if _serves(node)}
-        found = self._troubles.each(serving, lambda node: [replace(_host(node), address=ip) for ip in node.addresses])
-        hosts = [host for of_node in found.values() for host in of_node]
+        managed = self._services.by_index("load balancer", SYNC_KEY)
+        ordered = sorted(
+            managed, key=lambda s: (not _ingress_ips(s), s.metadata.creationTimestamp or "", s.metadata.key)
+        )
+        services = {svc.metadata.key: svc for svc in ordered}
+        requests = list(self._errors.map_isolated(services, self._address_request).values())
+        results = dict[str, AddressAssignment]()
+        eligible_nodes = {name: node for name, node in sorted(self._nodes.items()) if _is_eligible_node(node)}
+        hosts_by_node = self._errors.map_isolated(
+            eligible_nodes, lambda node: [replace(_to_host(node), address=ip) for ip in node.addresses]
+        )
+        hosts = [host for node_hosts in hosts_by_node.values() for host in node_hosts]
         if self._pool is None:
-            requests, results = assignment.bounded(requests)
-            claims = self._claims(first, requests, hosts)
-            results |= {request.key: assignment.on_nodes(request, hosts, claims) for request in requests}
+            requests, results = assignment.apply_port_limit(requests)
+            port_owners = self._port_owners(ordered, requests, hosts)
+            results |= {request.key: assignment.assign_node_ips(request, hosts, port_owners) for request in requests}
         else:
-            results = assignment.from_pool(requests, hosts, self._pool, *self._used(self._pool))
-            requests, claims = [], PortOwners()  # pool addresses have no port conflicts
+            results = assignment.assign_pool_ips(requests, hosts, self._pool, *self._reserved_addresses(self._pool))
+            requests, port_owners = [], PortOwners()  # pool addresses have no port conflicts
         # Services belong to many users: a rejected write for one Service or node must not stop the others.
-        apart: list[Batches] = []
+        independent: list[Batches] = []
         for _, node in sorted(self._nodes.items()):
-            if changes := assignment.port_annotation_changes(requests if _serves(node) else [], _host(node), claims):
-                notes = {host_ports.annotation(port): text for port, text in changes.items()}
+            if changes := assignment.port_annotation_changes(
+                requests if _is_eligible_node(node) else [], _to_host(node), port_owners
+            ):
+                port_annotations = {host_ports.annotation_key(port): value for port, value in changes.items()}
                 path = f"/api/v1/nodes/{node.metadata.name}/status"
-                apart.append([[Patch(path, {"metadata": {"annotations": notes}}, MERGE)]])
+                independent.append([[Patch(path, {"metadata": {"annotations": port_annotations}}, MERGE_PATCH)]])
         updates = {name: (services[name], result) for name, result in results.items()}
-        apart += self._troubles.each(updates, lambda one: self._tell(*one, now)).values()
-        apart += [[[_forget(service)]] for service in self._services.indexed("former", ALL)]
-        return Plan(apart=apart, requeue_after=self._troubles.look_again)
+        independent += self._errors.map_isolated(
+            updates, lambda update: self._plan_status_update(*update, now)
+        ).values()
+        independent += [[[_cleanup_status(service)]] for service in self._services.by_index("former", SYNC_KEY)]
+        return Plan(independent=independent, requeue_after=self._errors.retry_delay)
 
-    def _wish(self, service: Service) -> AddressRequest:
-        spec, key = service.spec, service.metadata.key
+    def _address_request(self, service: Service) -> AddressRequest:
+        spec = service.spec
+        key = service.metadata.key
         ports = tuple((port.protocol.lower(), port.port) for port in spec.ports)
-        home, nodes = service.metadata.annotations.get(ANNOUNCING_NODE_ANNOTATION, ""), None
+        announcer = service.metadata.annotations.get(ANNOUNCING_NODE_ANNOTATION, "")
+        nodes = None
         if spec.externalTrafficPolicy == "Local":
-            nodes = frozenset(_local_nodes(self._slices.indexed("service", key)))
-        return AddressRequest(key, ports, _present(service), home, spec.loadBalancerIP, tuple(families(service)), nodes)
+            nodes = frozenset(_local_nodes(self._slices.by_index("service", key)))
+        return AddressRequest(
+            key, ports, _ingress_ips(service), announcer, spec.loadBalancerIP, tuple(ip_families(service)), nodes
+        )
 
-    def _used(self, pool: LoadBalancerIPPool) -> tuple[dict[str, str], dict[str, set[str]]]:
+    def _reserved_addresses(self, pool: LoadBalancerIPPool) -> tuple[dict[str, str], dict[str, set[str]]]:
         """Returns the node addresses and the Services' `externalIPs`, each with their owners."""
-        nodes = {one.address: f"node {name}" for name, node in self._nodes.items() for one in node.status.addresses}
-        named: dict[str, set[str]] = {}
-        for service in self._services.indexed("external", ALL):
+        node_ips = {
+            entry.address: f"node {name}" for name, node in self._nodes.items() for entry in node.status.addresses
+        }
+        external_ips: dict[str, set[str]] = {}
+        for service in self._services.by_index("external", SYNC_KEY):
             for address in service.spec.externalIPs:
-                named.setdefault(pool.find(address), set()).add(service.metadata.key)
-        return nodes, named
+                external_ips.setdefault(pool.find(address), set()).add(service.metadata.key)
+        return node_ips, external_ips
 
-    def _claims(self, ours: list[Service], requests: Iterable[AddressRequest], hosts: Iterable[Host]) -> PortOwners:
+    def _port_owners(
+        self, managed: list[Service], requests: Iterable[AddressRequest], hosts: Iterable[Host]
+    ) -> PortOwners:
         """Returns the ports that Services hold as load balancers, as nodePorts and on external IPs."""
-        claims = PortOwners()
-        for service in reversed(ours):
-            shown = service.status.loadBalancer.ingress
-            ports = [(port.protocol.lower(), port.port) for one in shown for port in one.ports or ()]
-            claims.given |= {(one.ip, port): service.metadata.key for one in shown for port in ports}
+        port_owners = PortOwners()
+        for service in reversed(managed):
+            ingress = service.status.loadBalancer.ingress
+            ports = [(port.protocol.lower(), port.port) for entry in ingress for port in entry.ports or ()]
+            port_owners.assigned |= {(entry.ip, port): service.metadata.key for entry in ingress for port in ports}
         for port in {port for request in requests for port in request.ports}:
-            for service in self._services.indexed("outside", f"{port[0]}-{port[1]}"):
-                claims.on_nodes[port] = service.metadata.key
+            for service in self._services.by_index("outside", f"{port[0]}-{port[1]}"):
+                port_owners.node_ports[port] = service.metadata.key
         for host in hosts:
-            for service in self._services.indexed("outside", host.address):
-                for one in service.spec.ports:
-                    claims.at[host.address, (one.protocol.lower(), one.port)] = service.metadata.key
-        return claims
+            for service in self._services.by_index("outside", host.address):
+                for service_port in service.spec.ports:
+                    port_owners.external_ips[host.address, (service_port.protocol.lower(), service_port.port)] = (
+                        service.metadata.key
+                    )
+        return port_owners
 
-    def _tell(self, service: Service, verdict: AddressAssignment, now: float) -> Batches:
+    def _plan_status_update(self, service: Service, result: AddressAssignment, now: float) -> Batches:
         """The actions that update the Service's status, and then record events about the changes."""
-        meta, status = service.metadata, service.status
-        if not (verdict.addresses or verdict.complaint or verdict.waits_for or _present(service)):
+        meta = service.metadata
+        status = service.status
+        if not (result.addresses or result.error or result.waits_for or _ingress_ips(service)):
             return []  # the nodes have not checked their ports yet
-        if verdict.complaint:
-            reason = FAILED
-        elif verdict.waits_for:
-            reason = WAITING
+        if result.error:
+            reason = SYNC_FAILED
+        elif result.waits_for:
+            reason = ENSURING
         else:
             reason = ENSURED
-        text = verdict.complaint or (f"waiting for {verdict.waits_for}" if verdict.waits_for else "")
-        current = Condition(READY, "True" if verdict.addresses else "False", reason, text)
+        message = result.error or (f"waiting for {result.waits_for}" if result.waits_for else "")
+        current = Condition(READY_CONDITION, "True" if result.addresses else "False", reason, message)
         conditions = set_condition(status.conditions, current, now)
-        home = meta.annotations.get(ANNOUNCING_NODE_ANNOTATION, "")
+        announcer = meta.annotations.get(ANNOUNCING_NODE_ANNOTATION, "")
         # The first of the nodes' addresses comes with the ports that the nodes have granted, the same on all.
-        ingress = [LoadBalancerIngress(address, ipMode="VIP") for address in verdict.addresses]
+        ingress = [LoadBalancerIngress(address, ipMode="VIP") for address in result.addresses]
         if ingress and self._pool is None:
-            ports = [BalancerPort(one.port, one.protocol) for one in service.spec.ports]
+            ports = [BalancerPort(port.port, port.protocol) for port in service.spec.ports]
             ingress[0] = msgspec.structs.replace(ingress[0], ports=ports)
-        is_settled = ingress == status.loadBalancer.ingress and verdict.home == home
-        if is_settled and conditions == status.conditions:
+        is_unchanged = ingress == status.loadBalancer.ingress and result.announcing_node == announcer
+        if is_unchanged and conditions == status.conditions:
             return []
         # Guarded by resourceVersion, since other controllers may have changed their conditions meanwhile.
         metadata: dict[str, object] = {"resourceVersion": meta.resourceVersion}
-        if verdict.home != home:
-            metadata["annotations"] = {ANNOUNCING_NODE_ANNOTATION: verdict.home or None}
+        if result.announcing_node != announcer:
+            metadata["annotations"] = {ANNOUNCING_NODE_ANNOTATION: result.announcing_node or None}
         balancer = {"ingress": msgspec.to_builtins(ingress) or None}
-        status_now = {"loadBalancer": balancer, "conditions": to_json(conditions)}
-        body = {"metadata": metadata, "status": status_now}
+        new_status = {"loadBalancer": balancer, "conditions": to_json(conditions)}
+        body = {"metadata": metadata, "status": new_status}
         reference = reference_to("v1", "Service", meta)
         events: list[Action] = []
-        if verdict.addresses and not is_settled:
-            text = f"Ensured load balancer: {', '.join(assignment.shortened(verdict.addresses))}"
-            events.append(Event(reference, "Normal", ENSURED, text))
-        if current.reason == WAITING and not verdict.addresses and conditions != status.conditions:
-            events.append(Event(reference, "Normal", WAITING, f"Ensuring load balancer: {text}"))
-        if verdict.complaint and verdict.complaint != failure_message(service):
-            events.append(Event(reference, "Warning", FAILED, f"Error syncing load balancer: {verdict.complaint}"))
-        return [[Patch(f"{meta.path('/api/v1/services')}/status", body, MERGE)], events]
+        if result.addresses and not is_unchanged:
+            message = f"Ensured load balancer: {', '.join(assignment.truncate_list(result.addresses))}"
+            events.append(Event(reference, "Normal", ENSURED, message))
+        if current.reason == ENSURING and not result.addresses and conditions != status.conditions:
+            events.append(Event(reference, "Normal", ENSURING, f"Ensuring load balancer: {message}"))
+        if result.error and result.error != failure_message(service):
+            events.append(Event(reference, "Warning", SYNC_FAILED, f"Error syncing load balancer: {result.error}"))
+        return [[Patch(f"{meta.path('/api/v1/services')}/status", body, MERGE_PATCH)], events]
 
 
 def failure_message(service: Service) -> str:
     """Returns why a LoadBalancer Service lacks some or all addresses, from its status condition, or ""."""
-    found = condition(service.status.conditions, READY)
-    return found.message if found is not None and found.reason == FAILED else ""
+    ready = find_condition(service.status.conditions, READY_CONDITION)
+    return ready.message if ready is not None and ready.reason == SYNC_FAILED else ""
 
 
-def _is_ours(service: Service) -> bool:
+def _is_managed(service: Service) -> bool:
     spec = service.spec
-    is_there = service.metadata.deletionTimestamp is None
-    return spec.type == "LoadBalancer" and spec.loadBalancerClass in (None, CLASS) and is_there
+    is_live = service.metadata.deletionTimestamp is None
+    return spec.type == "LoadBalancer" and spec.loadBalancerClass in (None, CLASS) and is_live
 
 
-def _is_former(service: Service) -> bool:
+def _needs_cleanup(service: Service) -> bool:
     """Returns whether a Service is no longer a LoadBalancer but still has this controller's condition."""
-    is_there = service.metadata.deletionTimestamp is None
-    return service.spec.type != "LoadBalancer" and is_there and condition(service.status.conditions, READY) is not None
+    is_live = service.metadata.deletionTimestamp is None
+    return (
+        service.spec.type != "LoadBalancer"
+        and is_live
+        and find_condition(service.status.conditions, READY_CONDITION) is not None
+    )
 
 
-def _forget(service: Service) -> Action:
+def _cleanup_status(service: Service) -> Action:
     meta = service.metadata
-    others = [one for one in service.status.conditions if one.type != READY]
-    notes = {"resourceVersion": meta.resourceVersion, "annotations": {ANNOUNCING_NODE_ANNOTATION: None}}
+    others = [c for c in service.status.conditions if c.type != READY_CONDITION]
+    metadata = {"resourceVersion": meta.resourceVersion, "annotations": {ANNOUNCING_NODE_ANNOTATION: None}}
     path = f"{meta.path('/api/v1/services')}/status"
-    return Patch(path, {"metadata": notes, "status": {"conditions": to_json(others) or None}}, MERGE)
+    return Patch(path, {"metadata": metadata, "status": {"conditions": to_json(others) or None}}, MERGE_PATCH)
 
 
-def _outside(service: Service) -> list[str]:
+def _node_ports_and_external_ips(service: Service) -> list[str]:
     """The node ports and external addresses of a Service."""
     ports = [f"{port.protocol.lower()}-{port.nodePort}" for port in service.spec.ports if port.nodePort]
-    return [*ports, *(str(ip_address(one)) for one in service.spec.externalIPs)]
+    return [*ports, *(str(ip_address(ip)) for ip in service.spec.externalIPs)]
 
 
-def _present(service: Service) -> frozenset[str]:
-    return frozenset(one.ip for one in service.status.loadBalancer.ingress)
+def _ingress_ips(service: Service) -> frozenset[str]:
+    return frozenset(entry.ip for entry in service.status.loadBalancer.ingress)
 
 
 def _local_nodes(slices: Iterable[EndpointSlice]) -> set[str]:
     """Returns the nodes with ready endpoints, or else with serving terminating endpoints, as kube-proxy chooses."""
-    found = [(one.nodeName, one.conditions) for piece in slices for one in piece.endpoints or () if one.nodeName]
-    ready = {node for node, state in found if state.ready is not False}
-    return ready or {node for node, state in found if state.serving and state.terminating}
+    endpoints = [
+        (endpoint.nodeName, endpoint.conditions) for s in slices for endpoint in s.endpoints or () if endpoint.nodeName
+    ]
+    ready = {node for node, state in endpoints if state.ready is not False}
+    return ready or {node for node, state in endpoints if state.serving and state.terminating}
 
 
-def _serves(node: Node) -> bool:
-    return EXCLUDED not in node.metadata.labels
+def _is_eligible_node(node: Node) -> bool:
+    return EXCLUDE_NODE_LABEL not in node.metadata.labels
 
 
-def _host(node: Node) -> Host:
+def _to_host(node: Node) -> Host:
     address = next(iter(node.addresses), "")
-    return Host(node.metadata.name, address, node.is_available, host_ports.notes(node.metadata.annotations))
+    return Host(node.metadata.name, address, node.is_available, host_ports.parse_annotations(node.metadata.annotations))

@@ -7,34 +7,35 @@ from collections.abc import Callable
 
 from controller_manager.views import Node
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import NOTHING, Patch, Plan
-from kubeclient.rest import STRATEGIC
+from kubeclient.plan import EMPTY_PLAN, Patch, Plan
+from kubeclient.rest import STRATEGIC_MERGE_PATCH
 from kubeclient.runner import Controller
 
-ANNOTATION = "node.alpha.kubernetes.io/ttl"
+TTL_ANNOTATION = "node.alpha.kubernetes.io/ttl"
 #: (fewest nodes, most nodes, seconds). The steps overlap: a single node that comes and goes does not change all others.
-STEPS = ((0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, float("inf"), 300))
+TTL_BOUNDARIES = ((0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, float("inf"), 300))
 
 
 class ObjectTtlController(Controller):
     name = "ttlcontroller"
 
     def __init__(self, informers: InformerFactory) -> None:
-        self._nodes = informers.of("/api/v1/nodes", Node)
+        self._nodes = informers.informer_for("/api/v1/nodes", Node)
         self._step = 0
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def on_node(old: Node | None, new: Node | None) -> None:
             if old is not None and new is not None:
-                if old.metadata.annotations.get(ANNOTATION) != new.metadata.annotations.get(ANNOTATION):
+                if old.metadata.annotations.get(TTL_ANNOTATION) != new.metadata.annotations.get(TTL_ANNOTATION):
                     enqueue(new.metadata.name)
                 return
-            before, size = self._step, len(self._nodes)
-            while size > STEPS[self._step][1]:
+            old_step = self._step
+            size = len(self._nodes)
+            while size > TTL_BOUNDARIES[self._step][1]:
                 self._step += 1
-            while size < STEPS[self._step][0]:
+            while size < TTL_BOUNDARIES[self._step][0]:
                 self._step -= 1
-            if self._step != before:
+            if self._step != old_step:
                 for key, _ in self._nodes.items():
                     enqueue(key)
             elif new is not None:
@@ -44,8 +45,8 @@ class ObjectTtlController(Controller):
 
     def reconcile(self, key: str, now: float) -> Plan:
         node = self._nodes.get(key)
-        wanted = str(STEPS[self._step][2])
-        if node is None or node.metadata.annotations.get(ANNOTATION) == wanted:
-            return NOTHING
-        metadata = {"uid": node.metadata.uid, "annotations": {ANNOTATION: wanted}}
-        return Plan([[Patch(f"/api/v1/nodes/{key}", {"metadata": metadata}, STRATEGIC)]])
+        ttl = str(TTL_BOUNDARIES[self._step][2])
+        if node is None or node.metadata.annotations.get(TTL_ANNOTATION) == ttl:
+            return EMPTY_PLAN
+        metadata = {"uid": node.metadata.uid, "annotations": {TTL_ANNOTATION: ttl}}
+        return Plan([[Patch(f"/api/v1/nodes/{key}", {"metadata": metadata}, STRATEGIC_MERGE_PATCH)]])

@@ -9,18 +9,18 @@
 from collections.abc import Callable
 
 from apimachinery import Obj, timestamps
-from controller_manager.views import Node, Pod, by_node, is_true
+from controller_manager.views import Node, Pod, by_node, is_condition_true
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import NOTHING, Action, Batches, Delete, Patch, Plan
-from kubeclient.rest import STRATEGIC, RestClient
+from kubeclient.plan import EMPTY_PLAN, Action, Batches, Delete, Patch, Plan
+from kubeclient.rest import STRATEGIC_MERGE_PATCH, RestClient
 from kubeclient.runner import Controller
-from kubeclient.views import disruption
+from kubeclient.views import disruption_target_patch
 
 #: The watch may report a node after its pods: they are only treated as orphans after this time.
 QUARANTINE_SECONDS = 40.0
 #: How long a pod without a node may be marked as deleted.
-LOST_SECONDS = 20.0
-OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
+UNSCHEDULED_TERMINATING_SECONDS = 20.0
+OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
 
 
 class PodGcController(Controller):
@@ -29,10 +29,10 @@ class PodGcController(Controller):
     def __init__(self, informers: InformerFactory, client: RestClient, terminated_threshold: int = 12500) -> None:
         self._client = client
         self._threshold = terminated_threshold
-        self._pods = informers.of("/api/v1/pods", Pod)
-        self._nodes = informers.of("/api/v1/nodes", Node)
+        self._pods = informers.informer_for("/api/v1/pods", Pod)
+        self._nodes = informers.informer_for("/api/v1/nodes", Node)
         self._pods.add_index("node", by_node)
-        self._pods.add_index("state", _state)
+        self._pods.add_index("state", _gc_state)
         self._missing_since: dict[str, float] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -45,7 +45,7 @@ class PodGcController(Controller):
                 return
             if (name := new.spec.nodeName) and ((node := self._nodes.get(name)) is None or _is_out_of_service(node)):
                 enqueue(name)
-            if _state(new) and (old is None or _state(old) != _state(new)):
+            if _gc_state(new) and (old is None or _gc_state(old) != _gc_state(new)):
                 enqueue("")
 
         self._pods.add_handler(on_pod)
@@ -67,49 +67,58 @@ class PodGcController(Controller):
 
     def reconcile(self, key: str, now: float) -> Plan:
         if not key:
-            lost, ended = self._pods.indexed("state", "lost"), self._pods.indexed("state", "ended")
-            gone: list[Pod] = []
-            if 0 < self._threshold < len(ended):
-                ended.sort(
+            unscheduled = self._pods.by_index("state", "lost")
+            terminated = self._pods.by_index("state", "ended")
+            to_delete: list[Pod] = []
+            if 0 < self._threshold < len(terminated):
+                terminated.sort(
                     key=lambda p: (p.status.reason != "Evicted", p.metadata.creationTimestamp or "", p.metadata.name)
                 )
-                gone += ended[: len(ended) - self._threshold]
+                to_delete += terminated[: len(terminated) - self._threshold]
             # Deletion marks an unscheduled pod and removes it right after. Pod GC only steps in if the removal fails.
-            waits = [timestamps.parse(pod.metadata.deletionTimestamp or "") + LOST_SECONDS - now for pod in lost]
-            gone += [pod for pod, left in zip(lost, waits, strict=True) if left <= 0]
-            requeue = min((left for left in waits if left > 0), default=None)
-            return Plan(apart=[_force(pod) for pod in gone], requeue_after=requeue)
-        pods = self._pods.indexed("node", key)
+            waits = [
+                timestamps.parse(pod.metadata.deletionTimestamp or "") + UNSCHEDULED_TERMINATING_SECONDS - now
+                for pod in unscheduled
+            ]
+            to_delete += [pod for pod, remaining in zip(unscheduled, waits, strict=True) if remaining <= 0]
+            requeue = min((remaining for remaining in waits if remaining > 0), default=None)
+            return Plan(independent=[_force_delete(pod) for pod in to_delete], requeue_after=requeue)
+        pods = self._pods.by_index("node", key)
         if (node := self._nodes.get(key)) is not None:
             stuck = [pod for pod in pods if pod.metadata.deletionTimestamp and _is_out_of_service(node)]
-            return Plan(apart=[_force(pod) for pod in stuck])
+            return Plan(independent=[_force_delete(pod) for pod in stuck])
         if not pods:
             self._missing_since.pop(key, None)
-            return NOTHING
-        if (left := self._missing_since.setdefault(key, now) + QUARANTINE_SECONDS - now) > 0:
-            return Plan(requeue_after=left)
-        return Plan(apart=[_force(pod, orphaned_at=now) for pod in pods])
+            return EMPTY_PLAN
+        if (remaining := self._missing_since.setdefault(key, now) + QUARANTINE_SECONDS - now) > 0:
+            return Plan(requeue_after=remaining)
+        return Plan(independent=[_force_delete(pod, orphaned_at=now) for pod in pods])
 
 
-def _state(pod: Pod) -> list[str]:
+def _gc_state(pod: Pod) -> list[str]:
     if pod.is_terminal:
         return ["ended"]
     return ["lost"] if pod.metadata.deletionTimestamp and not pod.spec.nodeName else []
 
 
 def _is_out_of_service(node: Node) -> bool:
-    return not is_true(node.status.conditions, "Ready") and any(t.key == OUT_OF_SERVICE for t in node.spec.taints)
+    return not is_condition_true(node.status.conditions, "Ready") and any(
+        t.key == OUT_OF_SERVICE_TAINT for t in node.spec.taints
+    )
 
 
-def _force(pod: Pod, orphaned_at: float | None = None) -> Batches:
+def _force_delete(pod: Pod, orphaned_at: float | None = None) -> Batches:
     """Marks the pod as failed, so that owners and watchers see it, and deletes it without waiting for a kubelet."""
     path = pod.metadata.path("/api/v1/pods")
-    marks: list[Action] = []
+    status_patches: list[Action] = []
     if not pod.is_terminal:
         generation = pod.metadata.generation
         status: Obj = {"phase": "Failed", "observedGeneration": generation}
         if orphaned_at is not None:
-            reason, message = "DeletionByPodGC", "PodGC: node no longer exists"
-            status |= disruption(pod.status.conditions, generation, reason, message, orphaned_at)
-        marks.append(Patch(f"{path}/status", {"metadata": {"uid": pod.metadata.uid}, "status": status}, STRATEGIC))
-    return [marks, [Delete(path, pod.metadata.uid, grace_seconds=0)]]
+            reason = "DeletionByPodGC"
+            message = "PodGC: node no longer exists"
+            status |= disruption_target_patch(pod.status.conditions, generation, reason, message, orphaned_at)
+        status_patches.append(
+            Patch(f"{path}/status", {"metadata": {"uid": pod.metadata.uid}, "status": status}, STRATEGIC_MERGE_PATCH)
+        )
+    return [status_patches, [Delete(path, pod.metadata.uid, grace_seconds=0)]]

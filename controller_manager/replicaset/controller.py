@@ -20,19 +20,19 @@ from controller_manager import conditions, views
 from controller_manager.ownership import (
     ControllerOwner,
     by_controller,
-    claim,
-    controlled,
+    claim_objects,
+    controlled_by,
     enqueue_owners,
     owned_and_orphans,
 )
-from controller_manager.views import Pod, condition
+from controller_manager.views import Pod, find_condition
 from kubeclient.informer import Informer, InformerFactory
-from kubeclient.plan import NOTHING, Action, Create, Delete, Plan
+from kubeclient.plan import EMPTY_PLAN, Action, Create, Delete, Plan
 from kubeclient.runner import Controller
 from kubeclient.views import LabelSelector
 
 #: The most creations or deletions in one plan, as in upstream.
-BURST = 500
+BURST_REPLICAS = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,64 +55,78 @@ class ReplicaSetController(Controller):
     def __init__(self, informers: InformerFactory, kind: ReplicaKind = REPLICA_SETS) -> None:
         self.name = kind.kind.lower()
         self._kind = kind
-        self._sets: Informer[Any] = informers.of(kind.collection, kind.view)
-        self._pods = informers.of("/api/v1/pods", Pod)
+        self._replica_sets: Informer[Any] = informers.informer_for(kind.collection, kind.view)
+        self._pods = informers.informer_for("/api/v1/pods", Pod)
         self._pods.add_index("controller", by_controller)
-        self._sets.add_index("controller", by_controller)
+        self._replica_sets.add_index("controller", by_controller)
         self._failures: dict[str, str] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        self._sets.add_key_handler(enqueue)
-        enqueue_owners(self._pods, self._sets, self._kind.kind, enqueue, selector_of)
+        self._replica_sets.add_key_handler(enqueue)
+        enqueue_owners(self._pods, self._replica_sets, self._kind.kind, enqueue, selector_of)
 
-    def failed(self, key: str, error: StatusError) -> None:
+    def on_write_error(self, key: str, error: StatusError) -> None:
         if error.reason not in ("Conflict", "NotFound"):
             self._failures[key] = str(error)
 
     def reconcile(self, key: str, now: float) -> Plan:
-        replica_set = self._sets.get(key)
+        replica_set = self._replica_sets.get(key)
         if replica_set is None:
             self._failures.pop(key, None)
-            return NOTHING
+            return EMPTY_PLAN
         owner = ControllerOwner(self._kind.api_version, self._kind.kind, replica_set.metadata)
         candidates = [pod for pod in owned_and_orphans(self._pods, replica_set.metadata) if not pod.is_terminal]
-        owned, claims = claim(owner, selector_of(replica_set), candidates, "/api/v1/pods")
+        owned, claims = claim_objects(owner, selector_of(replica_set), candidates, "/api/v1/pods")
         active = [pod for pod in owned if pod.metadata.deletionTimestamp is None]
-        is_settled = replica_set.metadata.deletionTimestamp is None and not claims
-        moves = self._moves(replica_set, owner, active, now) if is_settled else []
-        if not moves:
+        can_scale = replica_set.metadata.deletionTimestamp is None and not claims
+        pod_actions = self._manage_replicas(replica_set, owner, active, now) if can_scale else []
+        if not pod_actions:
             self._failures.pop(key, None)
-        status = self._status(replica_set, owned, active, self._failures.get(key, ""), now)
-        return Plan([claims, status, moves], views.next_available(active, replica_set.spec.minReadySeconds, now))
+        status = self._sync_status(replica_set, owned, active, self._failures.get(key, ""), now)
+        return Plan(
+            [claims, status, pod_actions],
+            views.seconds_until_next_available(active, replica_set.spec.minReadySeconds, now),
+        )
 
-    def _moves(self, found: Any, owner: ControllerOwner, active: list[Pod], now: float) -> list[Action]:
-        path = f"/api/v1/namespaces/{found.metadata.namespace}/pods"
-        surplus = len(active) - found.spec.replicas
-        if not surplus:
+    def _manage_replicas(self, replica_set: Any, owner: ControllerOwner, active: list[Pod], now: float) -> list[Action]:
+        path = f"/api/v1/namespaces/{replica_set.metadata.namespace}/pods"
+        excess = len(active) - replica_set.spec.replicas
+        if not excess:
             return []
-        if surplus < 0:
-            body, announce = owner.pod(views.decoded(found.spec.template)), owner.makes
-            return [Create(path, body, announce=announce) for _ in range(min(-surplus, BURST))]
-        going = pods_to_delete(active, self._related(found), min(surplus, BURST), now)
-        return [Delete(f"{path}/{pod.metadata.name}", pod.metadata.uid, announce=owner.removes) for pod in going]
+        if excess < 0:
+            body = owner.new_pod(views.decode_raw(replica_set.spec.template))
+            events = owner.create_events
+            return [Create(path, body, events=events) for _ in range(min(-excess, BURST_REPLICAS))]
+        to_delete = pods_to_delete(active, self._related_pods(replica_set), min(excess, BURST_REPLICAS), now)
+        return [
+            Delete(f"{path}/{pod.metadata.name}", pod.metadata.uid, events=owner.delete_events) for pod in to_delete
+        ]
 
-    def _related(self, found: Any) -> list[Pod]:
+    def _related_pods(self, replica_set: Any) -> list[Pod]:
         """The pods of all ReplicaSets of the same Deployment."""
-        siblings = self._sets.indexed("controller", *by_controller(found)) if found.metadata.controller else [found]
-        return [pod for one in siblings for pod in controlled(self._pods, one.metadata)]
+        siblings = (
+            self._replica_sets.by_index("controller", *by_controller(replica_set))
+            if replica_set.metadata.controller
+            else [replica_set]
+        )
+        return [pod for sibling in siblings for pod in controlled_by(self._pods, sibling.metadata)]
 
-    def _status(self, replica_set: Any, owned: list[Pod], active: list[Pod], failure: str, now: float) -> list[Action]:
-        labels = (views.decoded(replica_set.spec.template).get("metadata") or {}).get("labels") or {}
-        marked = replica_set.status.conditions
+    def _sync_status(
+        self, replica_set: Any, owned: list[Pod], active: list[Pod], failure: str, now: float
+    ) -> list[Action]:
+        labels = (views.decode_raw(replica_set.spec.template).get("metadata") or {}).get("labels") or {}
+        new_conditions = replica_set.status.conditions
         if not failure:
-            marked = conditions.without(marked, "ReplicaFailure")
-        elif condition(marked, "ReplicaFailure") is None:
+            new_conditions = conditions.remove_condition(new_conditions, "ReplicaFailure")
+        elif find_condition(new_conditions, "ReplicaFailure") is None:
             # Later errors name other pods, and each status write would trigger another sync.
-            reason, text = "FailedCreate", failure
+            reason = "FailedCreate"
+            message = failure
             if len(active) > replica_set.spec.replicas:
-                reason, text = "FailedDelete", f"unable to delete pods: {failure}"
-            problem = views.Condition("ReplicaFailure", "True", reason, text)
-            marked = conditions.set_condition(marked, problem, now)
+                reason = "FailedDelete"
+                message = f"unable to delete pods: {failure}"
+            replica_failure = views.Condition("ReplicaFailure", "True", reason, message)
+            new_conditions = conditions.set_condition(new_conditions, replica_failure, now)
         new = views.ReplicaSetStatus(
             replicas=len(active),
             fullyLabeledReplicas=sum(labels.items() <= pod.metadata.labels.items() for pod in active),
@@ -120,18 +134,18 @@ class ReplicaSetController(Controller):
             availableReplicas=sum(views.is_available(pod, replica_set.spec.minReadySeconds, now) for pod in active),
             terminatingReplicas=len(owned) - len(active) if self._kind is REPLICA_SETS else None,
             observedGeneration=replica_set.metadata.generation,
-            conditions=marked,
+            conditions=new_conditions,
         )
-        return conditions.status_change(replica_set, self._kind.collection, new)
+        return conditions.plan_status_update(replica_set, self._kind.collection, new)
 
 
-def selector_of(found: Any) -> LabelSelector:
-    selector: LabelSelector | dict[str, str] = found.spec.selector
+def selector_of(replica_set: Any) -> LabelSelector:
+    selector: LabelSelector | dict[str, str] = replica_set.spec.selector
     return LabelSelector(matchLabels=selector) if isinstance(selector, dict) else selector
 
 
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
-_PHASES = {"Pending": 0, "Unknown": 1, "Running": 2}
+_PHASE_RANKS = {"Pending": 0, "Unknown": 1, "Running": 2}
 
 
 def pods_to_delete(pods: Sequence[Pod], related: Sequence[Pod], count: int, now: float) -> list[Pod]:
@@ -146,25 +160,25 @@ def pods_to_delete(pods: Sequence[Pod], related: Sequence[Pod], count: int, now:
     """
     if not 0 < count < len(pods):
         return list(pods[:count])
-    crowd = Counter(pod.spec.nodeName for pod in related if pod.is_active and pod.spec.nodeName)
-    return sorted(pods, key=lambda pod: _key(pod, crowd, now))[:count]
+    pods_per_node = Counter(pod.spec.nodeName for pod in related if pod.is_active and pod.spec.nodeName)
+    return sorted(pods, key=lambda pod: _deletion_rank(pod, pods_per_node, now))[:count]
 
 
-def _key(pod: Pod, crowd: Counter[str], now: float) -> tuple[Any, ...]:
-    ready = condition(pod.status.conditions, "Ready")
+def _deletion_rank(pod: Pod, pods_per_node: Counter[str], now: float) -> tuple[Any, ...]:
+    ready = find_condition(pod.status.conditions, "Ready")
     return (
         1 if pod.spec.nodeName else 0,
-        _PHASES.get(pod.status.phase, 0),
+        _PHASE_RANKS.get(pod.status.phase, 0),
         1 if pod.is_ready else 0,
-        views.number_in(pod.metadata.annotations, DELETION_COST),
-        -crowd[pod.spec.nodeName],
-        _age(ready.lastTransitionTime, now) if ready is not None and pod.is_ready else 0,
+        views.int_annotation(pod.metadata.annotations, DELETION_COST),
+        -pods_per_node[pod.spec.nodeName],
+        _log2_age(ready.lastTransitionTime, now) if ready is not None and pod.is_ready else 0,
         -max((status.restartCount for status in pod.status.containerStatuses), default=0),
-        _age(pod.metadata.creationTimestamp, now),
+        _log2_age(pod.metadata.creationTimestamp, now),
         pod.metadata.uid,
     )
 
 
-def _age(since: str | None, now: float) -> int:
+def _log2_age(since: str | None, now: float) -> int:
     nanoseconds = (now - timestamps.parse_or(since, now)) * 1e9
     return int(math.log2(nanoseconds)) if nanoseconds > 0 else -1

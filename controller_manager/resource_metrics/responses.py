@@ -17,7 +17,7 @@ GROUP, VERSIONS = "metrics.k8s.io", ("v1", "v1beta1")
 KINDS = {"nodes": "NodeMetrics", "pods": "PodMetrics"}
 
 
-def discovery(version: str) -> Obj:
+def api_resource_list(version: str) -> Obj:
     resources = [
         {"name": name, "singularName": "", "namespaced": name == "pods", "kind": kind, "verbs": ["get", "list"]}
         for name, kind in KINDS.items()
@@ -26,30 +26,33 @@ def discovery(version: str) -> Obj:
     return {"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": api_version, "resources": resources}
 
 
-def node_metrics(name: str, labels: Mapping[str, str], use: ResourceUsage) -> Obj:
-    return {**_head({"name": name}, labels, use), "usage": _usage(use.cpu, use.memory)}
+def node_metrics(name: str, labels: Mapping[str, str], usage: ResourceUsage) -> Obj:
+    return {**_common_fields({"name": name}, labels, usage), "usage": _resource_list(usage.cpu, usage.memory)}
 
 
 def pod_metrics(namespace: str, name: str, labels: Mapping[str, str], containers: Mapping[str, ResourceUsage]) -> Obj:
     """Builds a PodMetrics object, with the timestamp of the earliest container sample."""
-    first = min(containers.values(), key=lambda use: use.at)
-    head = _head({"name": name, "namespace": namespace}, labels, first)
-    return {**head, "containers": [{"name": n, "usage": _usage(u.cpu, u.memory)} for n, u in containers.items()]}
+    earliest = min(containers.values(), key=lambda usage: usage.timestamp)
+    common = _common_fields({"name": name, "namespace": namespace}, labels, earliest)
+    return {
+        **common,
+        "containers": [{"name": n, "usage": _resource_list(u.cpu, u.memory)} for n, u in containers.items()],
+    }
 
 
-def _head(metadata: Obj, labels: Mapping[str, str], use: ResourceUsage) -> Obj:
-    when = timestamps.format(use.at)
-    metadata["creationTimestamp"] = when
+def _common_fields(metadata: Obj, labels: Mapping[str, str], usage: ResourceUsage) -> Obj:
+    timestamp = timestamps.format(usage.timestamp)
+    metadata["creationTimestamp"] = timestamp
     if labels:
         metadata["labels"] = dict(labels)
-    return {"metadata": metadata, "timestamp": when, "window": format_duration(round(use.window, 3))}
+    return {"metadata": metadata, "timestamp": timestamp, "window": format_duration(round(usage.window, 3))}
 
 
-def _usage(cpu: float, memory: int) -> Obj:
+def _resource_list(cpu: float, memory: int) -> Obj:
     return {"cpu": str(Quantity(round(cpu * 1e9))), "memory": str(Quantity.of(memory, BINARY_SI))}
 
 
-def table(items: Sequence[Obj]) -> Obj:
+def to_table(items: Sequence[Obj]) -> Obj:
     """Builds the Table that `kubectl get` prints for node or pod metrics."""
     columns = [
         {"name": name, "type": "string", "format": "name" if name == "Name" else "", "description": "", "priority": 0}
@@ -63,24 +66,29 @@ def table(items: Sequence[Obj]) -> Obj:
         partial = {"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": item["metadata"]}
         cells = [item["metadata"]["name"], f"{cpu}m", f"{memory >> 10}Ki", item["window"]]
         rows.append({"cells": cells, "object": partial})
-    kind = {"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": {}}
-    return {**kind, "columnDefinitions": columns, "rows": rows}
+    type_meta = {"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": {}}
+    return {**type_meta, "columnDefinitions": columns, "rows": rows}
 
 
-V2, V3 = "/openapi/v2", "/openapi/v3"
+OPENAPI_V2, OPENAPI_V3 = "/openapi/v2", "/openapi/v3"
 
 
-def document(path: str) -> Obj | None:
+def openapi_document(path: str) -> Obj | None:
     """The OpenAPI document at `path`, which the apiserver merges into its own; None if there is none."""
     path = path.rstrip("/")
-    data = Path(__file__).with_name(f"openapi_{'v2' if path == V2 else 'v3'}.json").read_bytes()
+    data = Path(__file__).with_name(f"openapi_{'v2' if path == OPENAPI_V2 else 'v3'}.json").read_bytes()
     # The files describe v1beta1, and v1 has the same objects.
     versions = {f"apis/{GROUP}/{version}": data.replace(b"v1beta1", version.encode()) for version in VERSIONS}
-    if path == V3:
-        seals = {place: hashlib.sha256(text).hexdigest().upper() for place, text in versions.items()}
-        return {"paths": {place: {"serverRelativeURL": f"{V3}/{place}?hash={seal}"} for place, seal in seals.items()}}
-    if path == V2:
+    if path == OPENAPI_V3:
+        hashes = {gv_path: hashlib.sha256(content).hexdigest().upper() for gv_path, content in versions.items()}
+        return {
+            "paths": {
+                gv_path: {"serverRelativeURL": f"{OPENAPI_V3}/{gv_path}?hash={digest}"}
+                for gv_path, digest in hashes.items()
+            }
+        }
+    if path == OPENAPI_V2:
         first, second = map(msgspec.json.decode, versions.values())
         return {**first, **{part: first[part] | second[part] for part in ("paths", "definitions")}}
-    text = versions.get(path.removeprefix(f"{V3}/"))
-    return msgspec.json.decode(text) if text else None
+    content = versions.get(path.removeprefix(f"{OPENAPI_V3}/"))
+    return msgspec.json.decode(content) if content else None

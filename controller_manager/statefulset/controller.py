@@ -12,15 +12,27 @@ from collections.abc import Callable, Sequence
 
 from controller_manager import conditions, history
 from controller_manager.history import ControllerRevision
-from controller_manager.ownership import ControllerOwner, by_controller, claim, enqueue_owners, owned_and_orphans
+from controller_manager.ownership import (
+    ControllerOwner,
+    by_controller,
+    claim_objects,
+    enqueue_owners,
+    owned_and_orphans,
+)
 from controller_manager.statefulset import identity
 from controller_manager.statefulset.identity import StatefulSet
-from controller_manager.statefulset.rollout import MAX_NEW, PodChanges, StatefulRollout, moves, status
-from controller_manager.views import Pod, decoded, next_available
+from controller_manager.statefulset.rollout import (
+    MAX_CREATES_PER_SYNC,
+    PodChanges,
+    StatefulRollout,
+    calculate_status,
+    compute_pod_changes,
+)
+from controller_manager.views import Pod, decode_raw, seconds_until_next_available
 from kubeclient.contracts.volumes import CLAIMS, PersistentVolumeClaim
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import NOTHING, Action, Batches, Create, Delete, Event, OutcomeEvents, Patch, Plan
-from kubeclient.rest import MERGE
+from kubeclient.plan import EMPTY_PLAN, Action, Batches, Create, Delete, Event, OutcomeEvents, Patch, Plan
+from kubeclient.rest import MERGE_PATCH
 from kubeclient.runner import Controller
 
 COLLECTION = "/apis/apps/v1/statefulsets"
@@ -31,175 +43,205 @@ class StatefulSetController(Controller):
     name = "statefulset"
 
     def __init__(self, informers: InformerFactory) -> None:
-        self._sets = informers.of(COLLECTION, StatefulSet)
-        self._pods = informers.of("/api/v1/pods", Pod)
-        self._revisions = informers.of(history.COLLECTION, ControllerRevision)
-        self._claims = informers.of(CLAIMS, PersistentVolumeClaim)
+        self._statefulsets = informers.informer_for(COLLECTION, StatefulSet)
+        self._pods = informers.informer_for("/api/v1/pods", Pod)
+        self._revisions = informers.informer_for(history.COLLECTION, ControllerRevision)
+        self._pvcs = informers.informer_for(CLAIMS, PersistentVolumeClaim)
         self._pods.add_index("controller", by_controller)
         self._revisions.add_index("controller", by_controller)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        self._sets.add_key_handler(enqueue)
+        self._statefulsets.add_key_handler(enqueue)
         for owned in (self._pods, self._revisions):
-            enqueue_owners(owned, self._sets, "StatefulSet", enqueue)
+            enqueue_owners(owned, self._statefulsets, "StatefulSet", enqueue)
 
-        def on_claim(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
+        def on_pvc(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
             # A pod may be waiting for its predecessor's PVC to be deleted or to lose its owner. If the pod exists, a
             # user removed the owner to keep the data, and restoring it at once would lose that data.
             if old is not None and (new is None or _ownership(old) != _ownership(new)):
-                stem, _, number = old.metadata.key.rpartition("-")
-                for found in self._sets.indexed("first claim", f"{stem}-0"):
-                    if new is None or self._pods.get(f"{found.metadata.key}-{number}") is None:
-                        enqueue(found.metadata.key)
+                prefix, _, ordinal = old.metadata.key.rpartition("-")
+                for statefulset in self._statefulsets.by_index("first claim", f"{prefix}-0"):
+                    if new is None or self._pods.get(f"{statefulset.metadata.key}-{ordinal}") is None:
+                        enqueue(statefulset.metadata.key)
 
-        def first_claims(found: StatefulSet) -> list[str]:
-            return [f"{found.metadata.namespace}/{name}" for name in identity.claim_names(found, 0).values()]
+        def first_pvc_keys(statefulset: StatefulSet) -> list[str]:
+            return [f"{statefulset.metadata.namespace}/{name}" for name in identity.pvc_names(statefulset, 0).values()]
 
-        self._sets.add_index("first claim", first_claims)
-        self._claims.add_handler(on_claim)
+        self._statefulsets.add_index("first claim", first_pvc_keys)
+        self._pvcs.add_handler(on_pvc)
 
     def reconcile(self, key: str, now: float) -> Plan:
-        statefulset = self._sets.get(key)
+        statefulset = self._statefulsets.get(key)
         if statefulset is None or statefulset.spec.selector.is_empty:
-            return NOTHING
+            return EMPTY_PLAN
         owner = ControllerOwner("apps/v1", "StatefulSet", statefulset.metadata)
         selector = statefulset.spec.selector
         candidates = [
             p
             for p in owned_and_orphans(self._pods, statefulset.metadata)
-            if identity.ordinal(statefulset, p.metadata) is not None
+            if identity.get_ordinal(statefulset, p.metadata) is not None
         ]
-        pods, pod_claims = claim(owner, selector, candidates, "/api/v1/pods")
-        revisions, claims = claim(
+        pods, pod_claims = claim_objects(owner, selector, candidates, "/api/v1/pods")
+        revisions, revision_claims = claim_objects(
             owner, selector, owned_and_orphans(self._revisions, statefulset.metadata), history.COLLECTION
         )
-        if claims:  # an adopted revision may be the current one
-            return Plan([[*pod_claims, *claims]])
+        if revision_claims:  # an adopted revision may be the current one
+            return Plan([[*pod_claims, *revision_claims]])
         collisions = statefulset.status.collisionCount
-        past = history.record(owner, statefulset.spec.template, revisions, self._revisions, collisions, HASH_LABEL)
-        known = {revision.metadata.name: revision for revision in revisions}
-        current = statefulset.status.currentRevision if statefulset.status.currentRevision in known else past.name
-        view = StatefulRollout(statefulset, current, past.name, now)
-        shown = status(view, pods, past.collisions)
-        change = conditions.status_change(statefulset, COLLECTION, shown)
+        revision_history = history.construct_history(
+            owner, statefulset.spec.template, revisions, self._revisions, collisions, HASH_LABEL
+        )
+        by_name = {revision.metadata.name: revision for revision in revisions}
+        current = (
+            statefulset.status.currentRevision
+            if statefulset.status.currentRevision in by_name
+            else revision_history.name
+        )
+        rollout = StatefulRollout(statefulset, current, revision_history.name, now)
+        new_status = calculate_status(rollout, pods, revision_history.collisions)
+        status_patch = conditions.plan_status_update(statefulset, COLLECTION, new_status)
         if statefulset.metadata.deletionTimestamp is not None:
-            return Plan([pod_claims, change])
+            return Plan([pod_claims, status_patch])
         # Adopted pods count only when the watch shows the adoption.
-        changes = PodChanges() if pod_claims else moves(view, pods)
-        work = self._work(statefulset, owner, changes)
-        new = self._creations(view, owner, changes, known.get(current), shown.currentReplicas)
-        live = {current, past.name, *(identity.revision_of(pod) for pod in pods)}
-        dead = [revision for revision in past.old if revision.metadata.name not in live]
-        trimmed = history.outdated(dead, set(), statefulset.spec.revisionHistoryLimit)
-        batches: list[Sequence[Action]] = [[*pod_claims, *past.actions], change, *work, trimmed]
-        return Plan(batches, next_available(pods, statefulset.spec.minReadySeconds, now), new, stops=True)
+        changes = PodChanges() if pod_claims else compute_pod_changes(rollout, pods)
+        updates = self._plan_updates(statefulset, owner, changes)
+        creations = self._plan_creations(rollout, owner, changes, by_name.get(current), new_status.currentReplicas)
+        live = {current, revision_history.name, *(identity.revision_of(pod) for pod in pods)}
+        unused = [revision for revision in revision_history.old if revision.metadata.name not in live]
+        revision_deletions = history.truncate_history(unused, set(), statefulset.spec.revisionHistoryLimit)
+        batches: list[Sequence[Action]] = [
+            [*pod_claims, *revision_history.actions],
+            status_patch,
+            *updates,
+            revision_deletions,
+        ]
+        return Plan(
+            batches,
+            seconds_until_next_available(pods, statefulset.spec.minReadySeconds, now),
+            creations,
+            stop_on_error=True,
+        )
 
-    def _creations(
+    def _plan_creations(
         self,
-        view: StatefulRollout,
+        rollout: StatefulRollout,
         owner: ControllerOwner,
-        wanted: PodChanges,
+        changes: PodChanges,
         current: ControllerRevision | None,
         old_pods: int,
     ) -> list[Batches]:
         """Returns, for each ordinal, the creation of its missing PVCs and then of its pod.
 
-        Ordinals with nothing to do still count for `Plan.stops`, so that a quota is hit as often as in upstream.
+        Ordinals with nothing to do still count for `Plan.stop_on_error`, so that a quota is hit as often as in
+        upstream.
         """
-        found = view.found
-        path = f"/api/v1/namespaces/{found.metadata.namespace}/pods"
-        new: dict[int, Batches] = {number: [self._missing_claims(found, owner, number)] for number in wanted.claim}
+        statefulset = rollout.statefulset
+        path = f"/api/v1/namespaces/{statefulset.metadata.namespace}/pods"
+        by_ordinal: dict[int, Batches] = {
+            ordinal: [self._create_missing_pvcs(statefulset, owner, ordinal)] for ordinal in changes.ensure_pvcs
+        }
         # All pods share these, since hundreds of large copies need gigabytes.
-        latest = decoded(found.spec.template) if wanted.create else {}
-        older = decoded(current.data)["spec"]["template"] if current is not None and wanted.create else latest
-        older.pop("$patch", None)
-        for number in wanted.create[:MAX_NEW]:
-            if (leaving := self._leaving_claim(found, owner, number)) is not None:
-                pod_name, events = (
-                    f"Pod {found.metadata.name}-{number} in StatefulSet {owner.meta.name}",
-                    list[Action](),
-                )
-                if leaving.metadata.deletionTimestamp is not None:  # otherwise it takes only a moment
-                    text = f"Create {pod_name} failed error: pvc {leaving.metadata.name} is being deleted"
-                    events = [Event(owner.event_reference(), "Warning", "FailedCreate", text)]
-                new[number] = [events]
+        update_template = decode_raw(statefulset.spec.template) if changes.create else {}
+        current_template = (
+            decode_raw(current.data)["spec"]["template"] if current is not None and changes.create else update_template
+        )
+        current_template.pop("$patch", None)
+        for ordinal in changes.create[:MAX_CREATES_PER_SYNC]:
+            if (stale_pvc := self._find_stale_pvc(statefulset, owner, ordinal)) is not None:
+                pod_name = f"Pod {statefulset.metadata.name}-{ordinal} in StatefulSet {owner.meta.name}"
+                events = list[Action]()
+                if stale_pvc.metadata.deletionTimestamp is not None:  # otherwise it takes only a moment
+                    message = f"Create {pod_name} failed error: pvc {stale_pvc.metadata.name} is being deleted"
+                    events = [Event(owner.event_reference(), "Warning", "FailedCreate", message)]
+                by_ordinal[ordinal] = [events]
                 continue
-            revision = view.revision_for(number, old_pods)
-            template = latest if revision == view.update else older
-            body = identity.pod_for(found, owner, number, template, revision)
-            pod = Create(path, body, announce=_announce(owner, "create", body["metadata"]["name"]))
-            new[number] = [self._missing_claims(found, owner, number), [pod]]
-        return [new.get(number, ()) for number in range(found.start, max(new, default=found.start) + 1)]
+            revision = rollout.revision_for(ordinal, old_pods)
+            template = update_template if revision == rollout.update_revision else current_template
+            body = identity.new_stateful_pod(statefulset, owner, ordinal, template, revision)
+            pod = Create(path, body, events=_pod_events(owner, "create", body["metadata"]["name"]))
+            by_ordinal[ordinal] = [self._create_missing_pvcs(statefulset, owner, ordinal), [pod]]
+        return [
+            by_ordinal.get(ordinal, ())
+            for ordinal in range(statefulset.start_ordinal, max(by_ordinal, default=statefulset.start_ordinal) + 1)
+        ]
 
-    def _work(self, found: StatefulSet, owner: ControllerOwner, wanted: PodChanges) -> list[Sequence[Action]]:
-        going = [(pod.metadata, _announce(owner, "delete", pod.metadata.name)) for pod in wanted.delete]
-        deletes = [Delete(meta.path("/api/v1/pods"), meta.uid, announce=announce) for meta, announce in going]
+    def _plan_updates(
+        self, statefulset: StatefulSet, owner: ControllerOwner, changes: PodChanges
+    ) -> list[Sequence[Action]]:
+        to_delete = [(pod.metadata, _pod_events(owner, "delete", pod.metadata.name)) for pod in changes.delete]
+        deletes = [Delete(meta.path("/api/v1/pods"), meta.uid, events=events) for meta, events in to_delete]
         patches: list[Action] = []
-        for meta in (pod.metadata for pod in wanted.identify):
-            labels = identity.identity_labels(meta.name, identity.ordinal(found, meta) or 0)
-            patches.append(Patch(meta.path("/api/v1/pods"), {"metadata": {"uid": meta.uid, "labels": labels}}, MERGE))
-        retained, updated = self._retained(found, owner, wanted.retain)
-        names = dict.fromkeys([*updated, *(pod.metadata.name for pod in wanted.identify)])
-        texts = (f"Update Pod {name} in StatefulSet {owner.meta.name} successful" for name in names)
-        done = [Event(owner.event_reference(), "Normal", "SuccessfulUpdate", text) for text in texts]
-        return [retained, patches, done, deletes]
+        for meta in (pod.metadata for pod in changes.relabel):
+            labels = identity.identity_labels(meta.name, identity.get_ordinal(statefulset, meta) or 0)
+            patches.append(
+                Patch(meta.path("/api/v1/pods"), {"metadata": {"uid": meta.uid, "labels": labels}}, MERGE_PATCH)
+            )
+        pvc_patches, updated = self._apply_retention_policy(statefulset, owner, changes.update_pvc_owners)
+        names = dict.fromkeys([*updated, *(pod.metadata.name for pod in changes.relabel)])
+        messages = (f"Update Pod {name} in StatefulSet {owner.meta.name} successful" for name in names)
+        update_events = [Event(owner.event_reference(), "Normal", "SuccessfulUpdate", message) for message in messages]
+        return [pvc_patches, patches, update_events, deletes]
 
-    def _leaving_claim(self, found: StatefulSet, owner: ControllerOwner, number: int) -> PersistentVolumeClaim | None:
-        names = identity.claim_names(found, number).values()
-        claims = (self._claims.get(f"{found.metadata.namespace}/{name}") for name in names)
-        pod = f"{found.metadata.name}-{number}"
-        return next((one for one in claims if one is not None and identity.is_leaving(one, owner, pod)), None)
+    def _find_stale_pvc(
+        self, statefulset: StatefulSet, owner: ControllerOwner, ordinal: int
+    ) -> PersistentVolumeClaim | None:
+        names = identity.pvc_names(statefulset, ordinal).values()
+        pvcs = (self._pvcs.get(f"{statefulset.metadata.namespace}/{name}") for name in names)
+        pod_name = f"{statefulset.metadata.name}-{ordinal}"
+        return next((pvc for pvc in pvcs if pvc is not None and identity.is_stale_pvc(pvc, owner, pod_name)), None)
 
-    def _missing_claims(self, statefulset: StatefulSet, owner: ControllerOwner, number: int) -> list[Action]:
+    def _create_missing_pvcs(self, statefulset: StatefulSet, owner: ControllerOwner, ordinal: int) -> list[Action]:
         namespace = statefulset.metadata.namespace
         path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims"
         creations: list[Action] = []
-        for body in identity.claims_for(statefulset, owner, number):
+        for body in identity.new_pvcs(statefulset, owner, ordinal):
             name = body["metadata"]["name"]
-            if self._claims.get(f"{namespace}/{name}") is not None:
+            if self._pvcs.get(f"{namespace}/{name}") is not None:
                 continue
-            where = f"Pod {statefulset.metadata.name}-{number} in StatefulSet {statefulset.metadata.name}"
-            announce = OutcomeEvents(
+            subject = f"Pod {statefulset.metadata.name}-{ordinal} in StatefulSet {statefulset.metadata.name}"
+            events = OutcomeEvents(
                 owner.event_reference(),
-                ("SuccessfulCreate", f"Create Claim {name} {where} success"),
-                ("FailedCreate", f"Create Claim {name} for {where} failed error: {{error}}"),
-                ("FailedCreate", f"Create {where} failed error: failed to create PVC {name}: {{error}}"),
+                ("SuccessfulCreate", f"Create Claim {name} {subject} success"),
+                ("FailedCreate", f"Create Claim {name} for {subject} failed error: {{error}}"),
+                ("FailedCreate", f"Create {subject} failed error: failed to create PVC {name}: {{error}}"),
             )
-            creations.append(Create(path, body, exists_is_fine=True, announce=announce))
+            creations.append(Create(path, body, ignore_exists=True, events=events))
         return creations
 
-    def _retained(
-        self, found: StatefulSet, owner: ControllerOwner, ready: Sequence[Pod]
+    def _apply_retention_policy(
+        self, statefulset: StatefulSet, owner: ControllerOwner, pods: Sequence[Pod]
     ) -> tuple[list[Action], list[str]]:
         """Returns the PVC owner updates for `pods`, and the names of the running, retained pods whose PVCs change."""
         actions: list[Action] = []
         updated: list[str] = []
-        if found.spec.persistentVolumeClaimRetentionPolicy is None or not found.spec.volumeClaimTemplates:
+        if statefulset.spec.persistentVolumeClaimRetentionPolicy is None or not statefulset.spec.volumeClaimTemplates:
             return actions, updated
-        for pod in ready:
-            number = identity.ordinal(found, pod.metadata) or 0
-            is_condemned = not found.start <= number < found.start + found.spec.replicas
-            for name in identity.claim_names(found, number).values():
-                each = self._claims.get(f"{found.metadata.namespace}/{name}")
-                if each is None:
+        for pod in pods:
+            ordinal = identity.get_ordinal(statefulset, pod.metadata) or 0
+            is_condemned = (
+                not statefulset.start_ordinal <= ordinal < statefulset.start_ordinal + statefulset.spec.replicas
+            )
+            for name in identity.pvc_names(statefulset, ordinal).values():
+                pvc = self._pvcs.get(f"{statefulset.metadata.namespace}/{name}")
+                if pvc is None:
                     continue
-                patch = identity.retain(found, owner, pod, each, is_condemned)
+                patch = identity.update_pvc_owner(statefulset, owner, pod, pvc, is_condemned)
                 if patch is not None:
                     actions.append(patch)
                     updated += [] if is_condemned or pod.status.phase == "Pending" else [pod.metadata.name]
                 is_new = patch is not None or pod.status.phase == "Pending"
-                if is_new and identity.has_other_controller(found, owner, pod, each):
-                    text = f"PersistentVolumeClaim {name} has a conflicting OwnerReference that acts as a manging"
-                    text += " controller, the retention policy is ignored for this claim"
-                    actions.append(Event(owner.event_reference(), "Warning", "ConflictingController", text))
+                if is_new and identity.has_other_controller(statefulset, owner, pod, pvc):
+                    message = f"PersistentVolumeClaim {name} has a conflicting OwnerReference that acts as a manging"
+                    message += " controller, the retention policy is ignored for this claim"
+                    actions.append(Event(owner.event_reference(), "Warning", "ConflictingController", message))
         return actions, updated
 
 
-def _ownership(claim: PersistentVolumeClaim) -> tuple[object, ...]:
-    return claim.metadata.uid, claim.metadata.ownerReferences
+def _ownership(pvc: PersistentVolumeClaim) -> tuple[object, ...]:
+    return pvc.metadata.uid, pvc.metadata.ownerReferences
 
 
-def _announce(owner: ControllerOwner, verb: str, pod: str) -> OutcomeEvents:
+def _pod_events(owner: ControllerOwner, verb: str, pod: str) -> OutcomeEvents:
     success_reason, failure_reason = {
         "create": ("SuccessfulCreate", "FailedCreate"),
         "delete": ("SuccessfulDelete", "FailedDelete"),

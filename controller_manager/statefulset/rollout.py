@@ -3,11 +3,11 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from controller_manager.statefulset.identity import NAME_LABEL, StatefulSet, StatefulSetStatus, ordinal, revision_of
-from controller_manager.views import Pod, is_available, scaled
+from controller_manager.statefulset.identity import NAME_LABEL, StatefulSet, StatefulSetStatus, get_ordinal, revision_of
+from controller_manager.views import Pod, is_available, resolve_int_or_percent
 
 #: The most pods that one sync creates, which limits requests against an exhausted quota. New pods trigger another sync.
-MAX_NEW = 32
+MAX_CREATES_PER_SYNC = 32
 
 
 @dataclass(slots=True)
@@ -15,144 +15,160 @@ class PodChanges:
     #: The ordinals of the pods to create.
     create: list[int] = field(default_factory=list)
     #: The ordinals of Pending pods, whose PVCs may be missing.
-    claim: list[int] = field(default_factory=list)
+    ensure_pvcs: list[int] = field(default_factory=list)
     delete: list[Pod] = field(default_factory=list)
     #: Pods whose identifying labels were removed.
-    identify: list[Pod] = field(default_factory=list)
+    relabel: list[Pod] = field(default_factory=list)
     #: Pods whose PVCs get the owner that the retention policy requires. The PVCs of other pods wait, like those pods.
-    retain: list[Pod] = field(default_factory=list)
+    update_pvc_owners: list[Pod] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
 class StatefulRollout:
-    found: StatefulSet
-    current: str
+    statefulset: StatefulSet
+    current_revision: str
     #: Like `current_revision`, the name of a ControllerRevision.
-    update: str
+    update_revision: str
     now: float
 
-    def available(self, pod: Pod | None) -> bool:
+    def is_pod_available(self, pod: Pod | None) -> bool:
         if pod is None or pod.metadata.deletionTimestamp is not None or pod.status.phase != "Running":
             return False
-        return is_available(pod, self.found.spec.minReadySeconds, self.now)
+        return is_available(pod, self.statefulset.spec.minReadySeconds, self.now)
 
     @property
-    def in_order(self) -> bool:
-        return self.found.spec.podManagementPolicy != "Parallel"
+    def is_ordered(self) -> bool:
+        return self.statefulset.spec.podManagementPolicy != "Parallel"
 
-    def revision_for(self, number: int, old_pods: int) -> str:
+    def revision_for(self, pod_ordinal: int, old_pods: int) -> str:
         """Returns the revision in which to create the pod with this ordinal.
 
         Pods below the partition keep the old revision. Without a partition, the number of old pods takes its place,
         except with Parallel, where an unready old pod would be deleted again at once.
         """
-        strategy = self.found.spec.updateStrategy
+        strategy = self.statefulset.spec.updateStrategy
         if strategy.type != "RollingUpdate":
-            return self.update
-        below = self.found.partition if strategy.rollingUpdate or not self.in_order else old_pods
-        return self.current if number < self.found.start + below else self.update
+            return self.update_revision
+        partition = self.statefulset.partition if strategy.rollingUpdate or not self.is_ordered else old_pods
+        return (
+            self.current_revision if pod_ordinal < self.statefulset.start_ordinal + partition else self.update_revision
+        )
 
 
-def moves(view: StatefulRollout, pods: Sequence[Pod]) -> PodChanges:
-    found = view.found
-    result = PodChanges()
-    replicas, condemned = split_by_ordinal(found, pods)
-    if not _replicas(view, replicas, result) or not _condemned(view, replicas, condemned, result):
-        return result
-    if not result.delete and found.spec.updateStrategy.type != "OnDelete" and len(replicas) >= found.spec.replicas:
-        _update(view, replicas, result)
-    return result
+def compute_pod_changes(rollout: StatefulRollout, pods: Sequence[Pod]) -> PodChanges:
+    statefulset = rollout.statefulset
+    changes = PodChanges()
+    replicas, condemned = split_by_ordinal(statefulset, pods)
+    if not _process_replicas(rollout, replicas, changes) or not _process_condemned(
+        rollout, replicas, condemned, changes
+    ):
+        return changes
+    if (
+        not changes.delete
+        and statefulset.spec.updateStrategy.type != "OnDelete"
+        and len(replicas) >= statefulset.spec.replicas
+    ):
+        _rolling_update(rollout, replicas, changes)
+    return changes
 
 
-def split_by_ordinal(found: StatefulSet, pods: Sequence[Pod]) -> tuple[list[Pod | None], list[Pod]]:
+def split_by_ordinal(statefulset: StatefulSet, pods: Sequence[Pod]) -> tuple[list[Pod | None], list[Pod]]:
     """Returns the pods by ordinal, None where missing, and the pods to scale down, highest ordinal first.
 
     spec.replicas may be two billion, so only as many ordinals are considered as can be filled now.
     """
-    replicas: list[Pod | None] = [None] * min(found.spec.replicas, len(pods) + MAX_NEW)
+    replicas: list[Pod | None] = [None] * min(statefulset.spec.replicas, len(pods) + MAX_CREATES_PER_SYNC)
     condemned: list[tuple[int, Pod]] = []
     for pod in pods:
-        number = ordinal(found, pod.metadata)
-        if number is None:
+        pod_ordinal = get_ordinal(statefulset, pod.metadata)
+        if pod_ordinal is None:
             continue
-        if found.start <= number < found.start + len(replicas):
-            replicas[number - found.start] = pod
-        elif not found.start <= number < found.start + found.spec.replicas:
-            condemned.append((number, pod))
-    return replicas, [pod for _, pod in sorted(condemned, key=lambda each: -each[0])]
+        if statefulset.start_ordinal <= pod_ordinal < statefulset.start_ordinal + len(replicas):
+            replicas[pod_ordinal - statefulset.start_ordinal] = pod
+        elif not statefulset.start_ordinal <= pod_ordinal < statefulset.start_ordinal + statefulset.spec.replicas:
+            condemned.append((pod_ordinal, pod))
+    return replicas, [pod for _, pod in sorted(condemned, key=lambda entry: -entry[0])]
 
 
-def _replicas(view: StatefulRollout, replicas: Sequence[Pod | None], result: PodChanges) -> bool:
+def _process_replicas(rollout: StatefulRollout, replicas: Sequence[Pod | None], changes: PodChanges) -> bool:
     """Adds the changes for the desired ordinals. Returns False if later steps must wait."""
     for index, pod in enumerate(replicas):
-        number = view.found.start + index
+        pod_ordinal = rollout.statefulset.start_ordinal + index
         if pod is None or pod.is_terminal:
             if pod is None:
-                result.create.append(number)
+                changes.create.append(pod_ordinal)
             elif pod.metadata.deletionTimestamp is None:
-                result.delete.append(pod)
-            if view.in_order:
+                changes.delete.append(pod)
+            if rollout.is_ordered:
                 return False
             continue
         if pod.status.phase == "Pending":
-            result.claim.append(number)
-            result.retain.append(pod)
-        if view.in_order and not view.available(pod):
+            changes.ensure_pvcs.append(pod_ordinal)
+            changes.update_pvc_owners.append(pod)
+        if rollout.is_ordered and not rollout.is_pod_available(pod):
             return False
         if pod.status.phase != "Pending":
-            result.retain.append(pod)
+            changes.update_pvc_owners.append(pod)
         if pod.metadata.labels.get(NAME_LABEL) != pod.metadata.name:
-            result.identify.append(pod)
+            changes.relabel.append(pod)
     return True
 
 
-def _condemned(
-    view: StatefulRollout, replicas: Sequence[Pod | None], condemned: Sequence[Pod], result: PodChanges
+def _process_condemned(
+    rollout: StatefulRollout, replicas: Sequence[Pod | None], condemned: Sequence[Pod], changes: PodChanges
 ) -> bool:
-    result.retain += condemned
-    if not view.in_order:
-        if not result.create:  # create first: if that is rejected, the condemned pods stay
-            result.delete += [pod for pod in condemned if pod.metadata.deletionTimestamp is None]
+    changes.update_pvc_owners += condemned
+    if not rollout.is_ordered:
+        if not changes.create:  # create first: if that is rejected, the condemned pods stay
+            changes.delete += [pod for pod in condemned if pod.metadata.deletionTimestamp is None]
         return True
-    unavailable = [pod for pod in [*replicas, *reversed(condemned)] if not view.available(pod)]
+    unavailable = [pod for pod in [*replicas, *reversed(condemned)] if not rollout.is_pod_available(pod)]
     for pod in condemned[:1]:
-        if pod.metadata.deletionTimestamp is None and (view.available(pod) or pod is unavailable[0]):
-            result.delete.append(pod)
+        if pod.metadata.deletionTimestamp is None and (rollout.is_pod_available(pod) or pod is unavailable[0]):
+            changes.delete.append(pod)
     return not condemned
 
 
-def _update(view: StatefulRollout, replicas: Sequence[Pod | None], result: PodChanges) -> None:
-    found = view.found
-    strategy = found.spec.updateStrategy.rollingUpdate
+def _rolling_update(rollout: StatefulRollout, replicas: Sequence[Pod | None], changes: PodChanges) -> None:
+    statefulset = rollout.statefulset
+    strategy = statefulset.spec.updateStrategy.rollingUpdate
     # Upstream's controller rounds down, although the field's description says up.
-    limit = max(scaled(strategy.maxUnavailable if strategy else 1, found.spec.replicas, round_up=False), 1)
-    room = max(limit - sum(not view.available(pod) for pod in replicas), 0)
-    staying = [pod for pod in reversed(replicas[found.partition :]) if pod and pod.metadata.deletionTimestamp is None]
-    outdated = [pod for pod in staying if revision_of(pod) != view.update]
-    if not view.in_order:  # unavailable pods use no budget (upstream PR 137666, after 1.36)
-        result.delete += [pod for pod in outdated if not view.available(pod)]
-        outdated = [pod for pod in outdated if view.available(pod)]
-    result.delete += outdated[:room]
+    max_unavailable = max(
+        resolve_int_or_percent(strategy.maxUnavailable if strategy else 1, statefulset.spec.replicas, round_up=False), 1
+    )
+    budget = max(max_unavailable - sum(not rollout.is_pod_available(pod) for pod in replicas), 0)
+    active = [
+        pod for pod in reversed(replicas[statefulset.partition :]) if pod and pod.metadata.deletionTimestamp is None
+    ]
+    outdated = [pod for pod in active if revision_of(pod) != rollout.update_revision]
+    if not rollout.is_ordered:  # unavailable pods use no budget (upstream PR 137666, after 1.36)
+        changes.delete += [pod for pod in outdated if not rollout.is_pod_available(pod)]
+        outdated = [pod for pod in outdated if rollout.is_pod_available(pod)]
+    changes.delete += outdated[:budget]
 
 
-def status(view: StatefulRollout, pods: Sequence[Pod], collisions: int) -> StatefulSetStatus:
-    found = view.found
-    alive = [pod for pod in pods if pod.metadata.deletionTimestamp is None]
+def calculate_status(rollout: StatefulRollout, pods: Sequence[Pod], collisions: int) -> StatefulSetStatus:
+    statefulset = rollout.statefulset
+    active = [pod for pod in pods if pod.metadata.deletionTimestamp is None]
     ready = [pod for pod in pods if pod.status.phase == "Running" and pod.is_ready]
-    current, updated = (sum(revision_of(pod) == revision for pod in alive) for revision in (view.current, view.update))
-    name = view.current
-    rolls = found.spec.updateStrategy.type == "RollingUpdate"  # OnDelete never completes a rollout
-    if rolls and updated == len(ready) == len(pods) == found.spec.replicas:
-        name, current = view.update, updated
+    current, updated = (
+        sum(revision_of(pod) == revision for pod in active)
+        for revision in (rollout.current_revision, rollout.update_revision)
+    )
+    current_revision = rollout.current_revision
+    is_rolling = statefulset.spec.updateStrategy.type == "RollingUpdate"  # OnDelete never completes a rollout
+    if is_rolling and updated == len(ready) == len(pods) == statefulset.spec.replicas:
+        current_revision = rollout.update_revision
+        current = updated
     return StatefulSetStatus(
-        observedGeneration=found.metadata.generation,
+        observedGeneration=statefulset.metadata.generation,
         replicas=len(pods),
         readyReplicas=len(ready),
         currentReplicas=current,
         updatedReplicas=updated,
-        availableReplicas=sum(is_available(pod, found.spec.minReadySeconds, view.now) for pod in ready),
-        currentRevision=name,
-        updateRevision=view.update,
+        availableReplicas=sum(is_available(pod, statefulset.spec.minReadySeconds, rollout.now) for pod in ready),
+        currentRevision=current_revision,
+        updateRevision=rollout.update_revision,
         collisionCount=collisions,
-        conditions=found.status.conditions,
+        conditions=statefulset.status.conditions,
     )

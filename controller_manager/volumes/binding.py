@@ -4,11 +4,11 @@ from apimachinery import Obj
 from kubeclient.contracts import volumes
 from kubeclient.events import reference_to
 from kubeclient.informer import Informer
-from kubeclient.plan import NOTHING, Action, Event, Patch, Plan, merge_status
-from kubeclient.rest import MERGE
+from kubeclient.plan import EMPTY_PLAN, Action, Event, Patch, Plan, merge_status
+from kubeclient.rest import MERGE_PATCH
 
 #: Annotation on an expanded PV whose file system is not resized yet: its old size. The next pod's kubelet resizes it.
-SIZE_BEFORE_RESIZE = "volume.alpha.kubernetes.io/pre-resize-capacity"
+PRE_RESIZE_CAPACITY = "volume.alpha.kubernetes.io/pre-resize-capacity"
 
 
 def claim_reference(claim: volumes.PersistentVolumeClaim) -> Obj:
@@ -25,11 +25,13 @@ def bind(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim)
 
     The annotation `bound-by-controller` says that this controller has made the choice; on a volume, it may revert it.
     """
-    reserved = reserve(volume, claim)
-    return Plan([reserved, set_phase(volume, "Bound"), _name_volume(volume, claim), _claim_status(volume, claim)])
+    reserved = set_claim_ref(volume, claim)
+    return Plan(
+        [reserved, set_phase(volume, "Bound"), _set_volume_name(volume, claim), _update_claim_status(volume, claim)]
+    )
 
 
-def reserve(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> list[Action]:
+def set_claim_ref(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> list[Action]:
     reference = volume.spec.claimRef
     if reference is not None and reference.uid == claim.metadata.uid:
         return []
@@ -37,7 +39,7 @@ def reserve(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeCla
     if reference is None:
         meta["annotations"] = {volumes.BOUND_BY_CONTROLLER: "yes"}
     body = {"metadata": meta, "spec": {"claimRef": claim_reference(claim)}}
-    return [Patch(volume.path, body, MERGE, gone_is_fine=False)]
+    return [Patch(volume.path, body, MERGE_PATCH, ignore_not_found=False)]
 
 
 def set_phase(volume: volumes.PersistentVolume, phase: str) -> list[Action]:
@@ -46,21 +48,25 @@ def set_phase(volume: volumes.PersistentVolume, phase: str) -> list[Action]:
     return [merge_status(volume.path, {"phase": phase, "message": None, "reason": None})]
 
 
-def _name_volume(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> list[Action]:
-    notes: Obj = {}
+def _set_volume_name(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> list[Action]:
+    new_annotations: Obj = {}
     body: Obj = {}
     if claim.spec.volumeName != volume.metadata.name:
         body["spec"] = {"volumeName": volume.metadata.name}
-        notes[volumes.BOUND_BY_CONTROLLER] = "yes"
+        new_annotations[volumes.BOUND_BY_CONTROLLER] = "yes"
     if not claim.is_bound:
-        notes[volumes.BIND_COMPLETED] = "yes"
-    if not notes:
+        new_annotations[volumes.BIND_COMPLETED] = "yes"
+    if not new_annotations:
         return []
     # Conditional on the uid, not the version: the claim may have changed, but it must still be the same one.
-    return [Patch(claim.path, {**body, "metadata": {"uid": claim.metadata.uid, "annotations": notes}}, MERGE)]
+    return [
+        Patch(
+            claim.path, {**body, "metadata": {"uid": claim.metadata.uid, "annotations": new_annotations}}, MERGE_PATCH
+        )
+    ]
 
 
-def _claim_status(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> list[Action]:
+def _update_claim_status(volume: volumes.PersistentVolume, claim: volumes.PersistentVolumeClaim) -> list[Action]:
     status: Obj = {}
     if claim.status.phase != "Bound":
         status["phase"] = "Bound"
@@ -68,20 +74,24 @@ def _claim_status(volume: volumes.PersistentVolume, claim: volumes.PersistentVol
         status["accessModes"] = volume.spec.accessModes
     # Once the claim is bound, its size is written by the component that resizes the volume.
     capacity = volume.spec.capacity
-    if (smaller := volume.metadata.annotations.get(SIZE_BEFORE_RESIZE)) is not None:
-        capacity = {**capacity, "storage": smaller}
+    if (old_size := volume.metadata.annotations.get(PRE_RESIZE_CAPACITY)) is not None:
+        capacity = {**capacity, "storage": old_size}
     if (claim.status.phase != "Bound" or not claim.status.capacity) and claim.status.capacity != capacity:
         status["capacity"] = capacity
-    wanted = volume.spec.volumeAttributesClassName
-    if claim.status.phase != "Bound" and wanted and claim.status.currentVolumeAttributesClassName != wanted:
-        status["currentVolumeAttributesClassName"] = wanted
+    attributes_class = volume.spec.volumeAttributesClassName
+    if (
+        claim.status.phase != "Bound"
+        and attributes_class
+        and claim.status.currentVolumeAttributesClassName != attributes_class
+    ):
+        status["currentVolumeAttributesClassName"] = attributes_class
     return [merge_status(claim.path, status)] if status else []
 
 
 #: The phases of volumes whose claims are gone.
-ENDED = ("Released", "Failed")
+RELEASED_PHASES = ("Released", "Failed")
 #: Upstream deletes hostPath directories below /tmp, on the controller manager's host. skiff does not.
-_HOST_PATH = "host_path deleter only supports /tmp/.+ but received provided {}"
+_HOST_PATH_DELETE_ERROR = "host_path deleter only supports /tmp/.+ but received provided {}"
 
 
 def sync_volume(volume: volumes.PersistentVolume, claims: Informer[volumes.PersistentVolumeClaim]) -> Plan:
@@ -96,26 +106,27 @@ def sync_volume(volume: volumes.PersistentVolume, claims: Informer[volumes.Persi
     claim = claims.get(reference.key)
     if claim is None or claim.metadata.uid != reference.uid:
         # The scheduler may have reserved it for a PVC that is not in the cache yet. Releasing it could delete its data.
-        if volume.status.phase not in ENDED and claims.is_behind(volume.metadata.resourceVersion):
+        if volume.status.phase not in RELEASED_PHASES and claims.is_behind(volume.metadata.resourceVersion):
             return Plan(requeue_after=1.0)
         return _release(volume)
     if claim.spec.volumeName == volume.metadata.name:
         return Plan([set_phase(volume, "Bound")])
     if not claim.spec.volumeName:
         if claim.spec.volumeMode != volume.spec.volumeMode:
-            start, end = "Cannot bind PersistentVolume", "due to incompatible volumeMode."
-            to_volume = f'{start} to requested PersistentVolumeClaim "{claim.metadata.name}" {end}'
-            to_claim = f'{start} "{volume.metadata.name}" to requested PersistentVolumeClaim {end}'
-            events = (volume_reference(volume), to_volume), (claim_reference(claim), to_claim)
-            return Plan([[Event(about, "Warning", "VolumeMismatch", text) for about, text in events]])
-        return NOTHING  # the PVC's sync completes the binding, or picks another PV
-    notes = volume.metadata.annotations
-    if volumes.PROVISIONED_BY in notes and volume.spec.persistentVolumeReclaimPolicy == "Delete":
+            prefix = "Cannot bind PersistentVolume"
+            suffix = "due to incompatible volumeMode."
+            volume_message = f'{prefix} to requested PersistentVolumeClaim "{claim.metadata.name}" {suffix}'
+            claim_message = f'{prefix} "{volume.metadata.name}" to requested PersistentVolumeClaim {suffix}'
+            events = (volume_reference(volume), volume_message), (claim_reference(claim), claim_message)
+            return Plan([[Event(target, "Warning", "VolumeMismatch", message) for target, message in events]])
+        return EMPTY_PLAN  # the PVC's sync completes the binding, or picks another PV
+    volume_annotations = volume.metadata.annotations
+    if volumes.PROVISIONED_BY in volume_annotations and volume.spec.persistentVolumeReclaimPolicy == "Delete":
         return _release(volume)  # provisioned for this PVC, which was bound to another PV first
     # Unbind from a PVC that has another PV now. A claimRef set by a user keeps its name.
-    left = None if volumes.BOUND_BY_CONTROLLER in notes else {"uid": None, "resourceVersion": None}
+    claim_ref = None if volumes.BOUND_BY_CONTROLLER in volume_annotations else {"uid": None, "resourceVersion": None}
     meta = {"resourceVersion": volume.metadata.resourceVersion, "annotations": {volumes.BOUND_BY_CONTROLLER: None}}
-    return Plan([[Patch(volume.path, {"metadata": meta, "spec": {"claimRef": left}}, MERGE)]])
+    return Plan([[Patch(volume.path, {"metadata": meta, "spec": {"claimRef": claim_ref}}, MERGE_PATCH)]])
 
 
 def _release(volume: volumes.PersistentVolume) -> Plan:
@@ -125,7 +136,7 @@ def _release(volume: volumes.PersistentVolume) -> Plan:
         event = Event(volume_reference(volume), "Warning", *error)
         return Plan([[merge_status(volume.path, {"phase": "Failed", "message": error[1]}, version), event]])
     released = merge_status(volume.path, {"phase": "Released"}, version)
-    return NOTHING if volume.status.phase in ENDED else Plan([[released]])
+    return EMPTY_PLAN if volume.status.phase in RELEASED_PHASES else Plan([[released]])
 
 
 def _reclaim_error(volume: volumes.PersistentVolume) -> tuple[str, str] | None:
@@ -135,7 +146,7 @@ def _reclaim_error(volume: volumes.PersistentVolume) -> tuple[str, str] | None:
     # The driver's provisioner also deletes volumes that a person has made.
     if policy == "Delete" and volumes.PROVISIONED_BY not in volume.metadata.annotations and volume.spec.csi is None:
         if volume.spec.hostPath is not None:
-            return "VolumeFailedDelete", _HOST_PATH.format(volume.spec.hostPath.path)
+            return "VolumeFailedDelete", _HOST_PATH_DELETE_ERROR.format(volume.spec.hostPath.path)
         reason = f'error getting deleter volume plugin for volume "{volume.metadata.name}"'
         return "VolumeFailedDelete", f"{reason}: no volume plugin matched"
     return None

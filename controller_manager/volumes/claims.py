@@ -10,19 +10,19 @@ from collections.abc import Callable, Iterator
 
 from apimachinery import Obj
 from controller_manager.ownership import ControllerOwner
-from controller_manager.storage_protection import claims_of
+from controller_manager.storage_protection import pvc_keys
 from controller_manager.views import Pod
 from controller_manager.volumes.binding import bind, claim_reference, sync_volume
 from kubeclient.contracts import volumes
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import NOTHING, Action, Create, Event, OutcomeEvents, Patch, Plan, merge_status
-from kubeclient.rest import MERGE
+from kubeclient.plan import EMPTY_PLAN, Action, Create, Event, OutcomeEvents, Patch, Plan, merge_status
+from kubeclient.rest import MERGE_PATCH
 from kubeclient.runner import Controller
 
-RESYNC = 15.0
-BUILT_IN = "kubernetes.io/"
+RESYNC_SECONDS = 15.0
+IN_TREE_PREFIX = "kubernetes.io/"
 #: Clears the status fields of a PVC that describe its volume.
-NO_VOLUME: Obj = {"accessModes": None, "capacity": None, "currentVolumeAttributesClassName": None}
+UNBOUND_STATUS: Obj = {"accessModes": None, "capacity": None, "currentVolumeAttributesClassName": None}
 
 
 class PersistentVolumeBinder(Controller):
@@ -37,175 +37,183 @@ class PersistentVolumeBinder(Controller):
     name = "persistentvolume-binder-controller"
 
     def __init__(self, informers: InformerFactory) -> None:
-        self._claims = informers.of(volumes.CLAIMS, volumes.PersistentVolumeClaim)
-        self._volumes = informers.of(volumes.VOLUMES, volumes.PersistentVolume)
-        self._classes = informers.of(volumes.CLASSES, volumes.StorageClass)
-        self._pods = informers.of("/api/v1/pods", Pod)
+        self._claims = informers.informer_for(volumes.CLAIMS, volumes.PersistentVolumeClaim)
+        self._volumes = informers.informer_for(volumes.VOLUMES, volumes.PersistentVolume)
+        self._classes = informers.informer_for(volumes.CLASSES, volumes.StorageClass)
+        self._pods = informers.informer_for("/api/v1/pods", Pod)
         self._claims.add_index("class of unbound", lambda c: [] if c.is_bound else [c.class_name])
         self._claims.add_index("volume", lambda c: [c.spec.volumeName])
         self._volumes.add_index("reserved for", lambda v: [r.key] if (r := v.spec.claimRef) else [])
-        self._pods.add_index("waiting with claim", lambda p: [] if p.spec.nodeName or p.is_terminal else claims_of(p))
+        self._pods.add_index("waiting with claim", lambda p: [] if p.spec.nodeName or p.is_terminal else pvc_keys(p))
         #: PVC key -> the PV chosen for it, until its next sync. Otherwise all workers would compete for the same PV.
         self._chosen: dict[str, str] = {}
         #: StorageClass -> the sorted preference keys of its available PVs.
-        self._free: dict[str, list[tuple[int, int, str]]] = {}
+        self._available: dict[str, list[tuple[int, int, str]]] = {}
         #: PV name -> its entry in `_available`. After an error, the old object passed to a handler may never have been
         #: indexed.
-        self._entered: dict[str, tuple[str, tuple[int, int, str]]] = {}
+        self._index_entries: dict[str, tuple[str, tuple[int, int, str]]] = {}
         self._volumes.add_key_handler(self._on_volume)
 
     def _on_volume(self, name: str) -> None:
-        if name in self._entered:
-            class_name, place = self._entered.pop(name)
-            free = self._free[class_name]
-            del free[bisect_left(free, place)]
-            if not free:
-                del self._free[class_name]
+        if name in self._index_entries:
+            class_name, sort_key = self._index_entries.pop(name)
+            available = self._available[class_name]
+            del available[bisect_left(available, sort_key)]
+            if not available:
+                del self._available[class_name]
         if (new := self._volumes.get(name)) is not None and new.spec.claimRef is None:
-            class_name, place = self._entered[name] = new.class_name, volumes.preference(new, fewest_modes=True)
-            insort(self._free.setdefault(class_name, []), place)
+            class_name, sort_key = self._index_entries[name] = (
+                new.class_name,
+                volumes.binding_sort_key(new, fewest_modes=True),
+            )
+            insort(self._available.setdefault(class_name, []), sort_key)
 
-    def _fitting(self, claim: volumes.PersistentVolumeClaim) -> Iterator[volumes.PersistentVolume]:
+    def _matching_volumes(self, claim: volumes.PersistentVolumeClaim) -> Iterator[volumes.PersistentVolume]:
         """Yields the available PVs that match a PVC, best first. Skips PVs that are too small by bisection."""
-        free, end = self._free.get(claim.class_name, []), 0
-        while end < len(free):
-            modes = free[end][0]
-            end = bisect_left(free, (modes + 1,))
-            for place in range(bisect_left(free, (modes, _wanted(claim))), end):
-                if (volume := self._volumes.get(free[place][-1])) and volumes.can_serve(volume, claim):
+        available = self._available.get(claim.class_name, [])
+        end = 0
+        while end < len(available):
+            modes = available[end][0]
+            end = bisect_left(available, (modes + 1,))
+            for index in range(bisect_left(available, (modes, _requested_storage(claim))), end):
+                if (volume := self._volumes.get(available[index][-1])) and volumes.can_bind(volume, claim):
                     yield volume
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        def unbound(*classes: str) -> list[str]:
-            return [one.metadata.key for name in classes for one in self._claims.indexed("class of unbound", name)]
+        def unbound_claims(*classes: str) -> list[str]:
+            return [pvc.metadata.key for name in classes for pvc in self._claims.by_index("class of unbound", name)]
 
-        def of_volume(volume: volumes.PersistentVolume) -> list[str]:
+        def keys_for_volume(volume: volumes.PersistentVolume) -> list[str]:
             ref = volume.spec.claimRef
-            naming = [one.metadata.key for one in self._claims.indexed("volume", volume.metadata.name)]
+            referring = [pvc.metadata.key for pvc in self._claims.by_index("volume", volume.metadata.name)]
             if ref is not None:
-                return [*naming, ref.key]
+                return [*referring, ref.key]
             # Only the new state of a PV can help waiting PVCs.
-            return naming + (unbound(volume.class_name) if self._volumes.get(volume.metadata.name) is volume else [])
+            return referring + (
+                unbound_claims(volume.class_name) if self._volumes.get(volume.metadata.name) is volume else []
+            )
 
-        def of_claim(
+        def keys_for_claim(
             claim: volumes.PersistentVolumeClaim,
         ) -> list[str]:  # several PVs may be reserved for it
-            return [one.metadata.name for one in self._volumes.indexed("reserved for", claim.metadata.key)]
+            return [pv.metadata.name for pv in self._volumes.by_index("reserved for", claim.metadata.key)]
 
         self._claims.add_key_handler(enqueue)
-        self._volumes.add_key_handler(enqueue, of_volume)
-        self._classes.add_key_handler(enqueue, lambda one: unbound("", one.metadata.name))
+        self._volumes.add_key_handler(enqueue, keys_for_volume)
+        self._classes.add_key_handler(enqueue, lambda storage_class: unbound_claims("", storage_class.metadata.name))
         self._volumes.add_key_handler(enqueue)
-        self._claims.add_key_handler(enqueue, of_claim)
+        self._claims.add_key_handler(enqueue, keys_for_claim)
 
     def reconcile(self, key: str, now: float) -> Plan:
         if "/" not in key:
             volume = self._volumes.get(key)
-            return NOTHING if volume is None else sync_volume(volume, self._claims)
+            return EMPTY_PLAN if volume is None else sync_volume(volume, self._claims)
         claim = self._claims.get(key)
         self._chosen.pop(key, None)
         if claim is None:
-            return NOTHING
+            return EMPTY_PLAN
         if claim.is_bound:
-            return self._keep(claim)
+            return self._sync_bound_claim(claim)
         if claim.metadata.deletionTimestamp is not None:
-            return NOTHING
-        return self._take_named(claim) if claim.spec.volumeName else self._find(claim)
+            return EMPTY_PLAN
+        return self._sync_prebound_claim(claim) if claim.spec.volumeName else self._sync_unbound_claim(claim)
 
-    def failed(self, key: str, error: Exception) -> None:
+    def on_write_error(self, key: str, error: Exception) -> None:
         self._chosen.pop(key, None)
 
-    def _keep(self, claim: volumes.PersistentVolumeClaim) -> Plan:
+    def _sync_bound_claim(self, claim: volumes.PersistentVolumeClaim) -> Plan:
         if not claim.spec.volumeName:
             message = "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!"
-            return _lose(claim, "ClaimLost", message)
+            return _mark_lost(claim, "ClaimLost", message)
         volume = self._volumes.get(claim.spec.volumeName)
         if volume is None:
-            return _lose(claim, "ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!")
-        if volume.spec.claimRef is not None and not volume.spec.claimRef.names(claim):
+            return _mark_lost(
+                claim, "ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
+            )
+        if volume.spec.claimRef is not None and not volume.spec.claimRef.refers_to(claim):
             message = "Two claims are bound to the same volume, this one is bound incorrectly"
-            return _lose(claim, "ClaimMisbound", message)
+            return _mark_lost(claim, "ClaimMisbound", message)
         return bind(volume, claim)
 
-    def _take_named(self, claim: volumes.PersistentVolumeClaim) -> Plan:
+    def _sync_prebound_claim(self, claim: volumes.PersistentVolumeClaim) -> Plan:
         """Binds a PVC whose spec.volumeName was set by a user."""
         volume = self._volumes.get(claim.spec.volumeName)
         if volume is None:
-            return _wait(claim)
+            return _stay_pending(claim)
         reference = volume.spec.claimRef
-        if reference is None and (reason := volumes.mismatch(volume, claim)):
-            text = f'Cannot bind to requested volume "{volume.metadata.name}": {reason}'
-            return _wait(claim, Event(claim_reference(claim), "Warning", "VolumeMismatch", text))
-        if reference is None or reference.names(claim):
+        if reference is None and (reason := volumes.mismatch_reason(volume, claim)):
+            message = f'Cannot bind to requested volume "{volume.metadata.name}": {reason}'
+            return _stay_pending(claim, Event(claim_reference(claim), "Warning", "VolumeMismatch", message))
+        if reference is None or reference.refers_to(claim):
             return bind(volume, claim)
-        text = f'volume "{volume.metadata.name}" already bound to a different claim.'
-        return _wait(claim, Event(claim_reference(claim), "Warning", "FailedBinding", text))
+        message = f'volume "{volume.metadata.name}" already bound to a different claim.'
+        return _stay_pending(claim, Event(claim_reference(claim), "Warning", "FailedBinding", message))
 
-    def _find(self, claim: volumes.PersistentVolumeClaim) -> Plan:
+    def _sync_unbound_claim(self, claim: volumes.PersistentVolumeClaim) -> Plan:
         storage_class = self._classes.get(claim.class_name) if claim.class_name else None
-        waits = storage_class is not None and storage_class.waits_for_consumer
-        reserved = self._volumes.indexed("reserved for", claim.metadata.key)
-        volume = next((one for one in reserved if volumes.can_serve(one, claim)), None)
-        if volume is None and not waits:  # otherwise the scheduler chooses
+        delay_binding = storage_class is not None and storage_class.waits_for_consumer
+        reserved = self._volumes.by_index("reserved for", claim.metadata.key)
+        volume = next((pv for pv in reserved if volumes.can_bind(pv, claim)), None)
+        if volume is None and not delay_binding:  # otherwise the scheduler chooses
             taken = set(self._chosen.values())
-            volume = next((one for one in self._fitting(claim) if one.metadata.name not in taken), None)
+            volume = next((pv for pv in self._matching_volumes(claim) if pv.metadata.name not in taken), None)
             # One that another claim has chosen is better than none: that claim may not get it.
-            volume = volume or next(self._fitting(claim), None)
+            volume = volume or next(self._matching_volumes(claim), None)
         if volume is not None:
             self._chosen[claim.metadata.key] = volume.metadata.name
             return bind(volume, claim)
         if not claim.has_class:
-            assigned = volumes.default_class(self._classes.values())
-            if assigned is not None:
-                body = {"spec": {"storageClassName": assigned.metadata.name}}
-                return Plan([[Patch(claim.path, body, MERGE)]])
-        if waits and volumes.SELECTED_NODE not in claim.metadata.annotations:
-            names = sorted(pod.metadata.name for pod in self._pods.indexed("waiting with claim", claim.metadata.key))
+            default_class = volumes.default_class(self._classes.values())
+            if default_class is not None:
+                body = {"spec": {"storageClassName": default_class.metadata.name}}
+                return Plan([[Patch(claim.path, body, MERGE_PATCH)]])
+        if delay_binding and volumes.SELECTED_NODE not in claim.metadata.annotations:
+            names = sorted(pod.metadata.name for pod in self._pods.by_index("waiting with claim", claim.metadata.key))
             event = "WaitForFirstConsumer", "waiting for first consumer to be created before binding"
             if names:
                 pods = f"{'pod' if len(names) == 1 else 'pods'} {','.join(names)}"
                 event = "WaitForPodScheduled", f"waiting for {pods} to be scheduled"
-            return _wait(claim, Event(claim_reference(claim), "Normal", *event))
+            return _stay_pending(claim, Event(claim_reference(claim), "Normal", *event))
         if claim.class_name:
             return self._provision(claim, storage_class)
-        text = "no persistent volumes available for this claim and no storage class is set"
-        return _wait(claim, Event(claim_reference(claim), "Normal", "FailedBinding", text))
+        message = "no persistent volumes available for this claim and no storage class is set"
+        return _stay_pending(claim, Event(claim_reference(claim), "Normal", "FailedBinding", message))
 
     def _provision(self, claim: volumes.PersistentVolumeClaim, storage_class: volumes.StorageClass | None) -> Plan:
         """External provisioners create volumes; the claim's annotations name the responsible one."""
         reference = claim_reference(claim)
         if storage_class is None:
-            text = f'storageclass.storage.k8s.io "{claim.class_name}" not found'
-            return _wait(claim, Event(reference, "Warning", "ProvisioningFailed", text))
+            message = f'storageclass.storage.k8s.io "{claim.class_name}" not found'
+            return _stay_pending(claim, Event(reference, "Warning", "ProvisioningFailed", message))
         provisioner = storage_class.provisioner
-        if provisioner.startswith(BUILT_IN):
-            text = f"no volume plugin matched name: {provisioner}"
-            return _wait(claim, Event(reference, "Warning", "ProvisioningFailed", text))
+        if provisioner.startswith(IN_TREE_PREFIX):
+            message = f"no volume plugin matched name: {provisioner}"
+            return _stay_pending(claim, Event(reference, "Warning", "ProvisioningFailed", message))
         actions: list[Action] = []
         if claim.metadata.annotations.get(volumes.PROVISIONER) != provisioner:
-            notes = {volumes.PROVISIONER: provisioner, volumes.BETA_PROVISIONER: provisioner}
-            actions.append(Patch(claim.path, {"metadata": {"annotations": notes}}, MERGE))
-        text = (
+            new_annotations = {volumes.PROVISIONER: provisioner, volumes.BETA_PROVISIONER: provisioner}
+            actions.append(Patch(claim.path, {"metadata": {"annotations": new_annotations}}, MERGE_PATCH))
+        message = (
             f"Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the "
             "system administrator. If volume creation is delayed, please verify that the provisioner is running and "
             "correctly registered."
         )
-        return _wait(claim, Event(reference, "Normal", "ExternalProvisioning", text), *actions)
+        return _stay_pending(claim, Event(reference, "Normal", "ExternalProvisioning", message), *actions)
 
 
-def _wait(claim: volumes.PersistentVolumeClaim, *actions: Action) -> Plan:
+def _stay_pending(claim: volumes.PersistentVolumeClaim, *actions: Action) -> Plan:
     """The claim stays Pending with an event. It is checked again later, since not every helpful change triggers it."""
     status_patch = (
-        [merge_status(claim.path, {"phase": "Pending", **NO_VOLUME})] if claim.status.phase != "Pending" else []
+        [merge_status(claim.path, {"phase": "Pending", **UNBOUND_STATUS})] if claim.status.phase != "Pending" else []
     )
-    return Plan([[*actions, *status_patch]], requeue_after=RESYNC)
+    return Plan([[*actions, *status_patch]], requeue_after=RESYNC_SECONDS)
 
 
-def _lose(claim: volumes.PersistentVolumeClaim, reason: str, message: str) -> Plan:
+def _mark_lost(claim: volumes.PersistentVolumeClaim, reason: str, message: str) -> Plan:
     if claim.status.phase == "Lost":
-        return NOTHING
+        return EMPTY_PLAN
     event = Event(claim_reference(claim), "Warning", reason, message)
-    return Plan([[merge_status(claim.path, {"phase": "Lost", **NO_VOLUME}), event]])
+    return Plan([[merge_status(claim.path, {"phase": "Lost", **UNBOUND_STATUS}), event]])
 
 
 class ExpandController(Controller):
@@ -214,62 +222,67 @@ class ExpandController(Controller):
     name = "persistentvolume-expander-controller"
 
     def __init__(self, informers: InformerFactory) -> None:
-        self._claims = informers.of(volumes.CLAIMS, volumes.PersistentVolumeClaim)
+        self._claims = informers.informer_for(volumes.CLAIMS, volumes.PersistentVolumeClaim)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        self._claims.add_key_handler(enqueue, shown=_wanted)
+        self._claims.add_key_handler(enqueue, change_key=_requested_storage)
 
     def reconcile(self, key: str, now: float) -> Plan:
         claim = self._claims.get(key)
-        if claim is None or claim.status.phase != "Bound" or _wanted(claim) <= volumes.storage(claim.status.capacity):
-            return NOTHING
-        text = "waiting for an external controller to expand this PVC"
-        return Plan([[Event(claim_reference(claim), "Normal", "ExternalExpanding", text)]])
+        if (
+            claim is None
+            or claim.status.phase != "Bound"
+            or _requested_storage(claim) <= volumes.storage_bytes(claim.status.capacity)
+        ):
+            return EMPTY_PLAN
+        message = "waiting for an external controller to expand this PVC"
+        return Plan([[Event(claim_reference(claim), "Normal", "ExternalExpanding", message)]])
 
 
-def _wanted(claim: volumes.PersistentVolumeClaim) -> int:
-    return volumes.storage(claim.spec.resources.requests)
+def _requested_storage(claim: volumes.PersistentVolumeClaim) -> int:
+    return volumes.storage_bytes(claim.spec.resources.requests)
 
 
 class EphemeralVolumeController(Controller):
     name = "ephemeral-volume-controller"
 
     def __init__(self, informers: InformerFactory) -> None:
-        self._pods = informers.of("/api/v1/pods", Pod)
-        self._claims = informers.of(volumes.CLAIMS, volumes.PersistentVolumeClaim)
-        self._pods.add_index("ephemeral claim", claims_of)
+        self._pods = informers.informer_for("/api/v1/pods", Pod)
+        self._claims = informers.informer_for(volumes.CLAIMS, volumes.PersistentVolumeClaim)
+        self._pods.add_index("ephemeral claim", pvc_keys)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        def of_claim(claim: volumes.PersistentVolumeClaim) -> list[str]:
-            return [pod.metadata.key for pod in self._pods.indexed("ephemeral claim", claim.metadata.key)]
+        def keys_for_claim(claim: volumes.PersistentVolumeClaim) -> list[str]:
+            return [pod.metadata.key for pod in self._pods.by_index("ephemeral claim", claim.metadata.key)]
 
-        def of_pod(pod: Pod) -> list[str]:
+        def keys_for_pod(pod: Pod) -> list[str]:
             return [pod.metadata.key] if any(volume.ephemeral is not None for volume in pod.spec.volumes) else []
 
-        self._pods.add_key_handler(enqueue, of_pod, lambda pod: pod.metadata.uid)
-        self._claims.add_key_handler(enqueue, of_claim, lambda claim: claim.metadata.uid)
+        self._pods.add_key_handler(enqueue, keys_for_pod, lambda pod: pod.metadata.uid)
+        self._claims.add_key_handler(enqueue, keys_for_claim, lambda claim: claim.metadata.uid)
 
     def reconcile(self, key: str, now: float) -> Plan:
         pod = self._pods.get(key)
         if pod is None or pod.metadata.deletionTimestamp is not None:
-            return NOTHING
-        return Plan([self._claim(pod, v.name, v.ephemeral) for v in pod.spec.volumes if v.ephemeral is not None])
+            return EMPTY_PLAN
+        return Plan([self._ensure_claim(pod, v.name, v.ephemeral) for v in pod.spec.volumes if v.ephemeral is not None])
 
-    def _claim(self, pod: Pod, volume: str, source: Obj) -> list[Action]:
-        name, template = f"{pod.metadata.name}-{volume}", source.get("volumeClaimTemplate") or {}
+    def _ensure_claim(self, pod: Pod, volume: str, source: Obj) -> list[Action]:
+        name = f"{pod.metadata.name}-{volume}"
+        template = source.get("volumeClaimTemplate") or {}
         owner = ControllerOwner("v1", "Pod", pod.metadata)
-        found = self._claims.get(f"{pod.metadata.namespace}/{name}")
-        if found is not None:
-            if any(o.uid == pod.metadata.uid and o.controller for o in found.metadata.ownerReferences):
+        existing = self._claims.get(f"{pod.metadata.namespace}/{name}")
+        if existing is not None:
+            if any(o.uid == pod.metadata.uid and o.controller for o in existing.metadata.ownerReferences):
                 return []
-            strange = f"PVC {found.metadata.key} was not created for pod {pod.metadata.key} (pod is not owner)"
-            text = f"ephemeral volume {volume}: {strange}"
-            return [Event(owner.event_reference(), "Warning", "FailedBinding", text)]
+            error = f"PVC {existing.metadata.key} was not created for pod {pod.metadata.key} (pod is not owner)"
+            message = f"ephemeral volume {volume}: {error}"
+            return [Event(owner.event_reference(), "Warning", "FailedBinding", message)]
         meta = dict(template.get("metadata") or {})
-        meta |= {"name": name, "ownerReferences": [owner.reference()]}
-        kind = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
-        body = {**kind, "metadata": meta, "spec": template.get("spec") or {}}
-        refused = "FailedBinding", f"ephemeral volume {volume}: create PVC {name}: {{error}}"
-        announce = OutcomeEvents(owner.event_reference(), failed=refused)
+        meta |= {"name": name, "ownerReferences": [owner.controller_ref()]}
+        type_meta = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
+        body = {**type_meta, "metadata": meta, "spec": template.get("spec") or {}}
+        on_failure = "FailedBinding", f"ephemeral volume {volume}: create PVC {name}: {{error}}"
+        events = OutcomeEvents(owner.event_reference(), failed=on_failure)
         path = f"/api/v1/namespaces/{pod.metadata.namespace}/persistentvolumeclaims"
-        return [Create(path, body, announce=announce)]
+        return [Create(path, body, events=events)]

@@ -19,18 +19,18 @@ class ContainerdRecords(RecordFiles):
 
     async def load(self) -> list[Record]:
         """Loads all records, and removes containers and snapshots without one, left by a crash during creation."""
-        found, containerd = await asyncio.to_thread(self.read), self._containerd
-        known = {record.id for record in found}
+        loaded, containerd = await asyncio.to_thread(self.read), self._containerd
+        known_ids = {record.id for record in loaded}
         for container in await containerd.containers(f'labels."{records.KIND_LABEL}"'):
-            if container.id not in known:
+            if container.id not in known_ids:
                 logger.info("removing the incomplete container %s", container.id)
                 if await containerd.task(container.id) is not None:
-                    await containerd.kill(container.id, signal.SIGKILL, everyone=True)
+                    await containerd.kill(container.id, signal.SIGKILL, all_processes=True)
                     await ignore_missing(containerd.wait(container.id))
                     await containerd.delete_task(container.id)
                 await containerd.delete_container(container.id)
                 await containerd.remove_snapshot(container.id)
         for key in await containerd.snapshot_keys(f'labels."{records.KIND_LABEL}"'):
-            if key.partition("-")[0] not in known:  # the views of image volumes are named after their container
+            if key.partition("-")[0] not in known_ids:  # the views of image volumes are named after their container
                 await containerd.remove_snapshot(key)
-        return found
+        return loaded

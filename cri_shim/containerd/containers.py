@@ -27,33 +27,40 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 class ContainerdContainers:
     def __init__(
-        self, core: ShimContext, containerd: Containerd, records: ContainerdRecords, catalog: ImageCatalog
+        self, shim: ShimContext, containerd: Containerd, records: ContainerdRecords, catalog: ImageCatalog
     ) -> None:
-        self._core, self._containerd, self._records, self._catalog = core, containerd, records, catalog
+        self._shim = shim
+        self._containerd = containerd
+        self._records = records
+        self._catalog = catalog
         #: Snapshot mounts of containers not yet started, cached to save a containerd call.
         self._layers: dict[str, Sequence[pb.Mount]] = {}
 
-    async def create(self, record: ContainerRecord, wanted: ContainerCreateRequest) -> None:
-        core, containerd, config = self._core, self._containerd, wanted.config
-        record.id = core.new_id()
+    async def create(self, record: ContainerRecord, request: ContainerCreateRequest) -> None:
+        shim = self._shim
+        containerd = self._containerd
+        config = request.config
+        record.id = shim.new_id()
         labels = {records.KIND_LABEL: "container", records.SANDBOX_LABEL: record.sandbox_id}
         try:
-            layers = await containerd.prepare_snapshot(record.id, wanted.image.chain, GC_ROOT_LABELS | labels)
-            images = await mount_images(core, containerd, self._catalog, record.id, config.mounts)
-            accounts = ("/etc/passwd", "/etc/group")
-            found = [await asyncio.to_thread(read_file, layer_directories(layers), path) for path in accounts]
-            user = resolve_user(config.linux.security_context, wanted.image.user, *found)
+            layers = await containerd.prepare_snapshot(record.id, request.image.chain_id, GC_ROOT_LABELS | labels)
+            images = await mount_images(shim, containerd, self._catalog, record.id, config.mounts)
+            account_paths = ("/etc/passwd", "/etc/group")
+            account_files = [
+                await asyncio.to_thread(read_file, layer_directories(layers), path) for path in account_paths
+            ]
+            user = resolve_user(config.linux.security_context, request.image.user, *account_files)
             record.uid, record.gid, record.groups = user.uid, user.gid, list(user.groups)
-            root = core.settings.container_root(record.id)
-            volumes = await asyncio.to_thread(image_volumes, root, wanted.image.process, config, layers)
-            inputs = await container_inputs(core, record.id, wanted, user, volumes, images)
+            root = shim.settings.container_root(record.id)
+            volumes = await asyncio.to_thread(image_volumes, root, request.image.process, config, layers)
+            inputs = await container_inputs(shim, record.id, request, user, volumes, images)
             await containerd.create_container(
                 record.id,
-                image=wanted.image.names[0],
+                image=request.image.names[0],
                 labels=labels,
-                spec=container_spec(inputs, core.traits, core.read_profile),
-                systemd_cgroup=core.traits.systemd_cgroup,
-                program=core.settings.runtimes.get(wanted.sandbox.runtime_handler, ""),
+                spec=container_spec(inputs, shim.traits, shim.read_seccomp_profile),
+                systemd_cgroup=shim.traits.systemd_cgroup,
+                runtime_binary=shim.settings.runtimes.get(request.sandbox.runtime_handler, ""),
             )
             await self._records.save(record)
             self._layers[record.id] = layers
@@ -61,44 +68,46 @@ class ContainerdContainers:
             await asyncio.shield(self.delete(record))
             raise
 
-    def output(self, record: ContainerRecord) -> ContainerIO:
+    def create_io(self, record: ContainerRecord) -> ContainerIO:
         """Returns a container's I/O handler, not yet opened."""
         config = record.container_config()
         return ContainerIO(
-            self._core.settings.io(record.id),
-            self._core.clock,
+            self._shim.settings.io_dir(record.id),
+            self._shim.clock,
             stdin=config.stdin,
             tty=config.tty,
             log_path=record.log_path,
-            log_own=record.log_own,
-            greet=config.stdin_once,
+            log_path_depth=record.log_path_depth,
+            replay=config.stdin_once,
         )
 
     async def start(self, record: ContainerRecord) -> ContainerIO:
-        io = self.output(record)
+        io = self.create_io(record)
         try:
             await asyncio.to_thread(io.prepare)
             io.open()
             try:
-                await self._run(record, io)
+                await self._create_and_start_task(record, io)
             except RpcError as error:
                 if error.code != Code.UNAVAILABLE:
                     raise
                 # The process may run all the same. If its start counted as failed, a Job would do its work twice.
-                await retry_while_unavailable(lambda: self._resume_start(record, io), self._core.clock, RESTART_SECONDS)
+                await retry_while_unavailable(lambda: self._resume_start(record, io), self._shim.clock, RESTART_SECONDS)
         except Exception:
             io.close(remove=True)
             raise
         return io
 
-    async def _run(self, record: ContainerRecord, io: ContainerIO) -> None:
-        core, containerd, config = self._core, self._containerd, record.container_config()
+    async def _create_and_start_task(self, record: ContainerRecord, io: ContainerIO) -> None:
+        shim = self._shim
+        containerd = self._containerd
+        config = record.container_config()
         mounts = self._layers.pop(record.id, None) or await containerd.snapshot_mounts(record.id)
-        mounts = await asyncio.to_thread(volatile_mounts, mounts, core.traits)
-        users = config.linux.security_context.namespace_options.userns_options
-        directory = os.path.join(core.settings.state, "layers", record.id)
+        mounts = await asyncio.to_thread(volatile_mounts, mounts, shim.traits)
+        user_namespace = config.linux.security_context.namespace_options.userns_options
+        directory = os.path.join(shim.settings.state, "layers", record.id)
         with idmapped_layers(
-            users, core.store.sandbox(record.sandbox_id).namespace("user"), mounts, directory
+            user_namespace, shim.store.sandbox(record.sandbox_id).namespace("user"), mounts, directory
         ) as mapped:
             record.pid = await containerd.create_task(
                 record.id,
@@ -115,7 +124,7 @@ class ContainerdContainers:
         task = await self._containerd.task(record.id)
         try:
             if task is None and not record.pid:  # with a PID, it has exited and containerd >= 1.7 dropped it
-                await self._run(record, io)
+                await self._create_and_start_task(record, io)
             elif task is not None and task.status == pb.UNKNOWN:
                 raise RpcError(Code.DEADLINE_EXCEEDED, f"the containerd-shim of {record.id} is not responding")
             elif task is not None and task.status == pb.CREATED:
@@ -127,9 +136,9 @@ class ContainerdContainers:
             if "already running" not in error.message:  # runc has started it, and containerd never learns that
                 raise
 
-    async def signal(self, container_id: str, number: int) -> None:
+    async def signal(self, container_id: str, signum: int) -> None:
         try:
-            await self._containerd.kill(container_id, number)
+            await self._containerd.kill(container_id, signum)
         except RpcError as error:
             # It has just exited, and its exit event will arrive soon.
             if "process already finished" not in error.message:
@@ -139,13 +148,13 @@ class ContainerdContainers:
         await self._containerd.delete_task(container_id)
 
     async def delete(self, record: ContainerRecord) -> None:
-        core = self._core
+        shim = self._shim
         self._layers.pop(record.id, None)
         await self._containerd.delete_container(record.id)
-        await release_images(core, self._containerd, record.id, record.container_config().mounts)
+        await release_images(shim, self._containerd, record.id, record.container_config().mounts)
         await self._containerd.remove_snapshot(record.id)
-        await asyncio.to_thread(remove_tree, core.settings.io(record.id))
-        await asyncio.to_thread(remove_tree, core.settings.container_root(record.id))
+        await asyncio.to_thread(remove_tree, shim.settings.io_dir(record.id))
+        await asyncio.to_thread(remove_tree, shim.settings.container_root(record.id))
         self._records.remove(record.id)
 
     async def update_resources(self, record: ContainerRecord, resources: Mapping[str, Any]) -> None:

@@ -27,20 +27,22 @@ LATE_EVENT_SECONDS = 6.0
 
 class ContainerdEvents:
     def __init__(
-        self, core: ShimContext, containerd: Containerd, containers: ContainerdContainers, cgroups: CgroupReader
+        self, shim: ShimContext, containerd: Containerd, containers: ContainerdContainers, cgroups: CgroupReader
     ) -> None:
-        self._core, self._containerd = core, containerd
-        self._containers, self._cgroups = containers, cgroups
+        self._shim = shim
+        self._containerd = containerd
+        self._containers = containers
+        self._cgroups = cgroups
         self.connected = asyncio.Event()
 
-    async def follow(self) -> None:
+    async def watch(self) -> None:
         """Handles containerd's events until cancelled. After a disconnect, resubscribes and reconciles with the task
         list.
         """
         delay = RETRY_SECONDS
         while True:
             try:
-                async for envelope in self._subscription():
+                async for envelope in self._subscribe():
                     if envelope.topic == MARK_TOPIC:
                         await self.reconcile()
                         self.connected.set()
@@ -49,152 +51,156 @@ class ContainerdEvents:
                         self._dispatch(envelope)
             except RpcError as error:
                 logger.warning("containerd event stream failed (%s); retrying in %.1f s", error.message, delay)
-            await self._core.clock.sleep(delay)
+            await self._shim.clock.sleep(delay)
             delay = min(delay * 2, MAX_RETRY_SECONDS)
 
-    async def _subscription(self) -> AsyncIterator[pb.Envelope]:
+    async def _subscribe(self) -> AsyncIterator[pb.Envelope]:
         """Yields containerd's events, including our own marker event once. After the marker, none can be missed."""
-        marker = f"{self._core.rng.getrandbits(64):016x}"
-        marked = False
-        marking = background.spawn(self._mark(marker), "mark the event stream")
+        marker = f"{self._shim.rng.getrandbits(64):016x}"
+        marker_seen = False
+        marker_task = background.spawn(self._publish_marker(marker), "mark the event stream")
         try:
             async for envelope in self._containerd.events():
                 if envelope.topic == MARK_TOPIC:
-                    if envelope.event.value != marker.encode() or marked:
+                    if envelope.event.value != marker.encode() or marker_seen:
                         continue
-                    marked = True
-                    marking.cancel()
+                    marker_seen = True
+                    marker_task.cancel()
                 yield envelope
         finally:
-            marking.cancel()
+            marker_task.cancel()
 
-    async def _mark(self, marker: str) -> None:
+    async def _publish_marker(self, marker: str) -> None:
         """Publishes the marker event until cancelled; its arrival is the only sign that the subscription is active."""
         while True:
             try:
-                await self._containerd.mark(marker)
+                await self._containerd.publish_marker(marker)
             except RpcError as error:
                 logger.debug("containerd does not accept events yet: %s", error.message)
-            await self._core.clock.sleep(0.05)
+            await self._shim.clock.sleep(0.05)
 
     def _dispatch(self, envelope: pb.Envelope) -> None:
         if envelope.topic == "/tasks/oom":
             oom = pb.ProcessId.FromString(envelope.event.value)
-            if record := self._core.store.containers.get(oom.container_id):
+            if record := self._shim.store.containers.get(oom.container_id):
                 record.oom_killed = True
             return
         exit_event = pb.TaskExit.FromString(envelope.event.value)
         if exit_event.id != exit_event.container_id:
             return
-        if exit_event.container_id in self._core.store.containers:
+        if exit_event.container_id in self._shim.store.containers:
             work = self.container_exited(exit_event.container_id, exit_event.exit_status, exit_event.exited_at)
-        elif exit_event.container_id in self._core.store.sandboxes:
+        elif exit_event.container_id in self._shim.store.sandboxes:
             work = self.sandbox_exited(exit_event.container_id)
         else:
             return
         background.spawn(work, f"exit of {exit_event.container_id[:12]}")
 
-    async def container_exited(self, container_id: str, status: int, at: Timestamp) -> None:
-        core = self._core
-        running = core.store.running(container_id)
-        async with running.lock:
-            record = core.store.containers.get(container_id)
+    async def container_exited(self, container_id: str, status: int, exited_at: Timestamp) -> None:
+        shim = self._shim
+        transient = shim.store.transient_state(container_id)
+        async with transient.lock:
+            record = shim.store.containers.get(container_id)
             if record is None or record.finished_at or not record.started_at:
                 return
-            if isinstance(running.io, ContainerIO):
-                running.io.process_exited()
+            if isinstance(transient.io, ContainerIO):
+                transient.io.process_exited()
             if not record.oom_killed:
-                sandbox = core.store.sandboxes.get(record.sandbox_id)
+                sandbox = shim.store.sandboxes.get(record.sandbox_id)
                 parent = sandbox.pod_config().linux.cgroup_parent if sandbox else ""
                 record.oom_killed = await asyncio.to_thread(self._cgroups.oom_kills, parent, record.id) > 0
-            record.exit_code, record.exited_at = status, at.ToNanoseconds() if at.seconds else core.now_ns()
-            await self._core.save_exit(record)  # first: only the task knows the code, and this process may be killed
+            record.exit_code, record.exited_at = (
+                status,
+                exited_at.ToNanoseconds() if exited_at.seconds else shim.now_ns(),
+            )
+            await self._shim.save_exit(record)  # first: only the task knows the code, and this process may be killed
             await self._delete_task(container_id)
-            await self._core.container_ended(record, status, record.exited_at)
+            await self._shim.record_container_exit(record, status, record.exited_at)
 
     async def sandbox_exited(self, sandbox_id: str) -> None:
-        unexpected = sandbox_id in self._core.store.live_sandboxes
-        self._core.sandbox_ended(sandbox_id)
+        unexpected = sandbox_id in self._shim.store.live_sandboxes
+        self._shim.record_sandbox_exit(sandbox_id)
         if unexpected:
             await self._delete_task(sandbox_id)
 
-    async def _delete_task(self, identity: str) -> None:
+    async def _delete_task(self, task_id: str) -> None:
         delay = RETRY_SECONDS
         for _ in range(5):
             try:
-                await self._containerd.delete_task(identity)
+                await self._containerd.delete_task(task_id)
                 return
             except RpcError as error:
-                logger.warning("cannot delete exited task %s, retrying: %s", identity, error.message)
-            await self._core.clock.sleep(delay)
+                logger.warning("cannot delete exited task %s, retrying: %s", task_id, error.message)
+            await self._shim.clock.sleep(delay)
             delay *= 2
 
     async def reconcile(self) -> None:
         """Reconciles the shim's records with containerd's tasks."""
-        started = {record.id for record in self._core.store.containers.values() if record.started_at}
-        live = set(self._core.store.live_sandboxes)
-        core, tasks = self._core, await self._containerd.tasks()
-        for sandbox in list(core.store.sandboxes.values()):
-            if sandbox.id in core.store.live_sandboxes and sandbox.id not in live:  # started after listing
+        started = {record.id for record in self._shim.store.containers.values() if record.started_at}
+        live = set(self._shim.store.live_sandboxes)
+        shim, tasks = self._shim, await self._containerd.tasks()
+        for sandbox in list(shim.store.sandboxes.values()):
+            if sandbox.id in shim.store.live_sandboxes and sandbox.id not in live:  # started after listing
                 continue
             task = tasks.get(sandbox.id)
-            running = task is not None and sandbox.pid and task.status not in (pb.CREATED, pb.STOPPED)
+            is_running = task is not None and sandbox.pid and task.status not in (pb.CREATED, pb.STOPPED)
             # After a reboot the files may still exist, but the namespaces are no longer mounted on them.
             pinned = sandbox.pinned and all(linux_syscalls.is_pinned(path) for path in sandbox.pinned.values())
-            if (running or pinned) and not sandbox.stopped:
-                core.store.live_sandboxes.add(sandbox.id)
+            if (is_running or pinned) and not sandbox.stopped:
+                shim.store.live_sandboxes.add(sandbox.id)
                 continue
-            core.store.live_sandboxes.discard(sandbox.id)
+            shim.store.live_sandboxes.discard(sandbox.id)
             if task is not None and task.status == pb.STOPPED:
                 await self._delete_task(sandbox.id)
-        for record in list(core.store.containers.values()):
+        for record in list(shim.store.containers.values()):
             if record.started_at and record.id not in started:  # the list may be older than its start
                 tasks = await self._containerd.tasks()
             await self._reconcile_container(record, tasks.get(record.id))
 
     async def _reconcile_container(self, record: ContainerRecord, task: pb.Process | None) -> None:
-        running = self._core.store.running(record.id)
+        transient = self._shim.store.transient_state(record.id)
         if record.finished_at:
-            running.exited.set()
+            transient.exited.set()
             if task is not None and not record.started_at:  # containerd went down while it started the process
-                await self._abandon(record)
+                await self._kill_and_delete(record)
             return
-        if running.lock.locked() or (task is not None and task.status == pb.UNKNOWN):
+        if transient.lock.locked() or (task is not None and task.status == pb.UNKNOWN):
             # A request is starting or stopping it right now, or its containerd-shim is too slow to tell its state.
-            background.spawn(self._look_again(record, running), f"state of {record.id[:12]}")
+            background.spawn(self._recheck(record, transient), f"state of {record.id[:12]}")
         elif task is None:
             if record.started_at and self.connected.is_set():
                 background.spawn(self._wait_for_exit(record), f"end of {record.id[:12]}")
             elif record.started_at:
-                await self._core.container_lost(record)
+                await self._shim.container_lost(record)
         elif task.status == pb.CREATED and not record.started_at:
-            await self._abandon(record)
+            await self._kill_and_delete(record)
         else:
             if not record.started_at:  # the previous shim died between starting the task and recording it
-                record.started_at, record.pid = self._core.now_ns(), task.pid
-            if running.io is None:
-                await self._follow_output(record, running)
+                record.started_at = self._shim.now_ns()
+                record.pid = task.pid
+            if transient.io is None:
+                await self._resume_logging(record, transient)
             if task.status == pb.STOPPED:
                 await self.container_exited(record.id, task.exit_status, task.exited_at)
 
-    async def _abandon(self, record: ContainerRecord) -> None:
+    async def _kill_and_delete(self, record: ContainerRecord) -> None:
         await self._containers.signal(record.id, 9)
         await self._delete_task(record.id)
 
-    async def _look_again(self, record: ContainerRecord, running: TransientState) -> None:
+    async def _recheck(self, record: ContainerRecord, transient: TransientState) -> None:
         try:
-            async with running.lock:
+            async with transient.lock:
                 task = await self._containerd.task(record.id)
             if task is not None and task.status == pb.UNKNOWN:
-                await self._core.clock.sleep(RETRY_SECONDS)
-            if record.id in self._core.store.containers:
+                await self._shim.clock.sleep(RETRY_SECONDS)
+            if record.id in self._shim.store.containers:
                 await self._reconcile_container(record, task)
         except RpcError as error:
             logger.info("containerd is unavailable (%s); will reconcile after reconnecting", error.message)
 
-    async def _follow_output(self, record: ContainerRecord, running: TransientState) -> None:
+    async def _resume_logging(self, record: ContainerRecord, transient: TransientState) -> None:
         """Reattaches to a container's output. Errors are only logged, so that other containers are unaffected."""
-        io = self._containers.output(record)
+        io = self._containers.create_io(record)
         try:
             await asyncio.to_thread(io.prepare)
         except OSError as error:
@@ -206,7 +212,7 @@ class ContainerdEvents:
             io.close()
             logger.warning("the output of container %s cannot be read: %s", record.id, error)
             return
-        running.io = io
+        transient.io = io
         logger.info("resumed logging for container %s", record.id)
 
     async def _wait_for_exit(self, record: ContainerRecord) -> None:
@@ -214,5 +220,5 @@ class ContainerdEvents:
 
         Since 1.7, containerd drops tasks that exited while it was down, and reports their exits later.
         """
-        await self._core.clock.sleep(LATE_EVENT_SECONDS)
-        await self._core.container_lost(record)
+        await self._shim.clock.sleep(LATE_EVENT_SECONDS)
+        await self._shim.container_lost(record)

@@ -10,7 +10,7 @@ from weakref import WeakKeyDictionary
 
 from component_base.clock import Clock
 from component_base.rpc import RpcError
-from component_base.task_groups import side_tasks
+from component_base.task_groups import background_tasks
 from component_base.tasks import run_shielded, spawn
 from cri_shim.containerd_client import Containerd
 from cri_shim.core import ShimContext, TransientState
@@ -25,25 +25,28 @@ RETRY_SECONDS = 1.0
 
 
 class ContainerdCommands:
-    def __init__(self, core: ShimContext, containerd: Containerd) -> None:
-        self._core, self._containerd = core, containerd
+    def __init__(self, shim: ShimContext, containerd: Containerd) -> None:
+        self._shim = shim
+        self._containerd = containerd
         #: The process settings of containers' specs, which never change and are used for every exec.
         self._processes: WeakKeyDictionary[TransientState, dict[str, Any]] = WeakKeyDictionary()
 
     async def execute(
         self, record: ContainerRecord, command: Sequence[str], channels: CommandChannels, *, tty: bool
     ) -> int:
-        containerd, container_id, exec_id = self._containerd, record.id, f"{self._core.rng.getrandbits(128):032x}"
-        streams = ExecStreams.planned(
-            self._core.settings.state, container_id, exec_id, stdin=channels.stdin is not None, tty=tty
+        containerd = self._containerd
+        container_id = record.id
+        exec_id = f"{self._shim.rng.getrandbits(128):032x}"
+        streams = ExecStreams.for_new_exec(
+            self._shim.settings.state, container_id, exec_id, stdin=channels.stdin is not None, tty=tty
         )
-        process = await self._process(container_id, command, tty)
-        await asyncio.to_thread(streams.make)
+        process = await self._process_spec(container_id, command, tty)
+        await asyncio.to_thread(streams.create)
         outputs = (("stdout", streams.stdout), ("stderr", streams.stderr))
-        readers = [(FifoReader(path), partial(channels.say, name)) for name, path in outputs if path]
+        readers = [(FifoReader(path), partial(channels.write_output, name)) for name, path in outputs if path]
         try:
             await containerd.exec(streams, process)
-            async with side_tasks() as start:
+            async with background_tasks() as start:
                 pumps = [start(_pump(reader, sink)) for reader, sink in readers]
                 await containerd.start(container_id, exec_id)
                 if channels.stdin is not None:
@@ -51,8 +54,8 @@ class ContainerdCommands:
                 if tty:
                     resize = partial(containerd.resize, container_id, exec_id)
                     kill = partial(containerd.kill, container_id, exec_id=exec_id)
-                    start(channels.pass_resizes(resize))
-                    start(channels.pass_hang_up(kill))
+                    start(channels.forward_resizes(resize))
+                    start(channels.hang_up_on_disconnect(kill))
                 response = await containerd.wait(container_id, exec_id)
                 await channels.wait_output_sent(pumps, DRAIN_SECONDS)
             return response.exit_status
@@ -69,7 +72,9 @@ class ContainerdCommands:
             await self._containerd.close_stdin(streams.container_id, streams.exec_id)
 
     async def _cleanup(self, streams: ExecStreams) -> None:
-        containerd, container_id, exec_id = self._containerd, streams.container_id, streams.exec_id
+        containerd = self._containerd
+        container_id = streams.container_id
+        exec_id = streams.exec_id
         try:
             await containerd.delete_process(container_id, exec_id)
         except RpcError:
@@ -81,34 +86,35 @@ class ContainerdCommands:
                 await containerd.delete_process(container_id, exec_id)
         await asyncio.to_thread(streams.remove)
 
-    async def _process(self, container_id: str, command: Sequence[str], tty: bool) -> dict[str, Any]:
+    async def _process_spec(self, container_id: str, command: Sequence[str], tty: bool) -> dict[str, Any]:
         """Returns the container's OCI process spec (user, limits, capabilities, environment) with another command."""
-        running = self._core.store.running(container_id)
-        if running not in self._processes:
-            self._processes[running] = (await self._containerd.spec(container_id))["process"]
-        process = dict(self._processes[running])
-        process["args"], process["terminal"] = list(command), tty
+        transient = self._shim.store.transient_state(container_id)
+        if transient not in self._processes:
+            self._processes[transient] = (await self._containerd.spec(container_id))["process"]
+        process = dict(self._processes[transient])
+        process["args"] = list(command)
+        process["terminal"] = tty
         if tty and not any(entry.startswith("TERM=") for entry in process.get("env", [])):
             process["env"] = [*process.get("env", []), "TERM=xterm"]
         return process
 
-    async def attach(self, record: ContainerRecord, channels: CommandChannels, heard: int = -1) -> None:
-        io = self._core.store.running(record.id).io
+    async def attach(self, record: ContainerRecord, channels: CommandChannels, log_offset: int = -1) -> None:
+        io = self._shim.store.transient_state(record.id).io
         if not isinstance(io, ContainerIO):
             raise RuntimeError(f"container {record.id} is not running")
         config = record.container_config()
         # Subscribe before any await: once the container exits, its log is closed and cannot be replayed.
-        subscriber = io.subscribe(heard)
+        subscriber = io.subscribe(log_offset)
         try:
-            async with side_tasks() as start:
-                feeding = start(self._attach_stdin(record.id, io, config, channels))
+            async with background_tasks() as start:
+                stdin_task = start(self._attach_stdin(record.id, io, config, channels))
                 if config.tty:
                     resize = partial(self._containerd.resize, record.id, "")
-                    start(channels.pass_resizes(resize))
-                ends = [start(channels.disconnected.wait()), start(_copy_output(subscriber, channels))]
-                if channels.ends_with_input(config):
-                    ends.append(feeding)
-                await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+                    start(channels.forward_resizes(resize))
+                exit_conditions = [start(channels.disconnected.wait()), start(_copy_output(subscriber, channels))]
+                if channels.detaches_on_stdin_eof(config):
+                    exit_conditions.append(stdin_task)
+                await asyncio.wait(exit_conditions, return_when=asyncio.FIRST_COMPLETED)
         finally:
             io.unsubscribe(subscriber)
 
@@ -123,7 +129,7 @@ class ContainerdCommands:
                 while data := await channels.stdin():
                     await io.write_stdin(data)
             finally:  # also if the client is gone, which cancels this
-                if not channels.ends_with_input(config):
+                if not channels.detaches_on_stdin_eof(config):
                     io.close_stdin()
                     await run_shielded(self._containerd.close_stdin(container_id))
 
@@ -134,13 +140,13 @@ async def reap_orphaned_execs(containerd: Containerd, clock: Clock, state: str) 
     containerd-shim waits up to 30 seconds for a reader of a new process's output; before 1.7, this blocks others in the
     pod too. Later, a process blocks once its pipe is full. So the output is read and discarded.
     """
-    for streams in await asyncio.to_thread(ExecStreams.existing, state):
+    for streams in await asyncio.to_thread(ExecStreams.list_existing, state):
         spawn(_reap_exec(containerd, clock, streams), f"earlier process {streams.exec_id}")
 
 
 async def _reap_exec(containerd: Containerd, clock: Clock, streams: ExecStreams) -> None:
     readers = [FifoReader(path) for path in (streams.stdout, streams.stderr) if path]
-    async with side_tasks() as start:
+    async with background_tasks() as start:
         for reader in readers:
             start(_pump(reader, discard))
         while True:
@@ -166,6 +172,6 @@ async def _pump(reader: FifoReader, sink: Sink) -> None:
 
 async def _copy_output(subscriber: Subscriber, channels: CommandChannels) -> None:
     while (item := await subscriber.get()) is not None:
-        await channels.say(*item)
+        await channels.write_output(*item)
     if subscriber.failure:
         raise RuntimeError(f"{subscriber.failure}; the rest is in the container's log")

@@ -23,20 +23,22 @@ from cri_shim.images.shared_images import SharedImages
 from cri_shim.runtime_backend import RESTART_SECONDS, RuntimeBackend, retry_while_unavailable
 from cri_shim.settings import ShimSettings, detect_traits
 
-LEASES = "cri-shim"
+LEASE_OWNER = "cri-shim"
 
 
 class ContainerdImages(ImageCatalog):
     def __init__(self, containerd: Containerd, content: ContentStore, architecture: str, puller: ImagePuller) -> None:
         super().__init__(content, architecture)
-        self._containerd, self.pull = containerd, puller.pull
+        self._containerd = containerd
+        self.pull = puller.pull
 
     async def disk_usage(self) -> tuple[int, int]:
         size = inodes = 0
         for key in await self._containerd.snapshot_keys("kind==committed"):  # excludes writable layers
             usage = await self._containerd.snapshot_usage(key)
             if usage is not None:
-                size, inodes = size + usage.size, inodes + usage.inodes
+                size = size + usage.size
+                inodes = inodes + usage.inodes
         return size, inodes
 
 
@@ -46,39 +48,39 @@ async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> 
         Http2Channel(values["containerd"], max_message_bytes=RUNTIME_MESSAGE_BYTES),
         values["containerd-namespace"],
         values["snapshotter"],
-        LEASES,
+        LEASE_OWNER,
     )
     records = ContainerdRecords(containerd, settings.root)
-    core = ShimContext(
+    shim = ShimContext(
         settings=settings,
         traits=await asyncio.to_thread(detect_traits, systemd_cgroup=values["systemd-cgroup"]),
         store=Store(records),
         cni=CniClient(settings.cni_bin_dirs),
     )
-    await retry_while_unavailable(containerd.version, core.clock, RESTART_SECONDS)
-    image_root = await containerd.snapshot_root(f"skiff-probe-{core.new_id()[:12]}")
+    await retry_while_unavailable(containerd.version, shim.clock, RESTART_SECONDS)
+    image_root = await containerd.snapshot_root(f"skiff-probe-{shim.new_id()[:12]}")
     await containerd.drop_leases()
-    await reap_orphaned_execs(containerd, core.clock, settings.state)
-    await core.store.load()
-    architecture = GO_ARCHITECTURES.get(core.traits.architecture, core.traits.architecture)
-    content = ContentStore(containerd, core.clock, core.rng)
+    await reap_orphaned_execs(containerd, shim.clock, settings.state)
+    await shim.store.load()
+    architecture = GO_ARCHITECTURES.get(shim.traits.architecture, shim.traits.architecture)
+    content = ContentStore(containerd, shim.clock, shim.rng)
     loader = ImageLoader(content, architecture)
     puller = ImagePuller(content, architecture, values["insecure-registries"], values["registry-mirrors"])
     images = ContainerdImages(containerd, content, architecture, puller)
-    containers = ContainerdContainers(core, containerd, records, images)
+    containers = ContainerdContainers(shim, containerd, records, images)
 
-    cgroups = CgroupReader(core.traits)
+    cgroups = CgroupReader(shim.traits)
     return RuntimeBackend(
-        core=core,
+        shim=shim,
         runtime_name="skiff",
         version=containerd.version,
-        sandboxes=ContainerdSandboxes(core, containerd, records, images, loader),
+        sandboxes=ContainerdSandboxes(shim, containerd, records, images, loader),
         containers=containers,
-        commands=ContainerdCommands(core, containerd),
+        commands=ContainerdCommands(shim, containerd),
         images=images,
         load_command="skiff image load FILE",
         image_root=image_root,
         cgroups=cgroups,
-        events=ContainerdEvents(core, containerd, containers, cgroups),
-        shared=SharedImages(images, content, puller, values),
+        events=ContainerdEvents(shim, containerd, containers, cgroups),
+        shared_images=SharedImages(images, content, puller, values),
     )

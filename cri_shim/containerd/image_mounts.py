@@ -22,8 +22,8 @@ from skiff_pb.cri import runtime_pb2 as cri
 LABELS = {records.KIND_LABEL: "image-volume"}
 
 
-def _mount_directory(core: ShimContext, container_id: str) -> str:
-    return os.path.join(core.settings.state, "image-mounts", container_id)
+def _mount_directory(shim: ShimContext, container_id: str) -> str:
+    return os.path.join(shim.settings.state, "image-mounts", container_id)
 
 
 def view_key(container_id: str, index: int) -> str:
@@ -31,32 +31,32 @@ def view_key(container_id: str, index: int) -> str:
 
 
 async def mount_images(
-    core: ShimContext, containerd: Containerd, catalog: ImageCatalog, container_id: str, mounts: Sequence[cri.Mount]
+    shim: ShimContext, containerd: Containerd, catalog: ImageCatalog, container_id: str, mounts: Sequence[cri.Mount]
 ) -> dict[str, str]:
     """Mounts a container's image volumes, and returns their host directories by container path.
 
     Raises ValueError, OSError or RpcError.
     """
-    found: dict[str, str] = {}
+    host_paths: dict[str, str] = {}
     for index, mount in enumerate(mounts):
         if not mount.image.image:
             continue
         image = await catalog.find(mount.image.image)
         if image is None:
             raise ValueError(f"the image {mount.image.image} of the volume at {mount.container_path} is not found")
-        layers = await containerd.view_snapshot(view_key(container_id, index), image.chain, LABELS)
-        target = os.path.join(_mount_directory(core, container_id), str(index))
+        layers = await containerd.view_snapshot(view_key(container_id, index), image.chain_id, LABELS)
+        target = os.path.join(_mount_directory(shim, container_id), str(index))
         await asyncio.to_thread(_mount, layers, target)
-        found[mount.container_path] = await asyncio.to_thread(_inside, target, mount.image_sub_path)
-    return found
+        host_paths[mount.container_path] = await asyncio.to_thread(_resolve_sub_path, target, mount.image_sub_path)
+    return host_paths
 
 
 async def release_images(
-    core: ShimContext, containerd: Containerd, container_id: str, mounts: Sequence[cri.Mount]
+    shim: ShimContext, containerd: Containerd, container_id: str, mounts: Sequence[cri.Mount]
 ) -> None:
     indexes = [index for index, mount in enumerate(mounts) if mount.image.image]
     if indexes:
-        await asyncio.to_thread(unmount_all, _mount_directory(core, container_id))
+        await asyncio.to_thread(unmount_all, _mount_directory(shim, container_id))
     for index in indexes:
         await containerd.remove_snapshot(view_key(container_id, index))
 
@@ -74,7 +74,7 @@ def _mount(layers: Sequence[pb.Mount], target: str) -> None:
         mounting.mount(layer.source, target, layer.type, mounting.MS_RDONLY, ",".join(options))
 
 
-def _inside(root: str, sub_path: str) -> str:
+def _resolve_sub_path(root: str, sub_path: str) -> str:
     path = os.path.realpath(os.path.join(root, sub_path.lstrip("/"))) if sub_path else root
     if path != root and not path.startswith(root + os.sep):
         raise ValueError(f"the path {sub_path!r} leads out of the image")
@@ -83,14 +83,14 @@ def _inside(root: str, sub_path: str) -> str:
     return path
 
 
-def unmount_all(folder: str) -> None:
+def unmount_all(directory: str) -> None:
     """Unmounts all images in a container's directory, and removes the directory."""
-    if not os.path.isdir(folder):
+    if not os.path.isdir(directory):
         return
-    for name in os.listdir(folder):
-        mounting.unmount(os.path.join(folder, name))
-        os.rmdir(os.path.join(folder, name))
-    os.rmdir(folder)
+    for name in os.listdir(directory):
+        mounting.unmount(os.path.join(directory, name))
+        os.rmdir(os.path.join(directory, name))
+    os.rmdir(directory)
 
 
 def volatile_mounts(mounts: Sequence[pb.Mount], traits: HostTraits) -> Sequence[pb.Mount]:
@@ -101,42 +101,42 @@ def volatile_mounts(mounts: Sequence[pb.Mount], traits: HostTraits) -> Sequence[
     """
     if not traits.volatile_layers:
         return mounts
-    found = []
+    result = []
     for mount in mounts:
         options = dict(option.partition("=")[::2] for option in mount.options)
         if mount.type == "overlay" and "upperdir" in options:
             # The kernel rejects remounting a volatile layer, since a crash may have left it incomplete. Here the shim
             # was killed before the container started, so nothing has written to it.
-            work = options["workdir"]
-            shutil.rmtree(os.path.join(work, "work", "incompat"), ignore_errors=True)
+            workdir = options["workdir"]
+            shutil.rmtree(os.path.join(workdir, "work", "incompat"), ignore_errors=True)
             mount = pb.Mount(
                 type=mount.type, source=mount.source, target=mount.target, options=[*mount.options, "volatile"]
             )
-        found.append(mount)
-    return found
+        result.append(mount)
+    return result
 
 
 @contextmanager
 def idmapped_layers(
-    users: cri.UserNamespace, namespace: str, mounts: Sequence[pb.Mount], folder: str
+    user_namespace: cri.UserNamespace, namespace: str, mounts: Sequence[pb.Mount], directory: str
 ) -> Iterator[Sequence[pb.Mount]]:
     """Yields the rootfs mounts with layers idmapped for a user namespace; unchanged if the pod uses host users.
 
     `namespace` is the user namespace's path. The idmapped layers stay in `directory` until the context exits.
     """
-    if not users.uids:
+    if not user_namespace.uids:
         yield mounts
         return
     (overlay,) = mounts
     options = dict(option.partition("=")[::2] for option in overlay.options)
-    lower = [os.path.join(folder, str(index)) for index in range(options["lowerdir"].count(":") + 1)]
+    lower = [os.path.join(directory, str(index)) for index in range(options["lowerdir"].count(":") + 1)]
     try:
         for layer, target in zip(options["lowerdir"].split(":"), lower, strict=True):
             os.makedirs(target)
             mounting.bind_idmapped(layer, target, namespace)
-        os.chown(options["upperdir"], users.uids[0].host_id, users.gids[0].host_id)
+        os.chown(options["upperdir"], user_namespace.uids[0].host_id, user_namespace.gids[0].host_id)
         options["lowerdir"] = ":".join(lower)
-        given = [f"{name}={value}" if value else name for name, value in options.items()]
-        yield [pb.Mount(type=overlay.type, source=overlay.source, target=overlay.target, options=given)]
+        mount_options = [f"{name}={value}" if value else name for name, value in options.items()]
+        yield [pb.Mount(type=overlay.type, source=overlay.source, target=overlay.target, options=mount_options)]
     finally:
-        unmount_all(folder)
+        unmount_all(directory)

@@ -25,10 +25,10 @@ from cri_shim.records import SandboxRecord
 from cri_shim.settings import DEFAULT_PAUSE_IMAGE, ShimSettings
 from skiff_pb.cri import runtime_pb2 as cri
 
-KILL_WAIT = 30.0
+KILL_TIMEOUT = 30.0
 
 #: The sysctls that belong to the IPC namespace, besides fs.mqueue.*.
-_IPC_SETTINGS = frozenset(
+_IPC_SYSCTLS = frozenset(
     {
         "kernel.msgmax",
         "kernel.msgmnb",
@@ -49,9 +49,9 @@ def namespaces_to_pin(config: cri.PodSandboxConfig) -> tuple[str, ...]:
     options = config.linux.security_context.namespace_options
     if options.pid == cri.POD:
         return ()
-    found = () if options.network == cri.NODE else ("net", "uts")
-    found = found if options.ipc == cri.NODE else (*found, "ipc")
-    return (*found, "user") if options.userns_options.uids else found
+    kinds = () if options.network == cri.NODE else ("net", "uts")
+    kinds = kinds if options.ipc == cri.NODE else (*kinds, "ipc")
+    return (*kinds, "user") if options.userns_options.uids else kinds
 
 
 def pin_paths(settings: ShimSettings, sandbox_id: str, kinds: tuple[str, ...]) -> dict[str, str]:
@@ -63,69 +63,76 @@ def sysctl_files(sysctls: Mapping[str, str], kinds: tuple[str, ...]) -> dict[str
     """Returns the files below /proc/sys for a pod's sysctls. Raises ValueError for one that would change the whole
     host.
     """
-    found = {}
+    files = {}
     for name, value in sysctls.items():
-        plain = name.replace("/", ".")
-        own = (
-            ("net" in kinds and plain.startswith("net."))
-            or ("ipc" in kinds and (plain in _IPC_SETTINGS or plain.startswith("fs.mqueue.")))
-            or ("uts" in kinds and plain == "kernel.domainname")
+        dotted = name.replace("/", ".")
+        is_namespaced = (
+            ("net" in kinds and dotted.startswith("net."))
+            or ("ipc" in kinds and (dotted in _IPC_SYSCTLS or dotted.startswith("fs.mqueue.")))
+            or ("uts" in kinds and dotted == "kernel.domainname")
         )
-        if not own:
+        if not is_namespaced:
             raise ValueError(f"sysctl {name!r} is not in a separate kernel namespace")
-        found[plain.replace(".", "/")] = value
-    return found
+        files[dotted.replace(".", "/")] = value
+    return files
 
 
 class ContainerdSandboxes:
     def __init__(
         self,
-        core: ShimContext,
+        shim: ShimContext,
         containerd: Containerd,
         records: ContainerdRecords,
         catalog: ImageCatalog,
         loader: ImageLoader,
     ) -> None:
-        self._core, self._containerd, self._records = core, containerd, records
-        self._catalog, self._loader = catalog, loader
+        self._shim = shim
+        self._containerd = containerd
+        self._records = records
+        self._catalog = catalog
+        self._loader = loader
 
     async def create(self, record: SandboxRecord, config: cri.PodSandboxConfig) -> None:
-        core = self._core
-        record.id = core.new_id()
+        shim = self._shim
+        record.id = shim.new_id()
         if record.network_list:
-            record.netns = core.settings.netns(record.id)
+            record.netns = shim.settings.netns(record.id)
         kinds = namespaces_to_pin(config)
         options = config.linux.security_context.namespace_options
-        user_namespace_mappings(options, core.traits)  # validate before creating anything
-        users = "".join(f"{one.container_id} {one.host_id} {one.length}\n" for one in options.userns_options.uids)
+        user_namespace_mappings(options, shim.traits)  # validate before creating anything
+        id_map = "".join(
+            f"{mapping.container_id} {mapping.host_id} {mapping.length}\n" for mapping in options.userns_options.uids
+        )
         if not kinds:
             image = await self._pause_image()
-            userns = pin_paths(core.settings, record.id, ("user",)) if users else {}
-            spec = sandbox_spec(record.id, config, record.netns, core.traits, core.read_profile, userns.get("user", ""))
+            userns = pin_paths(shim.settings, record.id, ("user",)) if id_map else {}
+            spec = sandbox_spec(
+                record.id, config, record.netns, shim.traits, shim.read_seccomp_profile, userns.get("user", "")
+            )
             labels = {records.KIND_LABEL: "sandbox"}
-            await self._containerd.prepare_snapshot(record.id, image.chain, GC_ROOT_LABELS | labels)
+            await self._containerd.prepare_snapshot(record.id, image.chain_id, GC_ROOT_LABELS | labels)
             await self._containerd.create_container(
                 record.id,
-                image=core.settings.pause_image,
+                image=shim.settings.pause_image,
                 labels=labels,
                 spec=spec,
-                systemd_cgroup=core.traits.systemd_cgroup,
-                program=core.settings.runtimes.get(record.runtime_handler, ""),
+                systemd_cgroup=shim.traits.systemd_cgroup,
+                runtime_binary=shim.settings.runtimes.get(record.runtime_handler, ""),
             )
             await self._records.save(record)
             if record.netns:
-                await linux_syscalls.create_namespaces({"net": record.netns, **userns}, users=users)
+                await linux_syscalls.create_namespaces({"net": record.netns, **userns}, id_map=id_map)
             return
-        settings = sysctl_files(sandbox_sysctls(config), kinds)
+        sysctls = sysctl_files(sandbox_sysctls(config), kinds)
         await self._records.save(record)
         hostname = config.hostname if "uts" in kinds else ""
-        await linux_syscalls.create_namespaces(pin_paths(core.settings, record.id, kinds), hostname, settings, users)
+        await linux_syscalls.create_namespaces(pin_paths(shim.settings, record.id, kinds), hostname, sysctls, id_map)
 
     async def _pause_image(self) -> ImageInfo:
-        settings = self._core.settings
+        settings = self._shim.settings
         image = await self._catalog.find(settings.pause_image)
         if image is None and settings.pause_image == DEFAULT_PAUSE_IMAGE:
-            await self._loader.load_built(pause_image(self._core.traits.architecture))
+            await self._loader.load_built(pause_image(self._shim.traits.architecture))
             image = await self._catalog.find(settings.pause_image)
         if image is None:
             raise RpcError(
@@ -135,24 +142,24 @@ class ContainerdSandboxes:
 
     async def start(self, record: SandboxRecord) -> None:
         if kinds := namespaces_to_pin(record.pod_config()):
-            record.pinned = pin_paths(self._core.settings, record.id, kinds)
+            record.pinned = pin_paths(self._shim.settings, record.id, kinds)
             return
         mounts = await self._containerd.snapshot_mounts(record.id)
-        mounts = await asyncio.to_thread(volatile_mounts, mounts, self._core.traits)
-        users = record.pod_config().linux.security_context.namespace_options.userns_options
-        own = pin_paths(self._core.settings, record.id, ("user",))["user"]
-        directory = f"{self._core.settings.state}/layers/{record.id}"
-        with idmapped_layers(users, own, mounts, directory) as mapped:
+        mounts = await asyncio.to_thread(volatile_mounts, mounts, self._shim.traits)
+        user_namespace = record.pod_config().linux.security_context.namespace_options.userns_options
+        userns_path = pin_paths(self._shim.settings, record.id, ("user",))["user"]
+        directory = f"{self._shim.settings.state}/layers/{record.id}"
+        with idmapped_layers(user_namespace, userns_path, mounts, directory) as mapped:
             record.pid = await self._containerd.create_task(record.id, mapped)
         await self._containerd.start(record.id)
 
-    async def end(self, sandbox_id: str) -> None:
+    async def stop(self, sandbox_id: str) -> None:
         containerd = self._containerd
         if self._is_pinned(sandbox_id) or await containerd.task(sandbox_id) is None:
             return
-        await containerd.kill(sandbox_id, signal.SIGKILL, everyone=True)
+        await containerd.kill(sandbox_id, signal.SIGKILL, all_processes=True)
         try:
-            async with asyncio.timeout(KILL_WAIT):
+            async with asyncio.timeout(KILL_TIMEOUT):
                 await ignore_missing(containerd.wait(sandbox_id))  # also works without events
         except TimeoutError:
             raise RpcError(Code.DEADLINE_EXCEEDED, f"sandbox {sandbox_id} did not exit after SIGKILL") from None
@@ -165,5 +172,5 @@ class ContainerdSandboxes:
         self._records.remove(sandbox_id)
 
     def _is_pinned(self, sandbox_id: str) -> bool:
-        record = self._core.store.sandboxes.get(sandbox_id)
+        record = self._shim.store.sandboxes.get(sandbox_id)
         return record is not None and bool(record.pinned)

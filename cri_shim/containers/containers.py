@@ -16,33 +16,38 @@ from skiff_pb.cri import runtime_pb2 as cri
 logger = logging.getLogger(__name__)
 
 SIGKILL = 9
-KILL_WAIT = 60.0
+KILL_TIMEOUT = 60.0
 
 
 class Containers:
-    def __init__(self, core: ShimContext, backend: ContainerBackend, images: ImageBackend) -> None:
-        self._core, self._backend, self._images = core, backend, images
-        self._reserved: set[str] = set()
+    def __init__(self, shim: ShimContext, backend: ContainerBackend, images: ImageBackend) -> None:
+        self._shim = shim
+        self._backend = backend
+        self._images = images
+        self._reserved_names: set[str] = set()
 
     async def create(self, sandbox_id: str, config: cri.ContainerConfig, sandbox_config: cri.PodSandboxConfig) -> str:
-        core = self._core
-        sandbox = core.store.sandbox(sandbox_id)
-        if sandbox.id not in core.store.live_sandboxes:
+        shim = self._shim
+        sandbox = shim.store.sandbox(sandbox_id)
+        if sandbox.id not in shim.store.live_sandboxes:
             raise RpcError(Code.FAILED_PRECONDITION, f"sandbox container {sandbox.id!r} is not running")
         if config.linux.security_context.privileged and not sandbox.pod_config().linux.security_context.privileged:
             raise RpcError(Code.INVALID_ARGUMENT, "no privileged container allowed in sandbox")
         name = _unique_name(sandbox.id, config)
-        taken = {_unique_name(sandbox.id, one.container_config()) for one in core.store.containers_of(sandbox.id)}
-        if name in taken or name in self._reserved:
+        taken = {
+            _unique_name(sandbox.id, sibling.container_config()) for sibling in shim.store.containers_of(sandbox.id)
+        }
+        if name in taken or name in self._reserved_names:
             raise RpcError(Code.ALREADY_EXISTS, f'failed to reserve container name "{name}": it is reserved')
         image = await self._images.find(config.image.image)
         if image is None:
             raise RpcError(Code.NOT_FOUND, f'failed to resolve image "{config.image.image}": not found')
-        self._reserved.add(name)
+        self._reserved_names.add(name)
         try:
-            target, options = None, config.linux.security_context.namespace_options
+            target = None
+            options = config.linux.security_context.namespace_options
             if options.pid == cri.TARGET:
-                target = core.store.container(options.target_id)
+                target = shim.store.container(options.target_id)
                 if target.state != cri.CONTAINER_RUNNING:
                     raise ValueError(f"the target container {target.id} is not running")
             if config.stop_signal != cri.RUNTIME_DEFAULT:
@@ -58,107 +63,109 @@ class Containers:
                 image_id=image.id,
                 log_path=os.path.join(sandbox_config.log_directory, config.log_path) if config.log_path else "",
                 stop_signal=stop_signal,
-                created_at=core.now_ns(),
+                created_at=shim.now_ns(),
             )
             await self._backend.create(record, ContainerCreateRequest(sandbox, config, sandbox_config, image, target))
-            core.store.containers[record.id] = record
+            shim.store.containers[record.id] = record
             return record.id
         except (ValueError, OSError) as error:
             raise RpcError(Code.INVALID_ARGUMENT, f"failed to create container: {error}") from error
         finally:
-            self._reserved.discard(name)
+            self._reserved_names.discard(name)
 
     async def start(self, container_id: str) -> None:
         """Starts a container. Shielded from cancellation, so that the record always shows whether a process exists."""
-        await run_shielded(self._start_locked(self._core.store.container(container_id)))
+        await run_shielded(self._start_locked(self._shim.store.container(container_id)))
 
     async def _start_locked(self, record: ContainerRecord) -> None:
-        core = self._core
-        running = core.store.running(record.id)
-        async with running.lock:
+        shim = self._shim
+        transient = shim.store.transient_state(record.id)
+        async with transient.lock:
             if record.state != cri.CONTAINER_CREATED:
                 name = cri.ContainerState.Name(record.state)
                 raise RpcError(Code.FAILED_PRECONDITION, f'container "{record.id}" is in {name} state')
-            if record.sandbox_id not in core.store.live_sandboxes:
+            if record.sandbox_id not in shim.store.live_sandboxes:
                 raise RpcError(Code.FAILED_PRECONDITION, f'sandbox container "{record.sandbox_id}" is not running')
             try:
-                running.io = await self._backend.start(record)
-                record.started_at = core.now_ns()
-                await core.store.save(record)
+                transient.io = await self._backend.start(record)
+                record.started_at = shim.now_ns()
+                await shim.store.save(record)
             except Exception as error:
                 message = error.message if isinstance(error, RpcError) else str(error)
-                record.pid, record.finished_at = 0, core.now_ns()
-                record.exit_code, record.reason, record.message = 128, "StartError", message
-                await core.save_exit(record)
+                record.pid, record.finished_at = 0, shim.now_ns()
+                record.exit_code = 128
+                record.reason = "StartError"
+                record.message = message
+                await shim.save_exit(record)
                 try:
                     await self._backend.signal(record.id, SIGKILL)
                     await self._backend.release(record.id)
                 except RpcError as failure:
                     text = "container %s did not start and could not be cleaned up: %s"
                     logger.warning(text, record.id, failure.message)
-                if running.io is not None:
-                    running.io.close(remove=True)
-                    running.io = None
-                running.exited.set()
+                if transient.io is not None:
+                    transient.io.close(remove=True)
+                    transient.io = None
+                transient.exited.set()
                 if isinstance(error, RpcError):
                     raise
                 raise RpcError(Code.UNKNOWN, f"failed to start container: {error}") from error
 
     async def stop(self, container_id: str, timeout: float) -> None:
         """Sends the stop signal, waits `timeout` seconds, then sends SIGKILL. Returns when the container has exited."""
-        record = self._core.store.container(container_id)
+        record = self._shim.store.container(container_id)
         if timeout > 0 and await self._signal_and_wait(record, signal_number(record.stop_signal or "SIGTERM"), timeout):
             return
-        if not await self._signal_and_wait(record, SIGKILL, KILL_WAIT):
+        if not await self._signal_and_wait(record, SIGKILL, KILL_TIMEOUT):
             raise RpcError(Code.DEADLINE_EXCEEDED, f"container {record.id} did not exit after SIGKILL")
 
-    async def _signal_and_wait(self, record: ContainerRecord, number: int, seconds: float) -> bool:
-        running = self._core.store.running(record.id)
+    async def _signal_and_wait(self, record: ContainerRecord, signum: int, timeout: float) -> bool:
+        transient = self._shim.store.transient_state(record.id)
         # Take the lock: containerd fails a signal while the task is being started or deleted.
-        async with running.lock:
+        async with transient.lock:
             if record.state != cri.CONTAINER_RUNNING:
                 return True
-            if number == SIGKILL or not running.is_told:
-                await self._backend.signal(record.id, number)
-            running.is_told = True
+            if signum == SIGKILL or not transient.stop_signal_sent:
+                await self._backend.signal(record.id, signum)
+            transient.stop_signal_sent = True
         try:
-            async with asyncio.timeout(seconds):
-                await running.exited.wait()
+            async with asyncio.timeout(timeout):
+                await transient.exited.wait()
         except TimeoutError:
-            logger.info("container %s did not exit within %g s of signal %d", record.id, seconds, number)
-        return running.exited.is_set()
+            logger.info("container %s did not exit within %g s of signal %d", record.id, timeout, signum)
+        return transient.exited.is_set()
 
     async def remove(self, container_id: str) -> ContainerRecord:
-        core = self._core
-        record = core.store.container(container_id)
+        shim = self._shim
+        record = shim.store.container(container_id)
         await self.stop(record.id, 0)
-        running = core.store.running(record.id)
-        async with running.lock:
-            if running.io is not None:
-                running.io.close()
+        transient = shim.store.transient_state(record.id)
+        async with transient.lock:
+            if transient.io is not None:
+                transient.io.close()
             await self._backend.release(record.id)
             await self._backend.delete(record)
-            core.store.forget(record.id)
+            shim.store.forget(record.id)
         return record
 
-    async def update_resources(self, container_id: str, wanted: cri.LinuxContainerResources) -> None:
-        core = self._core
-        record = core.store.container(container_id)
-        async with core.store.running(record.id).lock:
+    async def update_resources(self, container_id: str, requested: cri.LinuxContainerResources) -> None:
+        shim = self._shim
+        record = shim.store.container(container_id)
+        async with shim.store.transient_state(record.id).lock:
             if record.state == cri.CONTAINER_EXITED:
                 raise RpcError(Code.FAILED_PRECONDITION, f'container "{record.id}" has exited')
             config = record.container_config()
             merged = config.linux.resources
-            if wanted.hugepage_limits:
+            if requested.hugepage_limits:
                 del merged.hugepage_limits[:]  # merging appends to lists, so they must be emptied first
-            merged.MergeFrom(wanted)
-            await self._backend.update_resources(record, linux_resources(merged, core.traits))
+            merged.MergeFrom(requested)
+            await self._backend.update_resources(record, linux_resources(merged, shim.traits))
             record.config = config.SerializeToString()
-            await core.store.save(record)
+            await shim.store.save(record)
 
     async def reopen_log(self, container_id: str) -> None:
-        record = self._core.store.container(container_id)
-        io = self._core.store.running(record.id).io
+        record = self._shim.store.container(container_id)
+        io = self._shim.store.transient_state(record.id).io
         if record.state != cri.CONTAINER_RUNNING or io is None:
             raise RpcError(Code.FAILED_PRECONDITION, "container is not running")
         io.reopen_log()

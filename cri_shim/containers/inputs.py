@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from component_base import mount_table
-from component_base.isolated_io import isolated
+from component_base.isolated_io import run_isolated
 from cri_shim.backend import ContainerCreateRequest
 from cri_shim.containers import devices
 from cri_shim.containers.devices import cdi_edits
@@ -29,7 +29,7 @@ def check_mounts(mounts: Sequence[cri.Mount]) -> None:
             os.makedirs(mount.host_path, mode=0o755, exist_ok=True)
         if mount.propagation == cri.PROPAGATION_PRIVATE:
             continue
-        point, options = mount_table.mount_of(os.path.realpath(mount.host_path), mount_table.read())
+        point, options = mount_table.find_mount(os.path.realpath(mount.host_path), mount_table.read())
         shared = any(option.startswith("shared:") for option in options)
         if mount.propagation == cri.PROPAGATION_BIDIRECTIONAL and not shared:
             raise ValueError(f'path "{mount.host_path}" is mounted on "{point}" but it is not a shared mount')
@@ -55,9 +55,9 @@ def image_volumes(
 
 
 async def container_inputs(
-    core: ShimContext,
+    shim: ShimContext,
     container_id: str,
-    wanted: ContainerCreateRequest,
+    request: ContainerCreateRequest,
     user: ResolvedUser,
     volumes: Sequence[BindMount] = (),
     images: Mapping[str, str] | None = None,
@@ -66,24 +66,25 @@ async def container_inputs(
 
     `volumes` are the VOLUMEs that the image declares; `images` holds the directories of image volumes.
     """
-    sandbox, config = wanted.sandbox, wanted.config
+    sandbox = request.sandbox
+    config = request.config
     context = config.linux.security_context
     pod = sandbox.pod_config()
-    own = sandbox_files.binds(core.settings, sandbox.id, pod, readonly=context.readonly_rootfs)
-    await isolated(sandbox.id, check_mounts, config.mounts)
+    sandbox_binds = sandbox_files.bind_mounts(shim.settings, sandbox.id, pod, readonly=context.readonly_rootfs)
+    await run_isolated(sandbox.id, check_mounts, config.mounts)
     return ContainerInputs(
         container_id=container_id,
         sandbox=sandbox,
         config=config,
-        sandbox_config=wanted.sandbox_config if wanted.sandbox_config.HasField("metadata") else pod,
-        image_config=wanted.image.process,
+        sandbox_config=request.sandbox_config if request.sandbox_config.HasField("metadata") else pod,
+        image_config=request.image.process,
         user=user,
-        target_pid=wanted.target.pid if wanted.target else 0,
+        target_pid=request.target.pid if request.target else 0,
         host_name=os.uname().nodename,
-        binds=[*own, *volumes],
+        binds=[*sandbox_binds, *volumes],
         image_mounts=images or {},
-        devices=await isolated(sandbox.id, devices.requested, list(config.devices)),
-        device_edits=await asyncio.to_thread(cdi_edits, [one.name for one in config.CDI_devices])
+        devices=await run_isolated(sandbox.id, devices.resolve_devices, list(config.devices)),
+        device_edits=await asyncio.to_thread(cdi_edits, [device.name for device in config.CDI_devices])
         if config.CDI_devices
         else [],
         host_devices=await asyncio.to_thread(devices.all_host_devices) if context.privileged else [],

@@ -17,7 +17,7 @@ from cri_shim.streaming.channels import CommandChannels
 from cri_shim.streaming.server import StreamRequest
 from skiff_pb.cri import runtime_pb2 as cri
 
-MAX_COLLECTED = 16 << 20
+MAX_EXEC_OUTPUT_BYTES = 16 << 20
 
 
 @dataclass(slots=True)
@@ -27,17 +27,18 @@ class OutputBuffer:
     data: bytearray = field(default_factory=bytearray)
 
     async def write(self, data: bytes) -> None:
-        self.data += data[: max(0, MAX_COLLECTED - len(self.data))]
+        self.data += data[: max(0, MAX_EXEC_OUTPUT_BYTES - len(self.data))]
 
 
 class Processes:
     """Implements exec, attach and port-forward for the streaming server, and ExecSync."""
 
-    def __init__(self, core: ShimContext, backend: CommandBackend) -> None:
-        self._core, self._backend = core, backend
+    def __init__(self, shim: ShimContext, backend: CommandBackend) -> None:
+        self._shim = shim
+        self._backend = backend
 
     def running_container(self, container_id: str) -> ContainerRecord:
-        record = self._core.store.container(container_id)
+        record = self._shim.store.container(container_id)
         if record.state != cri.CONTAINER_RUNNING:
             raise RpcError(Code.FAILED_PRECONDITION, f"container is in {cri.ContainerState.Name(record.state)} state")
         return record
@@ -45,51 +46,52 @@ class Processes:
     async def exec_sync(self, container_id: str, command: Sequence[str], timeout: float) -> tuple[int, bytes, bytes]:
         """Returns exit code, output and errors. After `timeout` seconds the process is killed; 0 means no limit."""
         record = self.running_container(container_id)
-        failed = "failed to exec in container"
-        output, errors = OutputBuffer(), OutputBuffer()
+        error_prefix = "failed to exec in container"
+        output = OutputBuffer()
+        errors = OutputBuffer()
         try:
             async with asyncio.timeout(timeout or None):
                 channels = CommandChannels(stdout=output.write, stderr=errors.write)
                 code = await self._backend.execute(record, command, channels, tty=False)
         except TimeoutError:
             raise RpcError(
-                Code.DEADLINE_EXCEEDED, f"{failed}: timeout {timeout:g}s exceeded: context deadline exceeded"
+                Code.DEADLINE_EXCEEDED, f"{error_prefix}: timeout {timeout:g}s exceeded: context deadline exceeded"
             ) from None
         except RpcError as error:
-            raise RpcError(error.code, f"{failed}: {error.message}") from error
+            raise RpcError(error.code, f"{error_prefix}: {error.message}") from error
         return code, bytes(output.data), bytes(errors.data)
 
-    async def exec(self, ticket: StreamRequest, channels: CommandChannels) -> int:
+    async def exec(self, request: StreamRequest, channels: CommandChannels) -> int:
         try:
-            record = self.running_container(ticket.target)
-            return await self._backend.execute(record, ticket.command, channels, tty=ticket.wanted.tty)
+            record = self.running_container(request.target)
+            return await self._backend.execute(record, request.command, channels, tty=request.streams.tty)
         except RpcError as error:
             raise RuntimeError(f"failed to exec in container: {error.message}") from error
 
-    async def attach(self, ticket: StreamRequest, channels: CommandChannels) -> int:
+    async def attach(self, request: StreamRequest, channels: CommandChannels) -> int:
         """Attaches a client to a container. If it has just exited, a client that read the log gets the remaining
         output.
         """
         try:
-            record = self._core.store.container(ticket.target)
-            is_welcome = ticket.heard >= 0 or record.state == cri.CONTAINER_RUNNING
+            record = self._shim.store.container(request.target)
+            may_replay = request.log_offset >= 0 or record.state == cri.CONTAINER_RUNNING
             if record.container_config().stdin_once:  # earlier output is replayed, including during this wait
-                await channels.settle()
-            if record.state == cri.CONTAINER_EXITED and is_welcome:
-                for name, text in await asyncio.to_thread(_output_after, record, max(ticket.heard, 0)):
-                    await channels.say(name, text)
+                await channels.wait_client_ready()
+            if record.state == cri.CONTAINER_EXITED and may_replay:
+                for stream, data in await asyncio.to_thread(_output_after, record, max(request.log_offset, 0)):
+                    await channels.write_output(stream, data)
             else:
-                await self._backend.attach(self.running_container(record.id), channels, ticket.heard)
+                await self._backend.attach(self.running_container(record.id), channels, request.log_offset)
         except RpcError as error:
             raise RuntimeError(error.message) from error
         return 0
 
     async def connect(self, sandbox_id: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Connects to localhost in the pod's network namespace, trying IPv4 and then IPv6. Raises OSError."""
-        record = self._core.store.sandboxes.get(sandbox_id)
-        if record is None or record.id not in self._core.store.live_sandboxes:
+        record = self._shim.store.sandboxes.get(sandbox_id)
+        if record is None or record.id not in self._shim.store.live_sandboxes:
             raise OSError(f"sandbox {sandbox_id} is not running")
-        refused = []
+        errors = []
         for family, address in ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")):
             try:
                 if not record.netns:
@@ -102,14 +104,14 @@ class Processes:
                     connection.close()
                     raise
             except OSError as error:
-                refused.append(os.strerror(error.errno).lower() if error.errno else str(error))
+                errors.append(os.strerror(error.errno).lower() if error.errno else str(error))
         raise OSError(
             f"failed to connect to localhost:{port} inside namespace {record.id!r}, "
-            f"IPv4: {refused[0]}, IPv6: {refused[1]}"
+            f"IPv4: {errors[0]}, IPv6: {errors[1]}"
         )
 
 
 def _output_after(record: ContainerRecord, length: int) -> list[tuple[str, bytes]]:
-    with closing(LogFile(record.log_path, record.log_own)) as log:
+    with closing(LogFile(record.log_path, record.log_path_depth)) as log:
         log.open()
         return log.output_after(length)

@@ -14,7 +14,7 @@ from pathlib import PurePosixPath
 
 from skiff_pb.containerd import containerd_pb2 as pb
 
-MAX_FILE = 4 << 20
+MAX_FILE_BYTES = 4 << 20
 MAX_LINKS = 16
 
 
@@ -30,11 +30,11 @@ def layer_directories(mounts: Sequence[pb.Mount]) -> list[str]:
 
 def read_file(layers: Sequence[str], path: str) -> str | None:
     """Returns the file's text, None if it does not exist. Links are followed only within the root."""
-    found = _locate(layers, resolve(layers, path) or "/")
-    if found is None or not stat.S_ISREG(os.lstat(found).st_mode):
+    host_path = _locate(layers, resolve(layers, path) or "/")
+    if host_path is None or not stat.S_ISREG(os.lstat(host_path).st_mode):
         return None
-    with open(found, encoding="utf-8", errors="replace") as file:
-        return file.read(MAX_FILE)
+    with open(host_path, encoding="utf-8", errors="replace") as file:
+        return file.read(MAX_FILE_BYTES)
 
 
 def resolve(layers: Sequence[str], path: str) -> str | None:
@@ -49,14 +49,14 @@ def resolve(layers: Sequence[str], path: str) -> str | None:
         if part == "..":
             resolved = posixpath.dirname(resolved).rstrip("/")
             continue
-        found = _locate(layers, f"{resolved}/{part}")
-        if found is None:
+        host_path = _locate(layers, f"{resolved}/{part}")
+        if host_path is None:
             return None
-        if os.path.islink(found):
+        if os.path.islink(host_path):
             links += 1
             if links > MAX_LINKS:
                 return None
-            target = os.readlink(found)
+            target = os.readlink(host_path)
             resolved = "" if target.startswith("/") else resolved
             parts = target.split("/") + parts
             continue
@@ -70,17 +70,18 @@ def copy_directory(layers: Sequence[str], path: str, target: str) -> None:
     Does nothing if `path` does not exist.
     """
     start = resolve(layers, path)
-    found = None if start is None else _locate(layers, start)
-    if start is None or found is None or not os.path.isdir(found):
+    host_path = None if start is None else _locate(layers, start)
+    if start is None or host_path is None or not os.path.isdir(host_path):
         return
-    _copy_metadata(found, target)
-    waiting = [(start.rstrip("/"), target)]
-    while waiting:
-        directory, copy = waiting.pop()
-        plain = [layer for layer in layers if _plain_parents(layer, f"{directory}/x")]
-        for name in sorted({name for layer in plain for name in os.listdir(layer + directory)}):
+    _copy_metadata(host_path, target)
+    pending = [(start.rstrip("/"), target)]
+    while pending:
+        directory, target_dir = pending.pop()
+        usable_layers = [layer for layer in layers if _parents_are_directories(layer, f"{directory}/x")]
+        for name in sorted({name for layer in usable_layers for name in os.listdir(layer + directory)}):
             # Of the names in all layers, `_locate` tells which are visible.
-            source, destination = _locate(layers, f"{directory}/{name}"), os.path.join(copy, name)
+            source = _locate(layers, f"{directory}/{name}")
+            destination = os.path.join(target_dir, name)
             if source is None:
                 continue
             mode = os.lstat(source).st_mode
@@ -88,7 +89,7 @@ def copy_directory(layers: Sequence[str], path: str, target: str) -> None:
                 os.symlink(os.readlink(source), destination)
             elif stat.S_ISDIR(mode):
                 os.mkdir(destination)
-                waiting.append((f"{directory}/{name}", destination))
+                pending.append((f"{directory}/{name}", destination))
             elif stat.S_ISREG(mode):
                 shutil.copyfile(source, destination)
             else:
@@ -96,10 +97,10 @@ def copy_directory(layers: Sequence[str], path: str, target: str) -> None:
             _copy_metadata(source, destination)
 
 
-def _copy_metadata(source: str, copy: str) -> None:
+def _copy_metadata(source: str, destination: str) -> None:
     info = os.lstat(source)
-    os.chown(copy, info.st_uid, info.st_gid, follow_symlinks=False)
-    shutil.copystat(source, copy, follow_symlinks=False)
+    os.chown(destination, info.st_uid, info.st_gid, follow_symlinks=False)
+    shutil.copystat(source, destination, follow_symlinks=False)
 
 
 def _locate(layers: Sequence[str], path: str) -> str | None:
@@ -107,8 +108,8 @@ def _locate(layers: Sequence[str], path: str) -> str | None:
     for layer in layers:
         candidate = layer + path
         # Checks the parents first: a link among them would lead out of the layer, onto the host.
-        if _hidden_below(layer, path):
-            return candidate if _plain_parents(layer, path) and os.path.lexists(candidate) else None
+        if _hides_lower_layers(layer, path):
+            return candidate if _parents_are_directories(layer, path) and os.path.lexists(candidate) else None
         try:
             info = os.lstat(candidate)
         except OSError:
@@ -119,7 +120,7 @@ def _locate(layers: Sequence[str], path: str) -> str | None:
     return None
 
 
-def _hidden_below(layer: str, path: str) -> bool:
+def _hides_lower_layers(layer: str, path: str) -> bool:
     for parent in _parents(path):
         with suppress(OSError):
             if not stat.S_ISDIR(os.lstat(layer + parent).st_mode):
@@ -131,7 +132,7 @@ def _hidden_below(layer: str, path: str) -> bool:
     return False
 
 
-def _plain_parents(layer: str, path: str) -> bool:
+def _parents_are_directories(layer: str, path: str) -> bool:
     return all(os.path.isdir(layer + parent) and not os.path.islink(layer + parent) for parent in _parents(path))
 
 

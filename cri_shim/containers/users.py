@@ -4,18 +4,18 @@ from cri_shim.oci.oci_spec import ResolvedUser
 from skiff_pb.cri import runtime_pb2 as cri
 
 #: The highest uid and gid, as in other runtimes: where ids have 32 bits, a larger one could become 0.
-LAST_ID = 2**31 - 1
+MAX_ID = 2**31 - 1
 
 
-def id_of(text: str) -> int | None:
+def parse_id(text: str) -> int | None:
     """Parses a numeric UID or GID; None for other text. A number is never looked up as a name."""
-    return int(text) if text.isascii() and text.isdigit() and len(text) <= 20 and int(text) <= LAST_ID else None
+    return int(text) if text.isascii() and text.isdigit() and len(text) <= 20 and int(text) <= MAX_ID else None
 
 
-def _rows(text: str | None) -> list[tuple[str, int, str]]:
+def _parse_account_file(text: str | None) -> list[tuple[str, int, str]]:
     """Parses passwd or group lines into (name, ID, next field): the user's GID, or the group's members."""
     rows = (line.split(":") for line in (text or "").splitlines())
-    return [(row[0], int(row[2]), row[3]) for row in rows if len(row) >= 4 and id_of(row[2]) is not None]
+    return [(row[0], int(row[2]), row[3]) for row in rows if len(row) >= 4 and parse_id(row[2]) is not None]
 
 
 def resolve_user(
@@ -27,31 +27,38 @@ def resolve_user(
     """
     if context.HasField("run_as_group") and not (context.HasField("run_as_user") or context.run_as_username):
         raise ValueError("run_as_group is given without run_as_user or run_as_username")
-    entries = [(name, uid, gid) for name, uid, text in _rows(passwd) if (gid := id_of(text)) is not None]
-    groups = [(name, gid, {*members.split(",")} - {""}) for name, gid, members in _rows(group)]
+    entries = [
+        (name, uid, gid) for name, uid, text in _parse_account_file(passwd) if (gid := parse_id(text)) is not None
+    ]
+    groups = [(name, gid, {*members.split(",")} - {""}) for name, gid, members in _parse_account_file(group)]
     image_name, _, image_group = image_user.partition(":")
     if context.HasField("run_as_user"):
-        wanted, group_name = str(context.run_as_user.value), ""
+        user_spec = str(context.run_as_user.value)
+        group_name = ""
     elif context.run_as_username:
-        wanted, group_name = context.run_as_username, ""
+        user_spec = context.run_as_username
+        group_name = ""
     else:
-        wanted, group_name = image_name or "0", image_group
-    number = id_of(wanted)
-    entry = next((one for one in entries if (one[1] == number if number is not None else one[0] == wanted)), None)
-    if entry is None and number is None:
-        raise ValueError(f"user {wanted!r} is not in the image's /etc/passwd, nor a uid up to {LAST_ID}")
-    name, uid, gid = entry or ("", number or 0, 0)
+        user_spec = image_name or "0"
+        group_name = image_group
+    numeric_uid = parse_id(user_spec)
+    entry = next(
+        (row for row in entries if (row[1] == numeric_uid if numeric_uid is not None else row[0] == user_spec)), None
+    )
+    if entry is None and numeric_uid is None:
+        raise ValueError(f"user {user_spec!r} is not in the image's /etc/passwd, nor a uid up to {MAX_ID}")
+    name, uid, gid = entry or ("", numeric_uid or 0, 0)
     if context.HasField("run_as_group"):
         gid = context.run_as_group.value
     elif group_name:
-        found = id_of(group_name)
-        if found is None:
-            found = next((group_id for other, group_id, _ in groups if other == group_name), None)
-        if found is None:
-            raise ValueError(f"group {group_name!r} is not in the image's /etc/group, nor a gid up to {LAST_ID}")
-        gid = found
-    extra: list[int] = [gid]
+        resolved_gid = parse_id(group_name)
+        if resolved_gid is None:
+            resolved_gid = next((group_id for other, group_id, _ in groups if other == group_name), None)
+        if resolved_gid is None:
+            raise ValueError(f"group {group_name!r} is not in the image's /etc/group, nor a gid up to {MAX_ID}")
+        gid = resolved_gid
+    supplemental: list[int] = [gid]
     if entry is not None and context.supplemental_groups_policy == cri.Merge:
-        extra += [group_id for _, group_id, members in groups if name in members]
-    extra += context.supplemental_groups
-    return ResolvedUser(uid, gid, tuple(dict.fromkeys(extra)))
+        supplemental += [group_id for _, group_id, members in groups if name in members]
+    supplemental += context.supplemental_groups
+    return ResolvedUser(uid, gid, tuple(dict.fromkeys(supplemental)))

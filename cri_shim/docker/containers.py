@@ -19,10 +19,10 @@ from cri_shim.core import ShimContext
 from cri_shim.docker import translation
 from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.engine_api import Docker
-from cri_shim.docker.exec_attach import KILLED
+from cri_shim.docker.exec_attach import SIGKILL_EXIT_CODE
 from cri_shim.docker.images import DockerImages
 from cri_shim.docker.oom_watch import OomWatch
-from cri_shim.docker.output import DockerOutput, nanoseconds
+from cri_shim.docker.output import DockerOutput, parse_timestamp_ns
 from cri_shim.images.built_in import pause_image
 from cri_shim.images.image_catalog import ImageInfo
 from cri_shim.oci.oci_spec import container_spec, sandbox_spec
@@ -36,32 +36,36 @@ logger = logging.getLogger(__name__)
 MAX_LINKS = 8
 #: The number of images whose passwd and group files are cached.
 MAX_CACHED_IMAGES = 100
-MEMORY = Path("/sys/fs/cgroup/memory")
+MEMORY_CGROUP_ROOT = Path("/sys/fs/cgroup/memory")
 
 
 class DockerSandboxes:
-    def __init__(self, core: ShimContext, docker: Docker, records: DockerRecords, images: DockerImages) -> None:
-        self._core, self._docker = core, docker
-        self._records, self._images = records, images
+    def __init__(self, shim: ShimContext, docker: Docker, records: DockerRecords, images: DockerImages) -> None:
+        self._shim = shim
+        self._docker = docker
+        self._records = records
+        self._images = images
 
     async def create(self, record: SandboxRecord, config: cri.PodSandboxConfig) -> None:
         """Creates and starts the pause container: Docker only creates a network namespace together with a process."""
-        core, context, image = self._core, config.linux.security_context, self._core.settings.pause_image
+        shim = self._shim
+        context = config.linux.security_context
+        image = self._shim.settings.pause_image
         if await self._images.find(image) is None:
             if image != DEFAULT_PAUSE_IMAGE:
                 raise RpcError(Code.FAILED_PRECONDITION, f"the pause image {image} is not in Docker: load it")
-            await self._images.load(pause_image(core.traits.architecture))
+            await self._images.load(pause_image(shim.traits.architecture))
         # The path of the namespace does not matter: it is Docker's.
-        spec = sandbox_spec("", config, "", core.traits, core.read_profile)
+        spec = sandbox_spec("", config, "", shim.traits, shim.read_seccomp_profile)
         body = translation.create_body(spec, config.linux.cgroup_parent)
-        body["HostConfig"] |= translation.namespaces(context.namespace_options)
+        body["HostConfig"] |= translation.namespace_modes(context.namespace_options)
         body |= {"Image": image, "Labels": self._records.labels(record, config.labels)}
         if config.hostname and context.namespace_options.network != cri.NODE:
             body["Hostname"] = config.hostname
         name = translation.container_name(config.metadata, "POD", config.metadata.attempt)
         await self._records.create_container(record, name, body)
         if record.network_list:
-            record.netns = core.settings.netns(record.id)
+            record.netns = shim.settings.netns(record.id)
             await self._records.save(record)
         await self._docker.call("POST", f"/containers/{record.id}/start")
         record.pid = (await self._docker.call("GET", f"/containers/{record.id}/json"))["State"]["Pid"]
@@ -73,7 +77,7 @@ class DockerSandboxes:
     async def start(self, record: SandboxRecord) -> None:
         """Nothing to do: `create` has started the pause container."""
 
-    async def end(self, sandbox_id: str) -> None:
+    async def stop(self, sandbox_id: str) -> None:
         """Stops the pause container and waits for it to exit."""
         await ignore_missing(self._docker.call("POST", f"/containers/{sandbox_id}/stop", {"t": 0}))
 
@@ -84,7 +88,7 @@ class DockerSandboxes:
 class DockerContainers:
     def __init__(
         self,
-        core: ShimContext,
+        shim: ShimContext,
         docker: Docker,
         records: DockerRecords,
         cgroups: CgroupReader,
@@ -92,21 +96,26 @@ class DockerContainers:
         all_capabilities: bool,
     ) -> None:
         """`all_capabilities`: see `translation.create_body`."""
-        self._core, self._docker, self._records, self._cgroups = core, docker, records, cgroups
+        self._shim = shim
+        self._docker = docker
+        self._records = records
+        self._cgroups = cgroups
         self._all_capabilities = all_capabilities
         #: An LRU cache of /etc/passwd and /etc/group by image ID.
         self._accounts: dict[str, tuple[str | None, str | None]] = {}
-        self._watches: dict[str, OomWatch] = {}
+        self._oom_watches: dict[str, OomWatch] = {}
 
-    async def create(self, record: ContainerRecord, wanted: ContainerCreateRequest) -> None:
-        config, sandbox, image = wanted.config, wanted.sandbox, wanted.image
+    async def create(self, record: ContainerRecord, request: ContainerCreateRequest) -> None:
+        config = request.config
+        sandbox = request.sandbox
+        image = request.image
         if any(mount.image.image for mount in config.mounts):
             raise RpcError(Code.UNIMPLEMENTED, "Docker cannot mount images as volumes")
-        passwd, group = await self._accounts_of(image)
+        passwd, group = await self._read_account_files(image)
         user = resolve_user(config.linux.security_context, image.user, passwd, group)
         record.uid, record.gid, record.groups = user.uid, user.gid, list(user.groups)
-        inputs = await container_inputs(self._core, "", wanted, user)
-        spec = container_spec(inputs, self._core.traits, self._core.read_profile)
+        inputs = await container_inputs(self._shim, "", request, user)
+        spec = container_spec(inputs, self._shim.traits, self._shim.read_seccomp_profile)
         body = translation.create_body(
             spec,
             inputs.sandbox_config.linux.cgroup_parent,
@@ -115,7 +124,7 @@ class DockerContainers:
             group_names={line.partition(":")[0] for line in (group or "").splitlines()},
         )
         options = config.linux.security_context.namespace_options
-        body["HostConfig"] |= translation.namespaces(options, sandbox, wanted.target)
+        body["HostConfig"] |= translation.namespace_modes(options, sandbox, request.target)
         body |= {
             "Image": image.tags[0] if image.tags else image.id,
             "Labels": self._records.labels(record, config.labels),
@@ -126,33 +135,37 @@ class DockerContainers:
         name = translation.container_name(metadata, config.metadata.name, config.metadata.attempt)
         await self._records.create_container(record, name, body)
 
-    async def _accounts_of(self, image: ImageInfo) -> tuple[str | None, str | None]:
+    async def _read_account_files(self, image: ImageInfo) -> tuple[str | None, str | None]:
         """Returns an image's /etc/passwd and /etc/group.
 
         They are read from a container that never starts, which works with every Docker storage driver.
         """
-        found = self._accounts.pop(image.id, None)
-        if found is None:
-            labels, host = self._records.owner, {"NetworkMode": "none"}
-            body = {"Image": image.id, "Entrypoint": ["-"], "Labels": labels, "HostConfig": host}
-            probe = (await self._docker.call("POST", "/containers/create", body=body))["Id"]
+        files = self._accounts.pop(image.id, None)
+        if files is None:
+            labels = self._records.owner_labels
+            host_config = {"NetworkMode": "none"}
+            body = {"Image": image.id, "Entrypoint": ["-"], "Labels": labels, "HostConfig": host_config}
+            temp_container = (await self._docker.call("POST", "/containers/create", body=body))["Id"]
             try:
-                found = await self._read(probe, "/etc/passwd"), await self._read(probe, "/etc/group")
+                files = (
+                    await self._read_file(temp_container, "/etc/passwd"),
+                    await self._read_file(temp_container, "/etc/group"),
+                )
             finally:
-                await asyncio.shield(self._records.delete(probe))
-        self._accounts[image.id] = found
+                await asyncio.shield(self._records.delete(temp_container))
+        self._accounts[image.id] = files
         if len(self._accounts) > MAX_CACHED_IMAGES:
             del self._accounts[next(iter(self._accounts))]
-        return found
+        return files
 
-    async def _read(self, container_id: str, path: str) -> str | None:
+    async def _read_file(self, container_id: str, path: str) -> str | None:
         for _ in range(MAX_LINKS):
-            packed = await ignore_missing(
+            tar_bytes = await ignore_missing(
                 self._docker.raw("GET", f"/containers/{container_id}/archive", {"path": path})
             )
-            if packed is None:
+            if tar_bytes is None:
                 return None
-            with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
+            with tarfile.open(fileobj=io.BytesIO(tar_bytes)) as archive:
                 member = archive.next()
                 if member is None or not member.issym():
                     content = archive.extractfile(member) if member is not None and member.isfile() else None
@@ -161,52 +174,53 @@ class DockerContainers:
         return None
 
     async def start(self, record: ContainerRecord) -> DockerOutput:
-        output, path = DockerOutput(self._docker, record), f"/containers/{record.id}"
+        output = DockerOutput(self._docker, record)
+        path = f"/containers/{record.id}"
         output.open()
-        await self.watch_memory(record)
+        await self.watch_oom(record)
 
         async def run() -> None:
             # If Docker went down, the process may have run all the same, and must not run twice.
-            if not nanoseconds((await self._docker.call("GET", f"{path}/json"))["State"]["StartedAt"]):
+            if not parse_timestamp_ns((await self._docker.call("GET", f"{path}/json"))["State"]["StartedAt"]):
                 await self._docker.call("POST", f"{path}/start")
             record.pid = (await self._docker.call("GET", f"{path}/json"))["State"]["Pid"]
 
         try:
-            await retry_while_unavailable(run, self._core.clock, RESTART_SECONDS)
+            await retry_while_unavailable(run, self._shim.clock, RESTART_SECONDS)
         except RpcError:
             output.close()
             raise
         output.follow()
         return output
 
-    async def watch_memory(self, record: ContainerRecord) -> None:
+    async def watch_oom(self, record: ContainerRecord) -> None:
         """Starts watching for OOM kills. Call it before the container starts, or on adopting it after a
         shim restart.
         """
-        sandbox = self._core.store.sandboxes.get(record.sandbox_id)
-        if sandbox is None or record.id in self._watches:
+        sandbox = self._shim.store.sandboxes.get(record.sandbox_id)
+        if sandbox is None or record.id in self._oom_watches:
             return
-        if self._core.traits.cgroup_version != 1 or self._core.traits.systemd_cgroup:
+        if self._shim.traits.cgroup_version != 1 or self._shim.traits.systemd_cgroup:
             return
         cgroup = self._cgroups.path(sandbox.pod_config().linux.cgroup_parent, record.id)
         try:
-            self._watches[record.id] = await asyncio.to_thread(OomWatch, MEMORY / cgroup.lstrip("/"))
+            self._oom_watches[record.id] = await asyncio.to_thread(OomWatch, MEMORY_CGROUP_ROOT / cgroup.lstrip("/"))
         except OSError as error:
             logger.warning("cannot watch container %s for OOM kills, relying on Docker: %s", record.id, error)
 
     async def was_oom_killed(self, container_id: str, exit_code: int) -> bool:
         """Returns whether an exited container was OOM-killed; False if unknown."""
-        watch = self._watches.pop(container_id, None)
+        watch = self._oom_watches.pop(container_id, None)
         if watch is None:
             return False
         try:
-            return exit_code == KILLED and await watch.killed(self._core.clock)
+            return exit_code == SIGKILL_EXIT_CODE and await watch.was_killed(self._shim.clock)
         finally:
             watch.close()
 
-    async def signal(self, container_id: str, number: int) -> None:
+    async def signal(self, container_id: str, signum: int) -> None:
         try:
-            await ignore_missing(self._docker.call("POST", f"/containers/{container_id}/kill", {"signal": number}))
+            await ignore_missing(self._docker.call("POST", f"/containers/{container_id}/kill", {"signal": signum}))
         except RpcError as error:
             # It has just exited, and its event will arrive soon.
             if error.code != Code.FAILED_PRECONDITION:
@@ -220,7 +234,9 @@ class DockerContainers:
         await self.was_oom_killed(record.id, 0)
 
     async def update_resources(self, record: ContainerRecord, resources: Mapping[str, Any]) -> None:
-        await self._docker.call("POST", f"/containers/{record.id}/update", body=translation.resources(resources))
+        await self._docker.call(
+            "POST", f"/containers/{record.id}/update", body=translation.to_docker_resources(resources)
+        )
 
     async def spec(self, container_id: str) -> Mapping[str, Any]:
         return await self._docker.call("GET", f"/containers/{container_id}/json")

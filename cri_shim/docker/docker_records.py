@@ -20,35 +20,41 @@ logger = logging.getLogger(__name__)
 class DockerRecords(RecordFiles):
     def __init__(self, docker: Docker, root: str) -> None:
         super().__init__(root)
-        self._docker, self._root = docker, root
+        self._docker = docker
+        self._root = root
         #: The label for all containers that we create, so that `load` finds those that a killed shim has left.
-        self.owner = {OWNER_LABEL: root}
+        self.owner_labels = {OWNER_LABEL: root}
         #: For Docker's lists and events: only our containers.
         self.filters = {"label": [f"{OWNER_LABEL}={root}"]}
 
-    def labels(self, record: Record, asked: Mapping[str, str]) -> dict[str, str]:
+    def labels(self, record: Record, requested: Mapping[str, str]) -> dict[str, str]:
         """Returns the labels of a new container: those that the kubelet wants, and ours."""
         if isinstance(record, SandboxRecord):
-            return {**asked, **self.owner, records.KIND_LABEL: "sandbox"}
-        return {**asked, **self.owner, records.KIND_LABEL: "container", records.SANDBOX_LABEL: record.sandbox_id}
+            return {**requested, **self.owner_labels, records.KIND_LABEL: "sandbox"}
+        return {
+            **requested,
+            **self.owner_labels,
+            records.KIND_LABEL: "container",
+            records.SANDBOX_LABEL: record.sandbox_id,
+        }
 
-    async def listed(self) -> list[str]:
+    async def list_container_ids(self) -> list[str]:
         """Returns the ids of our containers that Docker has, with or without a record."""
-        found = await self._docker.call("GET", "/containers/json", {"all": 1, "filters": json.dumps(self.filters)})
-        return [container["Id"] for container in found]
+        containers = await self._docker.call("GET", "/containers/json", {"all": 1, "filters": json.dumps(self.filters)})
+        return [container["Id"] for container in containers]
 
-    async def delete(self, identity: str) -> None:
+    async def delete(self, container_id: str) -> None:
         """Removes a container, also one that runs, with its volumes and its record."""
-        await ignore_missing(self._docker.call("DELETE", f"/containers/{identity}", {"force": 1, "v": 1}))
-        self.remove(identity)
+        await ignore_missing(self._docker.call("DELETE", f"/containers/{container_id}", {"force": 1, "v": 1}))
+        self.remove(container_id)
 
     async def load(self) -> list[Record]:
         """Loads all records, and removes containers without one, left by a crash during creation."""
-        found = await asyncio.to_thread(self.read)
-        for identity in set(await self.listed()) - {record.id for record in found}:
-            logger.info("removing the incomplete container %s", identity)
-            await self.delete(identity)
-        return found
+        loaded = await asyncio.to_thread(self.read)
+        for container_id in set(await self.list_container_ids()) - {record.id for record in loaded}:
+            logger.info("removing the incomplete container %s", container_id)
+            await self.delete(container_id)
+        return loaded
 
     async def create_container(self, record: Record, name: str, body: Mapping[str, Any]) -> None:
         """Creates a Docker container, sets the record's ID and saves it.
@@ -60,18 +66,18 @@ class DockerRecords(RecordFiles):
         except RpcError as error:
             if error.code != Code.FAILED_PRECONDITION:
                 raise
-            if not await self._remove_forgotten(name):
+            if not await self._remove_if_orphaned(name):
                 name = f"{name}_{secrets.token_hex(4)}"
             created = await self._docker.call("POST", "/containers/create", {"name": name}, body=body)
         record.id = created["Id"]
         await self.save(record)
 
-    async def _remove_forgotten(self, name: str) -> bool:
+    async def _remove_if_orphaned(self, name: str) -> bool:
         """Removes our container of this name if it has no record: its creation was cancelled."""
-        found = await ignore_missing(self._docker.call("GET", f"/containers/{name}/json"))
-        if found is None:
+        inspected = await ignore_missing(self._docker.call("GET", f"/containers/{name}/json"))
+        if inspected is None:
             return True
-        if found["Config"]["Labels"].get(OWNER_LABEL) != self._root or self.has(found["Id"]):
+        if inspected["Config"]["Labels"].get(OWNER_LABEL) != self._root or self.has(inspected["Id"]):
             return False
-        await self.delete(found["Id"])
+        await self.delete(inspected["Id"])
         return True

@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 
 from component_base.rpc import Code, RpcError
 
-CODES = {400: Code.INVALID_ARGUMENT, 404: Code.NOT_FOUND, 409: Code.FAILED_PRECONDITION}
+GRPC_CODE_BY_STATUS = {400: Code.INVALID_ARGUMENT, 404: Code.NOT_FOUND, 409: Code.FAILED_PRECONDITION}
 READ_SIZE = 256 << 10
 #: Creating and starting take long on a busy disk; nothing that is requested here takes longer.
 TIMEOUT_SECONDS = 240.0
@@ -42,10 +42,10 @@ class Docker:
     ) -> bytes:
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
-                pieces = [piece async for piece in self.stream(method, path, parameters, content, headers)]
+                chunks = [chunk async for chunk in self.stream(method, path, parameters, content, headers)]
         except TimeoutError:
             raise RpcError(Code.DEADLINE_EXCEEDED, f"timed out waiting for {method} {path}") from None
-        return b"".join(pieces)
+        return b"".join(chunks)
 
     async def stream(
         self, method: Method, path: str, parameters: Parameters = None, content: bytes = b"", headers: Headers = None
@@ -54,8 +54,8 @@ class Docker:
         reader, writer = await self._request(method, path, parameters, content, headers or {})
         try:
             yield b""
-            while piece := await reader.read(READ_SIZE):
-                yield piece
+            while chunk := await reader.read(READ_SIZE):
+                yield chunk
         except OSError as error:
             raise self._unreachable(error) from error
         finally:
@@ -104,4 +104,4 @@ def response_error(status: int, body: bytes) -> RpcError:
         message = str(json.loads(body)["message"])
     except (ValueError, KeyError, TypeError):
         message = body.decode("utf-8", "replace").strip()[:500] or f"status {status}"
-    return RpcError(CODES.get(status, Code.UNKNOWN), message)
+    return RpcError(GRPC_CODE_BY_STATUS.get(status, Code.UNKNOWN), message)

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from component_base.rpc import Code, RpcError
-from component_base.task_groups import side_tasks
+from component_base.task_groups import background_tasks
 from cri_shim.core import ShimContext
 from cri_shim.docker.engine_api import Docker
 from cri_shim.docker.output import DockerOutput, StreamDemuxer
@@ -22,16 +22,18 @@ DRAIN_SECONDS = 10.0
 FIRST_POLL_SECONDS = 0.01
 MAX_POLL_SECONDS = 1.0
 #: The exit code after SIGKILL, also for processes that are killed with their container.
-KILLED = 128 + signal.SIGKILL
+SIGKILL_EXIT_CODE = 128 + signal.SIGKILL
 #: An unlikely detach sequence. Docker's default begins with ctrl-p, which it would swallow from the user's input.
 DETACH_KEYS = "ctrl-^,ctrl-@,ctrl-^,ctrl-@"
 #: If a process cannot start, Docker writes this to the output instead of returning an error.
-NOT_STARTED = b"OCI runtime exec failed"
+EXEC_FAILED_PREFIX = b"OCI runtime exec failed"
 
 
 class DockerCommands:
-    def __init__(self, core: ShimContext, docker: Docker) -> None:
-        self._core, self._docker, self._clock = core, docker, core.clock
+    def __init__(self, shim: ShimContext, docker: Docker) -> None:
+        self._shim = shim
+        self._docker = docker
+        self._clock = shim.clock
 
     async def execute(
         self, record: ContainerRecord, command: Sequence[str], channels: CommandChannels, *, tty: bool
@@ -49,51 +51,51 @@ class DockerCommands:
         reader, writer = await self._docker.connect(f"/exec/{exec_id}/start", body={"Detach": False, "Tty": tty})
         output = CommandOutput(channels, tty)
         try:
-            async with side_tasks() as start:
-                copying = start(output.copy(reader))
+            async with background_tasks() as start:
+                copy_task = start(output.copy(reader))
                 start(_feed_stdin(writer, channels))
                 if tty:
-                    start(channels.pass_resizes(partial(self._resize, f"/exec/{exec_id}")))
-                    start(channels.pass_hang_up(partial(self._kill, exec_id)))
-                code = await self._ended(record, exec_id, copying)
-                await channels.wait_output_sent([copying], DRAIN_SECONDS)
+                    start(channels.forward_resizes(partial(self._resize, f"/exec/{exec_id}")))
+                    start(channels.hang_up_on_disconnect(partial(self._kill, exec_id)))
+                code = await self._wait_for_exit(record, exec_id, copy_task)
+                await channels.wait_output_sent([copy_task], DRAIN_SECONDS)
         except BaseException:
             await asyncio.shield(self._kill(exec_id, signal.SIGKILL))
             raise
         finally:
             writer.close()
-        if output.refusal:
-            raise RpcError(Code.UNKNOWN, output.refusal.decode("utf-8", "replace").strip())
+        if output.start_error:
+            raise RpcError(Code.UNKNOWN, output.start_error.decode("utf-8", "replace").strip())
         if code is None:
             raise RpcError(Code.UNKNOWN, f"Docker did not start {command[0]!r} in container {record.id}")
         return code
 
-    async def _ended(self, record: ContainerRecord, exec_id: str, copying: asyncio.Task[None]) -> int | None:
+    async def _wait_for_exit(self, record: ContainerRecord, exec_id: str, copy_task: asyncio.Task[None]) -> int | None:
         """Waits for an exec process to exit. Returns the exit code, or None if it never started."""
         delay = FIRST_POLL_SECONDS
         while True:
-            await asyncio.wait([copying], timeout=DRAIN_SECONDS)
+            await asyncio.wait([copy_task], timeout=DRAIN_SECONDS)
             state = await self._docker.call("GET", f"/exec/{exec_id}/json")
             if not state["Running"]:
                 return state["ExitCode"]
-            if copying.done():
+            if copy_task.done():
                 # Docker notices the exit a little later, and a process may close its output and keep running.
                 if record.finished_at:
-                    return KILLED
+                    return SIGKILL_EXIT_CODE
                 await self._clock.sleep(delay)
                 delay = min(2 * delay, MAX_POLL_SECONDS)
 
     async def _resize(self, path: str, width: int, height: int) -> None:
         await self._docker.call("POST", f"{path}/resize", {"w": width, "h": height})
 
-    async def _kill(self, exec_id: str, number: int) -> None:
+    async def _kill(self, exec_id: str, signum: int) -> None:
         """Signals an exec process by its host PID, since Docker has no API for that."""
         with contextlib.suppress(RpcError, ProcessLookupError):
             state = await self._docker.call("GET", f"/exec/{exec_id}/json")
             if state["Running"] and state["Pid"]:
-                os.kill(state["Pid"], number)
+                os.kill(state["Pid"], signum)
 
-    async def attach(self, record: ContainerRecord, channels: CommandChannels, heard: int = -1) -> None:
+    async def attach(self, record: ContainerRecord, channels: CommandChannels, log_offset: int = -1) -> None:
         config = record.container_config()
         parameters: dict[str, str | int] = {
             "stream": 1,
@@ -104,22 +106,23 @@ class DockerCommands:
             "logs": int(config.stdin_once),
             "detachKeys": DETACH_KEYS,
         }
-        path, output = f"/containers/{record.id}", self._core.store.running(record.id).io
-        known = {}
-        if config.stdin_once and heard > 0 and isinstance(output, DockerOutput):
-            known = await asyncio.to_thread(output.heard, heard)
+        path = f"/containers/{record.id}"
+        output = self._shim.store.transient_state(record.id).io
+        skip_bytes = {}
+        if config.stdin_once and log_offset > 0 and isinstance(output, DockerOutput):
+            skip_bytes = await asyncio.to_thread(output.stream_offsets, log_offset)
         reader, writer = await self._docker.connect(f"{path}/attach", parameters)
         try:
-            async with side_tasks() as start:
-                copying = start(CommandOutput(channels, config.tty, known).copy(reader))
-                ends = [copying, start(channels.disconnected.wait())]
+            async with background_tasks() as start:
+                copy_task = start(CommandOutput(channels, config.tty, skip_bytes).copy(reader))
+                exit_conditions = [copy_task, start(channels.disconnected.wait())]
                 if config.stdin or config.tty:
-                    feeding = start(_feed_stdin(writer, channels))
-                    if channels.ends_with_input(config):
-                        ends.append(feeding)
+                    stdin_task = start(_feed_stdin(writer, channels))
+                    if channels.detaches_on_stdin_eof(config):
+                        exit_conditions.append(stdin_task)
                 if config.tty:
-                    start(channels.pass_resizes(partial(self._resize, path)))
-                await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+                    start(channels.forward_resizes(partial(self._resize, path)))
+                await asyncio.wait(exit_conditions, return_when=asyncio.FIRST_COMPLETED)
         finally:
             writer.close()
 
@@ -127,25 +130,26 @@ class DockerCommands:
 class CommandOutput:
     """Copies Docker's exec or attach output to a client, omitting the first `skip_bytes` of each stream."""
 
-    def __init__(self, channels: CommandChannels, tty: bool, known: Mapping[str, int] | None = None) -> None:
-        self._channels, self._known = channels, dict(known or {})
-        self._frames = None if tty else StreamDemuxer()
+    def __init__(self, channels: CommandChannels, tty: bool, skip_bytes: Mapping[str, int] | None = None) -> None:
+        self._channels = channels
+        self._skip_bytes = dict(skip_bytes or {})
+        self._demuxer = None if tty else StreamDemuxer()
         #: Docker's reason if the process could not start.
-        self.refusal = b""
+        self.start_error = b""
 
     async def copy(self, reader: asyncio.StreamReader) -> None:
         first = True
         while data := await reader.read(READ_SIZE):
-            for name, piece in self._frames.feed(data) if self._frames else [("stdout", data)]:
-                if first and piece.startswith(NOT_STARTED):
-                    self.refusal = piece
+            for stream, chunk in self._demuxer.feed(data) if self._demuxer else [("stdout", data)]:
+                if first and chunk.startswith(EXEC_FAILED_PREFIX):
+                    self.start_error = chunk
                     continue
                 first = False
-                old = min(self._known.get(name, 0), len(piece))
-                if old:
-                    self._known[name] -= old
-                if old < len(piece):
-                    await self._channels.say(name, piece[old:])
+                skipped = min(self._skip_bytes.get(stream, 0), len(chunk))
+                if skipped:
+                    self._skip_bytes[stream] -= skipped
+                if skipped < len(chunk):
+                    await self._channels.write_output(stream, chunk[skipped:])
 
 
 async def _feed_stdin(writer: asyncio.StreamWriter, channels: CommandChannels) -> None:

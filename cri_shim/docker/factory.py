@@ -20,7 +20,7 @@ from cri_shim.settings import ShimSettings, detect_traits
 
 #: Docker before version 23 rejects containers that name these.
 NEW_CAPABILITIES = frozenset({"CAP_PERFMON", "CAP_BPF", "CAP_CHECKPOINT_RESTORE"})
-KNOWS_NEW_CAPABILITIES = (1, 42)
+NEW_CAPABILITIES_API_VERSION = (1, 42)
 
 
 async def open_docker(settings: ShimSettings, address: str) -> RuntimeBackend:
@@ -28,38 +28,38 @@ async def open_docker(settings: ShimSettings, address: str) -> RuntimeBackend:
     respond.
     """
     docker = Docker(urlsplit(address).path)
-    about = await retry_while_unavailable(lambda: docker.call("GET", "/info"), SystemClock(), RESTART_SECONDS)
-    version_of_api = tuple(int(part) for part in (await docker.call("GET", "/version"))["ApiVersion"].split("."))
+    info = await retry_while_unavailable(lambda: docker.call("GET", "/info"), SystemClock(), RESTART_SECONDS)
+    api_version = tuple(int(part) for part in (await docker.call("GET", "/version"))["ApiVersion"].split("."))
     records = DockerRecords(docker, settings.root)
-    traits = await asyncio.to_thread(detect_traits, systemd_cgroup=about["CgroupDriver"] == "systemd")
-    unknown = NEW_CAPABILITIES if version_of_api < KNOWS_NEW_CAPABILITIES else frozenset()
-    core = ShimContext(
+    traits = await asyncio.to_thread(detect_traits, systemd_cgroup=info["CgroupDriver"] == "systemd")
+    unsupported = NEW_CAPABILITIES if api_version < NEW_CAPABILITIES_API_VERSION else frozenset()
+    shim = ShimContext(
         settings=settings,
         traits=replace(
-            traits, recursive_read_only=False, user_namespaces=False, capabilities=traits.capabilities - unknown
+            traits, recursive_read_only=False, user_namespaces=False, capabilities=traits.capabilities - unsupported
         ),
         store=Store(records),
         cni=CniClient(settings.cni_bin_dirs),
     )
-    await core.store.load()
+    await shim.store.load()
     images = DockerImages(docker, settings.pause_image, settings.root)
-    able = traits.capabilities.issuperset(ALL_CAPABILITIES)
-    cgroups = CgroupReader(core.traits, scope="docker", orphans="/docker")
-    containers = DockerContainers(core, docker, records, cgroups, all_capabilities=able)
+    has_all_capabilities = traits.capabilities.issuperset(ALL_CAPABILITIES)
+    cgroups = CgroupReader(shim.traits, scope_prefix="docker", default_parent="/docker")
+    containers = DockerContainers(shim, docker, records, cgroups, all_capabilities=has_all_capabilities)
 
     async def version() -> str:
         return str((await docker.call("GET", "/version"))["Version"])
 
     return RuntimeBackend(
-        core=core,
+        shim=shim,
         runtime_name="docker",
         version=version,
-        sandboxes=DockerSandboxes(core, docker, records, images),
+        sandboxes=DockerSandboxes(shim, docker, records, images),
         containers=containers,
-        commands=DockerCommands(core, docker),
+        commands=DockerCommands(shim, docker),
         images=images,
         load_command="docker load --input=FILE",
-        image_root=about["DockerRootDir"],
+        image_root=info["DockerRootDir"],
         cgroups=cgroups,
-        events=DockerEvents(core, docker, records, containers),
+        events=DockerEvents(shim, docker, records, containers),
     )

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from component_base.locks import Locks
+from component_base.locks import KeyedLocks
 from component_base.rpc import Code, RpcError, ignore_missing
 from cri_shim.docker.docker_records import OWNER_LABEL
 from cri_shim.docker.engine_api import Docker
@@ -19,28 +19,34 @@ from cri_shim.images.registry_types import Credentials, RegistryError
 class DockerImages:
     def __init__(self, docker: Docker, pinned: str, root: str = "") -> None:
         """The image `pinned`, and images of containers not owned by the shim at `root`, are exempt from image GC."""
-        self._docker, self._pinned, self._root = docker, pinned, root
+        self._docker = docker
+        self._pinned = pinned
+        self._root = root
         #: By image id, which is the digest of its config.
         self._configs: dict[str, Mapping[str, Any]] = {}
-        self._removals = Locks()
+        self._removal_locks = KeyedLocks()
 
     async def list(self) -> Sequence[ImageInfo]:
-        found = await self._list()
+        images = await self._list()
         containers = await self._docker.call("GET", "/containers/json", {"all": 1})
-        others = {each["ImageID"] for each in containers if (each["Labels"] or {}).get(OWNER_LABEL) != self._root}
-        return [replace(image, pinned=image.pinned or image.id in others) for image in found]
+        used_externally = {
+            container["ImageID"]
+            for container in containers
+            if (container["Labels"] or {}).get(OWNER_LABEL) != self._root
+        }
+        return [replace(image, pinned=image.pinned or image.id in used_externally) for image in images]
 
     async def _list(self) -> Sequence[ImageInfo]:
-        found = []
-        for listed in await self._docker.call("GET", "/images/json"):
-            if listed["Id"] not in self._configs:
-                inspected = await ignore_missing(self._docker.call("GET", f"/images/{listed['Id']}/json"))
+        images = []
+        for summary in await self._docker.call("GET", "/images/json"):
+            if summary["Id"] not in self._configs:
+                inspected = await ignore_missing(self._docker.call("GET", f"/images/{summary['Id']}/json"))
                 if inspected is None:
                     continue
-                self._configs[listed["Id"]] = {"config": inspected.get("Config") or {}}
-            found.append(image_info(listed, self._configs[listed["Id"]], self._pinned))
-        self._configs = {info.id: info.config for info in found}
-        return found
+                self._configs[summary["Id"]] = {"config": inspected.get("Config") or {}}
+            images.append(image_info(summary, self._configs[summary["Id"]], self._pinned))
+        self._configs = {info.id: info.config for info in images}
+        return images
 
     async def find(self, text: str) -> ImageInfo | None:
         return find_image(await self._list(), text)
@@ -53,12 +59,12 @@ class DockerImages:
 
     async def pull(self, name: str, credentials: Credentials | None) -> str:
         reference = parse_reference(name)
-        parameters = {"fromImage": reference.name, "tag": reference.wanted}
+        parameters = {"fromImage": reference.name, "tag": reference.tag_or_digest}
         headers = {"X-Registry-Auth": registry_auth(credentials, reference.domain)} if credentials else {}
-        left = b""
+        partial_line = b""
         try:
-            async for piece in self._docker.stream("POST", "/images/create", parameters, headers=headers):
-                *lines, left = (left + piece).split(b"\n")
+            async for chunk in self._docker.stream("POST", "/images/create", parameters, headers=headers):
+                *lines, partial_line = (partial_line + chunk).split(b"\n")
                 for line in filter(None, (line.strip() for line in lines)):
                     if failure := json.loads(line).get("error"):
                         raise pull_failure(failure)
@@ -66,14 +72,14 @@ class DockerImages:
             if error.code == Code.UNAVAILABLE:
                 raise
             raise pull_failure(error.message) from error
-        found = await self.find(name)
-        if found is None:
+        image = await self.find(name)
+        if image is None:
             raise RegistryError(f"{name} is missing after Docker has pulled it")
-        return found.id
+        return image.id
 
     async def remove(self, image: ImageInfo) -> None:
         # Serialized: during a removal Docker still lists the image, but a concurrent removal gets "not found".
-        async with self._removals.of(image.id):
+        async with self._removal_locks.for_key(image.id):
             for name in image.names or [image.id]:
                 await ignore_missing(self._docker.call("DELETE", f"/images/{name}", {"force": 1}))
 
@@ -85,15 +91,15 @@ class DockerImages:
         return sum(image["Size"] for image in await self._docker.call("GET", "/images/json")), 0
 
 
-def image_info(listed: Mapping[str, Any], config: Mapping[str, Any], pinned: str) -> ImageInfo:
+def image_info(summary: Mapping[str, Any], config: Mapping[str, Any], pinned: str) -> ImageInfo:
     """Converts an entry of Docker's image list, expanding short names (`busybox:1`) as the kubelet expects."""
-    tags = [str(parse_reference(tag)) for tag in listed.get("RepoTags") or () if "<none>" not in tag]
-    digests = [str(parse_reference(name)) for name in listed.get("RepoDigests") or () if "<none>" not in name]
+    tags = [str(parse_reference(tag)) for tag in summary.get("RepoTags") or () if "<none>" not in tag]
+    digests = [str(parse_reference(name)) for name in summary.get("RepoDigests") or () if "<none>" not in name]
     return ImageInfo(
-        id=listed["Id"],
+        id=summary["Id"],
         config=config,
-        chain="",
-        size=listed["Size"],
+        chain_id="",
+        size=summary["Size"],
         tags=tags,
         digests=digests,
         names=[*tags, *digests],
@@ -115,6 +121,6 @@ def registry_auth(credentials: Credentials, domain: str) -> str:
 
 def pull_failure(message: str) -> RegistryError:
     """Guesses the kind of failure from Docker's message, since there is no code for it."""
-    words = message.lower()
-    denied = any(word in words for word in ("unauthorized", "denied", "no basic auth", "authentication required"))
-    return RegistryError(message, not_found="not found" in words or "manifest unknown" in words, denied=denied)
+    lowered = message.lower()
+    denied = any(marker in lowered for marker in ("unauthorized", "denied", "no basic auth", "authentication required"))
+    return RegistryError(message, not_found="not found" in lowered or "manifest unknown" in lowered, denied=denied)

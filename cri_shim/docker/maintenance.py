@@ -8,18 +8,18 @@ from cri_shim.docker.engine_api import Docker
 from cri_shim.docker.images import DockerImages
 from cri_shim.images.image_build import BuiltImage
 
-GUIDE = '"exec-opts": ["native.cgroupdriver=cgroupfs"] in /etc/docker/daemon.json'
+CGROUPFS_SETTING = '"exec-opts": ["native.cgroupdriver=cgroupfs"] in /etc/docker/daemon.json'
 
 
 async def check_docker(socket: str) -> None:
     """Checks that Docker responds and uses the cgroupfs driver, as the kubelet requires. Raises RpcError."""
     try:
-        about = await Docker(socket).call("GET", "/info")
+        info = await Docker(socket).call("GET", "/info")
     except RpcError as error:
         raise RpcError(error.code, f"{error.message}; start Docker, or set its socket in DOCKER_HOST") from error
-    if about["CgroupDriver"] != "cgroupfs":
-        wrong = f"Docker uses cgroup driver {about['CgroupDriver']}, but the kubelet requires cgroupfs"
-        raise RpcError(Code.FAILED_PRECONDITION, f"{wrong}; put {GUIDE} and restart Docker")
+    if info["CgroupDriver"] != "cgroupfs":
+        problem = f"Docker uses cgroup driver {info['CgroupDriver']}, but the kubelet requires cgroupfs"
+        raise RpcError(Code.FAILED_PRECONDITION, f"{problem}; put {CGROUPFS_SETTING} and restart Docker")
 
 
 async def load_into_docker(socket: str, image: BuiltImage) -> bool:
@@ -31,11 +31,14 @@ async def load_into_docker(socket: str, image: BuiltImage) -> bool:
     return True
 
 
-async def stop_docker_containers(socket: str, root: str, seconds: float, *, remove: bool) -> None:
+async def stop_docker_containers(socket: str, root: str, grace_period: float, *, remove: bool) -> None:
     """Stops all containers of the shim whose root directory is `root`. `grace_period` is in seconds."""
     records = DockerRecords(docker := Docker(socket), root)
-    ours = await records.listed()
-    stopping = (docker.call("POST", f"/containers/{each}/stop", {"t": int(seconds)}) for each in ours)
-    await asyncio.gather(*map(ignore_missing, stopping))
+    container_ids = await records.list_container_ids()
+    stop_calls = (
+        docker.call("POST", f"/containers/{container_id}/stop", {"t": int(grace_period)})
+        for container_id in container_ids
+    )
+    await asyncio.gather(*map(ignore_missing, stop_calls))
     if remove:
-        await asyncio.gather(*map(records.delete, ours))
+        await asyncio.gather(*map(records.delete, container_ids))

@@ -12,8 +12,8 @@ from pathlib import Path
 from component_base.clock import Clock
 
 #: A threshold above all real sizes: the kernel reports it only when the cgroup is removed.
-NEVER = 1 << 60
-STEP_SECONDS = 0.01
+UNREACHABLE_THRESHOLD = 1 << 60
+POLL_SECONDS = 0.01
 MAX_WAIT_SECONDS = 1.0
 
 
@@ -22,43 +22,45 @@ class OomWatch:
         """`cgroup` is a directory in the memory hierarchy, created if missing. Raises OSError."""
         self._cgroup = cgroup
         cgroup.mkdir(parents=True, exist_ok=True)
-        self._kills = _subscribe(cgroup, "memory.oom_control")
-        self._removal = _subscribe(cgroup, "memory.usage_in_bytes", NEVER)
+        self._oom_fd = _subscribe(cgroup, "memory.oom_control")
+        self._removal_fd = _subscribe(cgroup, "memory.usage_in_bytes", UNREACHABLE_THRESHOLD)
 
-    async def killed(self, clock: Clock) -> bool:
+    async def was_killed(self, clock: Clock) -> bool:
         """Returns whether an OOM kill happened. Call it once, after the container exits.
 
         A notification can also mean that the cgroup was removed, so this waits for the removal.
         """
-        count, removed, end = 0, False, clock.monotonic() + MAX_WAIT_SECONDS
+        count = 0
+        removed = False
+        deadline = clock.monotonic() + MAX_WAIT_SECONDS
         while True:
-            count += _take(self._kills)
-            if count != 1 or removed or clock.monotonic() > end:
+            count += _read_count(self._oom_fd)
+            if count != 1 or removed or clock.monotonic() > deadline:
                 return count > int(removed)
-            removed = _take(self._removal) > 0
-            await clock.sleep(STEP_SECONDS)
+            removed = _read_count(self._removal_fd) > 0
+            await clock.sleep(POLL_SECONDS)
 
     def close(self) -> None:
-        os.close(self._kills)
-        os.close(self._removal)
+        os.close(self._oom_fd)
+        os.close(self._removal_fd)
         with contextlib.suppress(OSError):  # usually gone, but not if the container never started
             self._cgroup.rmdir()
 
 
-def _subscribe(cgroup: Path, name: str, *more: int) -> int:
+def _subscribe(cgroup: Path, name: str, *args: int) -> int:
     """Returns an eventfd for a cgroup file: https://docs.kernel.org/admin-guide/cgroup-v1/memory.html#using-eventfd"""
-    notified = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+    event_fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
     try:
         with (cgroup / name).open("rb") as file:
-            (cgroup / "cgroup.event_control").write_text(" ".join(map(str, (notified, file.fileno(), *more))))
+            (cgroup / "cgroup.event_control").write_text(" ".join(map(str, (event_fd, file.fileno(), *args))))
     except OSError:
-        os.close(notified)
+        os.close(event_fd)
         raise
-    return notified
+    return event_fd
 
 
-def _take(notified: int) -> int:
+def _read_count(event_fd: int) -> int:
     try:
-        return os.eventfd_read(notified)
+        return os.eventfd_read(event_fd)
     except BlockingIOError:
         return 0

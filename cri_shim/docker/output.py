@@ -20,9 +20,9 @@ logger = logging.getLogger(__name__)
 #: After a container exits, how long the log stream may be idle before the rest is fetched separately.
 QUIET_SECONDS = 2.0
 
-HEAD = struct.Struct(">BxxxI")
+FRAME_HEADER = struct.Struct(">BxxxI")
 STREAMS = {0: "stdout", 1: "stdout", 2: "stderr"}
-STAMP_SIZE = len("2006-01-02T15:04:05.000000000Z ")
+TIMESTAMP_SIZE = len("2006-01-02T15:04:05.000000000Z ")
 #: Docker splits longer lines, and each part has its own timestamp.
 MAX_PART = 16 << 10
 
@@ -34,62 +34,68 @@ class StreamDemuxer:
     """
 
     def __init__(self) -> None:
-        self._held = b""
+        self._buffer = b""
 
     def feed(self, data: bytes) -> list[tuple[str, bytes]]:
-        self._held += data
-        found: list[tuple[str, bytes]] = []
-        at = 0
-        while len(self._held) >= at + HEAD.size:
-            number, size = HEAD.unpack_from(self._held, at)
-            if len(self._held) < at + HEAD.size + size:
+        self._buffer += data
+        frames: list[tuple[str, bytes]] = []
+        offset = 0
+        while len(self._buffer) >= offset + FRAME_HEADER.size:
+            stream_id, size = FRAME_HEADER.unpack_from(self._buffer, offset)
+            if len(self._buffer) < offset + FRAME_HEADER.size + size:
                 break
-            found.append((STREAMS.get(number, "stderr"), self._held[at + HEAD.size : at + HEAD.size + size]))
-            at += HEAD.size + size
-        self._held = self._held[at:]
-        return found
+            frames.append(
+                (
+                    STREAMS.get(stream_id, "stderr"),
+                    self._buffer[offset + FRAME_HEADER.size : offset + FRAME_HEADER.size + size],
+                )
+            )
+            offset += FRAME_HEADER.size + size
+        self._buffer = self._buffer[offset:]
+        return frames
 
 
 class TtyLogSplitter:
     """Splits a TTY log, which has no frames, at newlines and where Docker splits long lines."""
 
     def __init__(self) -> None:
-        self.held = b""
+        self.buffer = b""
 
     def feed(self, data: bytes) -> list[tuple[str, bytes]]:
-        self.held += data
-        found: list[tuple[str, bytes]] = []
+        self.buffer += data
+        frames: list[tuple[str, bytes]] = []
         while True:
-            end = self.held.find(b"\n", STAMP_SIZE, STAMP_SIZE + MAX_PART + 1) + 1
-            if not end and len(self.held) > STAMP_SIZE + MAX_PART:
-                end = STAMP_SIZE + MAX_PART
+            end = self.buffer.find(b"\n", TIMESTAMP_SIZE, TIMESTAMP_SIZE + MAX_PART + 1) + 1
+            if not end and len(self.buffer) > TIMESTAMP_SIZE + MAX_PART:
+                end = TIMESTAMP_SIZE + MAX_PART
             if not end:
-                return found
-            found.append(("stdout", self.held[:end]))
-            self.held = self.held[end:]
+                return frames
+            frames.append(("stdout", self.buffer[:end]))
+            self.buffer = self.buffer[end:]
 
 
-def stamped(entry: bytes) -> tuple[int, bytes]:
+def split_timestamp(entry: bytes) -> tuple[int, bytes]:
     """Returns a log entry's time in nanoseconds, and its text."""
-    return nanoseconds(entry[: STAMP_SIZE - 1].decode("ascii")), entry[STAMP_SIZE:]
+    return parse_timestamp_ns(entry[: TIMESTAMP_SIZE - 1].decode("ascii")), entry[TIMESTAMP_SIZE:]
 
 
-def nanoseconds(text: str) -> int:
+def parse_timestamp_ns(text: str) -> int:
     """Parses a Docker timestamp (RFC 3339, UTC, up to nine fractional digits) to epoch nanoseconds; 0 for year 1."""
-    whole, _, fraction = text.removesuffix("Z").partition(".")
-    if whole.startswith("0001-"):
+    whole_seconds, _, fraction = text.removesuffix("Z").partition(".")
+    if whole_seconds.startswith("0001-"):
         return 0
-    seconds = int(datetime.fromisoformat(whole).replace(tzinfo=UTC).timestamp())
+    seconds = int(datetime.fromisoformat(whole_seconds).replace(tzinfo=UTC).timestamp())
     return seconds * 1_000_000_000 + int((fraction or "0").ljust(9, "0"))
 
 
 class DockerOutput:
     def __init__(self, docker: Docker, record: ContainerRecord) -> None:
-        self._docker, self._id = docker, record.id
-        self._log = LogFile(record.log_path, record.log_own)
+        self._docker = docker
+        self._id = record.id
+        self._log = LogFile(record.log_path, record.log_path_depth)
         self._tty = record.container_config().tty
-        self._copying: asyncio.Task[None] | None = None
-        self._pieces = 0
+        self._copy_task: asyncio.Task[None] | None = None
+        self._chunks_read = 0
 
     def open(self) -> None:
         """Opens the log. Raises OSError."""
@@ -99,24 +105,24 @@ class DockerOutput:
 
     def follow(self) -> None:
         """Starts copying Docker's log, from after the last line in the CRI log."""
-        self._copying = tasks.spawn(self._copy(self._copied_until()), f"output of {self._id[:12]}")
+        self._copy_task = tasks.spawn(self._copy(self._last_copied_ns()), f"output of {self._id[:12]}")
 
-    def heard(self, length: int) -> dict[str, int]:
+    def stream_offsets(self, length: int) -> dict[str, int]:
         """Returns how many output bytes of each stream are in the first `length` bytes of the log."""
         lines = self._log.lines_until(length)
         return {stream: logged_bytes(lines, stream) for stream in ("stdout", "stderr")}
 
     @property
-    def has_ended(self) -> bool:
-        return self._copying is None or self._copying.done()
+    def is_done(self) -> bool:
+        return self._copy_task is None or self._copy_task.done()
 
-    def _copied_until(self) -> int:
-        line, changed = self._log.last_entry()
+    def _last_copied_ns(self) -> int:
+        line, mtime_ns = self._log.last_entry()
         # An empty file is as old as its creation; earlier output is in the file that the kubelet has moved away.
-        return nanoseconds(line.partition(b" ")[0].decode("ascii", "replace")) if line else changed
+        return parse_timestamp_ns(line.partition(b" ")[0].decode("ascii", "replace")) if line else mtime_ns
 
     async def _copy(self, since: int, follow: bool = True) -> None:
-        cutter = TtyLogSplitter() if self._tty else StreamDemuxer()
+        splitter = TtyLogSplitter() if self._tty else StreamDemuxer()
         parameters: dict[str, str | int] = {
             "follow": int(follow),
             "stdout": 1,
@@ -126,32 +132,35 @@ class DockerOutput:
         }
         try:
             async for data in self._docker.stream("GET", f"/containers/{self._id}/logs", parameters):
-                self._pieces += 1
-                self._append(cutter.feed(data), since)
+                self._chunks_read += 1
+                self._append(splitter.feed(data), since)
         except RpcError as error:
             logger.warning("log stream of container %s failed: %s", self._id, error.message)
-        if isinstance(cutter, TtyLogSplitter) and not follow and len(cutter.held) > STAMP_SIZE:
-            self._append([("stdout", cutter.held)], since)  # no line break follows the final output
+        if isinstance(splitter, TtyLogSplitter) and not follow and len(splitter.buffer) > TIMESTAMP_SIZE:
+            self._append([("stdout", splitter.buffer)], since)  # no line break follows the final output
 
-    def _append(self, found: list[tuple[str, bytes]], since: int) -> None:
-        entries = ((name, *stamped(entry)) for name, entry in found)
-        self._log.append(b"".join(log_line(name, at, text) for name, at, text in entries if at > since))
+    def _append(self, frames: list[tuple[str, bytes]], since: int) -> None:
+        entries = ((stream, *split_timestamp(entry)) for stream, entry in frames)
+        self._log.append(
+            b"".join(log_line(stream, time_ns, text) for stream, time_ns, text in entries if time_ns > since)
+        )
 
     async def wait_drained(self) -> None:
         """Returns when all output of the exited container is in the log."""
-        copying, seen = self._copying, -1
-        while copying is not None and not copying.done() and seen != self._pieces:
-            seen = self._pieces
-            await asyncio.wait([copying], timeout=QUIET_SECONDS)
-        if copying is not None:
+        copy_task = self._copy_task
+        last_count = -1
+        while copy_task is not None and not copy_task.done() and last_count != self._chunks_read:
+            last_count = self._chunks_read
+            await asyncio.wait([copy_task], timeout=QUIET_SECONDS)
+        if copy_task is not None:
             # Docker's follow stream may be slow, never close, or close early. A request without `follow` returns
             # everything.
-            copying.cancel()
-            await asyncio.wait([copying])
-            await self._copy(self._copied_until(), follow=False)
+            copy_task.cancel()
+            await asyncio.wait([copy_task])
+            await self._copy(self._last_copied_ns(), follow=False)
 
     def close(self, *, remove: bool = False) -> None:
         del remove  # Docker's own log goes with the container.
-        if self._copying is not None:
-            self._copying.cancel()
+        if self._copy_task is not None:
+            self._copy_task.cancel()
         self._log.close()

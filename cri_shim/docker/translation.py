@@ -26,19 +26,20 @@ def create_body(
     capability, which Docker's privileged mode needs. `group_names` are the groups in the image. Raises ValueError for
     features that Docker does not support.
     """
-    process, linux = spec["process"], spec["linux"]
+    process = spec["process"]
+    linux = spec["linux"]
     user = process["user"]
     privileged = all_capabilities and linux["resources"]["devices"][0].get("allow", False)
-    host: dict[str, Any] = {
+    host_config: dict[str, Any] = {
         "CgroupParent": cgroup_parent,
         "Privileged": privileged,
         "CapDrop": ["ALL"],
         "CapAdd": process["capabilities"]["bounding"],
         "SecurityOpt": security_options(spec),
-        "GroupAdd": [group_number(group, group_names) for group in user.get("additionalGids", ())],
+        "GroupAdd": [format_gid(group, group_names) for group in user.get("additionalGids", ())],
         "OomScoreAdj": process["oomScoreAdj"],
         "ReadonlyRootfs": spec["root"]["readonly"],
-        "Mounts": [mount(each) for each in spec["mounts"] if each["type"] == "bind"],
+        "Mounts": [to_docker_mount(oci_mount) for oci_mount in spec["mounts"] if oci_mount["type"] == "bind"],
         "MaskedPaths": linux.get("maskedPaths", []),
         "ReadonlyPaths": linux.get("readonlyPaths", []),
         "Sysctls": linux.get("sysctl", {}),
@@ -48,7 +49,7 @@ def create_body(
         ],
         "DeviceCgroupRules": ["a *:* rwm"] if linux["resources"]["devices"][0].get("allow", False) else [],
         "LogConfig": LOG_CONFIG,
-        **resources(linux["resources"]),
+        **to_docker_resources(linux["resources"]),
     }
     return {
         "User": f"{user['uid']}:{user['gid']}",
@@ -58,11 +59,11 @@ def create_body(
         "WorkingDir": process["cwd"],
         "Tty": process["terminal"],
         "Healthcheck": {"Test": ["NONE"]},  # pods have probes; Docker would also run the image's HEALTHCHECK
-        "HostConfig": host,
+        "HostConfig": host_config,
     }
 
 
-def group_number(gid: int, names: Collection[str]) -> str:
+def format_gid(gid: int, names: Collection[str]) -> str:
     """Formats a GID for Docker, with leading zeros if it is also a group's name: Docker looks up names first."""
     text = str(gid)
     while text in names:
@@ -80,24 +81,25 @@ def security_options(spec: Mapping[str, Any]) -> list[str]:
     return options
 
 
-def mount(given: Mapping[str, Any]) -> dict[str, Any]:
-    options = given["options"]
+def to_docker_mount(oci_mount: Mapping[str, Any]) -> dict[str, Any]:
+    options = oci_mount["options"]
     if "rro" in options:
-        raise ValueError(f"mount {given['destination']}: Docker cannot mount read-only recursively")
+        raise ValueError(f"mount {oci_mount['destination']}: Docker cannot mount read-only recursively")
     propagation = next(option for option in options if option in ("rprivate", "rslave", "rshared"))
     return {
         "Type": "bind",
-        "Source": given["source"],
-        "Target": given["destination"],
+        "Source": oci_mount["source"],
+        "Target": oci_mount["destination"],
         "ReadOnly": "ro" in options,
         "BindOptions": {"Propagation": propagation},
     }
 
 
-def resources(given: Mapping[str, Any]) -> dict[str, Any]:
+def to_docker_resources(oci_resources: Mapping[str, Any]) -> dict[str, Any]:
     """Converts OCI `linux.resources` for Docker's create and update requests. Docker cannot limit huge pages."""
-    cpu, memory = given.get("cpu", {}), given.get("memory", {})
-    named = {
+    cpu = oci_resources.get("cpu", {})
+    memory = oci_resources.get("memory", {})
+    fields = {
         "CpuShares": cpu.get("shares"),
         "CpuQuota": cpu.get("quota"),
         "CpuPeriod": cpu.get("period"),
@@ -106,10 +108,10 @@ def resources(given: Mapping[str, Any]) -> dict[str, Any]:
         "Memory": memory.get("limit"),
         "MemorySwap": memory.get("swap"),
     }
-    return {name: value for name, value in named.items() if value is not None}
+    return {name: value for name, value in fields.items() if value is not None}
 
 
-def namespaces(
+def namespace_modes(
     options: cri.NamespaceOption, sandbox: SandboxRecord | None = None, target: ContainerRecord | None = None
 ) -> dict[str, str]:
     """Returns Docker's namespace modes for a container that joins its pod.
@@ -117,13 +119,13 @@ def namespaces(
     Without `sandbox`, returns the modes of the pause container, whose network CNI sets up.
     """
     pod = f"container:{sandbox.id}" if sandbox else ""
-    processes = {cri.NODE: "host", cri.POD: pod, cri.TARGET: f"container:{target.id}" if target else ""}
+    pid_modes = {cri.NODE: "host", cri.POD: pod, cri.TARGET: f"container:{target.id}" if target else ""}
     on_host = options.network == cri.NODE
     return {
         "NetworkMode": "host" if on_host else pod or "none",
         "UTSMode": "host" if on_host else "",
         "IpcMode": "host" if options.ipc == cri.NODE else pod or "shareable",
-        "PidMode": processes.get(options.pid, ""),
+        "PidMode": pid_modes.get(options.pid, ""),
     }
 
 

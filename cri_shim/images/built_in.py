@@ -16,9 +16,9 @@ import subprocess
 from cri_shim.images.image_build import BuiltImage, FileEntry, build_image
 from cri_shim.settings import DEFAULT_PAUSE_IMAGE
 
-BASE = 0x400000
-HEADERS = 64 + 56
-MACHINES = {"x86_64": 62, "aarch64": 183}
+LOAD_ADDRESS = 0x400000
+ELF_HEADERS_SIZE = 64 + 56
+ELF_MACHINES = {"x86_64": 62, "aarch64": 183}
 GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 #: struct sigaction {SIG_IGN, SA_NOCLDWAIT|SA_NOCLDSTOP, no restorer, empty mask}, then the set {SIGINT, SIGTERM}.
@@ -50,38 +50,52 @@ _CODE = {
 }
 
 
-def pause_program(architecture: str) -> bytes:
+def pause_binary(architecture: str) -> bytes:
     """Returns a complete ELF file for the architecture."""
-    if architecture not in MACHINES:
+    if architecture not in ELF_MACHINES:
         raise ValueError(f"no pause binary for the architecture {architecture}")
-    return static_program(bytes.fromhex(_CODE[architecture]) + _DATA, architecture)
+    return static_elf(bytes.fromhex(_CODE[architecture]) + _DATA, architecture)
 
 
-def static_program(body: bytes, architecture: str) -> bytes:
+def static_elf(body: bytes, architecture: str) -> bytes:
     """Returns an ELF file with nothing but `body`: machine code that begins at its first byte, and data."""
-    total = HEADERS + len(body)
+    total = ELF_HEADERS_SIZE + len(body)
     ident = b"\x7fELF\x02\x01\x01".ljust(16, b"\0")
     header = struct.pack(
-        "<16sHHIQQQIHHHHHH", ident, 2, MACHINES[architecture], 1, BASE + HEADERS, 64, 0, 0, 64, 56, 1, 0, 0, 0
+        "<16sHHIQQQIHHHHHH",
+        ident,
+        2,
+        ELF_MACHINES[architecture],
+        1,
+        LOAD_ADDRESS + ELF_HEADERS_SIZE,
+        64,
+        0,
+        0,
+        64,
+        56,
+        1,
+        0,
+        0,
+        0,
     )
-    segment = struct.pack("<IIQQQQQQ", 1, 5, 0, BASE, BASE, total, total, 0x1000)
+    segment = struct.pack("<IIQQQQQQ", 1, 5, 0, LOAD_ADDRESS, LOAD_ADDRESS, total, total, 0x1000)
     return header + segment + body
 
 
 def pause_image(architecture: str) -> BuiltImage:
     return build_image(
         DEFAULT_PAUSE_IMAGE,
-        [[FileEntry("/pause", pause_program(architecture), 0o755)]],
+        [[FileEntry("/pause", pause_binary(architecture), 0o755)]],
         {"Entrypoint": ["/pause"], "User": "65535:65535", "WorkingDir": "/"},
         GO_ARCHITECTURES[architecture],
     )
 
 
 TOOLBOX_IMAGE = "skiff.local/toolbox:latest"
-CANDIDATES = ("/bin/busybox", "/usr/bin/busybox", "/usr/bin/busybox.static")
-ELF = b"\x7fELF"
+BUSYBOX_PATHS = ("/bin/busybox", "/usr/bin/busybox", "/usr/bin/busybox.static")
+ELF_MAGIC = b"\x7fELF"
 #: Names in /bin that are not symlinks to BusyBox.
-OWN = ("sh", "ash", "wget")
+REPLACED_APPLETS = ("sh", "ash", "wget")
 
 _PASSWD = "root:x:0:0:root:/root:/bin/sh\nwww:x:82:82:www:/www:/bin/false\nnobody:x:65534:65534:nobody:/:/bin/false\n"
 _GROUP = "root:x:0:\nwww:x:82:\nnogroup:x:65534:\n"
@@ -119,7 +133,7 @@ class NoBusyboxError(Exception):
 
 
 def find_busybox() -> str:
-    for path in CANDIDATES:
+    for path in BUSYBOX_PATHS:
         if os.access(path, os.X_OK):
             return path
     raise NoBusyboxError("no busybox found: install the package busybox-static")
@@ -128,8 +142,8 @@ def find_busybox() -> str:
 def toolbox_entries() -> list[FileEntry]:
     path = find_busybox()
     with open(path, "rb") as file:
-        program = file.read()
-    if not program.startswith(ELF) or b"/ld-linux" in program or b"/ld-musl" in program:
+        binary = file.read()
+    if not binary.startswith(ELF_MAGIC) or b"/ld-linux" in binary or b"/ld-musl" in binary:
         raise NoBusyboxError(f"{path} is not a statically linked binary: install the package busybox-static")
     listing = subprocess.run([path, "--list"], check=True, capture_output=True, text=True)
     applets = sorted(set(listing.stdout.split()) - {"busybox"})
@@ -137,9 +151,9 @@ def toolbox_entries() -> list[FileEntry]:
     # its applets to the programs on `PATH`, and no option changes that. The name is replaced by one that nobody types
     # and that keeps the table of names sorted.
     return [
-        FileEntry("/bin/busybox", program, 0o755),
-        *(FileEntry(f"/bin/{applet}", link="busybox") for applet in applets if applet not in OWN),
-        FileEntry("/bin/sh", program.replace(b"\0wget\0", b"\0wgeT\0"), 0o755),
+        FileEntry("/bin/busybox", binary, 0o755),
+        *(FileEntry(f"/bin/{applet}", link="busybox") for applet in applets if applet not in REPLACED_APPLETS),
+        FileEntry("/bin/sh", binary.replace(b"\0wget\0", b"\0wgeT\0"), 0o755),
         FileEntry("/bin/ash", link="sh"),
         FileEntry("/bin/wget", WGET.encode(), 0o755),
         FileEntry("/etc/passwd", _PASSWD.encode()),

@@ -64,7 +64,9 @@ async def _sync(directory: Path) -> None:
 class ContentStore:
     def __init__(self, containerd: Containerd, clock: Clock, rng: Rng, *, repair: bool = False) -> None:
         """With `repair`, existing blobs and layers are verified and repaired, which takes as long as unpacking them."""
-        self._containerd, self.clock, self._rng = containerd, clock, rng
+        self._containerd = containerd
+        self.clock = clock
+        self._rng = rng
         self._repair = repair
         self._root: Path | None = None
         #: The files of blobs that failed verification, by digest.
@@ -91,9 +93,9 @@ class ContentStore:
             self._unsynced.discard(lease)
             await asyncio.shield(self._containerd.delete_lease(lease))
 
-    async def keep(self, digest: str, lease: str) -> bool:
+    async def lease_if_present(self, digest: str, lease: str) -> bool:
         """Adds a blob to a lease, which protects it from garbage collection, and returns whether it is present."""
-        await self._protect("content", digest, lease)
+        await self._add_to_lease("content", digest, lease)
         if await self.size(digest) is None:
             return False
         if self._repair:
@@ -103,7 +105,7 @@ class ContentStore:
                 return False
         return True
 
-    async def _protect(self, kind: str, name: str, lease: str) -> None:
+    async def _add_to_lease(self, kind: str, name: str, lease: str) -> None:
         """Adds a resource to a lease. Call it before checking for existence, to avoid racing the garbage collector."""
         request = pb.AddResourceRequest(id=lease, resource=pb.Resource(id=name, type=kind))
         await self._containerd.call(LEASES, "AddResource", request, Empty)
@@ -131,14 +133,14 @@ class ContentStore:
 
     async def size(self, digest: str) -> int | None:
         request = pb.ContentRequest(digest=digest)
-        found = await ignore_missing(self._containerd.call(CONTENT, "Info", request, pb.InfoResponse))
-        return found.info.size if found is not None else None
+        response = await ignore_missing(self._containerd.call(CONTENT, "Info", request, pb.InfoResponse))
+        return response.info.size if response is not None else None
 
     async def offset(self, ref: str) -> int:
         """Returns how many bytes an interrupted write with that name has."""
         request = pb.IngestId(ref=ref)
-        found = await ignore_missing(self._containerd.call(CONTENT, "Status", request, pb.StatusResponse))
-        return found.status.offset if found is not None else 0
+        response = await ignore_missing(self._containerd.call(CONTENT, "Status", request, pb.StatusResponse))
+        return response.status.offset if response is not None else 0
 
     async def abort(self, ref: str) -> None:
         await ignore_missing(self._containerd.call(CONTENT, "Abort", pb.IngestId(ref=ref), Empty))
@@ -178,12 +180,12 @@ class ContentStore:
     async def write_bytes(self, data: bytes, lease: str) -> str:
         digest = digest_of(data)
 
-        async def once() -> AsyncIterator[bytes]:
+        async def single_chunk() -> AsyncIterator[bytes]:
             yield data
 
-        if not await self.keep(digest, lease):
+        if not await self.lease_if_present(digest, lease):
             ref = f"skiff-{digest}-{self._rng.getrandbits(32):08x}"
-            await self.write(ref, once(), digest=digest, size=len(data), lease=lease)
+            await self.write(ref, single_chunk(), digest=digest, size=len(data), lease=lease)
         return digest
 
     async def label(self, digest: str, labels: Mapping[str, str]) -> None:
@@ -203,7 +205,8 @@ class ContentStore:
         """
         parse(manifest, ImageManifest, "the manifest")
         document = json.loads(manifest)
-        config_digest, layers = str(document["config"]["digest"]), document["layers"]
+        config_digest = str(document["config"]["digest"])
+        layers = document["layers"]
         digest = await self.write_bytes(manifest, lease)
         await self.label_children(digest, [config_digest, *dict.fromkeys(layer["digest"] for layer in layers)])
         diff_ids = parse(await self.read(config_digest), ImageConfig, "the image config").rootfs.diff_ids or []
@@ -211,15 +214,15 @@ class ContentStore:
             raise RpcError(Code.INVALID_ARGUMENT, f"image has {len(layers)} layers but {len(diff_ids)} diff ids")
         chain = chain_ids(diff_ids)
         for index, (name, layer) in enumerate(zip(chain, layers, strict=True)):
-            await self._protect(f"snapshots/{self._containerd.snapshotter}", name, lease)
+            await self._add_to_lease(f"snapshots/{self._containerd.snapshotter}", name, lease)
             if self._repair or not await self._containerd.has_snapshot(name):
-                await self._apply(name, chain[index - 1] if index else "", layer, diff_ids[index], lease)
+                await self._apply_layer(name, chain[index - 1] if index else "", layer, diff_ids[index], lease)
         if chain:
             label = f"containerd.io/gc.ref.snapshot.{self._containerd.snapshotter}"
             await self.label(config_digest, {label: chain[-1]})
         return config_digest
 
-    async def _apply(self, name: str, parent: str, layer: Mapping[str, Any], diff_id: str, lease: str) -> None:
+    async def _apply_layer(self, name: str, parent: str, layer: Mapping[str, Any], diff_id: str, lease: str) -> None:
         key = f"extract-{self._rng.getrandbits(48):012x} {name}"
         try:
             mounts = await self._containerd.prepare_snapshot(key, parent, lease=lease)

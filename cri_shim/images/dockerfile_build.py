@@ -23,7 +23,7 @@ from apimachinery import Obj
 from component_base.durability import synced_cache
 from component_base.safe_paths import disk_usage
 from cri_shim.images.image_refs import DEFAULT_DOMAIN, parse_reference
-from cri_shim.images.image_store import Images
+from cri_shim.images.image_store import ImageStore
 
 #: On a disk that is fuller than this, the build cache is discarded; the kubelet deletes images from 85 % on.
 MAX_DISK_USAGE = 0.8
@@ -48,13 +48,19 @@ class Builder:
     directory.
     """
 
-    folder: Path
+    directory: Path
     run: Path
     containerd: Path
     mirrors: Mapping[str, str]
 
     async def build(
-        self, images: Images, name: str, dockerfile: Path, context: str, given: Sequence[str], options: Sequence[str]
+        self,
+        images: ImageStore,
+        name: str,
+        dockerfile: Path,
+        context: str,
+        build_args: Sequence[str],
+        options: Sequence[str],
     ) -> list[str]:
         """Builds an image, loads it into containerd, and returns its names. Raises BuildError.
 
@@ -62,13 +68,13 @@ class Builder:
         """
         text = await asyncio.to_thread(dockerfile.read_text)
         bases = {}
-        for base in named_images(text, dict(one.partition("=")[::2] for one in given)):
+        for base in referenced_images(text, dict(arg.partition("=")[::2] for arg in build_args)):
             with contextlib.suppress(ValueError):  # the name has a variable that only buildah knows
                 if (descriptor := await images.descriptor(base)) is not None:
-                    wanted = parse_reference(base)
+                    reference = parse_reference(base)
                     # buildah finds an image by its digest if it has some tag of the repository.
-                    bases[f"{wanted.name}:{wanted.digest[7:19] or wanted.tag}"] = descriptor
-        flags = [f"--file={dockerfile}", *(f"--build-arg={one}" for one in given), *options, context]
+                    bases[f"{reference.name}:{reference.digest[7:19] or reference.tag}"] = descriptor
+        flags = [f"--file={dockerfile}", *(f"--build-arg={arg}" for arg in build_args), *options, context]
         with tempfile.TemporaryDirectory(prefix="image-") as work_dir:
             try:
                 await asyncio.to_thread(self._build, str(parse_reference(name)), bases, flags, Path(work_dir))
@@ -78,22 +84,22 @@ class Builder:
             return await images.load(f"{work_dir}/image.tar")
 
     @property
-    def _caches(self) -> Path:
+    def _cache_mounts_dir(self) -> Path:
         """The directory for `RUN --mount=type=cache` data, which buildah creates under TMPDIR."""
-        return self.folder / "tmp"
+        return self.directory / "tmp"
 
-    def _build(self, name: str, bases: Mapping[str, Obj], flags: Sequence[str], made: Path) -> None:
+    def _build(self, name: str, bases: Mapping[str, Obj], flags: Sequence[str], work_dir: Path) -> None:
         """Builds the image into `work_dir`. `bases` holds the manifest descriptors of base images on this node."""
         if shutil.which("buildah") is None:
             raise BuildError("this needs buildah: install the package of that name, as with `apt install buildah`")
-        self._caches.mkdir(parents=True, exist_ok=True)
+        self._cache_mounts_dir.mkdir(parents=True, exist_ok=True)
         self._enforce_cache_limit()
         try:
-            with (self.folder / "prune.lock").open("w") as lock:
+            with (self.directory / "prune.lock").open("w") as lock:
                 fcntl.flock(lock, fcntl.LOCK_SH)
                 # buildah does not sync its layers: after a power loss, it would build on empty files.
-                with synced_cache(self.folder, self._discard_cache):
-                    self._run_build(name, bases, flags, made)
+                with synced_cache(self.directory, self._discard_cache):
+                    self._run_build(name, bases, flags, work_dir)
         finally:
             self._enforce_cache_limit()
 
@@ -102,62 +108,62 @@ class Builder:
 
         Raises BuildError while a build is running, or if buildah fails.
         """
-        if not self._caches.exists():
+        if not self._cache_mounts_dir.exists():
             return 0
-        with (self.folder / "prune.lock").open("w") as lock:
+        with (self.directory / "prune.lock").open("w") as lock:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 raise BuildError("a build is using the cache; try again when it has finished") from None
-            before, _ = disk_usage(self.folder)
+            before, _ = disk_usage(self.directory)
             self._discard_cache()
-            return max(0, before - disk_usage(self.folder)[0])
+            return max(0, before - disk_usage(self.directory)[0])
 
     def _enforce_cache_limit(self) -> None:
-        disk = shutil.disk_usage(self.folder)
+        disk = shutil.disk_usage(self.directory)
         limit = min(MAX_CACHE_BYTES, MAX_CACHE_FRACTION * disk.total)
-        if disk.used > MAX_DISK_USAGE * disk.total or disk_usage(self.folder)[0] > limit:
+        if disk.used > MAX_DISK_USAGE * disk.total or disk_usage(self.directory)[0] > limit:
             with contextlib.suppress(BuildError):  # the last of several concurrent builds does it
                 self.prune()
 
     def _discard_cache(self) -> None:
         self._buildah("rm", "--all")  # containers left by killed builds
         self._buildah("rmi", "--all", "--force")
-        shutil.rmtree(self._caches)
-        self._caches.mkdir()
+        shutil.rmtree(self._cache_mounts_dir)
+        self._cache_mounts_dir.mkdir()
 
-    def _run_build(self, name: str, bases: Mapping[str, Obj], flags: Sequence[str], made: Path) -> None:
+    def _run_build(self, name: str, bases: Mapping[str, Obj], flags: Sequence[str], work_dir: Path) -> None:
         # An OCI layout whose blobs are containerd's own files.
-        (layout := made / "layout").mkdir()
+        (layout := work_dir / "layout").mkdir()
         (layout / "blobs").symlink_to(self.containerd / "io.containerd.content.v1.content" / "blobs")
         (layout / "oci-layout").write_text('{"imageLayoutVersion":"1.0.0"}')
         for base, descriptor in bases.items():
             (layout / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": [descriptor]}))
             # buildah derives an image name from the path, so the path must be valid as a name.
-            self._buildah("tag", self._buildah("pull", "--quiet", "oci:layout", folder=made), base)
-        (made / "registries.conf").write_text(registries_conf(self.mirrors))
+            self._buildah("tag", self._buildah("pull", "--quiet", "oci:layout", cwd=work_dir), base)
+        (work_dir / "registries.conf").write_text(registries_conf(self.mirrors))
         # On the host's network: a bridge with rules of its own would stay on the node.
-        always = ("--layers", "--force-rm", "--format=docker", "--network=host")
-        self._buildah("build", *always, f"--registries-conf={made}/registries.conf", f"--tag={name}", *flags)
-        self._buildah("push", "--quiet", name, f"docker-archive:{made}/image.tar:{name}")
+        base_flags = ("--layers", "--force-rm", "--format=docker", "--network=host")
+        self._buildah("build", *base_flags, f"--registries-conf={work_dir}/registries.conf", f"--tag={name}", *flags)
+        self._buildah("push", "--quiet", name, f"docker-archive:{work_dir}/image.tar:{name}")
 
-    def _buildah(self, command: str, *arguments: str, folder: Path | None = None) -> str:
+    def _buildah(self, command: str, *arguments: str, cwd: Path | None = None) -> str:
         """Runs buildah and returns its stdout. Build output and errors go to the terminal. Raises BuildError."""
-        words = ("buildah", f"--root={self.folder}", f"--runroot={self.run}", command, *arguments)
-        shown = sys.stderr if command == "build" else subprocess.PIPE
-        environment = {**os.environ, "TMPDIR": str(self._caches)}
-        done = subprocess.run(words, stdout=shown, text=True, env=environment, cwd=folder, check=False)
-        if done.returncode:
+        argv = ("buildah", f"--root={self.directory}", f"--runroot={self.run}", command, *arguments)
+        stdout = sys.stderr if command == "build" else subprocess.PIPE
+        environment = {**os.environ, "TMPDIR": str(self._cache_mounts_dir)}
+        result = subprocess.run(argv, stdout=stdout, text=True, env=environment, cwd=cwd, check=False)
+        if result.returncode:
             raise BuildError(f"`buildah {command}` failed, see above")
-        return (done.stdout or "").strip()
+        return (result.stdout or "").strip()
 
 
-def named_images(dockerfile: str, given: Mapping[str, str]) -> set[str]:
+def referenced_images(dockerfile: str, build_args: Mapping[str, str]) -> set[str]:
     """Returns the images in a Dockerfile's FROM and --from, including references to its own stages."""
-    values = {**dict(_ARGUMENT.findall(dockerfile)), **given}
+    values = {**dict(_ARGUMENT.findall(dockerfile)), **build_args}
     return {
-        _VARIABLE.sub(lambda match: values.get(match[1] or match[3]) or match[2] or "", begun or copied)
-        for begun, copied in _IMAGE.findall(dockerfile)
+        _VARIABLE.sub(lambda match: values.get(match[1] or match[3]) or match[2] or "", from_image or copy_source)
+        for from_image, copy_source in _IMAGE.findall(dockerfile)
     }
 
 
@@ -165,7 +171,7 @@ def registries_conf(mirrors: Mapping[str, str]) -> str:
     """Renders containers-registries.conf(5) with the node's mirrors, and docker.io for short names."""
     lines = [f'unqualified-search-registries = ["{DEFAULT_DOMAIN}"]']
     for registry, url in mirrors.items():
-        place = urlsplit(url)
-        lines += ["[[registry]]", f'prefix = "{registry}"', f'location = "{place.netloc}{place.path.rstrip("/")}"']
-        lines.append(f"insecure = {str(place.scheme == 'http').lower()}")
+        parts = urlsplit(url)
+        lines += ["[[registry]]", f'prefix = "{registry}"', f'location = "{parts.netloc}{parts.path.rstrip("/")}"']
+        lines.append(f"insecure = {str(parts.scheme == 'http').lower()}")
     return "\n".join(lines)

@@ -42,39 +42,41 @@ def encode_json(value: Any) -> bytes:
     return json.dumps(value, separators=(",", ":"), sort_keys=True).encode()
 
 
-def _add(archive: tarfile.TarFile, name: str, kind: bytes, mode: int, content: bytes = b"", link: str = "") -> None:
+def _add_member(
+    archive: tarfile.TarFile, name: str, member_type: bytes, mode: int, content: bytes = b"", link: str = ""
+) -> None:
     member = tarfile.TarInfo(name)
-    member.type, member.mode, member.size, member.linkname = kind, mode, len(content), link
+    member.type, member.mode, member.size, member.linkname = member_type, mode, len(content), link
     archive.addfile(member, io.BytesIO(content))
 
 
 def layer_tar(entries: Sequence[FileEntry]) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.GNU_FORMAT) as archive:
-        known: set[str] = set()
-        for entry in sorted(entries, key=lambda each: each.path):
+        added: set[str] = set()
+        for entry in sorted(entries, key=lambda item: item.path):
             name = entry.path.strip("/")
             for directory in accumulate(name.split("/")[:-1], "{}/{}".format):
-                if directory not in known:
-                    known.add(directory)
-                    _add(archive, directory, tarfile.DIRTYPE, 0o755)
-            if name in known:
+                if directory not in added:
+                    added.add(directory)
+                    _add_member(archive, directory, tarfile.DIRTYPE, 0o755)
+            if name in added:
                 continue
-            known.add(name)
+            added.add(name)
             if entry.link:
-                _add(archive, name, tarfile.SYMTYPE, 0o777, link=entry.link)
+                _add_member(archive, name, tarfile.SYMTYPE, 0o777, link=entry.link)
             elif entry.content is None:
-                _add(archive, name, tarfile.DIRTYPE, entry.mode if entry.mode != 0o644 else 0o755)
+                _add_member(archive, name, tarfile.DIRTYPE, entry.mode if entry.mode != 0o644 else 0o755)
             else:
-                _add(archive, name, tarfile.REGTYPE, entry.mode, entry.content)
+                _add_member(archive, name, tarfile.REGTYPE, entry.mode, entry.content)
     return buffer.getvalue()
 
 
 def build_image(
     name: str, layers: Sequence[Sequence[FileEntry]], config: Mapping[str, Any], architecture: str
 ) -> BuiltImage:
-    packed = [layer_tar(entries) for entries in layers]
-    digests = [digest_of(data) for data in packed]
+    layer_tars = [layer_tar(entries) for entries in layers]
+    digests = [digest_of(data) for data in layer_tars]
     document = encode_json(
         {
             "created": EPOCH,
@@ -85,24 +87,25 @@ def build_image(
             "history": [{"created": EPOCH, "created_by": "skiff image build"}] * len(layers),
         }
     )
-    blobs = dict(zip(digests, packed, strict=True))
-    listed = [{"mediaType": LAYER_TYPE, "digest": digest, "size": len(blobs[digest])} for digest in digests]
-    manifest = encode_manifest(document, listed)
+    blobs = dict(zip(digests, layer_tars, strict=True))
+    layer_descriptors = [{"mediaType": LAYER_TYPE, "digest": digest, "size": len(blobs[digest])} for digest in digests]
+    manifest = encode_manifest(document, layer_descriptors)
     return BuiltImage(name, digest_of(manifest), manifest, {**blobs, digest_of(document): document})
 
 
 def encode_manifest(config: bytes, layers: Sequence[Mapping[str, Any]]) -> bytes:
     """Encodes an OCI image manifest from a config and layer descriptors."""
-    described = {"mediaType": CONFIG_TYPE, "digest": digest_of(config), "size": len(config)}
-    return encode_json({"schemaVersion": 2, "mediaType": MANIFEST_TYPE, "config": described, "layers": layers})
+    descriptor = {"mediaType": CONFIG_TYPE, "digest": digest_of(config), "size": len(config)}
+    return encode_json({"schemaVersion": 2, "mediaType": MANIFEST_TYPE, "config": descriptor, "layers": layers})
 
 
 def oci_archive(image: BuiltImage) -> bytes:
     """Returns a tar file in OCI layout with docker-archive's `manifest.json`, which docker, skopeo and ctr can load."""
-    manifest, tag = json.loads(image.manifest), image.name.rpartition(":")[2]
+    manifest = json.loads(image.manifest)
+    tag = image.name.rpartition(":")[2]
     names = {"io.containerd.image.name": image.name, "org.opencontainers.image.ref.name": tag}
-    described = {"mediaType": MANIFEST_TYPE, "digest": image.manifest_digest, "size": len(image.manifest)}
-    index = {"schemaVersion": 2, "mediaType": INDEX_TYPE, "manifests": [{**described, "annotations": names}]}
+    descriptor = {"mediaType": MANIFEST_TYPE, "digest": image.manifest_digest, "size": len(image.manifest)}
+    index = {"schemaVersion": 2, "mediaType": INDEX_TYPE, "manifests": [{**descriptor, "annotations": names}]}
     layers = [blob_path(layer["digest"]) for layer in manifest["layers"]]
     docker = {"Config": blob_path(manifest["config"]["digest"]), "RepoTags": [image.name], "Layers": layers}
     files = [

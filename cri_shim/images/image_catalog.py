@@ -25,14 +25,14 @@ class ImageInfo:
 
     id: str
     config: Mapping[str, Any]
-    chain: str
+    chain_id: str
     size: int
     tags: list[str] = field(default_factory=list)
     digests: list[str] = field(default_factory=list)
     names: list[str] = field(default_factory=list)
     pinned: bool = False
     #: When each tag was built or loaded on a node; 0 if unknown.
-    loaded: dict[str, float] = field(default_factory=dict)
+    loaded_at: dict[str, float] = field(default_factory=dict)
 
     @property
     def user(self) -> str:
@@ -54,7 +54,9 @@ class ImageInfo:
 
         Only a tag counts: by ID, any pod could use an image that was pulled with others' credentials.
         """
-        return str(name) in self.tags and not any(known.startswith(f"{name.name}@") for known in self.digests)
+        return str(name) in self.tags and not any(
+            repo_digest.startswith(f"{name.name}@") for repo_digest in self.digests
+        )
 
 
 def choose_platform(index: Mapping[str, Any], architecture: str) -> Mapping[str, Any]:
@@ -68,52 +70,53 @@ def choose_platform(index: Mapping[str, Any], architecture: str) -> Mapping[str,
             candidates.append((platform.get("variant", ""), entry))
     if not candidates:
         raise ValueError(f"the image has no variant for linux/{architecture}")
-    return min(candidates, key=lambda each: each[0])[1]
+    return min(candidates, key=lambda candidate: candidate[0])[1]
 
 
 def find_image(images: Sequence[ImageInfo], text: str) -> ImageInfo | None:
     """Finds an image by ID, ID prefix, or any form of its name. Raises ValueError for an invalid name."""
-    bare = text.removeprefix("sha256:")
-    if len(bare) >= 7 and all(character in "0123456789abcdef" for character in bare):
-        matches = [image for image in images if image.id.removeprefix("sha256:").startswith(bare)]
+    hex_id = text.removeprefix("sha256:")
+    if len(hex_id) >= 7 and all(character in "0123456789abcdef" for character in hex_id):
+        matches = [image for image in images if image.id.removeprefix("sha256:").startswith(hex_id)]
         if len(matches) == 1:
             return matches[0]
     if text.startswith("sha256:"):
         return None
     reference = parse_reference(text)
-    wanted = {str(reference), f"{reference.name}@{reference.digest}" if reference.digest else reference.tagged}
-    return next((image for image in images if wanted & set(image.names)), None)
+    names = {str(reference), f"{reference.name}@{reference.digest}" if reference.digest else reference.tagged}
+    return next((image for image in images if names & set(image.names)), None)
 
 
 class ImageCatalog:
     """Lists and finds containerd's images. Names are read on each call; immutable content is cached by digest."""
 
     def __init__(self, content: ContentStore, architecture: str) -> None:
-        self._content, self._architecture = content, architecture
+        self._content = content
+        self._architecture = architecture
         #: Id, config, chain and size of images, by the digest that their names point to.
         self._resolved: dict[str, tuple[str, Mapping[str, Any], str, int]] = {}
 
     async def list(self) -> list[ImageInfo]:
         images: dict[str, ImageInfo] = {}
         live: set[str] = set()
-        for named in await self._content.names():
-            live.add(named.target.digest)
+        for record in await self._content.names():
+            live.add(record.target.digest)
             try:
-                facts = await self._resolve(named.target.media_type, named.target.digest)
+                resolved = await self._resolve(record.target.media_type, record.target.digest)
             except (RpcError, ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
                 if isinstance(error, RpcError) and error.code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED):
                     raise  # that says nothing about the image
                 # Skip names without local content, for another architecture, or in an unknown format.
                 continue
-            info = images.setdefault(facts[0], ImageInfo(*facts))
-            info.names.append(named.name)
-            info.pinned = info.pinned or named.labels.get(PINNED_LABEL) == "pinned"
-            if "@" in named.name:
-                info.digests.append(named.name)
-            elif not named.name.startswith("sha256:"):
-                info.tags.append(named.name)
-                info.loaded[named.name] = float(named.labels.get(LOADED_LABEL, 0))
-        self._resolved = {digest: known for digest, known in self._resolved.items() if digest in live}
+            info = images.setdefault(resolved[0], ImageInfo(*resolved))
+            info.names.append(record.name)
+            info.pinned = info.pinned or record.labels.get(PINNED_LABEL) == "pinned"
+            if "@" in record.name:
+                info.digests.append(record.name)
+            elif not record.name.startswith("sha256:"):
+                info.tags.append(record.name)
+                info.loaded_at[record.name] = float(record.labels.get(LOADED_LABEL, 0))
+        self._resolved = {digest: cached for digest, cached in self._resolved.items() if digest in live}
         return list(images.values())
 
     async def find(self, text: str) -> ImageInfo | None:
@@ -128,9 +131,9 @@ class ImageCatalog:
 
     async def descriptor(self, info: ImageInfo) -> dict[str, Any]:
         """Returns the OCI descriptor of an image's manifest, as listed in the index of an OCI layout."""
-        for named in await self._content.names():
-            if named.name in info.names:
-                digest, manifest = await self._manifest(named.target.media_type, named.target.digest)
+        for record in await self._content.names():
+            if record.name in info.names:
+                digest, manifest = await self._manifest(record.target.media_type, record.target.digest)
                 size = await self._content.size(digest)
                 return {"mediaType": manifest.get("mediaType") or MANIFEST_TYPES[1], "digest": digest, "size": size}
         raise ValueError(f"the image {info.id} is gone")
@@ -139,8 +142,8 @@ class ImageCatalog:
         """Returns (digest, manifest) for this machine's architecture, resolving an index if needed."""
         document = await self._content.read_json(digest)
         if media_type in INDEX_TYPES or "manifests" in document:
-            chosen = choose_platform(document, self._architecture)
-            return chosen["digest"], await self._content.read_json(chosen["digest"])
+            entry = choose_platform(document, self._architecture)
+            return entry["digest"], await self._content.read_json(entry["digest"])
         return digest, document
 
     async def _resolve(self, media_type: str, digest: str) -> tuple[str, Mapping[str, Any], str, int]:
@@ -154,7 +157,9 @@ class ImageCatalog:
         except (ValueError, TypeError, AttributeError, RecursionError):
             config, chain = {}, []  # it cannot run, but only what is listed is ever garbage collected
         sizes = (blob.get("size") for blob in (manifest["config"], *(manifest.get("layers") or ())))
-        size = sum(one for one in sizes if isinstance(one, int)) + (await self._content.size(manifest_digest) or 0)
+        size = sum(blob_size for blob_size in sizes if isinstance(blob_size, int)) + (
+            await self._content.size(manifest_digest) or 0
+        )
         resolved = config_digest, config, chain[-1] if chain else "", size
         self._resolved[digest] = resolved
         return resolved

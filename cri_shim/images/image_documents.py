@@ -53,11 +53,11 @@ class ImageConfig(Struct):
     rootfs: RootFilesystem = RootFilesystem()
 
 
-def parse(data: bytes, shape: type[T], what: str) -> T:
+def parse(data: bytes, schema: type[T], description: str) -> T:
     """Decodes untrusted JSON. Raises ValueError that includes `description` and the invalid field."""
     if len(data) > MAX_DOCUMENT_BYTES or sum(map(data.count, (b",", b"[", b"{"))) > MAX_VALUES:
-        raise ValueError(f"{what} has more than {MAX_DOCUMENT_BYTES} bytes or {MAX_VALUES} values")
+        raise ValueError(f"{description} has more than {MAX_DOCUMENT_BYTES} bytes or {MAX_VALUES} values")
     try:
-        return msgspec.json.decode(data, type=shape)
+        return msgspec.json.decode(data, type=schema)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise ValueError(f"{what} is malformed: {error}") from error
+        raise ValueError(f"{description} is malformed: {error}") from error

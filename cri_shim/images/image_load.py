@@ -15,11 +15,20 @@ from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_build import LAYER_TYPE, MANIFEST_TYPE, BuiltImage, blob_path, digest_of, encode_manifest
 from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, PINNED_LABEL, choose_platform
 from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES
-from cri_shim.images.image_refs import full_name, parse_reference
+from cri_shim.images.image_refs import parse_reference, resolve_archive_name
 from cri_shim.images.registry_types import INDEX_TYPES
 
 #: The exceptions that reading a corrupt archive can raise.
-DAMAGED = (LookupError, TypeError, AttributeError, ValueError, EOFError, zlib.error, tarfile.TarError, TooLarge)
+CORRUPT_ARCHIVE_ERRORS = (
+    LookupError,
+    TypeError,
+    AttributeError,
+    ValueError,
+    EOFError,
+    zlib.error,
+    tarfile.TarError,
+    TooLarge,
+)
 
 CHUNK = 1 << 20
 
@@ -44,23 +53,23 @@ class TarFiles:
             # `docker save` stores equal layers as links.
             member = self._members.get(member.linkname.removeprefix("../"))
         if member is None or not member.isreg():
-            raise _missing(name)
+            raise _missing_file_error(name)
         return cast(BinaryIO, self._archive.extractfile(member))
 
 
 class DirectoryFiles:
     """Reads an OCI layout directory. Never reads outside it, even if names or symlinks lead there."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder.resolve()
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory.resolve()
 
     def has(self, name: str) -> bool:
-        return (self._folder / name).is_file()
+        return (self._directory / name).is_file()
 
     def open(self, name: str) -> BinaryIO:
-        path = (self._folder / name).resolve()
-        if not path.is_relative_to(self._folder) or not path.is_file():
-            raise _missing(name)
+        path = (self._directory / name).resolve()
+        if not path.is_relative_to(self._directory) or not path.is_file():
+            raise _missing_file_error(name)
         return path.open("rb")
 
 
@@ -83,13 +92,13 @@ def open_archive(path: str) -> Iterator[ImageFiles]:
         yield TarFiles(archive)
 
 
-def chunks(files: ImageFiles, name: str) -> Iterator[bytes]:
+def read_chunks(files: ImageFiles, name: str) -> Iterator[bytes]:
     with files.open(name) as file:
         while chunk := file.read(CHUNK):
             yield chunk
 
 
-def read(files: ImageFiles, name: str) -> bytes:
+def read_document(files: ImageFiles, name: str) -> bytes:
     """Reads a manifest, index or config. Raises TooLarge."""
     with files.open(name) as file:
         data = file.read(MAX_DOCUMENT_BYTES + 1)
@@ -98,7 +107,7 @@ def read(files: ImageFiles, name: str) -> bytes:
     return decompress(data, MAX_DOCUMENT_BYTES) if data[:2] == b"\x1f\x8b" else data
 
 
-def _missing(name: str) -> ArchiveError:
+def _missing_file_error(name: str) -> ArchiveError:
     return ArchiveError(f"the image archive refers to {name} but does not contain it")
 
 
@@ -112,14 +121,15 @@ class ArchiveImage:
 
 class ImageLoader:
     def __init__(self, content: ContentStore, architecture: str) -> None:
-        self._content, self._architecture = content, architecture
+        self._content = content
+        self._architecture = architecture
 
     async def load_built(self, image: BuiltImage) -> str:
         async with self._content.lease() as lease:
             for data in image.blobs.values():
                 await self._content.write_bytes(data, lease)
             config_digest = await self._content.unpack(image.manifest, lease)
-            await self._name(image.manifest, [str(parse_reference(image.name)), config_digest], lease)
+            await self._set_names(image.manifest, [str(parse_reference(image.name)), config_digest], lease)
             return config_digest
 
     async def load_archive(self, path: str, name: str = "") -> list[str]:
@@ -130,45 +140,53 @@ class ImageLoader:
             async with self._content.lease() as lease:
                 try:
                     return await self._load(files, path, name, lease)
-                except DAMAGED as error:
+                except CORRUPT_ARCHIVE_ERRORS as error:
                     raise ArchiveError(f"{path} is corrupt or not an image archive ({error})") from error
 
     async def _load(self, files: ImageFiles, path: str, name: str, lease: str) -> list[str]:
         if files.has("manifest.json"):
-            entries = json.loads(read(files, "manifest.json"))
+            entries = json.loads(read_document(files, "manifest.json"))
             if not isinstance(entries, list):
                 raise ArchiveError("the archive's manifest.json is not a list")
-            images, store = [], self._store_docker
+            images = []
+            store = self._store_docker
             for entry in entries:
                 tags = entry.get("RepoTags") or ([""] if name else [])  # an image saved by its id has no name
-                images.append(ArchiveImage(tuple(dict.fromkeys(full_name(tag, name, path) for tag in tags)), entry))
+                images.append(
+                    ArchiveImage(tuple(dict.fromkeys(resolve_archive_name(tag, name, path) for tag in tags)), entry)
+                )
         elif files.has("index.json"):
-            images, store = _layout_images(files, path, name, self._architecture), self._store_layout
+            images = _layout_images(files, path, name, self._architecture)
+            store = self._store_layout
         else:
             raise ArchiveError(f"{path} contains neither manifest.json nor index.json: not an image archive")
         names = [name for image in images for name in image.names]
-        if twice := next((name for name in names if names.count(name) > 1), None):
-            raise ArchiveError(f"{path} contains several images that would all be named {twice}; omit the tag")
-        stored = [await store(files, image.entry, lease) for image in images]
-        digests = [await self._content.unpack(manifest, lease) for manifest in stored]
+        if duplicate := next((name for name in names if names.count(name) > 1), None):
+            raise ArchiveError(f"{path} contains several images that would all be named {duplicate}; omit the tag")
+        manifests = [await store(files, image.entry, lease) for image in images]
+        digests = [await self._content.unpack(manifest, lease) for manifest in manifests]
         # Create names last: until then the images are invisible, and after a failure they are collected with the lease.
-        for image, manifest, digest in zip(images, stored, digests, strict=True):
-            await self._name(manifest, [*image.names, digest], lease)
-        return [shown for image, digest in zip(images, digests, strict=True) for shown in image.names or [digest]]
+        for image, manifest, digest in zip(images, manifests, digests, strict=True):
+            await self._set_names(manifest, [*image.names, digest], lease)
+        return [
+            display_name
+            for image, digest in zip(images, digests, strict=True)
+            for display_name in image.names or [digest]
+        ]
 
     async def _store_docker(self, files: ImageFiles, entry: Mapping[str, Any], lease: str) -> bytes:
         """Stores the config and layers of a `docker save` image, and returns a manifest for them."""
-        config = read(files, entry["Config"])
+        config = read_document(files, entry["Config"])
         layers = [await self._store_file(files, name, lease) for name in entry.get("Layers") or []]
         await self._content.write_bytes(config, lease)
         return encode_manifest(config, layers)
 
     async def _store_layout(self, files: ImageFiles, entry: Mapping[str, Any], lease: str) -> bytes:
         """Stores the config and layers of an OCI layout image, and returns its manifest."""
-        manifest = read(files, blob_path(entry["digest"]))
+        manifest = read_document(files, blob_path(entry["digest"]))
         document = json.loads(manifest)
         if entry.get("mediaType") in INDEX_TYPES or "manifests" in document:
-            manifest = read(files, blob_path(choose_platform(document, self._architecture)["digest"]))
+            manifest = read_document(files, blob_path(choose_platform(document, self._architecture)["digest"]))
             document = json.loads(manifest)
         for blob in [document["config"], *document["layers"]]:
             stored = await self._store_file(files, blob_path(blob["digest"]), lease)
@@ -176,46 +194,55 @@ class ImageLoader:
                 raise ArchiveError(f"{blob['digest']} does not match its digest: the archive is corrupt")
         return manifest
 
-    async def _name(self, manifest: bytes, names: Sequence[str], lease: str) -> None:
+    async def _set_names(self, manifest: bytes, names: Sequence[str], lease: str) -> None:
         media_type = json.loads(manifest).get("mediaType") or MANIFEST_TYPE
         labels = {**MANAGED_LABELS, LOADED_LABEL: str(self._content.clock.now())}
         for name in names:
-            kept = labels if name.startswith("sha256:") else {**labels, PINNED_LABEL: "pinned"}  # cannot be re-pulled
-            await self._content.set_name(name, media_type, digest_of(manifest), len(manifest), kept, lease)
+            name_labels = (
+                labels if name.startswith("sha256:") else {**labels, PINNED_LABEL: "pinned"}
+            )  # cannot be re-pulled
+            await self._content.set_name(name, media_type, digest_of(manifest), len(manifest), name_labels, lease)
 
     async def _store_file(self, files: ImageFiles, name: str, lease: str) -> dict[str, Any]:
         """Copies a file of the archive into the store; returns its descriptor, whose media type is that of a layer."""
         hasher = hashlib.sha256()
-        head, size = b"", 0
-        for chunk in chunks(files, name):
-            head, size = head or chunk[:4], size + len(chunk)
+        head = b""
+        size = 0
+        for chunk in read_chunks(files, name):
+            head = head or chunk[:4]
+            size = size + len(chunk)
             hasher.update(chunk)
         digest = f"sha256:{hasher.hexdigest()}"
 
         async def content() -> AsyncIterator[bytes]:
-            for chunk in chunks(files, name):
+            for chunk in read_chunks(files, name):
                 yield chunk
 
-        if not await self._content.keep(digest, lease):
+        if not await self._content.lease_if_present(digest, lease):
             await self._content.write(f"load-{digest}", content(), digest=digest, size=size, lease=lease)
         suffix = "+gzip" if head[:2] == b"\x1f\x8b" else "+zstd" if head == b"\x28\xb5\x2f\xfd" else ""
         return {"mediaType": LAYER_TYPE + suffix, "digest": digest, "size": size}
 
 
-def _layout_images(files: ImageFiles, path: str, wanted: str, architecture: str) -> list[ArchiveImage]:
-    entries = json.loads(read(files, "index.json")).get("manifests", [])
+def _layout_images(files: ImageFiles, path: str, requested_name: str, architecture: str) -> list[ArchiveImage]:
+    entries = json.loads(read_document(files, "index.json")).get("manifests", [])
     by_name: dict[str, list[Mapping[str, Any]]] = {}
     for entry in entries:
         # A full name, only a tag, or nothing.
         annotations = entry.get("annotations") or {}
-        written = (
+        archive_name = (
             annotations.get("io.containerd.image.name") or annotations.get("org.opencontainers.image.ref.name") or ""
         )
-        by_name.setdefault(str(written), []).append(entry)
-    found = []
-    for written, same in by_name.items():
-        if len(same) > 1 and all(entry.get("platform") for entry in same):
-            same = [choose_platform({"manifests": same}, architecture)]  # a single image for several architectures
-        has_name = written or wanted or len(entries) == 1
-        found += [ArchiveImage((full_name(written, wanted, path),) if has_name else (), entry) for entry in same]
-    return found
+        by_name.setdefault(str(archive_name), []).append(entry)
+    images = []
+    for archive_name, variants in by_name.items():
+        if len(variants) > 1 and all(entry.get("platform") for entry in variants):
+            variants = [
+                choose_platform({"manifests": variants}, architecture)
+            ]  # a single image for several architectures
+        has_name = archive_name or requested_name or len(entries) == 1
+        images += [
+            ArchiveImage((resolve_archive_name(archive_name, requested_name, path),) if has_name else (), entry)
+            for entry in variants
+        ]
+    return images

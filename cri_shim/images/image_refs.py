@@ -29,7 +29,7 @@ class Reference:
         return f"{self.name}:{self.tag}" if self.tag else ""
 
     @property
-    def wanted(self) -> str:
+    def tag_or_digest(self) -> str:
         """What to request from the registry: the digest if there is one, otherwise the tag."""
         return self.digest or self.tag
 
@@ -51,9 +51,11 @@ def parse_reference(text: str) -> Reference:
             raise ValueError(f"{error_message}: bad tag")
     first, separator, remainder = rest.partition("/")
     if separator and ("." in first or ":" in first or first == "localhost" or first != first.lower()):
-        domain, repository = first, remainder
+        domain = first
+        repository = remainder
     else:
-        domain, repository = DEFAULT_DOMAIN, rest
+        domain = DEFAULT_DOMAIN
+        repository = rest
     if domain == "index.docker.io":
         domain = DEFAULT_DOMAIN
     if domain == DEFAULT_DOMAIN and "/" not in repository:
@@ -67,23 +69,23 @@ def parse_reference(text: str) -> Reference:
     return Reference(domain, repository, tag, digest)
 
 
-_PACKING = re.compile(r"(\.(tar|tgz|tbz2?|txz|gz|bz2|xz|zst|oci))+\Z", re.IGNORECASE)
+_ARCHIVE_SUFFIXES = re.compile(r"(\.(tar|tgz|tbz2?|txz|gz|bz2|xz|zst|oci))+\Z", re.IGNORECASE)
 
 
-def full_name(written: str, wanted: str, path: str) -> str:
+def resolve_archive_name(archive_name: str, requested_name: str, path: str) -> str:
     """Returns the full reference for an image called `archive_name` in the file at `path`. Raises ValueError.
 
     `requested_name` is the user's choice, or "". Without a tag, it keeps the tag of the archive. The OCI layout only
     stores the tag (image-spec, annotations: `org.opencontainers.image.ref.name`). Many archives have the same one, so
     it cannot serve as a name.
     """
-    has_tag = ":" in wanted.rpartition("/")[2]
-    if has_tag or "@" in wanted:
-        return str(parse_reference(wanted))
-    is_name = any(letter in written for letter in "/:@")
-    if is_name and not wanted:
-        return str(parse_reference(written))
-    tag = parse_reference(written).tag if is_name else written
-    plain = _PACKING.sub("", PurePath(path).name).lower()  # `My App-1.2.tar.gz` -> `my-app-1.2`
-    own = re.sub(r"[^a-z0-9]*[^a-z0-9.][^a-z0-9]*|\.{2,}", "-", plain).strip("-.") or "image"
-    return str(parse_reference(f"{wanted or own}:{tag or 'latest'}"))
+    has_tag = ":" in requested_name.rpartition("/")[2]
+    if has_tag or "@" in requested_name:
+        return str(parse_reference(requested_name))
+    is_name = any(char in archive_name for char in "/:@")
+    if is_name and not requested_name:
+        return str(parse_reference(archive_name))
+    tag = parse_reference(archive_name).tag if is_name else archive_name
+    stem = _ARCHIVE_SUFFIXES.sub("", PurePath(path).name).lower()  # `My App-1.2.tar.gz` -> `my-app-1.2`
+    name_from_file = re.sub(r"[^a-z0-9]*[^a-z0-9.][^a-z0-9]*|\.{2,}", "-", stem).strip("-.") or "image"
+    return str(parse_reference(f"{requested_name or name_from_file}:{tag or 'latest'}"))

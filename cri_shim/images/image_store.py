@@ -18,7 +18,7 @@ from cri_shim.images.image_pull import ImagePuller
 from cri_shim.settings import NAMESPACE
 
 
-class Images:
+class ImageStore:
     """The images of one containerd. Raises ArchiveError, ValueError, RegistryError and RpcError."""
 
     def __init__(self, containerd: Containerd, mirrors: Mapping[str, str] | None = None) -> None:
@@ -32,8 +32,8 @@ class Images:
 
     async def descriptor(self, name: str) -> dict[str, Any] | None:
         """Returns the OCI descriptor of an image's manifest; None if the image is not on this node."""
-        found = await self._catalog.find(name)
-        return await self._catalog.descriptor(found) if found is not None else None
+        image = await self._catalog.find(name)
+        return await self._catalog.descriptor(image) if image is not None else None
 
     async def load_toolbox(self) -> str:
         return await self.load_built(await asyncio.to_thread(toolbox_image, self.architecture))
@@ -44,17 +44,17 @@ class Images:
 
     async def remove(self, name: str) -> bool:
         """Removes the image and all its names. False if there is none."""
-        found = await self._catalog.find(name)
-        if found is not None:
-            await self._catalog.remove(found)
-        return found is not None
+        image = await self._catalog.find(name)
+        if image is not None:
+            await self._catalog.remove(image)
+        return image is not None
 
 
 @asynccontextmanager
-async def open_images(containerd: str, mirrors: Mapping[str, str] | None = None) -> AsyncIterator[Images]:
+async def open_images(containerd: str, mirrors: Mapping[str, str] | None = None) -> AsyncIterator[ImageStore]:
     """Connects to containerd's image store. `mirrors` maps registry hosts to mirror URLs."""
     channel = Http2Channel(containerd, max_message_bytes=RUNTIME_MESSAGE_BYTES)
     try:
-        yield Images(Containerd(channel, NAMESPACE), mirrors)
+        yield ImageStore(Containerd(channel, NAMESPACE), mirrors)
     finally:
         await channel.close()

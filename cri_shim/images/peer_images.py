@@ -28,7 +28,7 @@ from kubeclient.rest import RestClient
 from kubeclient.views import NodeWithKubelet
 
 logger = logging.getLogger(__name__)
-SOURCES = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/image-source")
+SOURCE_NODE_LABELS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/image-source")
 MAX_SOURCES = "10"
 #: Seconds for the apiserver, then for all nodes together: unreachable nodes are skipped.
 TIMEOUT_SECONDS = 3.0
@@ -40,14 +40,14 @@ class PeerImage:
 
     kubelet: RestClient
     path: str
-    found: Obj
+    descriptor: Obj
 
-    async def manifest(self, wanted: str) -> Manifest:
-        async with self.blob(digest := self.found["digest"]) as chunks:
+    async def manifest(self, tag_or_digest: str) -> Manifest:
+        async with self.blob(digest := self.descriptor["digest"]) as chunks:
             body = await read_limited(chunks, MAX_DOCUMENT_BYTES)
         if digest_of(body) != digest:
             raise RegistryError(f"{self.kubelet.config.server} returned a manifest that does not match {digest}")
-        return Manifest(self.found["mediaType"], digest, body)
+        return Manifest(self.descriptor["mediaType"], digest, body)
 
     @asynccontextmanager
     async def blob(self, digest: str, offset: int = 0) -> AsyncIterator[AsyncIterator[bytes]]:
@@ -57,11 +57,12 @@ class PeerImage:
             raise RegistryError(f"{self.kubelet.config.server} failed to serve {digest}: {error}") from error
 
 
-async def copy_newer(flags: Mapping[str, Any], puller: ImagePuller, image: Reference, than: float) -> bool:
+async def copy_newer(flags: Mapping[str, Any], puller: ImagePuller, image: Reference, newer_than: float) -> bool:
     """Copies the newest image of this name if it was loaded after time `newer_than`. Returns whether it did."""
-    path, clients = f"/images/{image}", list[RestClient]()
+    path = f"/images/{image}"
+    clients = list[RestClient]()
 
-    async def ask(kubelet: RestClient) -> PeerImage | None:
+    async def query_peer(kubelet: RestClient) -> PeerImage | None:
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
                 return PeerImage(kubelet, path, await kubelet.get(path, max_bytes=MAX_DOCUMENT_BYTES))
@@ -74,16 +75,22 @@ async def copy_newer(flags: Mapping[str, Any], puller: ImagePuller, image: Refer
         ca_bundle = await asyncio.to_thread(Path(flags["kubelet-certificate-authority"]).read_bytes)
         query = {"fieldSelector": f"metadata.name!={flags['hostname-override']}", "limit": MAX_SOURCES}
         async with asyncio.timeout(TIMEOUT_SECONDS), RestClient(config) as api:
-            found = [await api.get("/api/v1/nodes", {"labelSelector": label, **query}) for label in SOURCES]
-        trust = replace(config, ca=ca_bundle, others=None, tls_server_name=None)
-        servers = {convert(node, NodeWithKubelet).server for listed in found for node in listed["items"]}
-        clients += [RestClient(replace(trust, server=server)) for server in servers if server]
-        offers = [offer for offer in await asyncio.gather(*map(ask, clients)) if offer is not None]
-        fitting = [one for one in offers if one.found["architecture"] == puller.architecture]
-        newest = max(fitting, key=lambda one: one.found["loaded"], default=None)
-        if newest is None or newest.found["loaded"] <= than:
+            node_lists = [
+                await api.get("/api/v1/nodes", {"labelSelector": label, **query}) for label in SOURCE_NODE_LABELS
+            ]
+        peer_config = replace(config, ca=ca_bundle, others=None, tls_server_name=None)
+        servers = {
+            convert(node, NodeWithKubelet).kubelet_url for node_list in node_lists for node in node_list["items"]
+        }
+        clients += [RestClient(replace(peer_config, server=server)) for server in servers if server]
+        candidates = [
+            candidate for candidate in await asyncio.gather(*map(query_peer, clients)) if candidate is not None
+        ]
+        compatible = [peer for peer in candidates if peer.descriptor["architecture"] == puller.architecture]
+        newest = max(compatible, key=lambda peer: peer.descriptor["loaded"], default=None)
+        if newest is None or newest.descriptor["loaded"] <= newer_than:
             return False
-        await puller.copy(newest, image, newest.found["loaded"])
+        await puller.copy(newest, image, newest.descriptor["loaded"])
         logger.info("copied image %s from %s", image, newest.kubelet.config.server)
         return True
     except failures(KubeConfigError, RegistryError, RpcError) as error:

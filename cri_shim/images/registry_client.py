@@ -35,7 +35,7 @@ class RegistryClient:
         self._reference = reference
         self._credentials = credentials or Credentials()
         mirror = mirrors.get(reference.domain, "").rstrip("/")
-        self._base = mirror or _base_url(reference.domain, insecure)
+        self._base_url = mirror or _base_url(reference.domain, insecure)
         self._authorization = f"Bearer {self._credentials.registry_token}" if self._credentials.registry_token else ""
         self._http = limited_client(
             MAX_DOCUMENT_BYTES,
@@ -47,15 +47,15 @@ class RegistryClient:
     async def close(self) -> None:
         await self._http.aclose()
 
-    async def manifest(self, wanted: str) -> Manifest:
-        path = f"/v2/{self._reference.repository}/manifests/{wanted}"
+    async def manifest(self, tag_or_digest: str) -> Manifest:
+        path = f"/v2/{self._reference.repository}/manifests/{tag_or_digest}"
         async with self._get(path, {"Accept": ", ".join(MANIFEST_TYPES)}) as response:
-            self._raise_for(response, wanted)
+            self._raise_for_status(response, tag_or_digest)
             body = response.content
             media_type = response.headers.get("content-type", "").partition(";")[0].strip()
         digest = digest_of(body)
-        if wanted.startswith("sha256:") and digest != wanted:
-            raise RegistryError(f"the manifest of {self._reference} has digest {digest}, not {wanted}")
+        if tag_or_digest.startswith("sha256:") and digest != tag_or_digest:
+            raise RegistryError(f"the manifest of {self._reference} has digest {digest}, not {tag_or_digest}")
         manifest = Manifest(media_type, digest, body)
         return Manifest(manifest.document().get("mediaType") or media_type, digest, manifest.body)
 
@@ -64,21 +64,22 @@ class RegistryClient:
         """Streams a blob from `offset`, even if the registry ignores range requests."""
         headers = {"Range": f"bytes={offset}-"} if offset else {}
         async with self._get(f"/v2/{self._reference.repository}/blobs/{digest}", headers, streamed=True) as response:
-            self._raise_for(response, digest)
+            self._raise_for_status(response, digest)
             skip = 0 if response.status_code == 206 else offset
-            yield _skipping(response.aiter_raw(1 << 20), skip)
+            yield _skip_bytes(response.aiter_raw(1 << 20), skip)
 
     @asynccontextmanager
     async def _get(
         self, path: str, headers: Mapping[str, str], streamed: bool = False
     ) -> AsyncIterator[httpx.Response]:
-        url, extensions = self._base + path, {STREAMED: streamed}
+        url = self._base_url + path
+        extensions = {STREAMED: streamed}
         for attempt in range(2):
-            sent = dict(headers)
+            request_headers = dict(headers)
             if self._authorization:
-                sent["Authorization"] = self._authorization
+                request_headers["Authorization"] = self._authorization
             try:
-                async with self._http.stream("GET", url, headers=sent, extensions=extensions) as response:
+                async with self._http.stream("GET", url, headers=request_headers, extensions=extensions) as response:
                     challenge = response.headers.get("www-authenticate", "")
                     if response.status_code == 401 and attempt == 0 and challenge:
                         self._authorization = await self._authorize(challenge)
@@ -87,15 +88,17 @@ class RegistryClient:
                     yield response
                     return
             except (httpx.HTTPError, TooLarge) as error:
-                raise RegistryError(f"registry {self._base} cannot be read: {self._reason(error)}") from error
+                raise RegistryError(
+                    f"registry {self._base_url} cannot be read: {self._describe_error(error)}"
+                ) from error
 
-    def _reason(self, error: BaseException) -> str:
+    def _describe_error(self, error: BaseException) -> str:
         """Describes an error, with a hint if its cause is a plain HTTP registry or a DNS failure."""
         cause: BaseException | None = error
         while cause is not None:
             if isinstance(cause, ssl.SSLError) and cause.reason == "WRONG_VERSION_NUMBER":
-                plain = f"{self._reference.domain}=http://{self._base.removeprefix('https://')}"
-                return f"it responds without TLS; to allow plain HTTP: skiff up --registry-mirror {plain}"
+                mirror_flag = f"{self._reference.domain}=http://{self._base_url.removeprefix('https://')}"
+                return f"it responds without TLS; to allow plain HTTP: skiff up --registry-mirror {mirror_flag}"
             if isinstance(cause, socket.gaierror):
                 return f"DNS lookup failed on this node ({cause.strerror}); see /etc/resolv.conf"
             cause = cause.__cause__ or cause.__context__
@@ -112,7 +115,7 @@ class RegistryClient:
         fields = dict(_CHALLENGE.findall(challenge))
         realm = fields.get("realm", "")
         if scheme != "bearer" or urlsplit(realm).scheme not in ("http", "https"):
-            raise RegistryError(f"registry {self._base} requires an unknown authentication scheme", denied=True)
+            raise RegistryError(f"registry {self._base_url} requires an unknown authentication scheme", denied=True)
         parameters = {name: fields[name] for name in ("service", "scope") if name in fields}
         parameters.setdefault("scope", f"repository:{self._reference.repository}:pull")
         if credentials.identity_token:
@@ -126,17 +129,17 @@ class RegistryClient:
         document = parse(response.content, dict, f"the response of the token service {realm}")
         return f"Bearer {document.get('token') or document.get('access_token') or ''}"
 
-    def _raise_for(self, response: httpx.Response, wanted: str) -> None:
+    def _raise_for_status(self, response: httpx.Response, tag_or_digest: str) -> None:
         if response.status_code in (200, 206):
             return
         if response.status_code == 404:
             raise RegistryError(f"{self._reference}: not found", not_found=True)
         if response.status_code in (401, 403):
             raise RegistryError(f"{self._reference}: pull access denied ({response.status_code})", denied=True)
-        raise RegistryError(f"{self._reference}: the registry returned {response.status_code} for {wanted}")
+        raise RegistryError(f"{self._reference}: the registry returned {response.status_code} for {tag_or_digest}")
 
 
-async def _skipping(chunks: AsyncIterator[bytes], skip: int) -> AsyncIterator[bytes]:
+async def _skip_bytes(chunks: AsyncIterator[bytes], skip: int) -> AsyncIterator[bytes]:
     async for chunk in chunks:
         if rest := chunk[skip:]:
             yield rest

@@ -21,7 +21,8 @@ class RegistryError(Exception):
 
     def __init__(self, message: str, *, not_found: bool = False, denied: bool = False) -> None:
         super().__init__(message)
-        self.not_found, self.denied = not_found, denied
+        self.not_found = not_found
+        self.denied = denied
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,7 +44,8 @@ def repair_layer(layer: Path, fresh: Path) -> int:
     while pending:
         target_directory, source_directory = pending.pop()
         for name in os.listdir(source_directory):
-            target, source = target_directory / name, source_directory / name
+            target = target_directory / name
+            source = source_directory / name
             file_type = stat.S_IFMT(source.lstat().st_mode)
             same_type = os.path.lexists(target) and stat.S_IFMT(target.lstat().st_mode) == file_type
             if same_type and file_type == stat.S_IFDIR:

@@ -22,15 +22,18 @@ class SharedImages:
     def __init__(
         self, images: ImageCatalog, content: ContentStore, puller: ImagePuller, flags: Mapping[str, Any]
     ) -> None:
-        self._images, self._content, self._puller, self._flags = images, content, puller, flags
+        self._images = images
+        self._content = content
+        self._puller = puller
+        self._flags = flags
 
-    async def copy_newer(self, image: Reference, than: float) -> bool:
+    async def copy_newer(self, image: Reference, newer_than: float) -> bool:
         """Copies an image from another node that loaded it after `newer_than`. Returns whether it did."""
         if not self._flags["kubeconfig"]:
             return False
         from cri_shim.images import peer_images  # it takes 9 MB, and few nodes need it
 
-        return await peer_images.copy_newer(self._flags, self._puller, image, than)
+        return await peer_images.copy_newer(self._flags, self._puller, image, newer_than)
 
     async def read(self, request: shared.ReadRequest, _: CallContext) -> AsyncIterator[shared.ReadResponse]:
         image = await self._images.find(request.image)
@@ -38,8 +41,8 @@ class SharedImages:
             raise RpcError(Code.NOT_FOUND, f"{request.image} was not loaded on this node")
         manifest = await self._images.descriptor(image)
         if not request.digest:
-            about = {"architecture": image.config.get("architecture"), "loaded": image.loaded[str(name)]}
-            yield shared.ReadResponse(data=json.dumps(manifest | about).encode())
+            metadata = {"architecture": image.config.get("architecture"), "loaded": image.loaded_at[str(name)]}
+            yield shared.ReadResponse(data=json.dumps(manifest | metadata).encode())
             return
         document = await self._content.read_json(manifest["digest"])
         if request.digest not in {part["digest"] for part in (manifest, document["config"], *document["layers"])}:

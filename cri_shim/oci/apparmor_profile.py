@@ -6,11 +6,11 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from component_base.processes import text_of
+from component_base.processes import read_text_or_empty
 
 logger = logging.getLogger(__name__)
 
-NAME = "skiff-default"
+PROFILE_NAME = "skiff-default"
 TIMEOUT = 30.0
 
 #: Containers may do everything that their capabilities allow, except mounting and changing kernel settings. Signals and
@@ -19,7 +19,7 @@ PROFILE = Path(__file__).with_name("apparmor.txt")
 
 
 def is_enabled(sys: str = "/sys") -> bool:
-    return text_of(Path(sys, "module/apparmor/parameters/enabled")).startswith("Y")
+    return read_text_or_empty(Path(sys, "module/apparmor/parameters/enabled")).startswith("Y")
 
 
 def find_parser() -> str | None:
@@ -32,10 +32,11 @@ def load_default() -> str:
     if parser is None:
         logger.warning("containers run without an AppArmor profile: apparmor_parser is not installed")
         return ""
-    command, profile = [parser, "--replace", "--skip-cache"], PROFILE.read_bytes()
+    command = [parser, "--replace", "--skip-cache"]
+    profile = PROFILE.read_bytes()
     result = subprocess.run(command, input=profile, capture_output=True, check=False, timeout=TIMEOUT)
     if result.returncode:
         reason = result.stderr.decode(errors="replace").strip()
         logger.warning("containers run without an AppArmor profile, which cannot be loaded: %s", reason)
         return ""
-    return NAME
+    return PROFILE_NAME

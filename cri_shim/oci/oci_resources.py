@@ -30,9 +30,9 @@ class HostTraits:
     volatile_layers: bool = False
 
 
-def oom_score_adj(wanted: int, traits: HostTraits) -> int:
+def oom_score_adj(requested: int, traits: HostTraits) -> int:
     """Clamps an oom_score_adj: without CAP_SYS_RESOURCE, the kernel rejects values below the shim's own."""
-    return wanted if traits.oom_score_floor is None else max(wanted, traits.oom_score_floor)
+    return requested if traits.oom_score_floor is None else max(requested, traits.oom_score_floor)
 
 
 def linux_resources(resources: cri.LinuxContainerResources, traits: HostTraits) -> dict[str, Any]:
@@ -47,9 +47,9 @@ def linux_resources(resources: cri.LinuxContainerResources, traits: HostTraits) 
     if traits.swap_accounting and memory["limit"]:
         memory["swap"] = resources.memory_swap_limit_in_bytes or memory["limit"]
     result: dict[str, Any] = {}
-    for name, part in (("cpu", cpu), ("memory", memory)):
-        if given := {key: value for key, value in part.items() if value}:
-            result[name] = given
+    for name, section in (("cpu", cpu), ("memory", memory)):
+        if nonzero := {key: value for key, value in section.items() if value}:
+            result[name] = nonzero
     if resources.hugepage_limits and traits.hugetlb:
         result["hugepageLimits"] = [
             {"pageSize": limit.page_size, "limit": limit.limit} for limit in resources.hugepage_limits

@@ -36,60 +36,69 @@ READONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysr
 
 
 @functools.cache
-def _rules() -> Mapping[str, Any]:
+def _seccomp_rules() -> Mapping[str, Any]:
     return json.loads(Path(__file__).with_name("seccomp.json").read_text())
 
 
-def default_profile(capabilities: Collection[str], architecture: str) -> dict[str, Any]:
+def default_seccomp_profile(capabilities: Collection[str], architecture: str) -> dict[str, Any]:
     """Returns the `linux.seccomp` part of an OCI spec: system calls that a container may use. All others fail with
     EPERM.
 
     `seccomp.json` has them in the format of Docker's profile, but names architectures as uname does. Names that the
     installed libseccomp does not know are ignored by runc.
     """
-    has = {"caps": set(capabilities), "arches": {architecture}}
+    present = {"caps": set(capabilities), "arches": {architecture}}
 
     def applies(rule: Mapping[str, Any]) -> bool:
-        wanted, unwanted = rule.get("includes", {}), rule.get("excludes", {})
-        return all(has[kind].issuperset(names) for kind, names in wanted.items()) and all(
-            has[kind].isdisjoint(names) for kind, names in unwanted.items()
+        includes = rule.get("includes", {})
+        excludes = rule.get("excludes", {})
+        return all(present[kind].issuperset(names) for kind, names in includes.items()) and all(
+            present[kind].isdisjoint(names) for kind, names in excludes.items()
         )
 
     return {
-        "defaultAction": _rules()["defaultAction"],
-        "architectures": _rules()["archMap"].get(architecture, []),
+        "defaultAction": _seccomp_rules()["defaultAction"],
+        "architectures": _seccomp_rules()["archMap"].get(architecture, []),
         "syscalls": [
             {key: value for key, value in rule.items() if key not in ("includes", "excludes")}
-            for rule in _rules()["syscalls"]
+            for rule in _seccomp_rules()["syscalls"]
             if applies(rule)
         ],
     }
 
 
-def capabilities(context: cri.LinuxContainerSecurityContext, traits: HostTraits) -> dict[str, list[str]]:
+def capability_sets(context: cri.LinuxContainerSecurityContext, traits: HostTraits) -> dict[str, list[str]]:
     """Returns the five capability sets, without capabilities that this process itself lacks and cannot pass on."""
-    requested, chosen = context.capabilities, set(DEFAULT_CAPABILITIES)
-    drop, ambient = _names(requested.drop_capabilities), _names(requested.add_ambient_capabilities)
-    add = _names(requested.add_capabilities) | ambient
+    requested = context.capabilities
+    desired = set(DEFAULT_CAPABILITIES)
+    drop = _normalize_capabilities(requested.drop_capabilities)
+    ambient = _normalize_capabilities(requested.add_ambient_capabilities)
+    add = _normalize_capabilities(requested.add_capabilities) | ambient
     if "CAP_ALL" in drop:
-        chosen = set()
+        desired = set()
     elif "CAP_ALL" in add:
-        chosen = set(ALL_CAPABILITIES)
-    chosen = set(ALL_CAPABILITIES) if context.privileged else (chosen | add) - drop
-    able = traits.capabilities or chosen
-    held = [name for name in ALL_CAPABILITIES if name in chosen and name in able]
-    passed = [name for name in held if name in ambient]
-    return {"bounding": held, "effective": held, "permitted": held, "inheritable": passed, "ambient": passed}
+        desired = set(ALL_CAPABILITIES)
+    desired = set(ALL_CAPABILITIES) if context.privileged else (desired | add) - drop
+    available = traits.capabilities or desired
+    granted = [name for name in ALL_CAPABILITIES if name in desired and name in available]
+    inherited = [name for name in granted if name in ambient]
+    return {
+        "bounding": granted,
+        "effective": granted,
+        "permitted": granted,
+        "inheritable": inherited,
+        "ambient": inherited,
+    }
 
 
-def _names(listed: Any) -> set[str]:
-    upper = (name.upper() for name in listed)
+def _normalize_capabilities(names: Any) -> set[str]:
+    upper = (name.upper() for name in names)
     return {name if name.startswith("CAP_") else f"CAP_{name}" for name in upper}
 
 
-def seccomp(
+def seccomp_config(
     context: cri.LinuxContainerSecurityContext | cri.LinuxSandboxSecurityContext,
-    held: list[str],
+    granted_capabilities: list[str],
     traits: HostTraits,
     read_profile: Callable[[str], str],
 ) -> dict[str, Any]:
@@ -100,7 +109,7 @@ def seccomp(
     if not traits.seccomp:
         raise ValueError("seccomp is not supported")
     if profile.profile_type == cri.SecurityProfile.RuntimeDefault:
-        return {"seccomp": default_profile(held, traits.architecture)}
+        return {"seccomp": default_seccomp_profile(granted_capabilities, traits.architecture)}
     try:
         loaded = json.loads(read_profile(profile.localhost_ref))
         if not isinstance(loaded, dict):
@@ -111,7 +120,7 @@ def seccomp(
     return {"seccomp": loaded}
 
 
-def apparmor(context: cri.LinuxContainerSecurityContext, traits: HostTraits) -> str:
+def apparmor_profile_name(context: cri.LinuxContainerSecurityContext, traits: HostTraits) -> str:
     """Returns the profile's name, "" for unconfined. Raises ValueError for a profile that this host does
     not support.
     """
@@ -137,12 +146,15 @@ def user_namespace_mappings(options: cri.NamespaceOption, traits: HostTraits) ->
         raise ValueError("userns_options: the mode must be POD or NODE")
     if not traits.user_namespaces:
         raise ValueError("user namespaces are not supported")
-    return mappings(options.userns_options.uids, options.userns_options.gids)
+    return id_mappings(options.userns_options.uids, options.userns_options.gids)
 
 
-def mappings(uids: Iterable[cri.IDMapping], gids: Iterable[cri.IDMapping]) -> dict[str, Any]:
+def id_mappings(uids: Iterable[cri.IDMapping], gids: Iterable[cri.IDMapping]) -> dict[str, Any]:
     parts = {
-        name: [{"containerID": one.container_id, "hostID": one.host_id, "size": one.length} for one in given]
-        for name, given in (("uidMappings", uids), ("gidMappings", gids))
+        name: [
+            {"containerID": mapping.container_id, "hostID": mapping.host_id, "size": mapping.length}
+            for mapping in ranges
+        ]
+        for name, ranges in (("uidMappings", uids), ("gidMappings", gids))
     }
     return {name: part for name, part in parts.items() if part}

@@ -8,10 +8,10 @@ from cri_shim.oci.oci_resources import HostTraits, cgroups_path, linux_resources
 from cri_shim.oci.oci_security import (
     MASKED_PATHS,
     READONLY_PATHS,
-    apparmor,
-    capabilities,
-    mappings,
-    seccomp,
+    apparmor_profile_name,
+    capability_sets,
+    id_mappings,
+    seccomp_config,
     user_namespace_mappings,
 )
 from cri_shim.records import SandboxRecord
@@ -44,7 +44,7 @@ class BindMount:
 #: A device of the host in the terms of a spec: path, type, major, minor, fileMode, uid, gid.
 HostDevice = Mapping[str, Any]
 #: A `containerEdits` of the Container Device Interface (CDI 1.0); its device nodes have type, major and minor.
-Edits = Mapping[str, Any]
+CdiEdits = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class ContainerInputs:
     devices: Sequence[tuple[HostDevice, str, str]] = ()  # device, path in the container, permissions
     host_devices: Sequence[HostDevice] = ()
     image_mounts: Mapping[str, str] = field(default_factory=dict)  # mount target -> directory on the host
-    device_edits: Sequence[Edits] = ()
+    device_edits: Sequence[CdiEdits] = ()
 
 
 def sandbox_spec(
@@ -80,9 +80,9 @@ def sandbox_spec(
     """
     context = config.linux.security_context
     options = context.namespace_options
-    caps = capabilities(cri.LinuxContainerSecurityContext(), traits)
+    caps = capability_sets(cri.LinuxContainerSecurityContext(), traits)
     namespaces: list[dict[str, Any]] = [{"type": "mount"}]
-    if users := user_namespace_mappings(options, traits):
+    if userns_mappings := user_namespace_mappings(options, traits):
         namespaces.append({"type": "user", "path": userns})
     if options.pid != NODE:
         namespaces.append({"type": "pid"})
@@ -114,11 +114,11 @@ def sandbox_spec(
         "maskedPaths": list(MASKED_PATHS),
         "readonlyPaths": list(READONLY_PATHS),
         "sysctl": sandbox_sysctls(config),
-        **users,
+        **userns_mappings,
     }
     # Kubelets request a seccomp filter for every sandbox. The pause container runs no user code and can do without it.
     if traits.seccomp:
-        linux |= seccomp(context, caps["bounding"], traits, read_profile)
+        linux |= seccomp_config(context, caps["bounding"], traits, read_profile)
     spec: dict[str, Any] = {
         "ociVersion": "1.0.2",
         "process": process,
@@ -140,14 +140,14 @@ def sandbox_sysctls(config: cri.PodSandboxConfig) -> dict[str, str]:
     options = config.linux.security_context.namespace_options
     if options.network != NODE:
         sysctls.setdefault("net.ipv4.ip_unprivileged_port_start", "0")
-        last = sum(one.length for one in options.userns_options.gids) or 2**31
-        sysctls.setdefault("net.ipv4.ping_group_range", f"0 {last - 1}")
+        gid_count = sum(mapping.length for mapping in options.userns_options.gids) or 2**31
+        sysctls.setdefault("net.ipv4.ping_group_range", f"0 {gid_count - 1}")
     return sysctls
 
 
 def container_spec(inputs: ContainerInputs, traits: HostTraits, read_profile: Callable[[str], str]) -> dict[str, Any]:
     config, context = inputs.config, inputs.config.linux.security_context
-    caps = capabilities(context, traits)
+    caps = capability_sets(context, traits)
     resources = linux_resources(config.linux.resources, traits)
     resources["devices"] = [{"allow": context.privileged, "access": "rwm"}]
     for device, _, permissions in inputs.devices if not context.privileged else ():
@@ -167,10 +167,10 @@ def container_spec(inputs: ContainerInputs, traits: HostTraits, read_profile: Ca
     if not context.privileged:
         linux["maskedPaths"] = list(context.masked_paths)
         linux["readonlyPaths"] = list(context.readonly_paths)
-    linux |= seccomp(context, caps["bounding"], traits, read_profile)
-    process = _process(inputs, caps, traits)
-    if confinement := apparmor(context, traits):
-        process["apparmorProfile"] = confinement
+    linux |= seccomp_config(context, caps["bounding"], traits, read_profile)
+    process = _process_spec(inputs, caps, traits)
+    if apparmor_name := apparmor_profile_name(context, traits):
+        process["apparmorProfile"] = apparmor_name
     annotations = _annotations("container", inputs.sandbox.id, inputs.sandbox_config)
     annotations["io.kubernetes.cri.container-name"] = config.metadata.name
     annotations["io.kubernetes.cri.image-name"] = config.image.image
@@ -186,12 +186,13 @@ def container_spec(inputs: ContainerInputs, traits: HostTraits, read_profile: Ca
         "annotations": annotations,
         "linux": linux,
     }
-    apply_edits(spec, inputs.device_edits)
+    apply_cdi_edits(spec, inputs.device_edits)
     return spec
 
 
-def _process(inputs: ContainerInputs, caps: dict[str, list[str]], traits: HostTraits) -> dict[str, Any]:
-    config, image = inputs.config, inputs.image_config
+def _process_spec(inputs: ContainerInputs, caps: dict[str, list[str]], traits: HostTraits) -> dict[str, Any]:
+    config = inputs.config
+    image = inputs.image_config
     user: dict[str, Any] = {"uid": inputs.user.uid, "gid": inputs.user.gid}
     if inputs.user.groups:
         user["additionalGids"] = list(inputs.user.groups)
@@ -202,7 +203,7 @@ def _process(inputs: ContainerInputs, caps: dict[str, list[str]], traits: HostTr
         "terminal": config.tty,
         "user": user,
         "args": args,
-        "env": environment(config, image, inputs.sandbox_config.hostname or inputs.host_name),
+        "env": merge_environment(config, image, inputs.sandbox_config.hostname or inputs.host_name),
         "cwd": config.working_dir or image.get("WorkingDir") or "/",
         "capabilities": caps,
         "noNewPrivileges": config.linux.security_context.no_new_privs,
@@ -216,7 +217,7 @@ def process_args(config: cri.ContainerConfig, image: Mapping[str, Any]) -> list[
     return [*(image.get("Entrypoint") or ()), *(config.args or image.get("Cmd") or ())]
 
 
-def environment(config: cri.ContainerConfig, image: Mapping[str, Any], hostname: str) -> list[str]:
+def merge_environment(config: cri.ContainerConfig, image: Mapping[str, Any], hostname: str) -> list[str]:
     """Merges default, image and container environment variables. The last value wins, at the name's first position."""
     base = [DEFAULT_PATH, *(["TERM=xterm"] if config.tty else []), *([f"HOSTNAME={hostname}"] if hostname else [])]
     entries = dict(entry.partition("=")[::2] for entry in (*base, *(image.get("Env") or [])))
@@ -229,33 +230,34 @@ def _container_namespaces(inputs: ContainerInputs, traits: HostTraits) -> list[d
     options = inputs.config.linux.security_context.namespace_options
     if inputs.sandbox.pinned and options.pid == POD:
         raise ValueError("the container requests the pod's PID namespace, but the sandbox has no shared one")
-    own = {kind: inputs.sandbox.namespace(kind) for kind in ("pid", "ipc", "net", "uts", "user")}
+    paths = {kind: inputs.sandbox.namespace(kind) for kind in ("pid", "ipc", "net", "uts", "user")}
     namespaces: list[dict[str, Any]] = [{"type": "mount"}]
     if user_namespace_mappings(options, traits):
-        namespaces.append({"type": "user", "path": own["user"]})
+        namespaces.append({"type": "user", "path": paths["user"]})
     if options.pid == CONTAINER:
         namespaces.append({"type": "pid"})
     elif options.pid == POD:
-        namespaces.append({"type": "pid", "path": own["pid"]})
+        namespaces.append({"type": "pid", "path": paths["pid"]})
     elif options.pid == TARGET:
         namespaces.append({"type": "pid", "path": f"/proc/{inputs.target_pid}/ns/pid"})
     if options.ipc != NODE:
-        namespaces.append({"type": "ipc", "path": own["ipc"]})
+        namespaces.append({"type": "ipc", "path": paths["ipc"]})
     if options.network != NODE:
-        namespaces.append({"type": "network", "path": inputs.sandbox.netns or own["net"]})
-        namespaces.append({"type": "uts", "path": own["uts"]})
+        namespaces.append({"type": "network", "path": inputs.sandbox.netns or paths["net"]})
+        namespaces.append({"type": "uts", "path": paths["uts"]})
     if traits.cgroup_version == 2 and not inputs.config.linux.security_context.privileged:
         namespaces.append({"type": "cgroup"})
     return namespaces
 
 
-def _mount(source: str, target: str, *options: str, kind: str = "") -> dict[str, Any]:
+def _mount(source: str, target: str, *options: str, fs_type: str = "") -> dict[str, Any]:
     """Returns an OCI mount. `fs_type` defaults to `source`, as for kernel filesystems such as proc."""
-    return {"destination": target, "type": kind or source, "source": source, "options": list(options)}
+    return {"destination": target, "type": fs_type or source, "source": source, "options": list(options)}
 
 
 def _base_mounts(*, privileged: bool, cgroup: bool) -> list[dict[str, Any]]:
-    access, safe = "rw" if privileged else "ro", ("nosuid", "noexec", "nodev")
+    access = "rw" if privileged else "ro"
+    safe = ("nosuid", "noexec", "nodev")
     mounts = [
         _mount("proc", "/proc", *safe),
         _mount("tmpfs", "/dev", "nosuid", "strictatime", "mode=755", "size=65536k"),
@@ -274,15 +276,15 @@ def _mounts(inputs: ContainerInputs, traits: HostTraits) -> list[dict[str, Any]]
     if context.privileged:
         # Without a cgroup namespace, the kernel takes the options of this mount for the whole host.
         base[-1]["options"] += traits.cgroup_options
-    users = context.namespace_options.userns_options
-    mapped = mappings(users.uids, users.gids)
+    user_namespace = context.namespace_options.userns_options
+    mapped = id_mappings(user_namespace.uids, user_namespace.gids)
     mounts = [_pod_mount(mount, inputs.image_mounts) for mount in inputs.config.mounts]
     for bind in inputs.binds:
         if bind.target not in pod_targets:
             access = "ro" if bind.readonly else "rw"
-            mounts.append(_mount(bind.source, bind.target, "rbind", "rprivate", access, kind="bind") | mapped)
+            mounts.append(_mount(bind.source, bind.target, "rbind", "rprivate", access, fs_type="bind") | mapped)
     # Parents before children, so that no mount hides another one below it: a pod's /etc keeps our resolv.conf.
-    mounts.sort(key=lambda each: each["destination"].rstrip("/").count("/"))
+    mounts.sort(key=lambda entry: entry["destination"].rstrip("/").count("/"))
     return [mount for mount in base if mount["destination"] not in pod_targets] + mounts
 
 
@@ -298,9 +300,9 @@ def _pod_mount(mount: cri.Mount, image_mounts: Mapping[str, str]) -> dict[str, A
             raise ValueError(f"mount {mount.container_path}: recursive_read_only allows no propagation of mounts")
         options.append("rro")
     options.append("ro" if mount.readonly or mount.image.image else "rw")
-    entry = _mount(source, mount.container_path, *options, kind="bind")
+    entry = _mount(source, mount.container_path, *options, fs_type="bind")
     # The kernel cannot idmap an overlay mount.
-    return entry if mount.image.image else entry | mappings(mount.uidMappings, mount.gidMappings)
+    return entry if mount.image.image else entry | id_mappings(mount.uidMappings, mount.gidMappings)
 
 
 def _annotations(kind: str, sandbox_id: str, sandbox: cri.PodSandboxConfig) -> dict[str, str]:
@@ -314,28 +316,30 @@ def _annotations(kind: str, sandbox_id: str, sandbox: cri.PodSandboxConfig) -> d
     }
 
 
-def apply_edits(spec: dict[str, Any], edits: Iterable[Edits]) -> None:
+def apply_cdi_edits(spec: dict[str, Any], edits: Iterable[CdiEdits]) -> None:
     """Applies CDI containerEdits to an OCI spec, ignoring unknown parts. Device nodes must have type,
     major and minor.
     """
-    process, linux = spec["process"], spec["linux"]
-    for one in edits:
-        for line in one.get("env") or ():
+    process = spec["process"]
+    linux = spec["linux"]
+    for edit in edits:
+        for line in edit.get("env") or ():
             name = line.partition("=")[0] + "="
-            process["env"] = [*(each for each in process["env"] if not each.startswith(name)), line]
-        for node in one.get("deviceNodes") or ():
-            own = {key: node[key] for key in ("type", "major", "minor", "fileMode", "uid", "gid") if key in node}
-            linux["devices"] = [d for d in linux["devices"] if d["path"] != node["path"]] + [
-                {"path": node["path"], **own}
+            process["env"] = [*(variable for variable in process["env"] if not variable.startswith(name)), line]
+        for node in edit.get("deviceNodes") or ():
+            fields = {key: node[key] for key in ("type", "major", "minor", "fileMode", "uid", "gid") if key in node}
+            linux["devices"] = [device for device in linux["devices"] if device["path"] != node["path"]] + [
+                {"path": node["path"], **fields}
             ]
             rule = {key: node[key] for key in ("type", "major", "minor")}
             access = node.get("permissions") or "rwm"
             linux["resources"]["devices"] = [*linux["resources"]["devices"], {"allow": True, **rule, "access": access}]
-        for mount in one.get("mounts") or ():
-            options, kind = mount.get("options") or ["rbind", "ro"], mount.get("type", "bind")
-            spec["mounts"].append(_mount(mount["hostPath"], mount["containerPath"], *options) | {"type": kind})
-        for hook in one.get("hooks") or ():
-            own = {key: hook[key] for key in ("path", "args", "env", "timeout") if key in hook}
-            spec.setdefault("hooks", {}).setdefault(hook["hookName"], []).append(own)
-        if groups := one.get("additionalGids"):
+        for mount in edit.get("mounts") or ():
+            options = mount.get("options") or ["rbind", "ro"]
+            fs_type = mount.get("type", "bind")
+            spec["mounts"].append(_mount(mount["hostPath"], mount["containerPath"], *options) | {"type": fs_type})
+        for hook in edit.get("hooks") or ():
+            fields = {key: hook[key] for key in ("path", "args", "env", "timeout") if key in hook}
+            spec.setdefault("hooks", {}).setdefault(hook["hookName"], []).append(fields)
+        if groups := edit.get("additionalGids"):
             process["user"]["additionalGids"] = sorted({*process["user"].get("additionalGids", ()), *groups} - {0})

@@ -36,7 +36,7 @@ async def _restore(core: ShimContext, record: SandboxRecord) -> bool:
     if "portMappings" not in attachment.capabilities or record.id not in core.store.live_sandboxes:
         return True
     # Without the lock, rules could be added after the sandbox's DEL, and would capture the port for good.
-    async with core.store.running(record.id).lock:
+    async with core.store.transient_state(record.id).lock:
         if record.stopped or not record.network_list or not record.cni_result:
             return True
         try:

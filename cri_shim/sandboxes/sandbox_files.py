@@ -13,7 +13,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 SHM_SIZE = 64 << 20
 
 
-def resolver_text(config: cri.DNSConfig) -> str | None:
+def render_resolv_conf(config: cri.DNSConfig) -> str | None:
     """Returns the resolv.conf for the pod's DNS settings; None if it uses the host's."""
     lines = []
     if config.searches:
@@ -29,13 +29,13 @@ def prepare(settings: ShimSettings, sandbox_id: str, config: cri.PodSandboxConfi
     os.makedirs(root, mode=0o711, exist_ok=True)
     for name, text in (
         ("hostname", f"{config.hostname or os.uname().nodename}\n"),
-        ("hosts", _host_file("/etc/hosts")),
-        ("resolv.conf", resolver_text(config.dns_config) or _host_file("/etc/resolv.conf")),
+        ("hosts", _read_host_file("/etc/hosts")),
+        ("resolv.conf", render_resolv_conf(config.dns_config) or _read_host_file("/etc/resolv.conf")),
     ):
         Path(root, name).write_text(text, "utf-8")
         Path(root, name).chmod(0o644)
     if config.linux.security_context.namespace_options.ipc != cri.NODE:
-        shm = _shm(settings, sandbox_id)
+        shm = _shm_path(settings, sandbox_id)
         if not os.path.ismount(shm):
             os.makedirs(shm, exist_ok=True)
             mount("shm", shm, "tmpfs", MS_NOEXEC | MS_NOSUID | MS_NODEV, f"mode=1777,size={SHM_SIZE}")
@@ -55,22 +55,24 @@ def remove(settings: ShimSettings, sandbox_id: str) -> None:
     remove_tree(settings.sandbox_root(sandbox_id))
 
 
-def binds(settings: ShimSettings, sandbox_id: str, config: cri.PodSandboxConfig, *, readonly: bool) -> list[BindMount]:
+def bind_mounts(
+    settings: ShimSettings, sandbox_id: str, config: cri.PodSandboxConfig, *, readonly: bool
+) -> list[BindMount]:
     """Returns the mounts that the shim adds to each container of the sandbox."""
     root = settings.sandbox_root(sandbox_id)
     mounts = [
         BindMount(os.path.join(root, name), f"/etc/{name}", readonly) for name in ("hostname", "hosts", "resolv.conf")
     ]
     host_ipc = config.linux.security_context.namespace_options.ipc == cri.NODE
-    mounts.append(BindMount("/dev/shm" if host_ipc else _shm(settings, sandbox_id), "/dev/shm"))
+    mounts.append(BindMount("/dev/shm" if host_ipc else _shm_path(settings, sandbox_id), "/dev/shm"))
     return mounts
 
 
-def _shm(settings: ShimSettings, sandbox_id: str) -> str:
+def _shm_path(settings: ShimSettings, sandbox_id: str) -> str:
     return os.path.join(settings.sandbox_state(sandbox_id), "shm")
 
 
-def _host_file(path: str) -> str:
+def _read_host_file(path: str) -> str:
     try:
         return Path(path).read_text("utf-8", "replace")
     except FileNotFoundError:

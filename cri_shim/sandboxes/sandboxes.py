@@ -11,11 +11,11 @@ from typing import Any
 
 from apimachinery.quantity import Quantity
 from component_base import tasks
-from component_base.arp import ETHERNET, announcement
+from component_base.arp import ETHERNET, build_gratuitous_arp
 from component_base.rpc import Code, RpcError
 from cri_shim import linux_syscalls
 from cri_shim.backend import SandboxBackend
-from cri_shim.cni import Attachment, CniError, addresses, load_network_list, parse_network_list
+from cri_shim.cni import Attachment, CniError, load_network_list, parse_network_list, pod_ips
 from cri_shim.core import ShimContext
 from cri_shim.records import SandboxRecord
 from cri_shim.sandboxes import sandbox_files
@@ -50,7 +50,7 @@ def cni_attachment(record: SandboxRecord, config: cri.PodSandboxConfig) -> Attac
     ]
     if mappings:
         capabilities["portMappings"] = mappings
-    limits = bandwidth(config.annotations)
+    limits = bandwidth_limits(config.annotations)
     if limits:
         capabilities["bandwidth"] = limits
     if config.HasField("dns_config"):
@@ -60,7 +60,7 @@ def cni_attachment(record: SandboxRecord, config: cri.PodSandboxConfig) -> Attac
     return Attachment(record.id, record.netns, INTERFACE, args, capabilities)
 
 
-def bandwidth(annotations: Mapping[str, str]) -> dict[str, int]:
+def bandwidth_limits(annotations: Mapping[str, str]) -> dict[str, int]:
     """Returns bandwidth plugin limits in bits per second from pod annotations. Out-of-range values are ignored."""
     limits: dict[str, int] = {}
     for direction in ("ingress", "egress"):
@@ -73,35 +73,39 @@ def bandwidth(annotations: Mapping[str, str]) -> dict[str, int]:
 
 
 class Sandboxes:
-    def __init__(self, core: ShimContext, backend: SandboxBackend) -> None:
-        self._core, self._backend = core, backend
-        self._reserved: set[str] = set()
+    def __init__(self, shim: ShimContext, backend: SandboxBackend) -> None:
+        self._shim = shim
+        self._backend = backend
+        self._reserved_names: set[str] = set()
 
     async def run(self, config: cri.PodSandboxConfig, handler: str) -> str:
-        if handler not in ("", "runc", *self._core.settings.runtimes):
+        if handler not in ("", "runc", *self._shim.settings.runtimes):
             raise RpcError(Code.INVALID_ARGUMENT, f'no runtime for "{handler}" is configured')
         if not config.HasField("metadata"):
             raise RpcError(Code.INVALID_ARGUMENT, "sandbox config must include metadata")
         name = _unique_name(config)
-        taken = next((r.id for r in self._core.store.sandboxes.values() if _unique_name(r.pod_config()) == name), None)
-        if taken or name in self._reserved:
-            owner = taken or "a sandbox that is being created"
+        existing_id = next(
+            (record.id for record in self._shim.store.sandboxes.values() if _unique_name(record.pod_config()) == name),
+            None,
+        )
+        if existing_id or name in self._reserved_names:
+            owner = existing_id or "a sandbox that is being created"
             raise RpcError(Code.ALREADY_EXISTS, f'failed to reserve sandbox name "{name}": it is reserved for {owner}')
-        self._reserved.add(name)
+        self._reserved_names.add(name)
         try:
             return await self._run(config, handler)
         finally:
-            self._reserved.discard(name)
+            self._reserved_names.discard(name)
 
     async def _run(self, config: cri.PodSandboxConfig, handler: str) -> str:
-        core = self._core
+        shim = self._shim
         record = SandboxRecord(
-            id="", config=config.SerializeToString(), runtime_handler=handler, created_at=core.now_ns()
+            id="", config=config.SerializeToString(), runtime_handler=handler, created_at=shim.now_ns()
         )
         if config.linux.security_context.namespace_options.network != cri.NODE:
             try:
-                network = await asyncio.to_thread(load_network_list, core.settings.cni_conf_dir)
-                core.cni.check_plugins(network)
+                network = await asyncio.to_thread(load_network_list, shim.settings.cni_conf_dir)
+                shim.cni.check_plugins(network)
             except CniError as error:
                 raise RpcError(Code.UNKNOWN, f"failed to setup network for sandbox: {error}") from error
             record.network_list = network.to_json()
@@ -109,11 +113,11 @@ class Sandboxes:
             await self._backend.create(record, config)
             # CNI and runc each take a tenth of a second and are independent, so they run in parallel.
             await tasks.all_of(self._attach_network(record, config), self._start_pause(record, config))
-            await core.store.save(record)  # a record without a PID counts as incomplete, also after a restart
-            core.store.sandboxes[record.id] = record
-            core.store.live_sandboxes.add(record.id)
+            await shim.store.save(record)  # a record without a PID counts as incomplete, also after a restart
+            shim.store.sandboxes[record.id] = record
+            shim.store.live_sandboxes.add(record.id)
         except BaseException as error:  # after any error, release the pod's IP and processes
-            await asyncio.shield(self._abandon(record))
+            await asyncio.shield(self._roll_back(record))
             if isinstance(error, RpcError) or not isinstance(error, Exception):
                 raise
             code = Code.INVALID_ARGUMENT if isinstance(error, ValueError | ArithmeticError) else Code.UNKNOWN
@@ -124,18 +128,18 @@ class Sandboxes:
         if not record.netns:
             return
         network = parse_network_list(record.network_list, "the network list")
-        result = await self._core.cni.add(network, cni_attachment(record, config))
+        result = await self._shim.cni.add(network, cni_attachment(record, config))
         record.cni_result = json.dumps(result)
-        record.ips = addresses(result)
+        record.ips = pod_ips(result)
         if not record.ips:
             raise CniError(f"network {network.name} assigned no IP address to the pod")
-        await announce(record.netns, INTERFACE, record.ips)
+        await send_gratuitous_arp(record.netns, INTERFACE, record.ips)
 
     async def _start_pause(self, record: SandboxRecord, config: cri.PodSandboxConfig) -> None:
-        await asyncio.to_thread(sandbox_files.prepare, self._core.settings, record.id, config)
+        await asyncio.to_thread(sandbox_files.prepare, self._shim.settings, record.id, config)
         await self._backend.start(record)
 
-    async def _abandon(self, record: SandboxRecord) -> None:
+    async def _roll_back(self, record: SandboxRecord) -> None:
         """Removes an incomplete sandbox. If that fails, it stays listed, so that the kubelet tries again."""
         if not record.id:
             return
@@ -144,37 +148,37 @@ class Sandboxes:
             await self._remove(record)
         except (RpcError, CniError, OSError) as error:
             logger.warning("sandbox %s could not be cleaned up after a failed start: %s", record.id, error)
-            self._core.store.sandboxes[record.id] = record
+            self._shim.store.sandboxes[record.id] = record
 
     async def stop(self, sandbox_id: str) -> None:
         """Stops a sandbox and tears down its network. Idempotent. The caller must have stopped its containers."""
-        record = self._core.store.sandbox(sandbox_id)
-        async with self._core.store.running(record.id).lock:
+        record = self._shim.store.sandbox(sandbox_id)
+        async with self._shim.store.transient_state(record.id).lock:
             try:
                 await self._stop(record)
             except (CniError, OSError) as error:
                 raise RpcError(Code.UNKNOWN, f'failed to stop sandbox "{record.id}": {error}') from error
 
     async def _stop(self, record: SandboxRecord) -> None:
-        core = self._core
+        shim = self._shim
         # No longer live, so its exit is expected.
-        core.store.live_sandboxes.discard(record.id)
+        shim.store.live_sandboxes.discard(record.id)
         # Recorded first: after an interrupted stop, the next shim must not report half a network as ready.
         if not record.stopped:
             record.stopped = True
-            if record.id in core.store.sandboxes:
+            if record.id in shim.store.sandboxes:
                 try:
-                    await core.store.save(record)
+                    await shim.store.save(record)
                 except RpcError:  # a full disk must not keep a pod running; it is tried again below
                     record.stopped = False
-        await self._backend.end(record.id)
+        await self._backend.stop(record.id)
         if record.network_list:
             await self._detach_network(record)
-        await asyncio.to_thread(sandbox_files.release, core.settings, record.id)
+        await asyncio.to_thread(sandbox_files.release, shim.settings, record.id)
         if not record.stopped:
             record.stopped = True
-            if record.id in core.store.sandboxes:
-                await core.store.save(record)
+            if record.id in shim.store.sandboxes:
+                await shim.store.save(record)
 
     async def _detach_network(self, record: SandboxRecord) -> None:
         """Runs CNI DEL and removes the network namespace, then clears `network_list` so that this runs only once."""
@@ -183,23 +187,23 @@ class Sandboxes:
         if not await asyncio.to_thread(linux_syscalls.is_pinned, record.netns):
             attachment = replace(attachment, netns="")
         result = json.loads(record.cni_result) if record.cni_result else None
-        await self._core.cni.delete(network, attachment, result)
+        await self._shim.cni.delete(network, attachment, result)
         await asyncio.to_thread(linux_syscalls.remove_namespace, record.netns)
         record.network_list = ""
-        if record.id in self._core.store.sandboxes:
-            await self._core.store.save(record)
+        if record.id in self._shim.store.sandboxes:
+            await self._shim.store.save(record)
 
     async def remove(self, sandbox_id: str) -> None:
-        record = self._core.store.sandbox(sandbox_id)
+        record = self._shim.store.sandbox(sandbox_id)
         await self.stop(record.id)
-        async with self._core.store.running(record.id).lock:
+        async with self._shim.store.transient_state(record.id).lock:
             await self._remove(record)
 
     async def _remove(self, record: SandboxRecord) -> None:
-        core = self._core
+        shim = self._shim
         await self._backend.delete(record.id)
-        await asyncio.to_thread(sandbox_files.remove, core.settings, record.id)
-        core.store.forget(record.id)
+        await asyncio.to_thread(sandbox_files.remove, shim.settings, record.id)
+        shim.store.forget(record.id)
 
 
 def _unique_name(config: cri.PodSandboxConfig) -> str:
@@ -207,7 +211,7 @@ def _unique_name(config: cri.PodSandboxConfig) -> str:
     return "_".join([metadata.name, metadata.namespace, metadata.uid, str(metadata.attempt)])
 
 
-async def announce(netns: str, interface: str, addresses: Iterable[str]) -> None:
+async def send_gratuitous_arp(netns: str, interface: str, addresses: Iterable[str]) -> None:
     """Sends a gratuitous ARP for a new sandbox's IPv4 addresses. On failure, the pod may be unreachable at first.
 
     Addresses are reused after a few hundred pods. Hosts that talked to an address's previous pod, above all the node
@@ -215,16 +219,16 @@ async def announce(netns: str, interface: str, addresses: Iterable[str]) -> None
     kernel, which sends it before the bridge forwards the new interface's packets.
     """
     try:
-        link = await linux_syscalls.socket_in_netns(netns, socket.AF_PACKET, socket.SOCK_RAW)
+        raw_socket = await linux_syscalls.socket_in_netns(netns, socket.AF_PACKET, socket.SOCK_RAW)
         try:
-            link.bind((interface, 0))
-            _, _, _, kind, hardware = link.getsockname()
-            if kind == ETHERNET:
+            raw_socket.bind((interface, 0))
+            _, _, _, hardware_type, mac = raw_socket.getsockname()
+            if hardware_type == ETHERNET:
                 for address in addresses:
                     if ":" not in address:
-                        link.send(announcement(hardware, address))
+                        raw_socket.send(build_gratuitous_arp(mac, address))
         finally:
             # The kernel first waits until no core uses the socket any more, which takes 10 ms or more.
-            tasks.spawn(asyncio.to_thread(link.close), "close the ARP socket")
+            tasks.spawn(asyncio.to_thread(raw_socket.close), "close the ARP socket")
     except OSError as error:
         logger.warning("cannot announce the address of %s in %s: %s", interface, netns, error)

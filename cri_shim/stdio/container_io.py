@@ -25,7 +25,7 @@ BACKLOG = 128
 STALL_SECONDS = 60.0
 DRAIN_SECONDS = 2.0
 #: The maximum number of chunks of earlier output that are replayed to a new client.
-EARLY_PIECES = BACKLOG // 2
+MAX_REPLAY_CHUNKS = BACKLOG // 2
 
 
 class Subscriber:
@@ -48,7 +48,7 @@ class Subscriber:
 
 
 @dataclass(frozen=True, slots=True)
-class ContainerOutput:
+class OutputStream:
     name: str
     framer: LogFramer
     spool: LogSpool
@@ -61,16 +61,25 @@ class ContainerIO:
     """
 
     def __init__(
-        self, folder: str, clock: Clock, *, stdin: bool, tty: bool, log_path: str, log_own: int = 3, greet: bool = False
+        self,
+        directory: str,
+        clock: Clock,
+        *,
+        stdin: bool,
+        tty: bool,
+        log_path: str,
+        log_path_depth: int = 3,
+        replay: bool = False,
     ) -> None:
-        self._folder, self._clock = folder, clock
-        self._log = LogFile(log_path, log_own)
-        self.stdin_path = os.path.join(folder, "stdin") if stdin else ""
-        self.stdout_path = os.path.join(folder, "stdout")
-        self.stderr_path = "" if tty else os.path.join(folder, "stderr")
-        self._readers: dict[int, ContainerOutput] = {}
+        self._directory = directory
+        self._clock = clock
+        self._log = LogFile(log_path, log_path_depth)
+        self.stdin_path = os.path.join(directory, "stdin") if stdin else ""
+        self.stdout_path = os.path.join(directory, "stdout")
+        self.stderr_path = "" if tty else os.path.join(directory, "stderr")
+        self._readers: dict[int, OutputStream] = {}
         self._subscribers: set[Subscriber] = set()
-        self._greets = greet
+        self._should_replay = replay
         self._stdin: FifoWriter | None = None
         self.drained = asyncio.Event()
         self._backlog = BACKLOG
@@ -79,7 +88,7 @@ class ContainerIO:
 
     def prepare(self) -> None:
         """Creates the FIFOs if they do not exist yet, and opens the log."""
-        os.makedirs(self._folder, mode=0o700, exist_ok=True)
+        os.makedirs(self._directory, mode=0o700, exist_ok=True)
         make_fifo(self.stdin_path, self.stdout_path, self.stderr_path)
         self._log.open()
 
@@ -88,35 +97,35 @@ class ContainerIO:
         loop = asyncio.get_running_loop()
         for name, path in (("stdout", self.stdout_path), ("stderr", self.stderr_path)):
             if path:
-                stream = ContainerOutput(name, LogFramer(name), LogSpool(f"{path}.spool", name, self._log))
+                stream = OutputStream(name, LogFramer(name), LogSpool(f"{path}.spool", name, self._log))
                 self._write(stream, stream.spool.open())
                 descriptor = open_reader(path)
                 self._readers[descriptor] = stream
-                loop.add_reader(descriptor, self._readable, descriptor)
+                loop.add_reader(descriptor, self._on_readable, descriptor)
 
     def resume(self) -> None:
         """Resumes reading after a shim restart. Reads once immediately, since no event would signal an earlier EOF."""
         self.open()
         for descriptor in list(self._readers):
-            self._readable(descriptor)
+            self._on_readable(descriptor)
 
     def reopen_log(self) -> None:
         self._log.open()
         for stream in self._readers.values():
-            stream.spool.note(len(stream.framer.pending))
+            stream.spool.checkpoint(len(stream.framer.pending))
 
-    def subscribe(self, heard: int = -1) -> Subscriber:
+    def subscribe(self, log_offset: int = -1) -> Subscriber:
         """Attaches a client to the output.
 
         `log_offset` is how many log bytes it has read, as kubectl does since 1.36.
         """
         subscriber = Subscriber(self._apply_backpressure)
-        if self._greets:
-            self._greets = False
-            unfinished = ((one.name, one.framer.pending) for one in self._readers.values())
-            by_stream = groupby([*self._log.output_after(max(heard, 0)), *unfinished], key=itemgetter(0))
-            earlier = [(name, b"".join(text for _, text in pieces)) for name, pieces in by_stream]
-            for item in [one for one in earlier if one[1]][-EARLY_PIECES:]:
+        if self._should_replay:
+            self._should_replay = False
+            unfinished = ((stream.name, stream.framer.pending) for stream in self._readers.values())
+            by_stream = groupby([*self._log.output_after(max(log_offset, 0)), *unfinished], key=itemgetter(0))
+            earlier = [(name, b"".join(text for _, text in chunks)) for name, chunks in by_stream]
+            for item in [entry for entry in earlier if entry[1]][-MAX_REPLAY_CHUNKS:]:
                 subscriber.put(item)
         if self._readers:
             self._subscribers.add(subscriber)
@@ -134,10 +143,11 @@ class ContainerIO:
         self._apply_backpressure()
 
     def _slow_subscribers(self) -> list[Subscriber]:
-        return [one for one in self._subscribers if one.queue.qsize() >= self._backlog]
+        return [subscriber for subscriber in self._subscribers if subscriber.queue.qsize() >= self._backlog]
 
     def _apply_backpressure(self) -> None:
-        loop, must_pause = asyncio.get_running_loop(), bool(self._slow_subscribers())
+        loop = asyncio.get_running_loop()
+        must_pause = bool(self._slow_subscribers())
         if must_pause and self._stall_timer is None:
             self._stall_timer = loop.call_later(STALL_SECONDS, self._drop_slow_subscribers)
             for descriptor in self._readers:
@@ -146,7 +156,7 @@ class ContainerIO:
             self._stall_timer.cancel()
             self._stall_timer = None
             for descriptor in self._readers:
-                loop.add_reader(descriptor, self._readable, descriptor)
+                loop.add_reader(descriptor, self._on_readable, descriptor)
 
     def _drop_slow_subscribers(self) -> None:
         for subscriber in self._slow_subscribers():
@@ -173,7 +183,7 @@ class ContainerIO:
             async with asyncio.timeout(timeout):
                 await self.drained.wait()
         except TimeoutError:
-            logger.debug("output of %s still open after the container exited", self._folder)
+            logger.debug("output of %s still open after the container exited", self._directory)
 
     def close(self, *, remove: bool = False) -> None:
         """Closes the FIFOs and the log. A partial line is kept for the shim's next start; with `remove` it is written
@@ -181,20 +191,20 @@ class ContainerIO:
         """
         self._drop_slow_subscribers()
         for descriptor in list(self._readers):
-            self._finish(descriptor, to_be_continued=not remove)
+            self._close_stream(descriptor, will_resume=not remove)
         self.close_stdin()
         self._log.close()
         if remove:
-            shutil.rmtree(self._folder, ignore_errors=True)
+            shutil.rmtree(self._directory, ignore_errors=True)
 
-    def _readable(self, descriptor: int) -> None:
+    def _on_readable(self, descriptor: int) -> None:
         stream = self._readers[descriptor]
         try:
-            data = stream.spool.take(descriptor)
+            data = stream.spool.read_from(descriptor)
         except BlockingIOError:
             return
         if not data:
-            self._finish(descriptor)
+            self._close_stream(descriptor)
             return
         self._write(stream, data)
         for subscriber in list(self._subscribers):
@@ -202,21 +212,21 @@ class ContainerIO:
         if self._subscribers:
             self._apply_backpressure()
 
-    def _write(self, stream: ContainerOutput, data: bytes) -> None:
+    def _write(self, stream: OutputStream, data: bytes) -> None:
         self._log.append(stream.framer.feed(data, int(self._clock.now() * 1e9)))
-        stream.spool.note(len(stream.framer.pending))
+        stream.spool.checkpoint(len(stream.framer.pending))
 
-    def _finish(self, descriptor: int, *, to_be_continued: bool = False) -> None:
+    def _close_stream(self, descriptor: int, *, will_resume: bool = False) -> None:
         asyncio.get_running_loop().remove_reader(descriptor)
         stream = self._readers.pop(descriptor)
         os.close(descriptor)
-        if not to_be_continued:
-            self._log.append(stream.framer.end(int(self._clock.now() * 1e9)))
-            stream.spool.note(0)
+        if not will_resume:
+            self._log.append(stream.framer.flush(int(self._clock.now() * 1e9)))
+            stream.spool.checkpoint(0)
         stream.spool.close()
         if not self._readers:
             for subscriber in self._subscribers:
-                if to_be_continued:
+                if will_resume:
                     subscriber.failure = "the container runtime is shutting down"
                 subscriber.put(None)
             self._subscribers.clear()

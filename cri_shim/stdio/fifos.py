@@ -30,14 +30,14 @@ def open_reader(path: str) -> int:
     return descriptor
 
 
-class _End:
+class _FifoEnd:
     """One end of a FIFO. Closing it wakes the task that waits for it."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
         self._woken = asyncio.Event()
 
-    async def _ready(self, *, write: bool) -> None:
+    async def _wait_ready(self, *, write: bool) -> None:
         loop = asyncio.get_running_loop()
         self._woken.clear()
         (loop.add_writer if write else loop.add_reader)(self._descriptor, self._woken.set)
@@ -56,7 +56,7 @@ class _End:
             self._woken.set()
 
 
-class FifoReader(_End):
+class FifoReader(_FifoEnd):
     """Reads until the end, chunk by chunk; a slow reader slows down the writer."""
 
     def __init__(self, path: str) -> None:
@@ -67,30 +67,32 @@ class FifoReader(_End):
         as the end.
         """
         while self._descriptor >= 0:
-            await self._ready(write=False)
+            await self._wait_ready(write=False)
             if self._descriptor >= 0:
                 with contextlib.suppress(BlockingIOError):
                     return os.read(self._descriptor, READ_SIZE)
         return b""
 
 
-class FifoWriter(_End):
+class FifoWriter(_FifoEnd):
     """The write end of a FIFO. Opened read-write, so that opening neither blocks nor fails without a reader."""
 
     def __init__(self, path: str) -> None:
         super().__init__(os.open(path, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC))
-        self._turn = asyncio.Lock()  # several clients may be attached, and the loop wakes only the last that waits
+        self._write_lock = (
+            asyncio.Lock()
+        )  # several clients may be attached, and the loop wakes only the last that waits
 
     async def write(self, data: bytes) -> None:
         view = memoryview(data)
-        async with self._turn:
+        async with self._write_lock:
             while view:
                 if self._descriptor < 0:
                     raise BrokenPipeError("the process's standard input is closed")
                 try:
                     view = view[os.write(self._descriptor, view) :]
                 except BlockingIOError:
-                    await self._ready(write=True)
+                    await self._wait_ready(write=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,24 +105,24 @@ class ExecStreams:
     stderr: str = ""
 
     @classmethod
-    def planned(cls, state: str, container_id: str, exec_id: str, *, stdin: bool, tty: bool) -> "ExecStreams":
+    def for_new_exec(cls, state: str, container_id: str, exec_id: str, *, stdin: bool, tty: bool) -> "ExecStreams":
         """Returns the FIFO paths for a new exec process, without creating them. `state` is the shim's
         state directory.
         """
         # containerd's shim starts the process and then fails if one of its outputs has no FIFO.
         names = {"stdin": stdin, "stdout": True, "stderr": not tty}
         directory = os.path.join(state, "exec", f"{container_id}.{exec_id}")
-        return cls._named(directory, [name for name, wanted in names.items() if wanted])
+        return cls._from_names(directory, [name for name, is_needed in names.items() if is_needed])
 
     @classmethod
-    def existing(cls, state: str) -> "list[ExecStreams]":
+    def list_existing(cls, state: str) -> "list[ExecStreams]":
         """Returns the exec FIFOs that are left from before a shim restart."""
-        folder = os.path.join(state, "exec")
-        found = [os.path.join(folder, name) for name in os.listdir(folder)] if os.path.isdir(folder) else []
-        return [cls._named(directory, os.listdir(directory)) for directory in found]
+        exec_dir = os.path.join(state, "exec")
+        directories = [os.path.join(exec_dir, name) for name in os.listdir(exec_dir)] if os.path.isdir(exec_dir) else []
+        return [cls._from_names(directory, os.listdir(directory)) for directory in directories]
 
     @classmethod
-    def _named(cls, directory: str, names: Sequence[str]) -> "ExecStreams":
+    def _from_names(cls, directory: str, names: Sequence[str]) -> "ExecStreams":
         return cls(directory, **{name: os.path.join(directory, name) for name in names})
 
     @property
@@ -131,7 +133,7 @@ class ExecStreams:
     def exec_id(self) -> str:
         return os.path.basename(self.directory).partition(".")[2]
 
-    def make(self) -> None:
+    def create(self) -> None:
         os.makedirs(self.directory, mode=0o700)
         make_fifo(self.stdin, self.stdout, self.stderr)
 

@@ -14,7 +14,7 @@ from cri_shim.stdio.fifos import READ_SIZE
 logger = logging.getLogger(__name__)
 
 #: More than any line that `LogFramer` makes.
-LONGEST_ENTRY = 17 << 10
+MAX_ENTRY_BYTES = 17 << 10
 
 MAX_LINE = 16 << 10
 _ENTRY = re.compile(rb"^\S+ (stdout|stderr) ([FP]) (.*)\n", re.MULTILINE)
@@ -26,21 +26,21 @@ def timestamp(nanoseconds: int) -> bytes:
     return b"%04d-%02d-%02dT%02d:%02d:%02d.%09dZ" % (*time.gmtime(seconds)[:6], fraction)
 
 
-def entries(lines: bytes) -> Iterator[tuple[str, bytes]]:
+def parse_entries(lines: bytes) -> Iterator[tuple[str, bytes]]:
     """Yields (stream, output) for each complete CRI log line. After a truncation, old offsets may fall mid-line."""
-    for name, kind, text in _ENTRY.findall(lines):
-        yield name.decode(), text + b"\n" * (kind == b"F")
+    for name, tag, text in _ENTRY.findall(lines):
+        yield name.decode(), text + b"\n" * (tag == b"F")
 
 
 def logged_bytes(lines: bytes, stream: str) -> int:
     """Returns how many bytes of a stream's output these log lines contain."""
-    return sum(len(text) for name, text in entries(lines) if name == stream)
+    return sum(len(text) for name, text in parse_entries(lines) if name == stream)
 
 
 def log_line(stream: str, now_ns: int, text: bytes) -> bytes:
     """Formats one CRI log line. If `text` has no trailing newline, the line is tagged as partial."""
-    kind = b"F" if text.endswith(b"\n") else b"P"
-    return b"%b %b %b %b\n" % (timestamp(now_ns), stream.encode(), kind, text.removesuffix(b"\n"))
+    tag = b"F" if text.endswith(b"\n") else b"P"
+    return b"%b %b %b %b\n" % (timestamp(now_ns), stream.encode(), tag, text.removesuffix(b"\n"))
 
 
 class LogFramer:
@@ -52,22 +52,23 @@ class LogFramer:
 
     def feed(self, data: bytes, now_ns: int) -> bytes:
         *lines, rest = (self.pending + data).split(b"\n")
-        head = timestamp(now_ns) + b" " + self._stream
+        prefix = timestamp(now_ns) + b" " + self._stream
         output: list[bytes] = []
         for line in lines:
-            line = self._cut(line, head, output)
-            output.append(head + b" F " + line + b"\n")
-        self.pending = self._cut(rest, head, output)
+            line = self._split_long_line(line, prefix, output)
+            output.append(prefix + b" F " + line + b"\n")
+        self.pending = self._split_long_line(rest, prefix, output)
         return b"".join(output)
 
-    def end(self, now_ns: int) -> bytes:
+    def flush(self, now_ns: int) -> bytes:
         """Returns the unfinished line, if the stream ends without a newline."""
-        rest, self.pending = self.pending, b""
+        rest = self.pending
+        self.pending = b""
         return log_line(self._stream.decode(), now_ns, rest) if rest else b""
 
-    def _cut(self, line: bytes, head: bytes, output: list[bytes]) -> bytes:
+    def _split_long_line(self, line: bytes, prefix: bytes, output: list[bytes]) -> bytes:
         while len(line) > MAX_LINE:
-            output.append(head + b" P " + line[:MAX_LINE] + b"\n")
+            output.append(prefix + b" P " + line[:MAX_LINE] + b"\n")
             line = line[MAX_LINE:]
         return line
 
@@ -79,81 +80,83 @@ class LogFile:
     directory could otherwise redirect output to any file.
     """
 
-    def __init__(self, path: str, own: int = 3) -> None:
-        self.path, self._own = path, own
-        self._file, self._is_full = -1, False
+    def __init__(self, path: str, depth: int = 3) -> None:
+        self.path = path
+        self._depth = depth
+        self._fd = -1
+        self._is_disk_full = False
 
     def open(self) -> None:
         """Opens the log, or reopens it after the kubelet has rotated it."""
         if not self.path:
             return
-        previous = self._file
+        previous = self._fd
         flags = os.O_RDWR | os.O_CREAT | os.O_APPEND
-        self._file = open_no_symlinks(self.path, self._own, flags, 0o640, make=0o755)
+        self._fd = open_no_symlinks(self.path, self._depth, flags, 0o640, mkdir_mode=0o755)
         if previous >= 0:
             os.close(previous)
 
     @property
     def length(self) -> int:
-        return os.fstat(self._file).st_size if self._file >= 0 else 0
+        return os.fstat(self._fd).st_size if self._fd >= 0 else 0
 
     def append(self, lines: bytes) -> None:
-        if self._file < 0 or not lines:
+        if self._fd < 0 or not lines:
             return
         view = memoryview(lines)
         try:
             while view:
-                view = view[os.write(self._file, view) :]
+                view = view[os.write(self._fd, view) :]
         except OSError as error:
             # With a full disk, lines are lost, but the container continues.
-            if not self._is_full:
+            if not self._is_disk_full:
                 logger.warning("log %s cannot be written: %s", self.path, error)
             with suppress(OSError):  # drop the partial line, or the next would be appended to it
                 self.lines_after(self.length - len(lines) + len(view))
-        self._is_full = bool(view)
+        self._is_disk_full = bool(view)
 
     def lines_after(self, length: int) -> bytes:
         """Returns the lines since the log had this length. Removes a partial line at which an earlier process was
         killed.
         """
-        if self._file < 0 or self.length <= length:
+        if self._fd < 0 or self.length <= length:
             return b""
-        written = os.pread(self._file, self.length - length, length)
-        whole = written[: written.rfind(b"\n") + 1]
-        os.ftruncate(self._file, length + len(whole))
-        return whole
+        written = os.pread(self._fd, self.length - length, length)
+        complete = written[: written.rfind(b"\n") + 1]
+        os.ftruncate(self._fd, length + len(complete))
+        return complete
 
-    def output_after(self, length: int, most: int = 64 << 10) -> list[tuple[str, bytes]]:
+    def output_after(self, length: int, max_bytes: int = 64 << 10) -> list[tuple[str, bytes]]:
         """Returns the (stream, output) entries after offset `length`, limited to the last `max_bytes` of the log."""
-        if self._file < 0:
+        if self._fd < 0:
             return []
-        start = max(length, self.length - most)
-        lines = os.pread(self._file, most, start)
-        return list(entries(lines if start == length else lines[lines.find(b"\n") + 1 :]))
+        start = max(length, self.length - max_bytes)
+        lines = os.pread(self._fd, max_bytes, start)
+        return list(parse_entries(lines if start == length else lines[lines.find(b"\n") + 1 :]))
 
     def lines_until(self, length: int) -> bytes:
         """Returns the whole lines among the first `length` bytes."""
-        begun = os.pread(self._file, length, 0) if self._file >= 0 else b""
-        return begun[: begun.rfind(b"\n") + 1]
+        prefix = os.pread(self._fd, length, 0) if self._fd >= 0 else b""
+        return prefix[: prefix.rfind(b"\n") + 1]
 
     def last_entry(self) -> tuple[bytes, int]:
         """Returns the last whole line, and the time of the last change in nanoseconds."""
-        if self._file < 0:
+        if self._fd < 0:
             return b"", 0
         length = self.length
-        start = max(0, length - LONGEST_ENTRY - 1)
-        lines = os.pread(self._file, length - start, start).split(b"\n")
-        return (lines[-2] if len(lines) > 1 else b""), os.fstat(self._file).st_mtime_ns
+        start = max(0, length - MAX_ENTRY_BYTES - 1)
+        lines = os.pread(self._fd, length - start, start).split(b"\n")
+        return (lines[-2] if len(lines) > 1 else b""), os.fstat(self._fd).st_mtime_ns
 
     def close(self) -> None:
-        if self._file >= 0:
-            os.close(self._file)
-            self._file = -1
+        if self._fd >= 0:
+            os.close(self._fd)
+            self._fd = -1
 
 
-HEAD = struct.Struct("<QQ")
+SPOOL_HEADER = struct.Struct("<QQ")
 #: A longer file is replaced by a new one; most files fit into memory.
-FULL = 32 << 10
+MAX_SPOOL_BYTES = 32 << 10
 
 
 class LogSpool:
@@ -165,60 +168,63 @@ class LogSpool:
     """
 
     def __init__(self, path: str, stream: str, log: LogFile) -> None:
-        self._path, self._stream, self._log = path, stream, log
-        self._file = -1
-        self._end = HEAD.size
+        self._path = path
+        self._stream = stream
+        self._log = log
+        self._fd = -1
+        self._end = SPOOL_HEADER.size
 
     def open(self) -> bytes:
         """Returns the bytes that an earlier process took from the pipe and did not log."""
         if not self._log.path:
             return b""
-        self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        head = os.pread(self._file, HEAD.size, 0)
-        if not head:
-            self.note(0)
+        self._fd = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        header = os.pread(self._fd, SPOOL_HEADER.size, 0)
+        if not header:
+            self.checkpoint(0)
             return b""
-        log_length, start = HEAD.unpack(head)
-        self._end = os.fstat(self._file).st_size
-        taken = os.pread(self._file, self._end - start, start)
-        return taken[logged_bytes(self._log.lines_after(log_length), self._stream) :]
+        log_length, start = SPOOL_HEADER.unpack(header)
+        self._end = os.fstat(self._fd).st_size
+        spooled = os.pread(self._fd, self._end - start, start)
+        return spooled[logged_bytes(self._log.lines_after(log_length), self._stream) :]
 
-    def take(self, pipe: int) -> bytes:
+    def read_from(self, pipe: int) -> bytes:
         """Returns the pipe's next bytes, empty at its end. Raises BlockingIOError if there are none yet."""
-        if self._file >= 0:
+        if self._fd >= 0:
             try:
-                size = os.splice(pipe, self._file, READ_SIZE, offset_dst=self._end)
+                size = os.splice(pipe, self._fd, READ_SIZE, offset_dst=self._end)
                 self._end += size
-                return os.pread(self._file, size, self._end - size)
+                return os.pread(self._fd, size, self._end - size)
             except BlockingIOError:
                 raise
             except OSError as error:
-                self._go_without(error)
+                self._disable(error)
         return os.read(pipe, READ_SIZE)
 
-    def note(self, held: int) -> None:
+    def checkpoint(self, pending: int) -> None:
         """Records that everything except the last `pending` bytes is in the log."""
-        if self._file < 0:
+        if self._fd < 0:
             return
         try:
-            if self._end > FULL:
-                rest = os.pread(self._file, held, self._end - held)
-                part = self._path + ".part"
-                file = os.open(part, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-                os.pwrite(file, HEAD.pack(self._log.length, HEAD.size) + rest, 0)
-                os.replace(part, self._path)
-                os.close(self._file)
-                self._file, self._end = file, HEAD.size + held
-            os.pwrite(self._file, HEAD.pack(self._log.length, self._end - held), 0)
+            if self._end > MAX_SPOOL_BYTES:
+                rest = os.pread(self._fd, pending, self._end - pending)
+                temp_path = self._path + ".part"
+                file = os.open(temp_path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+                os.pwrite(file, SPOOL_HEADER.pack(self._log.length, SPOOL_HEADER.size) + rest, 0)
+                os.replace(temp_path, self._path)
+                os.close(self._fd)
+                self._fd = file
+                self._end = SPOOL_HEADER.size + pending
+            os.pwrite(self._fd, SPOOL_HEADER.pack(self._log.length, self._end - pending), 0)
         except OSError as error:
-            self._go_without(error)
+            self._disable(error)
 
     def close(self) -> None:
-        if self._file >= 0:
-            os.close(self._file)
-            self._file = -1
+        if self._fd >= 0:
+            os.close(self._fd)
+            self._fd = -1
 
-    def _go_without(self, error: OSError) -> None:
+    def _disable(self, error: OSError) -> None:
         """Continues without the file if the disk is full: the container and its log are more important."""
         logger.warning("%s cannot be written: %s", self._path, error.strerror)
         self.close()

@@ -16,7 +16,7 @@ from typing import Any
 
 from component_base.rpc import RpcError
 from serving.streaming.pipes import WebSocketPipe
-from serving.streaming.spdy_session import Input, SpdySession, SpdyStream, put_newest
+from serving.streaming.spdy_session import InputBuffer, SpdySession, SpdyStream, put_newest
 from skiff_pb.cri import runtime_pb2 as cri
 
 SPDY_VERSIONS = ("v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io")
@@ -30,7 +30,7 @@ WEBSOCKET_VERSIONS = (
 STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 STREAM_CREATION_TIMEOUT = 30.0
 #: How long immediately available output waits for the first message of a WebSocket client.
-SETTLE_SECONDS = 0.25
+CLIENT_READY_TIMEOUT = 0.25
 
 #: Where the output of a process goes.
 Sink = Callable[[bytes], Awaitable[None]]
@@ -65,44 +65,44 @@ class CommandChannels:
     finish: Sink = discard
     tasks: list[Coroutine[Any, Any, None]] = field(default_factory=list)
     #: Set by the client's first message, if the protocol has no other sign that its streams are ready.
-    spoken: asyncio.Event | None = None
-    _sending: asyncio.Lock = field(default_factory=asyncio.Lock)
+    client_ready: asyncio.Event | None = None
+    _send_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
-    async def say(self, stream: str, data: bytes) -> None:
-        async with self._sending:
+    async def write_output(self, stream: str, data: bytes) -> None:
+        async with self._send_lock:
             await ((self.stdout if stream == "stdout" else self.stderr) or discard)(data)
 
-    async def wait_output_sent(self, copying: Collection[asyncio.Task[None]], seconds: float) -> None:
+    async def wait_output_sent(self, copy_tasks: Collection[asyncio.Task[None]], timeout: float) -> None:
         """Waits for the tasks that copy an exited process's remaining output.
 
         A background process may keep the pipe open, so they get only `timeout`, excluding time spent on a slow client.
         """
         for _ in range(100):
-            if not (await asyncio.wait(copying, timeout=seconds / 100))[1]:
+            if not (await asyncio.wait(copy_tasks, timeout=timeout / 100))[1]:
                 return
-            async with self._sending:
+            async with self._send_lock:
                 pass
 
-    async def settle(self) -> None:
+    async def wait_client_ready(self) -> None:
         """Waits until the client listens. Up to 1.33, kubectl drops what arrives right behind a WebSocket handshake."""
-        if self.spoken is not None:
+        if self.client_ready is not None:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(SETTLE_SECONDS):
-                    await self.spoken.wait()
+                async with asyncio.timeout(CLIENT_READY_TIMEOUT):
+                    await self.client_ready.wait()
 
-    def ends_with_input(self, config: cri.ContainerConfig) -> bool:
+    def detaches_on_stdin_eof(self, config: cri.ContainerConfig) -> bool:
         """Returns whether stdin EOF detaches the client, as with containerd, rather than closing the container's stdin.
 
         After detaching, `kubectl run -i` returns, and the container waits for the next client.
         """
         return self.stdin is not None and config.stdin and (config.tty or not config.stdin_once)
 
-    async def pass_resizes(self, resize: Callable[[int, int], Awaitable[object]]) -> None:
+    async def forward_resizes(self, resize: Callable[[int, int], Awaitable[object]]) -> None:
         while True:
             with contextlib.suppress(RpcError):
                 await resize(*await self.resizes.get())
 
-    async def pass_hang_up(self, kill: Callable[[int], Awaitable[object]]) -> None:
+    async def hang_up_on_disconnect(self, kill: Callable[[int], Awaitable[object]]) -> None:
         """Sends SIGHUP when the user of a terminal has disconnected, so that shells of broken connections end."""
         await self.disconnected.wait()
         with contextlib.suppress(RpcError):
@@ -112,7 +112,8 @@ class CommandChannels:
 def status_bytes(exit_code: int, failure: str | None, version: str) -> bytes:
     """Returns the last message on the error channel, in the format of the protocol version."""
     structured = version.startswith(("v4", "v5"))
-    text, status = "", dict[str, object](metadata={}, status="Success")
+    text = ""
+    status = dict[str, object](metadata={}, status="Success")
     if failure is not None:
         text = failure
         status.update(status="Failure", reason="InternalError", message=f"Internal error occurred: {text}", code=500)
@@ -131,10 +132,11 @@ def put_resize(queue: asyncio.Queue[tuple[int, int]], message: Any) -> None:
         put_newest(queue, (width, height))
 
 
-async def spdy_channels(session: SpdySession, wanted: RequestedStreams, version: str) -> CommandChannels:
+async def spdy_channels(session: SpdySession, options: RequestedStreams, version: str) -> CommandChannels:
     """Waits until the client has opened all streams that the request announced."""
-    stderr, resize = wanted.stderr and not wanted.tty, wanted.tty and version in SPDY_VERSIONS[:2]
-    requested = {"error": True, "stdin": wanted.stdin, "stdout": wanted.stdout, "stderr": stderr, "resize": resize}
+    stderr = options.stderr and not options.tty
+    resize = options.tty and version in SPDY_VERSIONS[:2]
+    requested = {"error": True, "stdin": options.stdin, "stdout": options.stdout, "stderr": stderr, "resize": resize}
     expected = {name for name, is_requested in requested.items() if is_requested}
     streams: dict[str, SpdyStream] = {}
     async with asyncio.timeout(STREAM_CREATION_TIMEOUT):
@@ -142,9 +144,9 @@ async def spdy_channels(session: SpdySession, wanted: RequestedStreams, version:
             stream = await session.accept()
             if stream is None:
                 raise ConnectionError("the client disconnected before opening its streams")
-            kind = stream.headers.get("streamtype", "")
-            if kind in expected and kind not in streams:
-                streams[kind] = stream
+            stream_type = stream.headers.get("streamtype", "")
+            if stream_type in expected and stream_type not in streams:
+                streams[stream_type] = stream
             else:
                 await stream.reset()
 
@@ -187,13 +189,15 @@ async def _read_resizes(stream: SpdyStream, resizes: asyncio.Queue[tuple[int, in
             put_resize(resizes, value)
 
 
-async def websocket_channels(pipe: WebSocketPipe, wanted: RequestedStreams, version: str) -> CommandChannels:
+async def websocket_channels(pipe: WebSocketPipe, options: RequestedStreams, version: str) -> CommandChannels:
     """Returns the channels of a WebSocket session. Each message begins with its channel's number."""
-    stdin, spoken, is_v5 = Input(), asyncio.Event(), version.startswith("v5")
+    stdin = InputBuffer()
+    client_ready = asyncio.Event()
+    is_v5 = version.startswith("v5")
 
     async def send(channel: int, data: bytes) -> None:
         try:
-            await pipe.send_on(channel, data)
+            await pipe.send_channel(channel, data)
         except ConnectionError:
             channels.disconnected.set()
             raise
@@ -202,11 +206,11 @@ async def websocket_channels(pipe: WebSocketPipe, wanted: RequestedStreams, vers
         if status:
             await send(ERROR, status)
 
-    async def distribute() -> None:
-        while message := await pipe.receive_on():
+    async def demultiplex() -> None:
+        while message := await pipe.receive_channel():
             channel, data = message
-            spoken.set()
-            if channel == STDIN and wanted.stdin:
+            client_ready.set()
+            if channel == STDIN and options.stdin:
                 await stdin.put(data)
             elif channel == RESIZE:
                 with contextlib.suppress(ValueError):
@@ -219,13 +223,13 @@ async def websocket_channels(pipe: WebSocketPipe, wanted: RequestedStreams, vers
     if not is_v5:
         # An empty message tells the client that its process is about to start. Version 5 clients do not wait for
         # it, and kubectl prints an error if it arrives before its streams are ready.
-        await pipe.send_on(STDOUT if wanted.stdout else STDERR if wanted.stderr else ERROR, b"")
+        await pipe.send_channel(STDOUT if options.stdout else STDERR if options.stderr else ERROR, b"")
     channels = CommandChannels(
-        stdin=stdin.read if wanted.stdin else None,
-        stdout=partial(send, STDOUT) if wanted.stdout else None,
-        stderr=partial(send, STDERR) if wanted.stderr and not wanted.tty else None,
+        stdin=stdin.read if options.stdin else None,
+        stdout=partial(send, STDOUT) if options.stdout else None,
+        stderr=partial(send, STDERR) if options.stderr and not options.tty else None,
         finish=finish,
-        tasks=[distribute()],
-        spoken=spoken if is_v5 else None,
+        tasks=[demultiplex()],
+        client_ready=client_ready if is_v5 else None,
     )
     return channels

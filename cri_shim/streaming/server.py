@@ -18,12 +18,12 @@ from typing import Protocol
 from websockets.exceptions import WebSocketException
 
 from component_base.clock import Clock
-from component_base.hosts import authority
+from component_base.hosts import join_host_port
 from component_base.listening.guard import Guard
 from component_base.listening.heads import HeadError, StreamHead, read_head
 from component_base.listening.listener import Listener, start_stream_server
 from component_base.rpc import Code, RpcError
-from component_base.task_groups import side_tasks
+from component_base.task_groups import background_tasks
 from cri_shim.streaming.channels import (
     SPDY_VERSIONS,
     WEBSOCKET_VERSIONS,
@@ -53,144 +53,148 @@ class StreamRequest:
 
     kind: str
     target: str
-    wanted: RequestedStreams
+    streams: RequestedStreams
     command: tuple[str, ...] = ()
     ports: tuple[int, ...] = ()
     expires: float = 0.0
     #: How many log bytes an attaching client has already read, from the kubelet's URL query; -1 for none.
-    heard: int = -1
+    log_offset: int = -1
 
 
 class StreamingBackend(Protocol):
-    async def exec(self, ticket: StreamRequest, channels: CommandChannels) -> int:
+    async def exec(self, request: StreamRequest, channels: CommandChannels) -> int:
         """Runs the command until it ends; returns its exit code."""
 
-    async def attach(self, ticket: StreamRequest, channels: CommandChannels) -> int: ...
+    async def attach(self, request: StreamRequest, channels: CommandChannels) -> int: ...
 
     async def connect(self, sandbox_id: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]: ...
 
 
 class StreamingServer:
     def __init__(self, backend: StreamingBackend, clock: Clock) -> None:
-        self._backend, self._clock = backend, clock
-        self._tickets: dict[str, StreamRequest] = {}
+        self._backend = backend
+        self._clock = clock
+        self._requests: dict[str, StreamRequest] = {}
         self._server: Listener | None = None
-        self._base = ""
+        self._base_url = ""
 
     async def start(self, host: str, port: int) -> str:
         self._server = start_stream_server(self._serve, host, port, limit=MAX_HEAD - len(b"\r\n\r\n"))
-        self._base = f"http://{authority(host, self._server.port)}"
-        return self._base
+        self._base_url = f"http://{join_host_port(host, self._server.port)}"
+        return self._base_url
 
     async def stop(self) -> None:
         if self._server is not None:
             self._server.close()
 
-    def issue(
-        self, kind: str, target: str, wanted: RequestedStreams, command: Sequence[str] = (), ports: Sequence[int] = ()
+    def issue_url(
+        self, kind: str, target: str, streams: RequestedStreams, command: Sequence[str] = (), ports: Sequence[int] = ()
     ) -> str:
         """Returns a single-use streaming URL for a request. Raises RpcError."""
         now = self._clock.monotonic()
-        for token in [token for token, ticket in self._tickets.items() if ticket.expires <= now]:
-            del self._tickets[token]
-        if len(self._tickets) >= MAX_TOKENS:
+        for token in [token for token, request in self._requests.items() if request.expires <= now]:
+            del self._requests[token]
+        if len(self._requests) >= MAX_TOKENS:
             raise RpcError(Code.RESOURCE_EXHAUSTED, "too many streaming requests are waiting to be used")
         token = secrets.token_urlsafe(24)
-        self._tickets[token] = StreamRequest(kind, target, wanted, tuple(command), tuple(ports), now + TOKEN_LIFETIME)
-        return f"{self._base}/{kind}/{token}"
+        self._requests[token] = StreamRequest(kind, target, streams, tuple(command), tuple(ports), now + TOKEN_LIFETIME)
+        return f"{self._base_url}/{kind}/{token}"
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: Guard) -> None:
-        wire = ConnectionPipe(reader, writer)
+        connection = ConnectionPipe(reader, writer)
         linger = REJECTED_LINGER_SECONDS
         try:
             head = await read_head(reader)
-            ticket, upgrade = self._take(head.path), head.headers.get("upgrade", "").lower()
-            if ticket is not None:
+            request, upgrade = self._consume_token(head.path), head.headers.get("upgrade", "").lower()
+            if request is not None:
                 guard.authenticate()
-            if ticket is None:
-                await _send_error(wire, 404, "the streaming token is unknown, used or expired")
+            if request is None:
+                await _send_error(connection, 404, "the streaming token is unknown, used or expired")
             elif upgrade == "websocket":
-                await self._websocket(head, ticket, wire)
+                await self._serve_websocket(head, request, connection)
             elif upgrade.startswith("spdy/3.1"):
-                await self._spdy(head, ticket, wire)
+                await self._serve_spdy(head, request, connection)
             else:
-                await _send_error(wire, 400, "the request must upgrade to SPDY/3.1 or websocket")
-            if ticket is not None:
+                await _send_error(connection, 400, "the request must upgrade to SPDY/3.1 or websocket")
+            if request is not None:
                 linger = CLIENT_LINGER_SECONDS
         except HeadError as error:
             with contextlib.suppress(ConnectionError):
-                await _send_error(wire, error.status, str(error))
+                await _send_error(connection, error.status, str(error))
         except (ConnectionError, EOFError, TimeoutError, WebSocketException) as error:
             logger.debug("a streaming connection ended: %s", error)
         finally:
             await ClientStream((reader, writer)).finish(linger)
 
-    def _take(self, path: str) -> StreamRequest | None:
+    def _consume_token(self, path: str) -> StreamRequest | None:
         path, _, query = path.partition("?")
         parts = path.strip("/").split("/")
         if len(parts) != 2:
             return None
-        ticket = self._tickets.pop(parts[1], None)
-        if ticket is None or ticket.kind != parts[0] or ticket.expires <= self._clock.monotonic():
+        request = self._requests.pop(parts[1], None)
+        if request is None or request.kind != parts[0] or request.expires <= self._clock.monotonic():
             return None
-        heard = query.removeprefix("heard=")
-        return replace(ticket, heard=int(heard)) if heard != query and heard.isdecimal() else ticket
+        log_offset = query.removeprefix("heard=")
+        return (
+            replace(request, log_offset=int(log_offset)) if log_offset != query and log_offset.isdecimal() else request
+        )
 
-    async def _websocket(self, head: StreamHead, ticket: StreamRequest, wire: ConnectionPipe) -> None:
-        pipe = WebSocketPipe(wire)
-        forwarding = ticket.kind == "portforward"
+    async def _serve_websocket(self, head: StreamHead, request: StreamRequest, connection: ConnectionPipe) -> None:
+        pipe = WebSocketPipe(connection)
+        forwarding = request.kind == "portforward"
         offered = port_forward.WEBSOCKET_VERSIONS if forwarding else WEBSOCKET_VERSIONS
         if not await pipe.accept(head.raw, offered):
             return
         if forwarding and pipe.subprotocol == port_forward.TUNNEL_PROTOCOL:
-            await self._forward(pipe, ticket)
+            await self._serve_port_forward(pipe, request)
         elif forwarding:
             await port_forward.serve_websocket_channels(
-                pipe, ticket.ports, partial(self._backend.connect, ticket.target)
+                pipe, request.ports, partial(self._backend.connect, request.target)
             )
         else:
             version = pipe.subprotocol or "channel.k8s.io"
-            await self._command(ticket, await websocket_channels(pipe, ticket.wanted, version), version)
+            await self._serve_command(request, await websocket_channels(pipe, request.streams, version), version)
         await pipe.close()
 
-    async def _spdy(self, head: StreamHead, ticket: StreamRequest, wire: ConnectionPipe) -> None:
-        known = ("portforward.k8s.io",) if ticket.kind == "portforward" else SPDY_VERSIONS
+    async def _serve_spdy(self, head: StreamHead, request: StreamRequest, connection: ConnectionPipe) -> None:
+        supported = ("portforward.k8s.io",) if request.kind == "portforward" else SPDY_VERSIONS
         offered = [
             name.strip() for name in head.headers.get("x-stream-protocol-version", "").split(",") if name.strip()
         ]
-        version = next((name for name in known if name in offered), known[-1] if not offered else None)
+        version = next((name for name in supported if name in offered), supported[-1] if not offered else None)
         if version is None:
-            await _send_error(wire, 403, f"none of the stream protocols {', '.join(offered)} is known")
+            await _send_error(connection, 403, f"none of the stream protocols {', '.join(offered)} is known")
             return
-        await wire.send(
+        await connection.send(
             f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"
             f"X-Stream-Protocol-Version: {version}\r\n\r\n".encode()
         )
-        if ticket.kind == "portforward":
-            await self._forward(wire, ticket)
+        if request.kind == "portforward":
+            await self._serve_port_forward(connection, request)
             return
-        session = SpdySession(wire)
-        async with side_tasks() as start:
-            reading = start(session.run())
-            channels = await spdy_channels(session, ticket.wanted, version)
-            reading.add_done_callback(lambda _: channels.disconnected.set())
-            await self._command(ticket, channels, version)
+        session = SpdySession(connection)
+        async with background_tasks() as start:
+            read_task = start(session.run())
+            channels = await spdy_channels(session, request.streams, version)
+            read_task.add_done_callback(lambda _: channels.disconnected.set())
+            await self._serve_command(request, channels, version)
             await session.close()
 
-    async def _forward(self, pipe: BytePipe, ticket: StreamRequest) -> None:
-        await port_forward.serve_spdy(SpdySession(pipe), partial(self._backend.connect, ticket.target))
+    async def _serve_port_forward(self, pipe: BytePipe, request: StreamRequest) -> None:
+        await port_forward.serve_spdy(SpdySession(pipe), partial(self._backend.connect, request.target))
 
-    async def _command(self, ticket: StreamRequest, channels: CommandChannels, version: str) -> None:
+    async def _serve_command(self, request: StreamRequest, channels: CommandChannels, version: str) -> None:
         """Runs the process while other tasks serve its channels, then sends the result to the client."""
-        async with side_tasks() as start:
+        async with background_tasks() as start:
             for work in channels.tasks:
                 start(work)
-            exit_code, failure = 0, None
+            exit_code = 0
+            failure = None
             try:
-                run = self._backend.exec if ticket.kind == "exec" else self._backend.attach
-                exit_code = await run(ticket, channels)
+                run = self._backend.exec if request.kind == "exec" else self._backend.attach
+                exit_code = await run(request, channels)
             except (OSError, RuntimeError, LookupError) as error:
-                if ticket.kind == "exec":
+                if request.kind == "exec":
                     failure = f"error executing command in container: {error}"
                 else:
                     failure = f"error attaching to container: {error}"
@@ -198,9 +202,9 @@ class StreamingServer:
                 await channels.finish(status_bytes(exit_code, failure, version))
 
 
-async def _send_error(wire: ConnectionPipe, code: int, sentence: str) -> None:
-    body = sentence.encode() + b"\n"
-    await wire.send(
+async def _send_error(connection: ConnectionPipe, code: int, message: str) -> None:
+    body = message.encode() + b"\n"
+    await connection.send(
         f"HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: text/plain\r\nConnection: close\r\n"
         f"Content-Length: {len(body)}\r\n\r\n".encode()
         + body

@@ -18,8 +18,8 @@ def blob(layout: Path, about: dict[str, str]) -> Path:
 
 
 def main(image: str, name: str, file: str, seconds: str) -> None:
-    with TemporaryDirectory() as folder, tarfile.open(file, "w") as archive:
-        layout = Path(folder)
+    with TemporaryDirectory() as directory, tarfile.open(file, "w") as archive:
+        layout = Path(directory)
         subprocess.run(["buildah", "push", "-q", image, f"oci:{layout}:{name}"], check=True)
         manifest = json.loads(blob(layout, json.loads((layout / "index.json").read_text())["manifests"][0]).read_text())
         config, *layers = (str(blob(Path(), part)) for part in (manifest["config"], *manifest["layers"]))

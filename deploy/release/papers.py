@@ -32,12 +32,13 @@ class Part(NamedTuple):
 
 
 def python_parts(root: Path) -> Iterator[Part]:
-    for folder in sorted(root.glob("**/site-packages/*.dist-info")):
-        about = Parser().parsestr((folder / "METADATA").read_text())
-        name, version = about["Name"], about["Version"]
+    for directory in sorted(root.glob("**/site-packages/*.dist-info")):
+        about = Parser().parsestr((directory / "METADATA").read_text())
+        name = about["Name"]
+        version = about["Version"]
         trove = [one.rpartition(" :: ")[2] for one in about.get_all("Classifier", []) if one.startswith("License ::")]
         licence = about["License-Expression"] or ", ".join(trove) or (about["License"] or "").split("\n")[0]
-        files = sorted(filter(Path.is_file, folder.rglob("*")))
+        files = sorted(filter(Path.is_file, directory.rglob("*")))
         texts = [path for path in files if re.match(r"(?i)licen[cs]e|copying|notice", path.name)]
         yield Part(f"pkg:pypi/{name.lower()}@{version}", name, version, licence, texts)
 
@@ -46,7 +47,8 @@ def debian_parts(root: Path) -> Iterator[Part]:
     for paragraph in (root / "var/lib/dpkg/status").read_text().split("\n\n"):
         about = Parser().parsestr(paragraph)
         if about["Package"]:
-            name, version = about["Package"], about["Version"]
+            name = about["Package"]
+            version = about["Version"]
             text = root / "usr/share/doc" / name / "copyright"
             content = text.read_text(errors="replace") if text.is_file() else ""
             named = re.findall(r"^License: *(\S.*)$", content, re.MULTILINE)

@@ -28,7 +28,7 @@ from mypyc.build import mypycify
 from setuptools import Distribution, Extension
 from setuptools.command.build_ext import build_ext
 
-from component_base.compiled import FOLDER, MANIFEST, ROOT, checksum, prefer
+from component_base.compiled import DIRECTORY, MANIFEST, ROOT, checksum, install_finder
 
 HOT = {
     "component_base": ("deadlines", "distribution", "varints"),
@@ -65,19 +65,20 @@ class SideBySide(build_ext):  # type: ignore[misc]
 def main() -> None:
     os.chdir(ROOT)
     del os.environ["SKIFF_COMPILED"]
-    if not FOR_WHEEL and prefer().endswith("in use"):
+    if not FOR_WHEEL and install_finder().endswith("in use"):
         return
     if shutil.which("cc") is None or not Path(sysconfig.get_path("include"), "Python.h").exists():
         print("compiled: a C compiler or Python's headers are missing (gcc, python3-dev); the sources run as they are")
         return
-    sources = [f"{folder}/{name}.py" for folder, names in HOT.items() for name in names]
+    sources = [f"{directory}/{name}.py" for directory, names in HOT.items() for name in names]
     print(f"compiling {len(sources)} modules; this takes some minutes", flush=True)
     check(sources)
-    earlier = sorted(Path(FOLDER).glob("*/"), key=lambda folder: folder.stat().st_mtime)
-    made = Path(FOLDER, "wheel" if FOR_WHEEL else f"{time.time_ns():x}")
+    earlier = sorted(Path(DIRECTORY).glob("*/"), key=lambda directory: directory.stat().st_mtime)
+    made = Path(DIRECTORY, "wheel" if FOR_WHEEL else f"{time.time_ns():x}")
     extensions = translated(sources)
     command = SideBySide(Distribution({"name": "skiff-compiled", "ext_modules": extensions}))
-    command.build_lib, command.build_temp = str(made), "build/objects"
+    command.build_lib = str(made)
+    command.build_temp = "build/objects"
     command.ensure_finalized()
     command.run()
     suffix = os.environ.get("SETUPTOOLS_EXT_SUFFIX", EXTENSION_SUFFIXES[0])
@@ -91,8 +92,8 @@ def main() -> None:
     # Written last and in one step, so that an unfinished result is never used.
     Path(f"{MANIFEST}.new").write_text(json.dumps(manifest, indent=1))
     os.replace(f"{MANIFEST}.new", MANIFEST)
-    for folder in earlier[:-1]:  # running services may still load modules from the last one
-        shutil.rmtree(folder)
+    for directory in earlier[:-1]:  # running services may still load modules from the last one
+        shutil.rmtree(directory)
     print("done: what starts from now on uses them")
 
 

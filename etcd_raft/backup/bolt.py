@@ -26,7 +26,7 @@ _BUCKET = struct.Struct("<QQ")
 _IS_BUCKET = 1
 _MAX_DEPTH = 64
 #: Elements between two yields.
-_SLICE = 2000
+_YIELD_EVERY = 2000
 
 Items = Iterable[tuple[bytes, bytes]]
 
@@ -38,38 +38,39 @@ def _fnv1a(data: bytes) -> int:
     return value
 
 
-def _pages(size: int) -> int:
+def _page_count(size: int) -> int:
     return -(-size // PAGE)
 
 
-def _node(page: int, flags: int, count: int, parts: Iterable[bytes]) -> bytes:
+def _encode_node(page: int, flags: int, count: int, parts: Iterable[bytes]) -> bytes:
     body = b"".join(parts)
-    pages = _pages(_HEADER.size + len(body))
+    pages = _page_count(_HEADER.size + len(body))
     return (_HEADER.pack(page, flags, count, pages - 1) + body).ljust(pages * PAGE, b"\0")
 
 
-def _leaf(page: int, items: list[tuple[bytes, bytes]], flags: int = 0) -> bytes:
+def _encode_leaf(page: int, items: list[tuple[bytes, bytes]], flags: int = 0) -> bytes:
     offset = len(items) * _LEAF_ELEMENT.size
     elements: list[bytes] = []
     data: list[bytes] = []
-    for number, (key, value) in enumerate(items):
-        elements.append(_LEAF_ELEMENT.pack(flags, offset - number * _LEAF_ELEMENT.size, len(key), len(value)))
+    for index, (key, value) in enumerate(items):
+        elements.append(_LEAF_ELEMENT.pack(flags, offset - index * _LEAF_ELEMENT.size, len(key), len(value)))
         data += (key, value)
         offset += len(key) + len(value)
-    return _node(page, _LEAF, len(items), elements + data)
+    return _encode_node(page, _LEAF, len(items), elements + data)
 
 
-def _branch(page: int, children: list[tuple[bytes, int]]) -> bytes:
+def _encode_branch(page: int, children: list[tuple[bytes, int]]) -> bytes:
     offset = len(children) * _BRANCH_ELEMENT.size
-    elements, keys = [], []
-    for number, (key, child) in enumerate(children):
-        elements.append(_BRANCH_ELEMENT.pack(offset - number * _BRANCH_ELEMENT.size, len(key), child))
+    elements = []
+    keys = []
+    for index, (key, child) in enumerate(children):
+        elements.append(_BRANCH_ELEMENT.pack(offset - index * _BRANCH_ELEMENT.size, len(key), child))
         keys.append(key)
         offset += len(key)
-    return _node(page, _BRANCH, len(children), elements + keys)
+    return _encode_node(page, _BRANCH, len(children), elements + keys)
 
 
-class _Plan:
+class _BucketLayout:
     """Computes which pages a bucket needs before the first byte is written."""
 
     def __init__(self) -> None:
@@ -77,46 +78,48 @@ class _Plan:
         self.leaves: list[tuple[int, int]] = []
         self.branches: list[bytes] = []
         self.root = 0
-        self._firsts: list[tuple[bytes, int]] = []
+        self._first_keys: list[tuple[bytes, int]] = []
         self._count = self._size = 0
-        self._first = b""
+        self._first_key = b""
 
     def add(self, key: bytes, value: bytes, page: int) -> int:
         """Adds an element. `page` is the first page of the present leaf; returns that of the next leaf."""
-        need = _LEAF_ELEMENT.size + len(key) + len(value)
-        if self._count and self._size + need > LEAF_BYTES:
-            page = self._close(page)
+        element_size = _LEAF_ELEMENT.size + len(key) + len(value)
+        if self._count and self._size + element_size > LEAF_BYTES:
+            page = self._close_leaf(page)
         if not self._count:
-            self._first, self._size = key, _HEADER.size
+            self._first_key = key
+            self._size = _HEADER.size
         self._count += 1
-        self._size += need
+        self._size += element_size
         return page
 
-    def _close(self, page: int) -> int:
+    def _close_leaf(self, page: int) -> int:
         self.leaves.append((self._count, page))
-        self._firsts.append((self._first, page))
-        taken = _pages(max(self._size, _HEADER.size))
+        self._first_keys.append((self._first_key, page))
+        page_count = _page_count(max(self._size, _HEADER.size))
         self._count = self._size = 0
-        return page + taken
+        return page + page_count
 
     def finish(self, page: int) -> int:
         """Plans the tree above the leaves; returns the first free page."""
         if self._count or not self.leaves:
-            page = self._close(page)
-        level, self._firsts = self._firsts, []
+            page = self._close_leaf(page)
+        level = self._first_keys
+        self._first_keys = []
         while len(level) > 1:
-            above: list[tuple[bytes, int]] = []
-            for children in _grouped(level):
-                node = _branch(page, children)
-                above.append((children[0][0], page))
+            parents: list[tuple[bytes, int]] = []
+            for children in _group_children(level):
+                node = _encode_branch(page, children)
+                parents.append((children[0][0], page))
                 self.branches.append(node)
                 page += len(node) // PAGE
-            level = above
+            level = parents
         self.root = level[0][1]
         return page
 
 
-def _grouped(level: list[tuple[bytes, int]]) -> Iterator[list[tuple[bytes, int]]]:
+def _group_children(level: list[tuple[bytes, int]]) -> Iterator[list[tuple[bytes, int]]]:
     """Groups as many children as fit into a page, but at least two: otherwise the tree would never get smaller."""
     group: list[tuple[bytes, int]] = []
     size = _HEADER.size
@@ -124,7 +127,8 @@ def _grouped(level: list[tuple[bytes, int]]) -> Iterator[list[tuple[bytes, int]]
         size += _BRANCH_ELEMENT.size + len(key)
         if size > PAGE and len(group) >= 2:
             yield group
-            group, size = [], _HEADER.size + _BRANCH_ELEMENT.size + len(key)
+            group = []
+            size = _HEADER.size + _BRANCH_ELEMENT.size + len(key)
         group.append((key, page))
     yield group
 
@@ -137,22 +141,23 @@ class Writer:
 
     def __init__(self, buckets: Mapping[bytes, Callable[[], Items]]) -> None:
         self._buckets = dict(sorted(buckets.items()))
-        self._plans: dict[bytes, _Plan] = {}
+        self._plans: dict[bytes, _BucketLayout] = {}
         self._root = b""
         self.size = 0
 
     def measure(self) -> Iterator[None]:
-        page, steps = 3, 0
+        page = 3
+        steps = 0
         for name, source in self._buckets.items():
-            plan = self._plans[name] = _Plan()
+            plan = self._plans[name] = _BucketLayout()
             for key, value in source():
                 page = plan.add(key, value, page)
                 steps += 1
-                if steps % _SLICE == 0:
+                if steps % _YIELD_EVERY == 0:
                     yield
             page = plan.finish(page)
         roots = [(name, _BUCKET.pack(plan.root, 0)) for name, plan in self._plans.items()]
-        self._root = _leaf(page, roots, _IS_BUCKET)
+        self._root = _encode_leaf(page, roots, _IS_BUCKET)
         self._root_page = page
         self.size = page * PAGE + len(self._root)
 
@@ -162,13 +167,13 @@ class Writer:
         for number in range(2):
             fields = _META_FIELDS.pack(_MAGIC, _VERSION, PAGE, 0, self._root_page, 0, 2, high_water, number)
             meta = fields + _fnv1a(fields).to_bytes(8, "little")
-            yield _node(number, _META, 0, [meta])
-        yield _node(2, _FREELIST, 0, [])
+            yield _encode_node(number, _META, 0, [meta])
+        yield _encode_node(2, _FREELIST, 0, [])
         for name, source in self._buckets.items():
             plan = self._plans[name]
             items = iter(source())
             for count, page in plan.leaves:
-                yield _leaf(page, [next(items) for _ in range(count)])
+                yield _encode_leaf(page, [next(items) for _ in range(count)])
             yield from plan.branches
         yield self._root
 
@@ -183,23 +188,23 @@ class Reader:
     def __init__(self, data: bytes | memoryview) -> None:
         self._data = memoryview(data)
         # The second meta is one page after the first, and the page size depends on the host that wrote the file.
-        places = (0, *(1 << shift for shift in range(10, 17)))
-        metas = [meta for meta in map(self._meta, places) if meta is not None]
+        offsets = (0, *(1 << shift for shift in range(10, 17)))
+        metas = [meta for meta in map(self._read_meta, offsets) if meta is not None]
         if not metas:
             raise DatabaseError("it has no valid meta page")
         _, _, self._page_size, _, self._root, _, _, self._high_water, _ = max(metas, key=lambda meta: meta[8])
         if self._high_water * self._page_size > len(self._data):
             raise DatabaseError(f"it should have {self._high_water} pages, but is shorter")
-        self._left = 2 * self._high_water + 64
+        self._visits_left = 2 * self._high_water + 64
 
-    def _meta(self, offset: int) -> tuple[int, ...] | None:
+    def _read_meta(self, offset: int) -> tuple[int, ...] | None:
         start = offset + _HEADER.size
         fields = bytes(self._data[start : start + _META_FIELDS.size])
-        check = bytes(self._data[start + _META_FIELDS.size : start + _META_FIELDS.size + 8])
-        if len(check) < 8:
+        checksum = bytes(self._data[start + _META_FIELDS.size : start + _META_FIELDS.size + 8])
+        if len(checksum) < 8:
             return None
         meta = _META_FIELDS.unpack(fields)
-        if meta[:2] != (_MAGIC, _VERSION) or meta[2] == 0 or int.from_bytes(check, "little") != _fnv1a(fields):
+        if meta[:2] != (_MAGIC, _VERSION) or meta[2] == 0 or int.from_bytes(checksum, "little") != _fnv1a(fields):
             return None
         return meta
 
@@ -212,12 +217,12 @@ class Reader:
             if name == bucket and flags & _IS_BUCKET:
                 root = _BUCKET.unpack_from(value)[0]
                 walk = self._walk_page(root, 0) if root else self._walk(value[_BUCKET.size :], 0)
-                for key, found, _ in walk:
-                    yield key, found
+                for key, item_value, _ in walk:
+                    yield key, item_value
 
     def _walk_page(self, page: int, depth: int) -> Iterator[tuple[bytes, memoryview, int]]:
-        self._left -= 1
-        if not 1 < page < self._high_water or depth > _MAX_DEPTH or self._left < 0:
+        self._visits_left -= 1
+        if not 1 < page < self._high_water or depth > _MAX_DEPTH or self._visits_left < 0:
             raise DatabaseError(f"its tree leads to page {page}, which cannot be part of it")
         start = page * self._page_size
         pages = 1 + _HEADER.unpack_from(self._data, start)[3]
@@ -226,16 +231,16 @@ class Reader:
     def _walk(self, node: memoryview, depth: int) -> Iterator[tuple[bytes, memoryview, int]]:
         try:
             _, flags, count, _ = _HEADER.unpack_from(node)
-            for number in range(count):
-                at = _HEADER.size + number * 16
+            for index in range(count):
+                position = _HEADER.size + index * 16
                 if flags & _LEAF:
-                    kind, offset, key_size, size = _LEAF_ELEMENT.unpack_from(node, at)
-                    key = at + offset
+                    kind, offset, key_size, size = _LEAF_ELEMENT.unpack_from(node, position)
+                    key = position + offset
                     if key + key_size + size > len(node):
                         raise DatabaseError("an element reaches beyond its page")
                     yield bytes(node[key : key + key_size]), node[key + key_size : key + key_size + size], kind
                 elif flags & _BRANCH:
-                    yield from self._walk_page(_BRANCH_ELEMENT.unpack_from(node, at)[2], depth + 1)
+                    yield from self._walk_page(_BRANCH_ELEMENT.unpack_from(node, position)[2], depth + 1)
                 else:
                     raise DatabaseError(f"a page of its tree has flags {flags:#x}")
         except struct.error:

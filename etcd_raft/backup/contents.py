@@ -15,12 +15,12 @@ from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import Final
 
-from component_base.varints import number, read_varint, sized
+from component_base.varints import bytes_field, read_varint, varint_field
 from etcd_raft.backup.bolt import DatabaseError, Items, Reader, Writer
-from etcd_raft.store.auth.accounts import Dump, Permission, Role, User
+from etcd_raft.store.auth.accounts import AuthSnapshot, Permission, Role, User
 from etcd_raft.store.lease.table import LeaseRow
 from etcd_raft.store.machine import StoreMachine
-from etcd_raft.store.mvcc.dump import overwritten
+from etcd_raft.store.mvcc.dump import overwritten_records
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import KeyRecord
 from etcd_raft.store.mvcc.wire import encode_kv, encode_tombstone
@@ -31,7 +31,7 @@ STORAGE_VERSION: Final = b"3.6.0"
 _REVISION = struct.Struct(">QcQ")
 _U64 = struct.Struct(">Q")
 #: Number of records that are sorted at once, and read between two pauses.
-_SLICE: Final = 5000
+_YIELD_EVERY: Final = 5000
 
 
 def _revision_key(main: int, sub: int, is_deletion: bool = False) -> bytes:
@@ -42,72 +42,72 @@ class DatabaseImage(Writer):
     """The present state as a database file; history is kept until `close`."""
 
     def __init__(self, store: StoreMachine) -> None:
-        self._space = space = store.space
-        space.pin()
-        self._compacted = space.compacted
-        self._live = list(space.live.values())
-        self._log = space.history(space.compacted, space.revision)
+        self._keyspace = keyspace = store.keyspace
+        keyspace.pin()
+        self._compacted = keyspace.compacted
+        self._live = list(keyspace.live.values())
+        self._log = keyspace.history(keyspace.compacted, keyspace.revision)
         self._base: list[KeyRecord] = []
         accounts = store.accounts.dump()
-        alarms = [(number(b"\x08", member) + number(b"\x10", kind), b"") for member, kind in store.alarms]
+        alarms = [(varint_field(b"\x08", member) + varint_field(b"\x10", kind), b"") for member, kind in store.alarms]
         super().__init__(
             {
                 b"alarm": sorted(alarms).copy,
-                b"auth": list(_auth(accounts)).copy,
-                b"authRoles": sorted(_roles(accounts)).copy,
-                b"authUsers": sorted(_users(accounts)).copy,
+                b"auth": list(_auth_items(accounts)).copy,
+                b"authRoles": sorted(_role_items(accounts)).copy,
+                b"authUsers": sorted(_user_items(accounts)).copy,
                 b"cluster": [(b"clusterVersion", STORAGE_VERSION)].copy,
-                b"key": self._keys,
-                b"lease": sorted(_leases(store.leases.rows())).copy,
+                b"key": self._key_items,
+                b"lease": sorted(_lease_items(store.leases.rows())).copy,
                 b"members": tuple,
                 b"members_removed": tuple,
-                b"meta": list(_meta(self._compacted)).copy,
+                b"meta": list(_meta_items(self._compacted)).copy,
             }
         )
 
     def close(self) -> None:
-        self._space.unpin()
+        self._keyspace.unpin()
 
     def prepare(self) -> Iterator[None]:
         """Computes the file layout, yielding every few milliseconds. Afterwards `size` and `chunks` are available."""
         runs: list[list[KeyRecord]] = []
         older = (record if record.mod < self._compacted else None for record in self._live)
-        source = itertools.chain(older, overwritten(self._space, self._log, self._compacted))
+        source = itertools.chain(older, overwritten_records(self._keyspace, self._log, self._compacted))
         by_revision = attrgetter("mod", "key")
-        while run := list(itertools.islice(source, _SLICE)):
+        while run := list(itertools.islice(source, _YIELD_EVERY)):
             runs.append(sorted((record for record in run if record is not None), key=by_revision))
             yield
         for record in heapq.merge(*runs, key=by_revision):
             self._base.append(record)
-            if len(self._base) % _SLICE == 0:
+            if len(self._base) % _YIELD_EVERY == 0:
                 yield
         yield from self.measure()
 
-    def _keys(self) -> Items:
+    def _key_items(self) -> Items:
         for main, group in itertools.groupby(self._base, attrgetter("mod")):
             for sub, record in enumerate(group):
-                yield _revision_key(main, sub), _message(record)
+                yield _revision_key(main, sub), _encode_key_value(record)
         if self._compacted > 1 and not (self._log and self._log[0].mod == self._compacted):  # see `Keyspace.restore`
             yield _revision_key(self._compacted, 0), b""
         for main, group in itertools.groupby(self._log, attrgetter("mod")):
             for sub, record in enumerate(group):
-                yield _revision_key(main, sub, not record.version), _message(record)
+                yield _revision_key(main, sub, not record.version), _encode_key_value(record)
 
 
-def _message(record: KeyRecord) -> bytes:
+def _encode_key_value(record: KeyRecord) -> bytes:
     if not record.version:
-        return sized(b"\x0a", record.key)
+        return bytes_field(b"\x0a", record.key)
     field = record.field
     _, start = read_varint(field, 1)
     return field[start:]
 
 
-def _auth(dump: Dump) -> Items:
+def _auth_items(dump: AuthSnapshot) -> Items:
     yield b"authEnabled", bytes([dump.is_enabled])
     yield b"authRevision", _U64.pack(dump.revision)
 
 
-def _users(dump: Dump) -> Items:
+def _user_items(dump: AuthSnapshot) -> Items:
     for user in dump.users:
         options = rpc_pb2.UserAddOptions(no_password=not user.password)
         message = rpc_pb2.User(
@@ -116,19 +116,21 @@ def _users(dump: Dump) -> Items:
         yield user.name.encode(), message.SerializeToString()
 
 
-def _roles(dump: Dump) -> Items:
+def _role_items(dump: AuthSnapshot) -> Items:
     for role in dump.roles:
-        message = rpc_pb2.Role(name=role.name.encode(), keyPermission=[each.message() for each in role.permissions])
+        message = rpc_pb2.Role(
+            name=role.name.encode(), keyPermission=[permission.to_proto() for permission in role.permissions]
+        )
         yield role.name.encode(), message.SerializeToString()
 
 
-def _leases(rows: Iterable[LeaseRow]) -> Items:
+def _lease_items(rows: Iterable[LeaseRow]) -> Items:
     for row in rows:
         message = lease_pb2.Lease(ID=row.id, TTL=row.ttl, RemainingTTL=row.remaining)
         yield _U64.pack(row.id & 0xFFFFFFFFFFFFFFFF), message.SerializeToString()
 
 
-def _meta(compacted: int) -> Items:
+def _meta_items(compacted: int) -> Items:
     yield b"consistent_index", _U64.pack(1)
     if compacted:
         yield b"finishedCompactRev", _revision_key(compacted, 0)
@@ -145,23 +147,23 @@ def load(database: Reader, applied_index: int) -> StoreMachine:
     if b"key" not in database.buckets():
         raise DatabaseError("it has no bucket `key`, as every database of etcd has")
     machine = StoreMachine()
-    space = _keyspace(database)
+    keyspace = _load_keyspace(database)
     leases = (lease_pb2.Lease.FromString(bytes(value)) for _, value in database.items(b"lease"))
     rows = [LeaseRow(lease.ID, lease.TTL, lease.RemainingTTL) for lease in leases]
-    raised = (rpc_pb2.AlarmMember.FromString(key) for key, _ in database.items(b"alarm"))
-    alarms = {(member.memberID, int(member.alarm)) for member in raised}
-    machine.become(SavedState(space, applied_index, rows, alarms, _accounts(database)))
+    alarm_members = (rpc_pb2.AlarmMember.FromString(key) for key, _ in database.items(b"alarm"))
+    alarms = {(member.memberID, int(member.alarm)) for member in alarm_members}
+    machine.install(SavedState(keyspace, applied_index, rows, alarms, _load_auth(database)))
     return machine
 
 
-def _keyspace(database: Reader) -> Keyspace:
+def _load_keyspace(database: Reader) -> Keyspace:
     meta = dict(database.items(b"meta"))
     marks = (meta[name] for name in (b"finishedCompactRev", b"scheduledCompactRev") if name in meta)
     compacted = max((_U64.unpack_from(mark)[0] for mark in marks), default=0)
     base: dict[bytes, KeyRecord] = {}
     later: list[KeyRecord] = []
     for key, value in database.items(b"key"):
-        revision, record = _record(key, bytes(value))
+        revision, record = _decode_record(key, bytes(value))
         if record is None:
             continue
         if revision < max(compacted, 2):
@@ -170,15 +172,15 @@ def _keyspace(database: Reader) -> Keyspace:
                 base[record.key] = record
         else:
             later.append(record)
-    space = Keyspace()
+    keyspace = Keyspace()
     try:
-        space.restore(compacted, base.values(), later)
-    except ValueError as problem:
-        raise DatabaseError(str(problem)) from None
-    return space
+        keyspace.restore(compacted, base.values(), later)
+    except ValueError as error:
+        raise DatabaseError(str(error)) from None
+    return keyspace
 
 
-def _record(key: bytes, value: bytes) -> tuple[int, KeyRecord | None]:
+def _decode_record(key: bytes, value: bytes) -> tuple[int, KeyRecord | None]:
     if len(key) not in (17, 18):
         raise DatabaseError("a key in its bucket `key` is not a revision")
     main = _REVISION.unpack_from(key)[0]
@@ -188,18 +190,18 @@ def _record(key: bytes, value: bytes) -> tuple[int, KeyRecord | None]:
     if len(key) == 18:
         field = encode_tombstone(kv.key, main)
         return main, KeyRecord(kv.key, field, len(field), 0, main, 0, 0)
-    field = sized(b"\x12", value)
+    field = bytes_field(b"\x12", value)
     if kv.mod_revision != main:
         field = encode_kv(kv.key, kv.value, kv.create_revision, main, kv.version, kv.lease)
     create = main if kv.create_revision == main else kv.create_revision
     return main, KeyRecord(kv.key, field, len(field), create, main, kv.version, kv.lease)
 
 
-def _accounts(database: Reader) -> Dump:
+def _load_auth(database: Reader) -> AuthSnapshot:
     auth = {key: bytes(value) for key, value in database.items(b"auth")}
     users = [rpc_pb2.User.FromString(bytes(value)) for _, value in database.items(b"authUsers")]
     roles = [rpc_pb2.Role.FromString(bytes(value)) for _, value in database.items(b"authRoles")]
-    return Dump(
+    return AuthSnapshot(
         auth.get(b"authEnabled") == b"\x01",
         _U64.unpack(auth.get(b"authRevision", _U64.pack(1)))[0],
         [User(user.name.decode(), user.password.decode(), list(user.roles)) for user in users],

@@ -60,7 +60,7 @@ _UNSUPPORTED_STRINGS = {
 }
 
 
-def declare(flags: FlagSet) -> None:
+def add_flags(flags: FlagSet) -> None:
     for name in _ALWAYS_ON:
         flags.boolean(name, True, "always on")
     declare_as = {
@@ -73,14 +73,14 @@ def declare(flags: FlagSet) -> None:
         kind, *names = line.split()
         for name in names:
             declare_as[kind](name, help="accepted, without effect")
-    for name, instead in _UNSUPPORTED_BOOLEANS.items():
-        flags.boolean(name, False, f"not available: {instead}")
-    for name, instead in _UNSUPPORTED_STRINGS.items():
-        flags.string(name, "", f"not available: {instead}")
+    for name, alternative in _UNSUPPORTED_BOOLEANS.items():
+        flags.boolean(name, False, f"not available: {alternative}")
+    for name, alternative in _UNSUPPORTED_STRINGS.items():
+        flags.string(name, "", f"not available: {alternative}")
     flags.duration("experimental-watch-progress-notify-interval", 0.0, "older name of --watch-progress-notify-interval")
     flags.boolean("debug", False, "older name of --log-level=debug")
-    which = "etcd's features; only InitialCorruptCheck makes a difference"
-    flags.switches("feature-gates", which, known=lambda: dict.fromkeys(FEATURES))
+    help_text = "etcd's features; only InitialCorruptCheck makes a difference"
+    flags.bool_map("feature-gates", help_text, known_gates=lambda: dict.fromkeys(FEATURES))
     for prefix in ("", "experimental-"):
         flags.integer(f"{prefix}max-learners", 1, "only 1", 1)
     flags.choice("proxy", "off", ("off", "readonly", "on"), "only `off`")
@@ -94,6 +94,6 @@ def check(values: Values) -> None:
         raise FlagError("--proxy: the v2 proxy is not supported; give clients all members as endpoints")
     if values["max-learners"] > 1 or values["experimental-max-learners"] > 1:
         raise FlagError("--max-learners: a cluster has one learner at a time; promote it before you add the next")
-    for name, instead in {**_UNSUPPORTED_BOOLEANS, **_UNSUPPORTED_STRINGS}.items():
+    for name, alternative in {**_UNSUPPORTED_BOOLEANS, **_UNSUPPORTED_STRINGS}.items():
         if values[name]:
-            raise FlagError(f"--{name}: not supported; {instead}")
+            raise FlagError(f"--{name}: not supported; {alternative}")

@@ -27,7 +27,7 @@ class CertificatePolicy:
     hosts: tuple[str, ...] = ()
     revocations: Path | None = None
 
-    def admits(self, certificate: bytes | None) -> bool:
+    def allows(self, certificate: bytes | None) -> bool:
         """Returns whether a DER certificate, already verified by TLS, is allowed."""
         if certificate is None:
             return not (self.common_name or self.hosts)
@@ -35,38 +35,38 @@ class CertificatePolicy:
             return True
         from cryptography import x509
 
-        found = x509.load_der_x509_certificate(certificate)
-        return self._is_named(found) and not self._is_revoked(found)
+        parsed = x509.load_der_x509_certificate(certificate)
+        return self._has_allowed_name(parsed) and not self._is_revoked(parsed)
 
-    def _is_revoked(self, found: "x509.Certificate") -> bool:
+    def _is_revoked(self, parsed: "x509.Certificate") -> bool:
         if self.revocations is None:
             return False
         try:
             revoked = read_revocations(self.revocations)
-        except (OSError, ValueError) as problem:
-            log.warning("rejecting all certificates: CRL %s cannot be read: %s", self.revocations, problem)
+        except (OSError, ValueError) as error:
+            log.warning("rejecting all certificates: CRL %s cannot be read: %s", self.revocations, error)
             return True
-        return revoked.get_revoked_certificate_by_serial_number(found.serial_number) is not None
+        return revoked.get_revoked_certificate_by_serial_number(parsed.serial_number) is not None
 
-    def _is_named(self, found: "x509.Certificate") -> bool:
+    def _has_allowed_name(self, parsed: "x509.Certificate") -> bool:
         if not (self.common_name or self.hosts):
             return True
         from component_base import pki
 
         if self.common_name:
-            return pki.common_name(found.subject) == self.common_name
-        good_for = {name.lower() for name in pki.alternative_names(found)}
-        return any(_covers(good_for, host.lower()) for host in self.hosts)
+            return pki.common_name(parsed.subject) == self.common_name
+        alt_names = {name.lower() for name in pki.alternative_names(parsed)}
+        return any(_matches_host(alt_names, host.lower()) for host in self.hosts)
 
 
 def read_revocations(file: Path) -> "x509.CertificateRevocationList":
     """Loads a certificate revocation list (CRL). Raises OSError, or ValueError if the file is not a CRL."""
-    state = file.stat()
-    return _parsed(file, (state.st_ino, state.st_mtime_ns, state.st_size))
+    stat = file.stat()
+    return _load_crl(file, (stat.st_ino, stat.st_mtime_ns, stat.st_size))
 
 
 @functools.lru_cache(2)  # one for clients, one for peers
-def _parsed(file: Path, version: tuple[int, int, int]) -> "x509.CertificateRevocationList":
+def _load_crl(file: Path, version: tuple[int, int, int]) -> "x509.CertificateRevocationList":
     from cryptography import x509
 
     content = file.read_bytes()
@@ -74,7 +74,7 @@ def _parsed(file: Path, version: tuple[int, int, int]) -> "x509.CertificateRevoc
     return x509.load_pem_x509_crl(content) if is_pem else x509.load_der_x509_crl(content)
 
 
-def declare(flags: FlagSet) -> None:
+def add_flags(flags: FlagSet) -> None:
     flags.strings("client-cert-allowed-hostname", [], "client certificates must be valid for one of these hosts")
     flags.string("peer-cert-allowed-cn", "", "the common name that peers' certificates must have")
     flags.strings("peer-cert-allowed-hostname", [], "peer certificates must be valid for one of these hosts")
@@ -82,7 +82,7 @@ def declare(flags: FlagSet) -> None:
     flags.string("peer-crl-file", "", "peer certificate revocation list (CRL)")
 
 
-def admission(values: Values, prefix: str) -> CertificatePolicy:
+def policy_from_flags(values: Values, prefix: str) -> CertificatePolicy:
     """The checks for the client listeners, or for the peer listeners (`peer-`). Raises FlagError."""
     common_name = values["peer-cert-allowed-cn"] if prefix else ""
     hosts = values[f"{prefix or 'client-'}cert-allowed-hostname"]
@@ -90,22 +90,22 @@ def admission(values: Values, prefix: str) -> CertificatePolicy:
         raise FlagError("--peer-cert-allowed-cn: excludes --peer-cert-allowed-hostname; give one of them")
     if (common_name or hosts) and not values[f"{prefix}client-cert-auth"]:
         raise FlagError(f"--{prefix or 'client-'}cert-allowed-…: needs --{prefix}client-cert-auth to see certificates")
-    return CertificatePolicy(common_name, hosts, _revocations(values, f"{prefix or 'client-'}crl-file"))
+    return CertificatePolicy(common_name, hosts, _crl_path(values, f"{prefix or 'client-'}crl-file"))
 
 
-def _revocations(values: Values, flag: str) -> Path | None:
+def _crl_path(values: Values, flag: str) -> Path | None:
     if not values[flag]:
         return None
     file = Path(values[flag])
     try:
         read_revocations(file)
-    except OSError as problem:
-        raise FlagError(f"--{flag}: cannot read {file}: {problem.strerror}") from None
-    except ValueError as problem:
-        raise FlagError(f"--{flag}: {file} is not a CRL in PEM or DER: {problem}") from None
+    except OSError as error:
+        raise FlagError(f"--{flag}: cannot read {file}: {error.strerror}") from None
+    except ValueError as error:
+        raise FlagError(f"--{flag}: {file} is not a CRL in PEM or DER: {error}") from None
     return file
 
 
-def _covers(good_for: set[str], host: str) -> bool:
+def _matches_host(alt_names: set[str], host: str) -> bool:
     _, dot, domain = host.partition(".")
-    return host in good_for or bool(dot and f"*.{domain}" in good_for)
+    return host in alt_names or bool(dot and f"*.{domain}" in alt_names)

@@ -5,15 +5,15 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from component_base.flags import FlagSet
-from component_base.http2.plain import TEXT, PlainRequest, PlainResponse, ServePlain
+from component_base.http2.plain import TEXT, PlainHandler, PlainRequest, PlainResponse
 
-_ALLOWED: Final = (
+_CORS_HEADERS: Final = (
     ("Access-Control-Allow-Headers", "accept, content-type, authorization"),
     ("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE"),
 )
 
 
-def declare(flags: FlagSet) -> None:
+def add_flags(flags: FlagSet) -> None:
     flags.strings("cors", ["*"], "allowed origins for CORS (cross-origin resource sharing)")
     flags.strings("host-whitelist", ["*"], "allowed Host headers of HTTP requests without TLS")
 
@@ -27,19 +27,21 @@ class CorsPolicy:
     #: Host names allowed in requests without TLS; others may be DNS rebinding.
     hosts: Sequence[str] = ()
 
-    def guard(self, serve: ServePlain) -> ServePlain:
+    def wrap(self, serve: PlainHandler) -> PlainHandler:
         async def guarded(request: PlainRequest) -> PlainResponse:
             name = request.headers.get("host", "").rpartition(":")[0] or request.headers.get("host", "")
-            if not (request.is_tls or _names(self.hosts, name)):
+            if not (request.is_tls or _is_allowed(self.hosts, name)):
                 return PlainResponse(421, TEXT, f"{name!r} is not in --host-whitelist; use TLS or add it\n".encode())
             response = PlainResponse(200, TEXT, b"") if request.method == "OPTIONS" else await serve(request)
-            origin = "*" if _names(self.origins, "*") else request.headers.get("origin", "")
-            if not _names(self.origins, origin):
+            origin = "*" if _is_allowed(self.origins, "*") else request.headers.get("origin", "")
+            if not _is_allowed(self.origins, origin):
                 return response
-            return replace(response, headers=(*response.headers, *_ALLOWED, ("Access-Control-Allow-Origin", origin)))
+            return replace(
+                response, headers=(*response.headers, *_CORS_HEADERS, ("Access-Control-Allow-Origin", origin))
+            )
 
         return guarded
 
 
-def _names(listed: Sequence[str], name: str) -> bool:
-    return not listed or "*" in listed or name in listed
+def _is_allowed(allow_list: Sequence[str], name: str) -> bool:
+    return not allow_list or "*" in allow_list or name in allow_list

@@ -32,20 +32,20 @@ class Monitoring:
             "/metrics": self._metrics,
             "/health": self._health,
             "/version": self._version,
-            "/debug/vars": self._variables,
+            "/debug/vars": self._debug_vars,
         }
-        self._install("/livez", {"serializable_read": self._local_read})
+        self._install("/livez", {"serializable_read": self._check_serializable_read})
         self._install(
             "/readyz",
             {
-                "data_corruption": self._uncorrupted,
-                "serializable_read": self._local_read,
-                "linearizable_read": self._confirmed_read,
-                "non_learner": self._no_learner,
+                "data_corruption": self._check_data_corruption,
+                "serializable_read": self._check_serializable_read,
+                "linearizable_read": self._check_linearizable_read,
+                "non_learner": self._check_non_learner,
             },
         )
 
-    async def answer(self, request: PlainRequest) -> PlainResponse:
+    async def handle(self, request: PlainRequest) -> PlainResponse:
         route = self._routes.get(request.path)
         if route is None:
             return await not_found(request)
@@ -57,9 +57,11 @@ class Monitoring:
         return PlainResponse(200, "text/plain; version=0.0.4; charset=utf-8", self._exposition())
 
     async def _version(self, query: str) -> PlainResponse:
-        return _json(200, {"etcdserver": API_VERSION, "etcdcluster": STORAGE_VERSION, "storage": STORAGE_VERSION})
+        return _json_response(
+            200, {"etcdserver": API_VERSION, "etcdcluster": STORAGE_VERSION, "storage": STORAGE_VERSION}
+        )
 
-    async def _variables(self, query: str) -> PlainResponse:
+    async def _debug_vars(self, query: str) -> PlainResponse:
         """What etcd publishes there, except about Go. The command line contains no secrets, only names of files."""
         node = self._node
         raft = {
@@ -71,14 +73,14 @@ class Monitoring:
             "applied": node.applied_index,
         }
         limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-        return _json(200, {"cmdline": sys.argv, "file_descriptor_limit": limit, "raft.status": raft})
+        return _json_response(200, {"cmdline": sys.argv, "file_descriptor_limit": limit, "raft.status": raft})
 
     async def _health(self, query: str) -> PlainResponse:
-        reason = await self._problem(query)
+        reason = await self._unhealthy_reason(query)
         (UNHEALTHY if reason else HEALTHY).add()
-        return _json(503 if reason else 200, {"health": "false" if reason else "true", "reason": reason})
+        return _json_response(503 if reason else 200, {"health": "false" if reason else "true", "reason": reason})
 
-    async def _problem(self, query: str) -> str:
+    async def _unhealthy_reason(self, query: str) -> str:
         """Returns etcd's reason for a failed health check, or an empty string if the member is healthy."""
         options = query.split("&")
         for alarm in self._alarms():
@@ -87,51 +89,52 @@ class Monitoring:
         is_local = "serializable=true" in options
         if self._node.leader_id == 0 and not is_local:
             return "RAFT NO LEADER"
-        problem = await (self._local_read() if is_local else self._confirmed_read())
-        return f"RANGE ERROR:{problem}" if problem else ""
+        failure = await (self._check_serializable_read() if is_local else self._check_linearizable_read())
+        return f"RANGE ERROR:{failure}" if failure else ""
 
     # -- Checks: each returns "" if it passes, otherwise the reason
 
-    async def _local_read(self) -> str:
+    async def _check_serializable_read(self) -> str:
         return "etcdserver: server stopped" if self._node.has_failed else ""
 
-    async def _confirmed_read(self) -> str:
+    async def _check_linearizable_read(self) -> str:
         try:
             async with asyncio.timeout(HEALTH_SECONDS):
                 await self._node.read_index()
-        except EtcdError as refusal:
-            return refusal.message
+        except EtcdError as error:
+            return error.message
         except TimeoutError:
             return "etcdserver: request timed out"
         return ""
 
-    async def _uncorrupted(self) -> str:
+    async def _check_data_corruption(self) -> str:
         return "alarm activated: CORRUPT" if "CORRUPT" in self._alarms() else ""
 
-    async def _no_learner(self) -> str:
+    async def _check_non_learner(self) -> str:
         return "not supported for learner" if self._node.is_learner else ""
 
     def _install(self, path: str, checks: Mapping[str, Check]) -> None:
         """Adds a page that runs all checks except those in `exclude`, and one page for each check."""
-        self._routes[path] = functools.partial(self._run, checks)
+        self._routes[path] = functools.partial(self._run_checks, checks)
         for name, check in checks.items():
-            self._routes[f"{path}/{name}"] = functools.partial(self._run, {name: check})
+            self._routes[f"{path}/{name}"] = functools.partial(self._run_checks, {name: check})
 
-    async def _run(self, checks: Mapping[str, Check], query: str) -> PlainResponse:
+    async def _run_checks(self, checks: Mapping[str, Check], query: str) -> PlainResponse:
         options = query.split("&")
-        report, status = "", 200
+        report = ""
+        status = 200
         for name, check in checks.items():
             if f"exclude={name}" in options:
                 continue
-            problem = await check()
-            report += f"[-]{name} failed: {problem}\n" if problem else f"[+]{name} ok\n"
-            status = 503 if problem else status
+            failure = await check()
+            report += f"[-]{name} failed: {failure}\n" if failure else f"[+]{name} ok\n"
+            status = 503 if failure else status
         if status != 200:
             return PlainResponse(status, TEXT, f"{report}\n".encode())
         is_verbose = any(option.partition("=")[0] == "verbose" for option in options)
         return PlainResponse(200, TEXT, f"{report if is_verbose else ''}ok\n".encode())
 
 
-def _json(status: int, content: Mapping[str, object]) -> PlainResponse:
+def _json_response(status: int, content: Mapping[str, object]) -> PlainResponse:
     """Without spaces, as scripts expect that search for a part of the text."""
     return PlainResponse(status, "application/json", json.dumps(content, separators=(",", ":")).encode())

@@ -13,8 +13,8 @@ from typing import Final
 
 from component_base import flags
 from component_base.flags import FlagError, FlagSet, Values
-from etcd_raft.backup import saved
-from etcd_raft.backup.saved import SnapshotFileError
+from etcd_raft.backup import snapshot_file
+from etcd_raft.backup.snapshot_file import SnapshotFileError
 from etcd_raft.front import settings
 from etcd_raft.interfaces import Member
 from etcd_raft.member import roster
@@ -41,19 +41,19 @@ def restore(path: Path, values: Values) -> str:
     members = [
         Member(roster.member_id(urls, token), name, urls, ()) for name, urls in settings.initial_cluster(values).items()
     ]
-    own = next(member.id for member in members if member.name == values["name"])
-    machine = saved.read(path, len(members), values["skip-hash-check"])
+    local_id = next(member.id for member in members if member.name == values["name"])
+    machine = snapshot_file.read(path, len(members), values["skip-hash-check"])
     if bump := values["bump-revision"]:
-        machine.space.raise_to(max(machine.space.revision + bump, values["least-revision"]))
+        machine.keyspace.bump_revision(max(machine.keyspace.revision + bump, values["least-revision"]))
     staging_dir = data_dir.with_name(data_dir.name + ".part")
     shutil.rmtree(staging_dir, ignore_errors=True)
     storage = Storage(DiskFileSystem(), str(staging_dir))
     ids = [member.id for member in members]
-    identity = Identity(roster.cluster_id(ids, token), own)
-    nameless = {member.id: Member(member.id, "", member.peer_urls, ()) for member in members}
-    storage.create(identity, list(nameless.values()))
+    identity = Identity(roster.cluster_id(ids, token), local_id)
+    unnamed_members = {member.id: Member(member.id, "", member.peer_urls, ()) for member in members}
+    storage.create(identity, list(unnamed_members.values()))
     meta = SnapshotMeta(len(members), 1, Configuration(voters=frozenset(ids)))
-    writer = storage.create_snapshot(meta, MemberRoster(nameless).encode())
+    writer = storage.create_snapshot(meta, MemberRoster(unnamed_members).encode())
     for chunk in machine.snapshot():
         writer.write(chunk)
     writer.finish()
@@ -64,30 +64,30 @@ def restore(path: Path, values: Values) -> str:
     staging_dir.rename(data_dir)
     DiskFileSystem().sync_directory(str(data_dir.parent))
     return (
-        f"restored revision {machine.space.revision} with {len(machine.space.live)} keys into {data_dir}: "
-        f"member {own:x} of cluster {identity.cluster_id:x}"
+        f"restored revision {machine.keyspace.revision} with {len(machine.keyspace.live)} keys into {data_dir}: "
+        f"member {local_id:x} of cluster {identity.cluster_id:x}"
     )
 
 
 def main(arguments: Sequence[str]) -> None:
     files = [a for n, a in enumerate(arguments) if n == 0 and not a.startswith("-")]
-    known = FlagSet(PROGRAM, "FILE [flags]: a member's data directory from a saved snapshot")
-    known.string("name", "default", "the member's name, as in --initial-cluster")
-    known.string("data-dir", "", "data directory to create (default <name>.etcd)")
-    known.string("initial-cluster", "", "members of the new cluster: name=peer-url,…")
-    known.string("initial-cluster-token", "etcd-cluster", "distinguishes clusters that have the same addresses")
-    known.strings("initial-advertise-peer-urls", ["http://localhost:2380"], "the member's peer URLs")
-    known.boolean("skip-hash-check", False, "ignore a missing or wrong snapshot checksum")
-    known.integer("bump-revision", 0, "how much to raise the revision, for clients that have seen later ones", 0)
-    known.integer("least-revision", 0, "raise the revision to this one at least; with --bump-revision", 0)
-    known.boolean("mark-compacted", False, "mark the bumped revision as compacted; with --bump-revision")
-    values = known.parse(arguments[len(files) :])
+    flag_set = FlagSet(PROGRAM, "FILE [flags]: a member's data directory from a saved snapshot")
+    flag_set.string("name", "default", "the member's name, as in --initial-cluster")
+    flag_set.string("data-dir", "", "data directory to create (default <name>.etcd)")
+    flag_set.string("initial-cluster", "", "members of the new cluster: name=peer-url,…")
+    flag_set.string("initial-cluster-token", "etcd-cluster", "distinguishes clusters that have the same addresses")
+    flag_set.strings("initial-advertise-peer-urls", ["http://localhost:2380"], "the member's peer URLs")
+    flag_set.boolean("skip-hash-check", False, "ignore a missing or wrong snapshot checksum")
+    flag_set.integer("bump-revision", 0, "how much to raise the revision, for clients that have seen later ones", 0)
+    flag_set.integer("least-revision", 0, "raise the revision to this one at least; with --bump-revision", 0)
+    flag_set.boolean("mark-compacted", False, "mark the bumped revision as compacted; with --bump-revision")
+    values = flag_set.parse(arguments[len(files) :])
     if not files:
         flags.fail(PROGRAM, "name the saved file first: python -m etcd_raft restore FILE --data-dir=…")
     try:
         sys.stdout.write(restore(Path(files[0]), values) + "\n")
-    except FlagError as problem:
-        sys.stderr.write(f"{PROGRAM}: {problem}\n")
+    except FlagError as error:
+        sys.stderr.write(f"{PROGRAM}: {error}\n")
         raise SystemExit(2) from None
-    except (SnapshotFileError, OSError) as problem:
-        flags.fail(PROGRAM, str(problem))
+    except (SnapshotFileError, OSError) as error:
+        flags.fail(PROGRAM, str(error))

@@ -12,8 +12,7 @@ from component_base.flags import Flag, FlagError, FlagSet, Values
 from component_base.http2.pings import Keepalive
 from component_base.rpc import ClientTls, ServerTls
 from component_base.tls_options import TlsOptions, parse_suites
-from etcd_raft.front import accepted_flags, certificates
-from etcd_raft.front import cors as browsers
+from etcd_raft.front import accepted_flags, certificates, cors
 from etcd_raft.front.certificates import CertificatePolicy
 from etcd_raft.store.auth.jwt_tokens import SigningError, SigningOptions, parse_token_flag
 from etcd_raft.transport.addresses import Address, parse_url
@@ -31,7 +30,7 @@ class StoreSettings:
     name: str
     data_dir: Path
     #: Whether the WAL is fsynced before a write is acknowledged.
-    syncs: bool
+    fsync: bool
     listen_client: tuple[Address, ...]
     listen_peer: tuple[Address, ...]
     listen_metrics: tuple[Address, ...]
@@ -45,27 +44,27 @@ class StoreSettings:
     peer_tls: ServerTls | None
     peer_client_tls: ClientTls | None
     client_keepalive: Keepalive
-    client_admission: CertificatePolicy
-    peer_admission: CertificatePolicy
+    client_cert_policy: CertificatePolicy
+    peer_cert_policy: CertificatePolicy
     heartbeat_seconds: float
     election_ticks: int
     catch_up_entries: int
     #: Seconds for `periodic`, revisions for `revision`; 0 turns compaction off.
     compaction_retention: float
     progress_notify_seconds: float
-    checks_at_start: bool
+    initial_corrupt_check: bool
     #: 0: running members are not compared.
     corruption_check_seconds: float
     #: None: simple tokens, which expire --auth-token-ttl after their last use.
     signed_tokens: SigningOptions | None
-    browsers: browsers.CorsPolicy
+    browsers: cors.CorsPolicy
     verbosity: int
 
     @property
     def has_peer_thread(self) -> bool:
         """Where threads have to share cores, the second one makes small writes slower."""
-        chosen = self.values["peer-thread"]
-        return len(os.sched_getaffinity(0)) >= 4 if chosen == "auto" else bool(chosen == "on")
+        mode = self.values["peer-thread"]
+        return len(os.sched_getaffinity(0)) >= 4 if mode == "auto" else bool(mode == "on")
 
     @property
     def request_seconds(self) -> float:
@@ -91,24 +90,24 @@ def flag_set() -> FlagSet:
     flags.choice("initial-cluster-state", "new", ("new", "existing"), "new cluster, or join one after `member add`")
     flags.string("initial-cluster-token", "etcd-cluster", "distinguishes clusters that have the same addresses")
     flags.boolean("force-new-cluster", False, "force a new one-member cluster from this member's data")
-    for prefix, what in (("", "client"), ("peer-", "peer")):
-        flags.string(f"{prefix}cert-file", "", f"certificate of the {what} listeners")
+    for prefix, description in (("", "client"), ("peer-", "peer")):
+        flags.string(f"{prefix}cert-file", "", f"certificate of the {description} listeners")
         flags.string(f"{prefix}key-file", "", f"key of --{prefix}cert-file")
-        flags.string(f"{prefix}trusted-ca-file", "", f"CA that must have signed every {what}'s certificate")
+        flags.string(f"{prefix}trusted-ca-file", "", f"CA that must have signed every {description}'s certificate")
         flags.boolean(f"{prefix}client-cert-auth", False, "authenticate users by certificate; needs a trusted CA")
     flags.string("peer-client-cert-file", "", "client certificate for peer connections (default --peer-cert-file)")
     flags.string("peer-client-key-file", "", "key of --peer-client-cert-file")
-    certificates.declare(flags)
+    certificates.add_flags(flags)
     flags.boolean("allow-plaintext", False, "permit http:// on other than loopback addresses")
     flags.integer("heartbeat-interval", 100, "milliseconds between a leader's heartbeats", 10, 5000)
     flags.integer("election-timeout", 1000, "milliseconds of silence before an election", 50, 50000)
-    for name, usual, what in (
+    for name, default, description in (
         ("snapshot-count", 10_000, "applied entries between snapshots"),
         ("snapshot-catchup-entries", 5000, "entries kept behind a snapshot for members that lag a little"),
         ("max-request-bytes", 1_572_864, "largest request a client may send"),
         ("max-txn-ops", 128, "maximum operations in one transaction"),
     ):
-        flags.integer(name, usual, what, 1)
+        flags.integer(name, default, description, 1)
     flags.integer("experimental-snapshot-catchup-entries", 0, "older name of --snapshot-catchup-entries", 0)
     flags.integer("quota-backend-bytes", 0, "size at which writes are rejected with NOSPACE (0: 2 GiB; -1: none)")
     flags.string("patient-prefix", "", "updates under this key prefix wait up to 0.5 s to share an fsync")
@@ -117,9 +116,7 @@ def flag_set() -> FlagSet:
     flags.string("auth-token", "simple", "simple, or jwt,sign-method=…,priv-key=…,pub-key=…,ttl=…")
     flags.integer("auth-token-ttl", 300, "seconds that a simple token lives unused", 1)
     flags.boolean("pre-vote", True, "enable Raft's pre-vote phase before elections")
-    flags.boolean(
-        "lease-reads", False, "serve linearizable reads from a leader lease; set on all members or none"
-    )
+    flags.boolean("lease-reads", False, "serve linearizable reads from a leader lease; set on all members or none")
     flags.duration("grpc-keepalive-min-time", 5.0, "clients that ping more often are disconnected (0: 5 minutes)")
     flags.duration("grpc-keepalive-interval", 7200.0, "idle time after which a client is pinged")
     flags.duration("grpc-keepalive-timeout", 20.0, "time to wait after a ping before closing the connection")
@@ -130,54 +127,57 @@ def flag_set() -> FlagSet:
     flags.boolean("experimental-initial-corrupt-check", False, "check for data corruption at startup")
     for prefix in ("", "experimental-"):
         flags.duration(f"{prefix}corrupt-check-time", 0.0, "interval of cluster corruption checks; 0 disables them")
-    browsers.declare(flags)
-    _declare_handshakes(flags)
-    accepted_flags.declare(flags)
+    cors.add_flags(flags)
+    _declare_tls_flags(flags)
+    accepted_flags.add_flags(flags)
     return flags
 
 
 def parse(arguments: Sequence[str] | None = None) -> StoreSettings:
     """Parses flags and ETCD_* environment variables. Exits with a one-line error if they are invalid."""
     flags = flag_set()
-    given = list(sys.argv[1:] if arguments is None else arguments)
-    values = flags.parse(given)
+    argv = list(sys.argv[1:] if arguments is None else arguments)
+    values = flags.parse(argv)
     # Like etcd, reads ETCD_DATA_DIR and so on for flags that are not given.
-    found = ((name, os.environ.get("ETCD_" + name.upper().replace("-", "_"))) for name in values)
-    values = flags.parse([*(f"--{name}={text}" for name, text in found if text and not values.given(name)), *given])
+    from_env = ((name, os.environ.get("ETCD_" + name.upper().replace("-", "_"))) for name in values)
+    values = flags.parse([*(f"--{name}={text}" for name, text in from_env if text and not values.is_set(name)), *argv])
     try:
-        return _settings(values)
+        return _build_settings(values)
     except FlagError as error:
         sys.stderr.write(f"{PROGRAM}: {error}\n")
         raise SystemExit(2) from None
 
 
-def _settings(values: Values) -> StoreSettings:
+def _build_settings(values: Values) -> StoreSettings:
     accepted_flags.check(values)
-    heartbeat, election = values["heartbeat-interval"], values["election-timeout"]
+    heartbeat = values["heartbeat-interval"]
+    election = values["election-timeout"]
     if election < 5 * heartbeat:
         raise FlagError(f"--election-timeout: {election} ms is less than 5 times --heartbeat-interval ({heartbeat} ms)")
     plaintext = values["allow-plaintext"]
     peer_urls = values["initial-advertise-peer-urls"]
     for flag in ("initial-advertise-peer-urls", "advertise-client-urls"):
         for url in values[flag]:
-            _address(flag, url)
-    client = _addresses(values, "listen-client-urls", plaintext)
-    peer = _addresses(values, "listen-peer-urls", plaintext)
+            _parse_address(flag, url)
+    client = _listen_addresses(values, "listen-client-urls", plaintext)
+    peer = _listen_addresses(values, "listen-peer-urls", plaintext)
     notify = values["experimental-watch-progress-notify-interval"] or values["watch-progress-notify-interval"]
     # As in etcd, 0 keeps gRPC's default.
-    interval, timeout = values["grpc-keepalive-interval"], values["grpc-keepalive-timeout"]
+    interval = values["grpc-keepalive-interval"]
+    timeout = values["grpc-keepalive-timeout"]
     if interval <= 0 or timeout <= 0:
-        interval, timeout = 7200.0, 20.0
+        interval = 7200.0
+        timeout = 20.0
     return StoreSettings(
         values=values,
         name=values["name"],
         data_dir=Path(values["data-dir"] or f"{values['name']}.etcd"),
-        syncs=not values["unsafe-no-fsync"],
+        fsync=not values["unsafe-no-fsync"],
         listen_client=client,
         listen_peer=peer,
         listen_metrics=(
-            *_addresses(values, "listen-metrics-urls", plaintext=True),
-            *_addresses(values, "listen-client-http-urls", plaintext),
+            *_listen_addresses(values, "listen-metrics-urls", plaintext=True),
+            *_listen_addresses(values, "listen-client-http-urls", plaintext),
         ),
         advertise_client_urls=values["advertise-client-urls"] or values["listen-client-urls"],
         advertise_peer_urls=peer_urls,
@@ -188,67 +188,70 @@ def _settings(values: Values) -> StoreSettings:
         peer_tls=_server_tls(values, "peer-", peer),
         peer_client_tls=_peer_client_tls(values),
         client_keepalive=Keepalive(interval, timeout, min_ping_seconds=values["grpc-keepalive-min-time"] or 300.0),
-        client_admission=certificates.admission(values, ""),
-        peer_admission=certificates.admission(values, "peer-"),
+        client_cert_policy=certificates.policy_from_flags(values, ""),
+        peer_cert_policy=certificates.policy_from_flags(values, "peer-"),
         heartbeat_seconds=heartbeat / 1000,
         election_ticks=max(2, election // heartbeat),
         catch_up_entries=values["experimental-snapshot-catchup-entries"] or values["snapshot-catchup-entries"],
         compaction_retention=_retention(values),
         progress_notify_seconds=notify,
         # etcd 3.6 has several spellings of this flag.
-        checks_at_start=values["experimental-initial-corrupt-check"]
+        initial_corrupt_check=values["experimental-initial-corrupt-check"]
         or bool(values["feature-gates"].get("InitialCorruptCheck")),
         corruption_check_seconds=values["corrupt-check-time"] or values["experimental-corrupt-check-time"],
         signed_tokens=_signed_tokens(values),
-        browsers=browsers.CorsPolicy(values["cors"], values["host-whitelist"]),
+        browsers=cors.CorsPolicy(values["cors"], values["host-whitelist"]),
         verbosity=4 if values["log-level"] == "debug" or values["debug"] else 0,
     )
 
 
-def _address(flag: str, url: str) -> Address:
+def _parse_address(flag: str, url: str) -> Address:
     try:
         return parse_url(url)
-    except ValueError as problem:
-        raise FlagError(f"--{flag}: {problem}") from None
+    except ValueError as error:
+        raise FlagError(f"--{flag}: {error}") from None
 
 
-def _addresses(values: Values, flag: str, plaintext: bool) -> tuple[Address, ...]:
-    sockets = "unix:///"
-    found = tuple(
-        Address(url[len(sockets) - 1 :], 0, False) if url.startswith(sockets) else _address(flag, url)
+def _listen_addresses(values: Values, flag: str, plaintext: bool) -> tuple[Address, ...]:
+    unix_prefix = "unix:///"
+    addresses = tuple(
+        Address(url[len(unix_prefix) - 1 :], 0, False) if url.startswith(unix_prefix) else _parse_address(flag, url)
         for url in dict.fromkeys(values[flag])  # a repeated flag may name a URL twice, which can be bound only once
     )
-    for address in found:
+    for address in addresses:
         if not address.is_tls and not address.is_loopback and not plaintext:
             raise FlagError(f"--{flag}: {address} is neither TLS nor loopback; use https:// or add --allow-plaintext")
-    return found
+    return addresses
 
 
 def initial_cluster(values: Values) -> dict[str, tuple[str, ...]]:
     """Peer URLs by member name, from --initial-cluster, checked against related flags. Raises FlagError."""
-    name, own = values["name"], values["initial-advertise-peer-urls"]
+    name = values["name"]
+    own_urls = values["initial-advertise-peer-urls"]
     if not values["initial-cluster"]:
-        return {name: own}
+        return {name: own_urls}
     members: dict[str, tuple[str, ...]] = {}
     for pair in filter(None, values["initial-cluster"].split(",")):
         member, equals, url = pair.strip().partition("=")
         if not equals or not member:
             raise FlagError(f"--initial-cluster: {pair!r} is not of the form name=https://host:port")
-        address = str(_address("initial-cluster", url))
+        address = str(_parse_address("initial-cluster", url))
         if any(address in map(str.lower, urls) for urls in members.values()):
             raise FlagError(f"--initial-cluster: {url} is listed twice")
         members[member] = (*members.get(member, ()), url)
     if name not in members:
-        raise FlagError(f"--initial-cluster: does not name this member, {name!r}; add {name}={own[0]} or set --name")
-    if sorted(members[name]) != sorted(own):
+        raise FlagError(
+            f"--initial-cluster: does not name this member, {name!r}; add {name}={own_urls[0]} or set --name"
+        )
+    if sorted(members[name]) != sorted(own_urls):
         raise FlagError(
             f"--initial-cluster: gives {name} the address {','.join(members[name])}, but --initial-advertise-peer-urls "
-            f"is {','.join(own)}; make them equal"
+            f"is {','.join(own_urls)}; make them equal"
         )
     return members
 
 
-def _file(values: Values, flag: str) -> Path:
+def _existing_file(values: Values, flag: str) -> Path:
     path = Path(values[flag])
     if not path.is_file():
         raise FlagError(f"--{flag}: there is no file {path}")
@@ -256,41 +259,41 @@ def _file(values: Values, flag: str) -> Path:
 
 
 def _server_tls(values: Values, prefix: str, addresses: Sequence[Address]) -> ServerTls | None:
-    wanted = _handshakes(values)
+    options = _tls_options(values)
     if not any(address.is_tls for address in addresses):
         return None
     if not values[f"{prefix}cert-file"] or not values[f"{prefix}key-file"]:
         raise FlagError(f"--{prefix}cert-file and --{prefix}key-file are needed to listen on https://")
-    demands = bool(values[f"{prefix}trusted-ca-file"])  # as in etcd, also without --client-cert-auth
-    if values[f"{prefix}client-cert-auth"] and not demands:
+    requires_cert = bool(values[f"{prefix}trusted-ca-file"])  # as in etcd, also without --client-cert-auth
+    if values[f"{prefix}client-cert-auth"] and not requires_cert:
         raise FlagError(f"--{prefix}client-cert-auth: needs --{prefix}trusted-ca-file to check certificates by")
     return ServerTls(
-        certificate_file=_file(values, f"{prefix}cert-file"),
-        key_file=_file(values, f"{prefix}key-file"),
-        client_ca_file=_file(values, f"{prefix}trusted-ca-file") if demands else None,
-        require_client_certificate=demands,
-        handshakes=wanted,
+        certificate_file=_existing_file(values, f"{prefix}cert-file"),
+        key_file=_existing_file(values, f"{prefix}key-file"),
+        client_ca_file=_existing_file(values, f"{prefix}trusted-ca-file") if requires_cert else None,
+        require_client_certificate=requires_cert,
+        options=options,
     )
 
 
 def _signed_tokens(values: Values) -> SigningOptions | None:
     try:
         return parse_token_flag(values["auth-token"])
-    except SigningError as problem:
-        raise FlagError(f"--auth-token: {problem}") from None
+    except SigningError as error:
+        raise FlagError(f"--auth-token: {error}") from None
 
 
 def _peer_client_tls(values: Values) -> ClientTls | None:
     if not values["peer-trusted-ca-file"]:
         return None
-    shown = "peer-client-" if values["peer-client-cert-file"] else "peer-"
+    prefix = "peer-client-" if values["peer-client-cert-file"] else "peer-"
     if bool(values["peer-client-cert-file"]) != bool(values["peer-client-key-file"]):
         raise FlagError("--peer-client-cert-file: goes with --peer-client-key-file; give both")
-    has_pair = values[f"{shown}cert-file"] and values[f"{shown}key-file"]
+    has_pair = values[f"{prefix}cert-file"] and values[f"{prefix}key-file"]
     return ClientTls(
-        ca_file=_file(values, "peer-trusted-ca-file"),
-        certificate_file=_file(values, f"{shown}cert-file") if has_pair else None,
-        key_file=_file(values, f"{shown}key-file") if has_pair else None,
+        ca_file=_existing_file(values, "peer-trusted-ca-file"),
+        certificate_file=_existing_file(values, f"{prefix}cert-file") if has_pair else None,
+        key_file=_existing_file(values, f"{prefix}key-file") if has_pair else None,
     )
 
 
@@ -303,24 +306,25 @@ def _retention(values: Values) -> float:
             return float(int(text) * (3600 if values["auto-compaction-mode"] == "periodic" else 1))
         if values["auto-compaction-mode"] == "periodic":
             return parse_duration(text)
-    except ValueError as problem:
-        raise FlagError(f"--auto-compaction-retention: {problem}") from None
+    except ValueError as error:
+        raise FlagError(f"--auto-compaction-retention: {error}") from None
     raise FlagError(f"--auto-compaction-retention: {text!r} is not a number of revisions")
 
 
-def _declare_handshakes(flags: FlagSet) -> None:
+def _declare_tls_flags(flags: FlagSet) -> None:
     flags.choice("tls-min-version", "TLS1.2", ("TLS1.2", "TLS1.3"), "minimum TLS version")
     flags.choice("tls-max-version", "", ("", "TLS1.2", "TLS1.3"), "maximum TLS version")
-    about = "TLS 1.2 cipher suites, by Go's names (default: ECDHE with AES-GCM or ChaCha20)"
-    flags.add(Flag("cipher-suites", (), about, "strings", parse_suites, repeated=True))
+    help_text = "TLS 1.2 cipher suites, by Go's names (default: ECDHE with AES-GCM or ChaCha20)"
+    flags.add(Flag("cipher-suites", (), help_text, "strings", parse_suites, repeated=True))
 
 
-def _handshakes(values: Values) -> TlsOptions:
+def _tls_options(values: Values) -> TlsOptions:
     """Returns the TLS options of client and peer listeners. Raises FlagError."""
-    least, most = values["tls-min-version"], values["tls-max-version"]
-    if most and most < least:
-        raise FlagError(f"--tls-max-version: min version ({least}) is greater than max version ({most})")
-    if values["cipher-suites"] and least == "TLS1.3":
+    min_version = values["tls-min-version"]
+    max_version = values["tls-max-version"]
+    if max_version and max_version < min_version:
+        raise FlagError(f"--tls-max-version: min version ({min_version}) is greater than max version ({max_version})")
+    if values["cipher-suites"] and min_version == "TLS1.3":
         raise FlagError("--cipher-suites: cipher suites cannot be configured when only TLS1.3 is enabled")
-    newest = _TLS_VERSIONS.get(most, ssl.TLSVersion.MAXIMUM_SUPPORTED)
-    return TlsOptions(_TLS_VERSIONS[least], newest, values["cipher-suites"])
+    newest = _TLS_VERSIONS.get(max_version, ssl.TLSVersion.MAXIMUM_SUPPORTED)
+    return TlsOptions(_TLS_VERSIONS[min_version], newest, values["cipher-suites"])

@@ -14,7 +14,7 @@ from etcd_raft.raft.messages import EntryKind, LogEntry
 
 #: An entry of this size gets no more requests, so that what is sent or applied in one piece stays small.
 ENTRY_BYTES = 256 << 10
-_TICKET = struct.Struct("<QQ")
+_REQUEST_ID = struct.Struct("<QQ")
 
 
 class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -29,32 +29,34 @@ _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(Batch).decode
 
 
-def entries_of(member: int, waiting: Sequence[tuple[int, bytes]]) -> list[tuple[bytes, EntryKind]]:
+def pack_entries(member: int, pending: Sequence[tuple[int, bytes]]) -> list[tuple[bytes, EntryKind]]:
     """The entries to propose for requests (number, data) of this member, in their order."""
-    found: list[tuple[bytes, EntryKind]] = []
-    start, size = 0, 0
-    for end, (_, data) in enumerate(waiting, 1):
+    entries: list[tuple[bytes, EntryKind]] = []
+    start = 0
+    size = 0
+    for end, (_, data) in enumerate(pending, 1):
         size += len(data)
-        if size >= ENTRY_BYTES or end == len(waiting):
-            found.append(_entry(member, waiting[start:end]))
-            start, size = end, 0
-    return found
+        if size >= ENTRY_BYTES or end == len(pending):
+            entries.append(_pack_entry(member, pending[start:end]))
+            start = end
+            size = 0
+    return entries
 
 
-def _entry(member: int, waiting: Sequence[tuple[int, bytes]]) -> tuple[bytes, EntryKind]:
-    if len(waiting) == 1:
-        request, data = waiting[0]
-        return _TICKET.pack(member, request) + data, EntryKind.NORMAL
-    requests, datas = zip(*waiting, strict=True)
+def _pack_entry(member: int, pending: Sequence[tuple[int, bytes]]) -> tuple[bytes, EntryKind]:
+    if len(pending) == 1:
+        request, data = pending[0]
+        return _REQUEST_ID.pack(member, request) + data, EntryKind.NORMAL
+    requests, datas = zip(*pending, strict=True)
     return _encode(Batch(member, list(requests), list(datas))), EntryKind.BATCH
 
 
-def batch_of(entry: LogEntry) -> Batch:
+def unpack_entry(entry: LogEntry) -> Batch:
     """The requests in an entry of either kind; none for the empty entry at the beginning of a term."""
     data = entry.data
     if entry.kind is EntryKind.BATCH:
         return _decode(data)
     if not data:
         return Batch(0, [], [])
-    member, request = _TICKET.unpack_from(data)
-    return Batch(member, [request], [data[_TICKET.size :]])
+    member, request = _REQUEST_ID.unpack_from(data)
+    return Batch(member, [request], [data[_REQUEST_ID.size :]])

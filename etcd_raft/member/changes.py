@@ -7,8 +7,8 @@ members have started, and how much of the log a learner has.
 from collections.abc import Collection, Sequence
 
 from component_base.rpc import Code
-from etcd_raft.interfaces import EtcdError, Member, precondition, unavailable
-from etcd_raft.member import roster as words_of
+from etcd_raft.interfaces import EtcdError, Member, failed_precondition, unavailable
+from etcd_raft.member import roster as roster_rules
 from etcd_raft.member.replica import Replica
 from etcd_raft.raft.quorum import quorum_size
 
@@ -16,19 +16,19 @@ NOT_ENOUGH_STARTED = "re-configuration failed due to not enough started members"
 UNHEALTHY = "unhealthy cluster"
 NOT_IN_SYNC = "can only promote a learner member which is in sync with leader"
 #: A learner may become a voter when it has this share of the leader's log.
-READY_SHARE = 0.9
+LEARNER_READY_FRACTION = 0.9
 
 
-def to_etcd_error(problem: Exception) -> EtcdError:
+def to_etcd_error(error: Exception) -> EtcdError:
     """The client's error for a check that failed when the change was applied."""
-    text = str(problem)
+    text = str(error)
     if not text.startswith("etcdserver: "):
-        return precondition(text)
-    code = Code.NOT_FOUND if text == words_of.NOT_FOUND else Code.FAILED_PRECONDITION
+        return failed_precondition(text)
+    code = Code.NOT_FOUND if text == roster_rules.NOT_FOUND else Code.FAILED_PRECONDITION
     return EtcdError(code, text)
 
 
-def check_add(members: Sequence[Member], is_learner: bool, answering: Collection[int]) -> None:
+def check_add(members: Sequence[Member], is_learner: bool, reachable: Collection[int]) -> None:
     """Rejects a new voter unless the started voters, and the reachable ones, would still form a quorum.
 
     `reachable` has the IDs of the reachable members, including this one.
@@ -41,26 +41,30 @@ def check_add(members: Sequence[Member], is_learner: bool, answering: Collection
         return  # With one member, the majority is always lost until the new one starts.
     needed = (len(voters) + 1) // 2 + 1
     if started < needed:
-        raise precondition(NOT_ENOUGH_STARTED)
-    if sum(member.id in answering for member in voters) < needed:
+        raise failed_precondition(NOT_ENOUGH_STARTED)
+    if sum(member.id in reachable for member in voters) < needed:
         raise unavailable(UNHEALTHY)
 
 
-def check_remove(members: Sequence[Member], member_id: int, answering: Collection[int]) -> None:
+def check_remove(members: Sequence[Member], member_id: int, reachable: Collection[int]) -> None:
     """Rejects a removal that would lose quorum. Reachability counts only if the removed member is up."""
     voters = [member for member in members if not member.is_learner]
-    gone = next((member for member in voters if member.id == member_id), None)
-    if gone is None or not gone.name:
+    removed = next((member for member in voters if member.id == member_id), None)
+    if removed is None or not removed.name:
         return  # Learners and members that never started do not count for a majority.
-    left = [member for member in voters if member is not gone]
-    if not left or sum(bool(member.name) for member in left) < quorum_size(left):
-        raise precondition(NOT_ENOUGH_STARTED)
-    if member_id in answering and sum(member.id in answering for member in left) < quorum_size(left):
+    remaining = [member for member in voters if member is not removed]
+    if not remaining or sum(bool(member.name) for member in remaining) < quorum_size(remaining):
+        raise failed_precondition(NOT_ENOUGH_STARTED)
+    if member_id in reachable and sum(member.id in reachable for member in remaining) < quorum_size(remaining):
         raise unavailable(UNHEALTHY)
 
 
 def check_promote(replica: Replica, member_id: int) -> None:
     """Rejects the promotion of a learner that has not caught up. Call it on the leader."""
-    progress = replica.raw.progress.get(member_id)
-    if progress is not None and progress.is_learner and progress.match < replica.raw.log.committed * READY_SHARE:
-        raise precondition(NOT_IN_SYNC)
+    progress = replica.raft.progress.get(member_id)
+    if (
+        progress is not None
+        and progress.is_learner
+        and progress.match < replica.raft.log.committed * LEARNER_READY_FRACTION
+    ):
+        raise failed_precondition(NOT_IN_SYNC)

@@ -20,7 +20,7 @@ from etcd_raft.interfaces import (
     LeadershipCallback,
     Member,
     Waiter,
-    precondition,
+    failed_precondition,
     unavailable,
 )
 from etcd_raft.member import changes
@@ -38,13 +38,13 @@ from etcd_raft.raft.messages import CHANGES, EntryKind, Message, MessageType, Re
 log = logging.getLogger(__name__)
 
 SLOW_APPLY_SECONDS = 0.1
-APPLIES = DurationHistogram(
+APPLY_DURATION = DurationHistogram(
     "etcd_disk_backend_commit_duration_seconds",
     "Time that applying a batch of entries took; it is in memory here.",
     buckets=DISK_BUCKETS,
 )
 SLOW_APPLIES = Counter("etcd_server_slow_apply_total", "Batches that took longer than 0.1 s to apply.")
-LEADERS = Counter("etcd_server_leader_changes_seen_total", "Leaders seen by this member.")
+LEADER_CHANGES = Counter("etcd_server_leader_changes_seen_total", "Leaders seen by this member.")
 FAILED_READS = Counter("etcd_server_read_indexes_failed_total", "Linearizable reads that failed.")
 
 
@@ -91,120 +91,126 @@ class RaftNode:
         self.cluster_id = replica.cluster_id
         self.member_id = replica.member_id
         self._replica = replica
-        self._raw = replica.raw
+        self._raw = replica.raft
         self._transport = transport
         self._clock = clock
         self._options = options
-        self._disk = WalWriter(replica, clock)
-        self._has_unsent_answers = False
+        self._wal_writer = WalWriter(replica, clock)
+        self._has_unsent_responses = False
         self._wake = asyncio.Event()
         # After a restart, earlier entries are applied again: their numbers must differ from those of new requests.
         first_number = rng.getrandbits(31) << 32
         self._proposals = Proposals(replica, clock, options.request_seconds, first_number, self._wake)
         lease = LeaderLease(self._raw, options.tick_seconds)
         self._reads = ReadIndexBatcher(replica.member_id, first_number, self._raw.read_index, lease)
-        self._snapshotter = Snapshotter(replica, options.snapshots, self._disk, clock)
+        self._snapshotter = Snapshotter(replica, options.snapshots, self._wal_writer, clock)
         self._tasks = asyncio.TaskGroup()
         self._callbacks: list[LeadershipCallback] = []
         self._announced: tuple[bool, int] = (False, 0)
         self._known_leader = 0
         self._leader_lost_at = -1.0
-        self._contact = FailureDetector(self._raw, transport)
+        self._failure_detector = FailureDetector(self._raw, transport)
         self._roster_version = -1
         self._failure = ""
         #: Why this member cannot continue, once that is known.
-        self._end: StoppedError | None = None
+        self._fatal_error: StoppedError | None = None
         #: Called if the state machine has changes that may not have reached the disk: nobody may see them from then on.
-        self.hide: Callable[[], None] = lambda: None
-        self._strangers: dict[int, Member] = {}
+        self.disconnect_clients: Callable[[], None] = lambda: None
+        self._unknown_peers: dict[int, Member] = {}
         self._published_at = float("-inf")
 
     # -- The main task
 
     async def run(self) -> None:
-        self._roster_changed()
-        end: Exception | None = None
+        self._on_membership_change()
+        fatal_error: Exception | None = None
         try:
             async with self._tasks as group:
-                group.create_task(self._tick_for_ever(), name="raft-ticks")
-                group.create_task(self._work_for_ever(), name="raft-work")
-        except ExceptionGroup as problems:
-            if problems.split(StoppedError)[1] is not None:
+                group.create_task(self._tick_loop(), name="raft-ticks")
+                group.create_task(self._ready_loop(), name="raft-work")
+        except ExceptionGroup as errors:
+            if errors.split(StoppedError)[1] is not None:
                 raise
             self._failure = self._failure or "the write-ahead log failed"
-            end = problems.exceptions[0]
+            fatal_error = errors.exceptions[0]
         finally:
             self._failure = self._failure or "server stopped"
-            self._proposals.fail(lambda: unavailable(self._failure))
-            self._reads.fail(lambda: unavailable(self._failure))
-            self._disk.close()
-        if end is not None:
-            raise end
+            self._proposals.fail_all(lambda: unavailable(self._failure))
+            self._reads.fail_all(lambda: unavailable(self._failure))
+            self._wal_writer.close()
+        if fatal_error is not None:
+            raise fatal_error
 
-    async def _tick_for_ever(self) -> None:
+    async def _tick_loop(self) -> None:
         while True:
-            ticks = self._ticks_at_once()
+            ticks = self._ticks_per_wakeup()
             await self._clock.sleep(ticks * self._options.tick_seconds)
             # A member that is no longer alone may have promised something to others meanwhile: it counts one tick only.
-            for _ in range(min(ticks, self._ticks_at_once())):
+            for _ in range(min(ticks, self._ticks_per_wakeup())):
                 self._raw.tick()
             self._check_reachability()
             now = self._clock.monotonic()
-            if self.is_leader and self._disk.is_busy and now - self._disk.asked_at > self._options.request_seconds / 2:
-                self._raw.transfer_leader(self._heir())  # heartbeats go on, so nobody else notices a disk that hangs
-            self._proposals.tick(now, self._timeout)
-            self._reads.tick(now, self._timeout)
-            self._publish(now)
+            if (
+                self.is_leader
+                and self._wal_writer.is_busy
+                and now - self._wal_writer.submitted_at > self._options.request_seconds / 2
+            ):
+                self._raw.transfer_leader(
+                    self._best_transferee()
+                )  # heartbeats go on, so nobody else notices a disk that hangs
+            self._proposals.tick(now, self._timeout_error)
+            self._reads.tick(now, self._timeout_error)
+            self._publish_attributes(now)
             if self._snapshotter.tick():
                 self._tasks.create_task(self._snapshotter.write(), name="snapshot")
             self._dispatch()
             if self._raw.has_ready() or self._proposals.has_unsubmitted:
                 self._wake.set()
 
-    def _ticks_at_once(self) -> int:
+    def _ticks_per_wakeup(self) -> int:
         """A leader without other members sends no heartbeats, so it wakes only twice per election time-out. A member
         that joins meanwhile hears from it before it would start an election.
         """
         raft = self._raw
-        is_alone = raft.role is Role.LEADER and not raft.progress.keys() - {self.member_id}
-        return max(1, raft.config.election_ticks // 2) if is_alone else 1
+        is_sole_member = raft.role is Role.LEADER and not raft.progress.keys() - {self.member_id}
+        return max(1, raft.config.election_ticks // 2) if is_sole_member else 1
 
     def _check_reachability(self) -> None:
         """Clients of a member that was cut off go on at another one as soon as this one rejects their requests."""
-        contact = self._contact
-        contact.tick()
-        if leader := contact.lost_leader:
+        detector = self._failure_detector
+        detector.tick()
+        if leader := detector.lost_leader:
             log.info("the host of leader %x is unreachable", leader)
             self.peer_unreachable(leader)
-        if contact.is_cut_off:
+        if detector.is_partitioned:
             if self.is_leader:
                 log.info("stepping down as leader: lost quorum")
-            self._raw.lose_majority()
-            self._proposals.fail(_cut_off)
-            self._reads.fail(_cut_off)
+            self._raw.on_quorum_lost()
+            self._proposals.fail_all(_partition_error)
+            self._reads.fail_all(_partition_error)
 
-    async def _work_for_ever(self) -> None:
+    async def _ready_loop(self) -> None:
         while True:
-            if self._end is not None:
-                raise self._end
+            if self._fatal_error is not None:
+                raise self._fatal_error
             self._proposals.submit()
             ready = self._replica.begin()
             if ready is not None:
-                await self._work(ready)
-            elif not self._campaigns_alone():
+                await self._process_ready(ready)
+            elif not self._campaign_if_sole_voter():
                 self._wake.clear()
                 await self._wake.wait()
-                self._has_unsent_answers = False  # sent meanwhile
+                self._has_unsent_responses = False  # sent meanwhile
 
-    def _campaigns_alone(self) -> bool:
+    def _campaign_if_sole_voter(self) -> bool:
         """Starts an election at once if this follower is the only voter. Returns whether that produced a Ready."""
-        is_alone = self._raw.configuration.voters == {self._replica.member_id}
-        if self._raw.role is not Role.FOLLOWER or not is_alone:
+        is_sole_voter = self._raw.configuration.voters == {self._replica.member_id}
+        if self._raw.role is not Role.FOLLOWER or not is_sole_voter:
             return False
         self._raw.campaign()
         return self._raw.has_ready()
 
-    async def _work(self, ready: Ready) -> None:
+    async def _process_ready(self, ready: Ready) -> None:
         if ready.must_sync:
             self._send(ready.messages)
             await self._persist_and_apply(ready)
@@ -214,149 +220,149 @@ class RaftNode:
             self._send(ready.messages)
         self._send(ready.messages_after_persist)
         self._replica.finish(ready)
-        self._confirm(ready.read_states)
+        self._confirm_reads(ready.read_states)
         self._dispatch()
-        self._after_change()
+        self._handle_state_changes()
         if self._raw.log.has_committed_to_apply():
             await asyncio.sleep(0)  # lets other tasks run while a long log is replayed
 
     async def _persist_and_apply(self, ready: Ready) -> None:
         replica = self._replica
-        if self._disk.is_waited_for and replica.raw.commits_alone(ready):
+        if self._wal_writer.can_write_inline and replica.raft.commits_alone(ready):
             await self._flush_responses()
-            if self._disk.is_waited_for and replica.raw.commits_alone(ready):  # recheck after yielding
-                self._commit_alone(ready)
+            if self._wal_writer.can_write_inline and replica.raft.commits_alone(ready):  # recheck after yielding
+                self._commit_as_sole_voter(ready)
                 return
-        if not replica.applies_first(ready):
+        if not replica.can_apply_before_persist(ready):
             meta = ready.snapshot
             if meta is not None:
                 # Reading a large state takes seconds, so another thread does it: a silent leader would be replaced.
-                await self._disk.run(lambda: replica.prepare(meta))
-            await self._persisted(ready)
+                await self._wal_writer.run(lambda: replica.prepare(meta))
+            await self._persist(ready)
             self._apply(ready)
             if meta is not None:
-                self._tasks.create_task(asyncio.to_thread(replica.replaced.clear), name="freeing the old state")
-        elif self._disk.is_waited_for:
+                self._tasks.create_task(asyncio.to_thread(replica.replaced_state.clear), name="freeing the old state")
+        elif self._wal_writer.can_write_inline:
             self._apply(ready)
-            await self._persisted(ready)
+            await self._persist(ready)
         else:
-            writing = self._disk.begin(ready)
+            writing = self._wal_writer.start_write(ready)
             self._apply(ready)
-            await self._disk.written(writing)
+            await self._wal_writer.wait_written(writing)
 
-    def _commit_alone(self, ready: Ready) -> None:
+    def _commit_as_sole_voter(self, ready: Ready) -> None:
         """The fast path of a sole voter with a fast disk: applies new entries while they are being written.
 
         The event loop is blocked meanwhile, so nobody sees the new state before it is durable.
         """
-        answers: list[AppliedProposal] = []
+        results: list[AppliedProposal] = []
 
         def apply() -> None:
             start = self._clock.monotonic()
-            answers.extend(self._replica.apply_early(ready))
-            _applied(self._clock.monotonic() - start)
+            results.extend(self._replica.apply_early(ready))
+            _observe_apply_duration(self._clock.monotonic() - start)
 
         try:
-            self._disk.persist_now(ready, apply)
+            self._wal_writer.persist_now(ready, apply)
         except StoppedError:
-            self.hide()
+            self.disconnect_clients()
             raise
-        self._answer(answers)
+        self._complete_requests(results)
 
     def _send(self, messages: Sequence[Message]) -> None:
         if messages:
             self._transport.send(messages)
 
-    async def _persisted(self, ready: Ready) -> None:
-        disk = self._disk
-        if disk.is_waited_for:
+    async def _persist(self, ready: Ready) -> None:
+        disk = self._wal_writer
+        if disk.can_write_inline:
             await self._flush_responses()  # clients need not wait for the disk
-        if disk.is_waited_for:
+        if disk.can_write_inline:
             disk.persist_now(ready)
         else:
-            await disk.written(disk.begin(ready))
+            await disk.wait_written(disk.start_write(ready))
 
     async def _flush_responses(self) -> None:
         """Lets the loop finish this iteration, at whose end responses and watch events are sent."""
-        if self._has_unsent_answers:
-            self._has_unsent_answers = False
+        if self._has_unsent_responses:
+            self._has_unsent_responses = False
             await asyncio.sleep(0)
 
     def _apply(self, ready: Ready) -> None:
         if ready.committed or ready.snapshot is not None:
             start = self._clock.monotonic()
-            answers = self._replica.apply(ready)
-            _applied(self._clock.monotonic() - start)
-            self._answer(answers)
+            results = self._replica.apply(ready)
+            _observe_apply_duration(self._clock.monotonic() - start)
+            self._complete_requests(results)
 
-    def _answer(self, answers: Sequence[AppliedProposal]) -> None:
-        self._proposals.answer(answers)
-        self._reads.applied(self._replica.applied_index)
-        self._has_unsent_answers = True
+    def _complete_requests(self, results: Sequence[AppliedProposal]) -> None:
+        self._proposals.complete(results)
+        self._reads.on_applied(self._replica.applied_index)
+        self._has_unsent_responses = True
 
     def _dispatch(self) -> None:
         """Sends messages that need not wait for the present Ready, and passes on confirmed reads."""
         self._send(self._raw.take_messages())
-        self._confirm(self._raw.take_read_states())
-        self._reads.applied(self._replica.applied_index)
+        self._confirm_reads(self._raw.take_read_states())
+        self._reads.on_applied(self._replica.applied_index)
 
-    def _confirm(self, states: Sequence[ReadState]) -> None:
+    def _confirm_reads(self, states: Sequence[ReadState]) -> None:
         if states:
             now = self._clock.monotonic()
             for state in states:
-                self._reads.confirmed(state.index, state.context, now)
-            self._has_unsent_answers = True
+                self._reads.on_confirmed(state.index, state.context, now)
+            self._has_unsent_responses = True
 
-    def _after_change(self) -> None:
+    def _handle_state_changes(self) -> None:
         leader = self._raw.leader
         if leader != self._known_leader:
             if self._known_leader:
                 self._leader_lost_at = self._clock.monotonic()
             if leader:
-                LEADERS.add()
+                LEADER_CHANGES.add()
                 log.info("member %x is leader at term %d", leader, self._raw.term)
             self._known_leader = leader
         if self._replica.roster_version != self._roster_version:
-            self._roster_changed()
-        leads = self._replica.leads_with_all_applied
-        if leads != self._announced[0] or (leads and self._announced[1] != self.term):
-            self._announced = (leads, self.term)
+            self._on_membership_change()
+        is_leading = self._replica.is_caught_up_leader
+        if is_leading != self._announced[0] or (is_leading and self._announced[1] != self.term):
+            self._announced = (is_leading, self.term)
             for callback in self._callbacks:
-                callback(leads, self.term)
+                callback(is_leading, self.term)
 
-    def _roster_changed(self) -> None:
+    def _on_membership_change(self) -> None:
         self._roster_version = self._replica.roster_version
         if self.is_removed_member(self.member_id):
-            raise self._removed()
-        known = {member.id: member for member in self.members()}
-        if self.member_id not in known:
-            known = {**{member.id: member for member in self._options.seeds}, **known}
-        self._strangers = {id: met for id, met in self._strangers.items() if id not in known}
-        known.update(self._strangers)
-        self._transport.set_peers([member for member in known.values() if member.id != self.member_id])
+            raise self._mark_removed()
+        peers = {member.id: member for member in self.members()}
+        if self.member_id not in peers:
+            peers = {**{member.id: member for member in self._options.seeds}, **peers}
+        self._unknown_peers = {id: peer for id, peer in self._unknown_peers.items() if id not in peers}
+        peers.update(self._unknown_peers)
+        self._transport.set_peers([member for member in peers.values() if member.id != self.member_id])
 
-    def _removed(self) -> StoppedError:
+    def _mark_removed(self) -> StoppedError:
         self._failure = "the member has been permanently removed from the cluster"
         return StoppedError("this member has been removed from the cluster; its data directory can no longer be used")
 
     # -- Proposals
 
-    def begin(self, data: bytes, waiter: Waiter, is_patient: bool = False) -> None:
+    def propose_nowait(self, data: bytes, waiter: Waiter, deferrable: bool = False) -> None:
         self._check_running()
         if len(data) > self._options.max_request_bytes:
             raise EtcdError(Code.INVALID_ARGUMENT, "etcdserver: request is too large")
-        self._proposals.begin(data, waiter, is_patient)
+        self._proposals.enqueue(data, waiter, deferrable)
 
     async def propose(self, data: bytes) -> object:
-        sleeper = FutureWaiter()
-        self.begin(data, sleeper)
-        return await sleeper.future
+        waiter = FutureWaiter()
+        self.propose_nowait(data, waiter)
+        return await waiter.future
 
     def _check_running(self) -> None:
         if self._failure:
             raise unavailable(self._failure)
 
-    def _timeout(self, since: float | None = None) -> EtcdError:
+    def _timeout_error(self, since: float | None = None) -> EtcdError:
         if since is not None and self._leader_lost_at >= since:
             return unavailable("request timed out, possibly due to previous leader failure")
         return unavailable("request timed out")
@@ -387,21 +393,21 @@ class RaftNode:
                     self._proposals.forward([(entry.data, entry.kind) for entry in message.entries])
                 else:
                     self._raw.step(message)
-        except LostEntriesError as problem:
-            self._lost_entries(problem)
-        if self._disk.is_busy:
+        except LostEntriesError as error:
+            self._on_lost_entries(error)
+        if self._wal_writer.is_busy:
             self._dispatch()  # otherwise the next round begins now and sends it, together with more
         if self._proposals.has_forwarded or self._raw.has_ready():
             self._wake.set()
 
-    def _lost_entries(self, problem: LostEntriesError) -> None:
+    def _on_lost_entries(self, error: LostEntriesError) -> None:
         self._failure = "the member has lost a part of its log"
-        self._end = StoppedError(
-            f"this member has lost log entries that it acknowledged: {problem}; the disk lost them, or an old copy of "
+        self._fatal_error = StoppedError(
+            f"this member has lost log entries that it acknowledged: {error}; the disk lost them, or an old copy of "
             "the data directory was put back. Remove the member with `etcdctl member remove` and add it again with an "
             "empty data directory"
         )
-        self._end.__cause__ = problem
+        self._fatal_error.__cause__ = error
         self._wake.set()
 
     def peer_unreachable(self, member: int) -> None:
@@ -419,37 +425,37 @@ class RaftNode:
         assert message.snapshot is not None
         return message.term >= self.term and message.snapshot.index > self._raw.log.committed
 
-    def meet(self, member: int, urls: Sequence[str]) -> None:
+    def add_unknown_peer(self, member: int, urls: Sequence[str]) -> None:
         """Records the URLs of a member that joined while this one was down.
 
         Without a way to respond to it, this member would never receive the log entries that add it.
         """
-        is_known = member in self._strangers or self._replica.roster.get(member) is not None
+        is_known = member in self._unknown_peers or self._replica.roster.get(member) is not None
         if not is_known and urls and not self.is_removed_member(member):
-            self._strangers[member] = Member(member, "", tuple(urls), ())
-            self._roster_changed()
+            self._unknown_peers[member] = Member(member, "", tuple(urls), ())
+            self._on_membership_change()
 
-    def removed_elsewhere(self) -> None:
+    def on_removal_reported(self) -> None:
         """Stops this member because a peer reports its removal; that log entry may never arrive here."""
-        self._end = self._removed()
+        self._fatal_error = self._mark_removed()
         self._wake.set()
 
     # -- Membership
 
     async def add_member(self, peer_urls: Sequence[str], is_learner: bool = False) -> Member:
         self._check_running()
-        changes.check_add(self.members(), is_learner, self._answering())
-        new = member_id(peer_urls, str(self.cluster_id), str(self._clock.now()))
+        changes.check_add(self.members(), is_learner, self._reachable_members())
+        new_id = member_id(peer_urls, str(self.cluster_id), str(self._clock.now()))
         kind = ChangeKind.ADD_LEARNER if is_learner else ChangeKind.ADD_VOTER
-        await self._proposals.change(kind, new, tuple(peer_urls))
-        return self._replica.roster.get(new) or Member(new, "", tuple(peer_urls), (), is_learner)
+        await self._proposals.change(kind, new_id, tuple(peer_urls))
+        return self._replica.roster.get(new_id) or Member(new_id, "", tuple(peer_urls), (), is_learner)
 
     async def remove_member(self, member_id: int) -> None:
         self._check_running()
-        changes.check_remove(self.members(), member_id, self._answering())
+        changes.check_remove(self.members(), member_id, self._reachable_members())
         await self._proposals.change(ChangeKind.REMOVE, member_id)
 
-    def _answering(self) -> set[int]:
+    def _reachable_members(self) -> set[int]:
         return {self.member_id, *(m.id for m in self.members() if self._transport.is_connected(m.id))}
 
     async def promote_member(self, member_id: int) -> None:
@@ -466,24 +472,25 @@ class RaftNode:
         self._check_running()
         await self._proposals.change(ChangeKind.UPDATE, member_id, tuple(peer_urls), EntryKind.ATTRIBUTES)
 
-    def _publish(self, now: float) -> None:
+    def _publish_attributes(self, now: float) -> None:
         """Publishes our name and client addresses to the cluster, once and after each change."""
-        options, mine = self._options, self._replica.roster.get(self.member_id)
-        if mine is None or not self.leader_id or now - self._published_at < options.request_seconds:
+        options = self._options
+        local_member = self._replica.roster.get(self.member_id)
+        if local_member is None or not self.leader_id or now - self._published_at < options.request_seconds:
             return
-        if (mine.name, mine.client_urls) == (options.name, options.client_urls) or not options.name:
+        if (local_member.name, local_member.client_urls) == (options.name, options.client_urls) or not options.name:
             return
         self._published_at = now
-        words = encode_context(ConfChangeContext(0, 0, options.name, (), options.client_urls))
-        self._raw.propose_change(Change(ChangeKind.UPDATE, self.member_id, words), EntryKind.ATTRIBUTES)
+        context = encode_context(ConfChangeContext(0, 0, options.name, (), options.client_urls))
+        self._raw.propose_change(Change(ChangeKind.UPDATE, self.member_id, context), EntryKind.ATTRIBUTES)
 
     async def transfer_leader(self, to: int) -> None:
         if not self.is_leader:
-            raise precondition("not leader")
+            raise failed_precondition("not leader")
         if to == self.member_id:
             return
         if to not in self._raw.configuration.voters:
-            raise precondition("bad leader transferee")
+            raise failed_precondition("bad leader transferee")
         self._raw.transfer_leader(to)
         self._dispatch()
         deadline = self._clock.monotonic() + self._options.request_seconds
@@ -492,16 +499,16 @@ class RaftNode:
                 raise unavailable("request timed out, leader transfer took too long")
             await self._clock.sleep(self._options.tick_seconds / 2)
 
-    async def hand_over(self) -> None:
+    async def transfer_leadership_before_stop(self) -> None:
         """Before a planned stop: transfers the leadership, so that clients notice no election."""
-        if (heir := self._heir()) and not self._failure:
+        if (transferee := self._best_transferee()) and not self._failure:
             try:
                 async with asyncio.timeout(1.0):
-                    await self.transfer_leader(heir)
+                    await self.transfer_leader(transferee)
             except (EtcdError, TimeoutError):
                 log.info("leadership transfer failed; the cluster will elect a leader")
 
-    def _heir(self) -> int:
+    def _best_transferee(self) -> int:
         """The other voter with the most of the log; 0 if there is none, or if this member does not lead."""
         others = {m: p.match for m, p in self._raw.progress.items() if m != self.member_id and not p.is_learner}
         return max(others, key=others.__getitem__, default=0)
@@ -535,7 +542,7 @@ class RaftNode:
     def applied_index(self) -> int:
         return self._replica.applied_index
 
-    def waits_for(self) -> str:
+    def not_ready_reason(self) -> str:
         """Returns a human-readable reason why this member cannot serve reads yet."""
         if (snapshot := self._raw.log.pending_snapshot) is not None:
             return f"catching up: loading a snapshot up to entry {snapshot.index}"
@@ -551,8 +558,8 @@ class RaftNode:
         # Run in the node's task group: if a client's task were cancelled, the event loop and the thread would write the
         # WAL concurrently.
         writing = self._tasks.create_task(self._snapshotter.write(is_awaited=True), name="snapshot")
-        if problem := await asyncio.shield(writing):
-            raise unavailable(f"cannot write a snapshot: {problem}")
+        if error := await asyncio.shield(writing):
+            raise unavailable(f"cannot write a snapshot: {error}")
 
     def is_removed_member(self, member: int) -> bool:
         return member in self._replica.roster.removed
@@ -562,8 +569,8 @@ class RaftNode:
 
     @property
     def peer_urls(self) -> Sequence[str]:
-        mine = self._replica.roster.get(self.member_id)
-        return mine.peer_urls if mine is not None else ()
+        local_member = self._replica.roster.get(self.member_id)
+        return local_member.peer_urls if local_member is not None else ()
 
     @property
     def has_failed(self) -> bool:
@@ -577,11 +584,11 @@ class RaftNode:
         self._callbacks.append(callback)
 
 
-def _applied(seconds: float) -> None:
-    APPLIES.observe(seconds)
+def _observe_apply_duration(seconds: float) -> None:
+    APPLY_DURATION.observe(seconds)
     if seconds > SLOW_APPLY_SECONDS:
         SLOW_APPLIES.add()
 
 
-def _cut_off() -> EtcdError:
+def _partition_error() -> EtcdError:
     return unavailable("request timed out, possibly due to connection lost")

@@ -39,13 +39,13 @@ class FutureWaiter:
     def cancelled(self) -> bool:
         return self.future.done()
 
-    def applied(self, result: object) -> None:
+    def on_applied(self, result: object) -> None:
         if not self.future.done():
             self.future.set_result(result)
 
-    def failed(self, refusal: EtcdError) -> None:
+    def on_failed(self, error: EtcdError) -> None:
         if not self.future.done():
-            self.future.set_exception(refusal)
+            self.future.set_exception(error)
 
 
 class Proposals:
@@ -86,12 +86,12 @@ class Proposals:
     def has_forwarded(self) -> bool:
         return bool(self._forwarded)
 
-    def begin(self, data: bytes, waiter: Waiter, is_patient: bool = False) -> None:
+    def enqueue(self, data: bytes, waiter: Waiter, deferrable: bool = False) -> None:
         """Queues a proposal, whose result goes to `waiter`. Raises EtcdError if too many are pending.
 
         With `deferrable` it is deferred until a normal proposal arrives, enough have accumulated, or the next tick.
         """
-        self._queue.append((self._admit(waiter, is_patient), data))
+        self._queue.append((self._admit(waiter, deferrable), data))
 
     def forward(self, entries: Iterable[tuple[bytes, EntryKind]]) -> None:
         """Queues proposals that followers forwarded to this leader; they have no local waiter."""
@@ -103,26 +103,26 @@ class Proposals:
         self, change: ChangeKind, member: int, peer_urls: tuple[str, ...] = (), kind: EntryKind = EntryKind.MEMBERSHIP
     ) -> None:
         """Proposes a change of the membership, or of a member's URLs. Raises EtcdError."""
-        sleeper = FutureWaiter()
-        request = self._admit(sleeper)
-        words = ConfChangeContext(self._replica.member_id, request, "", peer_urls, ())
-        self._changes.append((request, Change(change, member, encode_context(words)), kind))
-        result = await sleeper.future
+        waiter = FutureWaiter()
+        request = self._admit(waiter)
+        context = ConfChangeContext(self._replica.member_id, request, "", peer_urls, ())
+        self._changes.append((request, Change(change, member, encode_context(context)), kind))
+        result = await waiter.future
         if isinstance(result, MembershipError):
             raise changes.to_etcd_error(result)
 
-    def _admit(self, waiter: Waiter, is_patient: bool = False) -> int:
+    def _admit(self, waiter: Waiter, deferrable: bool = False) -> int:
         if len(self._waiting) >= MAX_WAITING:
             raise EtcdError(Code.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
         self._request += 1
         self._waiting[self._request] = (self._clock.monotonic(), waiter)
-        if not is_patient or len(self._waiting) >= MAX_DEFERRED:
+        if not deferrable or len(self._waiting) >= MAX_DEFERRED:
             self._wake.set()
         return self._request
 
     def submit(self) -> None:
         """Passes the waiting requests to the core as one batch; if it accepts none now, they stay."""
-        if (self._queue or self._forwarded) and not self._is_under_way():
+        if (self._queue or self._forwarded) and not self._has_batch_in_flight():
             batch: list[tuple[int, bytes]] = []
             size = 0
             for request, data in self._queue:
@@ -130,28 +130,28 @@ class Proposals:
                 if size > BATCH_BYTES and batch:
                     break
                 batch.append((request, data))
-            alive = [item for item in batch if self._is_wanted(item[0])]
-            is_taken = self._replica.propose(alive, self._forwarded)
-            if is_taken:  # otherwise the leadership is changing, and the new leader will get them
+            alive = [item for item in batch if self._is_awaited(item[0])]
+            is_accepted = self._replica.propose(alive, self._forwarded)
+            if is_accepted:  # otherwise the leadership is changing, and the new leader will get them
                 self._forwarded = []
-            if is_taken and alive:
-                self._sent[self._replica.raw.term] = alive[-1][0]
-            if is_taken or not alive:
+            if is_accepted and alive:
+                self._sent[self._replica.raft.term] = alive[-1][0]
+            if is_accepted or not alive:
                 del self._queue[: len(batch)]
-                self._last_forwarded = 0 if self._replica.raw.role is Role.LEADER or not alive else alive[-1][0]
+                self._last_forwarded = 0 if self._replica.raft.role is Role.LEADER or not alive else alive[-1][0]
                 if self._queue:
                     self._wake.set()
         while self._changes:
             request, change, kind = self._changes[0]
-            if self._is_wanted(request) and not self._replica.raw.propose_change(change, kind):
+            if self._is_awaited(request) and not self._replica.raft.propose_change(change, kind):
                 break
             del self._changes[0]
 
-    def _is_under_way(self) -> bool:
-        raft = self._replica.raw
+    def _has_batch_in_flight(self) -> bool:
+        raft = self._replica.raft
         return raft.log.committed < raft.log.last_index if raft.role is Role.LEADER else bool(self._last_forwarded)
 
-    def _is_wanted(self, request: int) -> bool:
+    def _is_awaited(self, request: int) -> bool:
         waiting = self._waiting.get(request)
         if waiting is None:
             return False
@@ -160,51 +160,51 @@ class Proposals:
             return False
         return True
 
-    def answer(self, answers: Iterable[AppliedProposal]) -> None:
-        for answer in answers:
-            if answer.request == self._last_forwarded:
+    def complete(self, results: Iterable[AppliedProposal]) -> None:
+        for applied in results:
+            if applied.request == self._last_forwarded:
                 self._last_forwarded = 0
-            waiting = self._waiting.pop(answer.request, None)
+            waiting = self._waiting.pop(applied.request, None)
             if waiting is not None:
-                waiting[1].applied(answer.result)
+                waiting[1].on_applied(applied.result)
 
-    def tick(self, now: float, refusal: Callable[[float], EtcdError]) -> None:
+    def tick(self, now: float, make_error: Callable[[float], EtcdError]) -> None:
         """Fails proposals that have timed out. The callback builds the error from a proposal's start time."""
         self._last_forwarded = 0  # the message may have been lost
         # While this member leads, they only wait for a disk, and their clients still wait for them.
-        timeout = self._request_seconds if self._replica.raw.role is Role.LEADER else FORWARDED_SECONDS
+        timeout = self._request_seconds if self._replica.raft.role is Role.LEADER else FORWARDED_SECONDS
         if now - self._forwarded_since > timeout:
             self._forwarded = []
-        self._settle(now, refusal)
+        self._fail_lost_proposals(now, make_error)
         expired = itertools.takewhile(lambda item: item[1][0] + self._request_seconds <= now, self._waiting.items())
-        self._refuse(list(expired), refusal)
+        self._fail_requests(list(expired), make_error)
 
-    def _settle(self, now: float, refusal: Callable[[float], EtcdError]) -> None:
+    def _fail_lost_proposals(self, now: float, make_error: Callable[[float], EtcdError]) -> None:
         """Fails proposals that were lost with an earlier leader, instead of letting their clients wait for the whole
         time-out.
 
         Once an entry of a later term is applied here, entries of the earlier term cannot follow. Only a member that was
         asked to forward a request may still hold it, for FORWARDED_SECONDS unless it leads. Then it counts as lost.
         """
-        past = [term for term in self._sent if term < self._replica.applied_term]
-        if not past:
+        past_terms = [term for term in self._sent if term < self._replica.applied_term]
+        if not past_terms:
             return
-        last = max(self._sent[term] for term in past)
+        last = max(self._sent[term] for term in past_terms)
         unsent = {request for request, *_ in (*self._queue, *self._changes)}
         in_flight = [item for item in self._waiting.items() if item[0] <= last and item[0] not in unsent]
         if not in_flight:
-            for term in past:
+            for term in past_terms:
                 del self._sent[term]
-        self._refuse([item for item in in_flight if item[1][0] + FORWARDED_SECONDS < now], refusal)
+        self._fail_requests([item for item in in_flight if item[1][0] + FORWARDED_SECONDS < now], make_error)
 
-    def fail(self, refusal: Callable[[], EtcdError]) -> None:
-        self._refuse(list(self._waiting.items()), lambda since: refusal())
+    def fail_all(self, make_error: Callable[[], EtcdError]) -> None:
+        self._fail_requests(list(self._waiting.items()), lambda since: make_error())
 
-    def _refuse(
-        self, waiting: Iterable[tuple[int, tuple[float, Waiter]]], refusal: Callable[[float], EtcdError]
+    def _fail_requests(
+        self, waiting: Iterable[tuple[int, tuple[float, Waiter]]], make_error: Callable[[float], EtcdError]
     ) -> None:
         for request, (since, waiter) in waiting:
             del self._waiting[request]
             if not waiter.cancelled():
                 FAILED.add()
-                waiter.failed(refusal(since))
+                waiter.on_failed(make_error(since))

@@ -14,7 +14,7 @@ Requests travel as `batches` says; member id and request number tell the propose
 from collections.abc import Callable, Sequence
 
 from etcd_raft.interfaces import AppliedEntry, AppliedProposal, StateMachine
-from etcd_raft.member.batches import batch_of, entries_of
+from etcd_raft.member.batches import pack_entries, unpack_entry
 from etcd_raft.member.roster import MemberRoster, decode_context
 from etcd_raft.member.storage import RecoveredState, Storage
 from etcd_raft.raft.core import RaftConfig, RandomSource
@@ -33,59 +33,59 @@ class Replica:
         config: RaftConfig,
         rng: RandomSource,
         storage: Storage,
-        restart: RecoveredState,
+        recovered: RecoveredState,
         state_machine: StateMachine,
     ) -> None:
         self.storage = storage
         self.state_machine = state_machine
-        self.cluster_id = restart.identity.cluster_id
-        self.member_id = restart.identity.member_id
+        self.cluster_id = recovered.identity.cluster_id
+        self.member_id = recovered.identity.member_id
         self.roster = MemberRoster()
         self.roster_version = 0
-        if restart.snapshot is not None:
-            self.roster = MemberRoster.decode(restart.snapshot.header.membership)
-            state_machine.become(state_machine.load(storage.chunks(restart.snapshot)))
-        self.raw = RawNode(config, rng, restart.meta, restart.hard_state, restart.entries)
-        self.applied_index = restart.meta.index
-        self.applied_term = restart.meta.term
-        self.snapshot_index = restart.meta.index
+        if recovered.snapshot is not None:
+            self.roster = MemberRoster.decode(recovered.snapshot.header.membership)
+            state_machine.install(state_machine.load(storage.chunks(recovered.snapshot)))
+        self.raft = RawNode(config, rng, recovered.meta, recovered.hard_state, recovered.entries)
+        self.applied_index = recovered.meta.index
+        self.applied_term = recovered.meta.term
+        self.snapshot_index = recovered.meta.index
         #: What a restart reads: the newest snapshot, and the log behind it.
-        self.snapshot_bytes = restart.snapshot.size if restart.snapshot is not None else 0
+        self.snapshot_bytes = recovered.snapshot.size if recovered.snapshot is not None else 0
         self.bytes_since_snapshot = 0
         self._prepared: tuple[SnapshotFile, object] | None = None
         #: The state before the last received snapshot. Clearing this list blocks while its memory and files are freed.
-        self.replaced: list[object] = []
+        self.replaced_state: list[object] = []
         #: From the first to the last number of the requests since the start.
         self._proposed = range(0)
         assert config.member_id == self.member_id
-        if bare := [entry for entry in restart.entries if entry.index <= restart.bare]:
-            for entry in storage.wal.reread(bare):
+        if stubs := [entry for entry in recovered.entries if entry.index <= recovered.last_stub_index]:
+            for entry in storage.wal.reread(stubs):
                 self._apply((entry,))
-            assert self.applied_index == restart.bare, "the log has them all"
-            self.raw.log.applied_to(restart.bare)
-            self.raw.log.trim(0, restart.bare + 1)
+            assert self.applied_index == recovered.last_stub_index, "the log has them all"
+            self.raft.log.applied_to(recovered.last_stub_index)
+            self.raft.log.trim(0, recovered.last_stub_index + 1)
 
     # -- Queries by the event loop
 
     @property
-    def leads_with_all_applied(self) -> bool:
+    def is_caught_up_leader(self) -> bool:
         """Whether this member is the leader and has applied all entries of earlier terms."""
-        return self.raw.role is Role.LEADER and self.applied_term == self.raw.term
+        return self.raft.role is Role.LEADER and self.applied_term == self.raft.term
 
     # -- Processing a Ready
 
     def begin(self) -> Ready | None:
-        return self.raw.ready()
+        return self.raft.ready()
 
     @staticmethod
-    def applies_first(ready: Ready) -> bool:
+    def can_apply_before_persist(ready: Ready) -> bool:
         """Returns whether `apply` may run before or concurrently with `persist`."""
         return ready.snapshot is None and all(entry.kind is not EntryKind.MEMBERSHIP for entry in ready.committed)
 
-    def persist(self, ready: Ready, meanwhile: Callable[[], None] | None = None) -> None:
+    def persist(self, ready: Ready, during_write: Callable[[], None] | None = None) -> None:
         """Writes a Ready to the WAL if it must be synced. `during_write` is called while the disk writes."""
         if ready.must_sync:
-            self.storage.persist(ready, meanwhile)
+            self.storage.persist(ready, during_write)
 
     def apply(self, ready: Ready) -> list[AppliedProposal]:
         if ready.snapshot is not None:
@@ -101,49 +101,51 @@ class Replica:
 
     def _apply(self, committed: Sequence[LogEntry]) -> list[AppliedProposal]:
         assert not committed or committed[0].index == self.applied_index + 1, "each entry is applied once, in order"
-        answers: list[AppliedProposal] = []
+        applied: list[AppliedProposal] = []
         batch: list[AppliedEntry] = []
         requests: list[int] = []
         for entry in committed:
             self.bytes_since_snapshot += len(entry.data) + 24
             if entry.kind in CHANGES:
-                self._apply_batch(batch, requests, answers)
-                self._apply_change(entry.data, entry.kind, answers)
+                self._apply_batch(batch, requests, applied)
+                self._apply_change(entry.data, entry.kind, applied)
                 continue
-            found, index, term = batch_of(entry), entry.index, entry.term
-            is_awaited = found.member == self.member_id and found.requests[0] in self._proposed
-            requests += found.requests if is_awaited else [-1] * len(found.requests)
-            batch += [AppliedEntry(index, term, data, is_awaited) for data in found.datas]
-        self._apply_batch(batch, requests, answers)
+            unpacked = unpack_entry(entry)
+            index = entry.index
+            term = entry.term
+            is_awaited = unpacked.member == self.member_id and unpacked.requests[0] in self._proposed
+            requests += unpacked.requests if is_awaited else [-1] * len(unpacked.requests)
+            batch += [AppliedEntry(index, term, data, is_awaited) for data in unpacked.datas]
+        self._apply_batch(batch, requests, applied)
         if committed:
             self.applied_index, self.applied_term = committed[-1].index, committed[-1].term
-        return answers
+        return applied
 
-    def _apply_batch(self, batch: list[AppliedEntry], requests: list[int], answers: list[AppliedProposal]) -> None:
+    def _apply_batch(self, batch: list[AppliedEntry], requests: list[int], applied: list[AppliedProposal]) -> None:
         if not batch:
             return
         results = self.state_machine.apply(batch)
         assert len(results) == len(batch), "one result for each entry"
-        answers.extend(
+        applied.extend(
             AppliedProposal(request, result) for request, result in zip(requests, results, strict=True) if request >= 0
         )
         batch.clear()
         requests.clear()
 
-    def _apply_change(self, data: bytes, kind: EntryKind, answers: list[AppliedProposal]) -> None:
+    def _apply_change(self, data: bytes, kind: EntryKind, applied: list[AppliedProposal]) -> None:
         change = decode_change(data)
-        words = decode_context(change.context)
+        context = decode_context(change.context)
         result: object = None
         try:
             self.roster.check(change)
             if kind is EntryKind.MEMBERSHIP:
-                self.raw.apply_change(change)
+                self.raft.apply_change(change)
             self.roster.apply(change)
             self.roster_version += 1
-        except MembershipError as problem:
-            result = problem
-        if words.proposer == self.member_id:
-            answers.append(AppliedProposal(words.request, result))
+        except MembershipError as error:
+            result = error
+        if context.proposer == self.member_id:
+            applied.append(AppliedProposal(context.request, result))
 
     def prepare(self, meta: SnapshotMeta) -> None:
         """Reads the state from a received snapshot, for the `apply` that follows. Blocks; may run on another thread."""
@@ -156,29 +158,31 @@ class Replica:
         assert self._prepared is not None, "prepare() first"
         file, loaded = self._prepared
         self._prepared = None
-        self.replaced = [self.state_machine.become(loaded)]
+        self.replaced_state = [self.state_machine.install(loaded)]
         self.roster = MemberRoster.decode(file.header.membership)
         self.roster_version += 1
-        self.applied_index, self.applied_term = meta.index, meta.term
-        self.snapshot_index, self.snapshot_bytes = meta.index, file.size
+        self.applied_index = meta.index
+        self.applied_term = meta.term
+        self.snapshot_index = meta.index
+        self.snapshot_bytes = file.size
         self.bytes_since_snapshot = 0
 
     def finish(self, ready: Ready) -> None:
-        self.raw.advance(ready, self.applied_index)
+        self.raft.advance(ready, self.applied_index)
 
     # -- Our own snapshots
 
     def snapshot_meta(self) -> SnapshotMeta:
-        return SnapshotMeta(self.applied_index, self.applied_term, self.raw.configuration)
+        return SnapshotMeta(self.applied_index, self.applied_term, self.raft.configuration)
 
-    def snapshot_is_durable(self, meta: SnapshotMeta) -> None:
+    def on_snapshot_durable(self, meta: SnapshotMeta) -> None:
         """Compacts the in-memory Raft log. Call it after `Storage.mark_snapshot` has returned."""
-        self.raw.compact(meta)
+        self.raft.compact(meta)
         self.snapshot_index = max(self.snapshot_index, meta.index)
 
     def propose(self, requests: Sequence[tuple[int, bytes]], forwarded: Sequence[tuple[bytes, EntryKind]] = ()) -> bool:
         """Proposes local requests and entries `forwarded` by peers. Returns False if no leader can accept them now."""
         if requests:
             self._proposed = range(self._proposed.start if self._proposed else requests[0][0], requests[-1][0] + 1)
-        entries = [*entries_of(self.member_id, requests), *forwarded]
-        return not entries or self.raw.propose(entries)
+        entries = [*pack_entries(self.member_id, requests), *forwarded]
+        return not entries or self.raft.propose(entries)

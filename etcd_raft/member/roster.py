@@ -30,7 +30,7 @@ class ConfChangeContext(msgspec.Struct, frozen=True, array_like=True):
     client_urls: tuple[str, ...] = ()
 
 
-class _Saved(msgspec.Struct, frozen=True, array_like=True):
+class _EncodedRoster(msgspec.Struct, frozen=True, array_like=True):
     members: tuple[tuple[int, str, tuple[str, ...], tuple[str, ...], bool], ...]
     removed: tuple[int, ...]
 
@@ -68,7 +68,8 @@ class MemberRoster:
 
     def check(self, change: Change) -> None:
         """Raises MembershipError, with etcd's message, if the change contradicts this roster."""
-        context, old = decode_context(change.context), self._members.get(change.member_id)
+        context = decode_context(change.context)
+        old = self._members.get(change.member_id)
         if change.member_id in self.removed:
             raise MembershipError(ID_REMOVED)
         if change.kind in (ChangeKind.REMOVE, ChangeKind.UPDATE):
@@ -85,8 +86,10 @@ class MemberRoster:
             learners = sum(member.is_learner for member in self._members.values())
             if learners >= MAX_LEARNERS:
                 raise MembershipError(TOO_MANY_LEARNERS)
-        taken = {url for member in self._members.values() if member.id != change.member_id for url in member.peer_urls}
-        if taken & set(context.peer_urls):
+        used_urls = {
+            url for member in self._members.values() if member.id != change.member_id for url in member.peer_urls
+        }
+        if used_urls & set(context.peer_urls):
             raise MembershipError(URLS_EXIST)
 
     def apply(self, change: Change) -> None:
@@ -113,9 +116,9 @@ class MemberRoster:
 
     def encode(self) -> bytes:
         members = tuple((m.id, m.name, m.peer_urls, m.client_urls, m.is_learner) for m in self.members())
-        return encode_context(_Saved(members, tuple(sorted(self.removed))))
+        return encode_context(_EncodedRoster(members, tuple(sorted(self.removed))))
 
     @classmethod
     def decode(cls, data: bytes) -> "MemberRoster":
-        saved = msgspec.msgpack.decode(data, type=_Saved)
+        saved = msgspec.msgpack.decode(data, type=_EncodedRoster)
         return cls({row[0]: Member(*row) for row in saved.members}, saved.removed)

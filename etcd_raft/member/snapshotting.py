@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 RETRY_TICKS = 50
 #: While clients write, a snapshot pauses after each slice, as PostgreSQL spreads its checkpoints: at full speed it
 #: would take a core and the disk. It still grows MIN_SPEED_FACTOR times as fast as the log, or the disk would fill.
-THROTTLE_SECONDS, LEAD = 0.1, 4
+THROTTLE_SECONDS, MIN_SPEED_FACTOR = 0.1, 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,12 +33,12 @@ class SnapshotPolicy:
     entries: int = 10_000
     log_bytes: int = 128 << 20
     #: After so many times `entries`, a snapshot is due for any size of the state.
-    patience: int = 10
+    force_factor: int = 10
     #: The bytes of a snapshot that are written without throttling.
     burst_bytes: int = 16 << 20
 
     def is_due(self, entries: int, log_bytes: int, last_size: int) -> bool:
-        if log_bytes >= max(self.log_bytes, last_size) or entries >= self.patience * self.entries:
+        if log_bytes >= max(self.log_bytes, last_size) or entries >= self.force_factor * self.entries:
             return True
         return entries >= self.entries and log_bytes >= last_size // 2
 
@@ -46,21 +46,24 @@ class SnapshotPolicy:
 class Snapshotter:
     """Writes snapshots of the state machine when the policy, a follower or a client needs one."""
 
-    def __init__(self, replica: Replica, policy: SnapshotPolicy, disk: WalWriter, clock: Clock) -> None:
-        self._replica, self._policy, self._disk, self._clock = replica, policy, disk, clock
+    def __init__(self, replica: Replica, policy: SnapshotPolicy, wal_writer: WalWriter, clock: Clock) -> None:
+        self._replica = replica
+        self._policy = policy
+        self._wal_writer = wal_writer
+        self._clock = clock
         #: Clients that wait for a snapshot.
         self._waiting = 0
         self._base_index = replica.applied_index
-        self._turn = asyncio.Lock()
-        self._pause = 0
+        self._lock = asyncio.Lock()
+        self._backoff_ticks = 0
 
     def tick(self) -> bool:
         """Whether a snapshot is due. One that a follower needs waits for no new entries: they may need its vote."""
         replica = self._replica
-        self._pause -= 1
+        self._backoff_ticks -= 1
         entries = replica.applied_index - max(self._base_index, replica.snapshot_index)
         is_due = entries > 0 and self._policy.is_due(entries, replica.bytes_since_snapshot, replica.snapshot_bytes)
-        return (is_due or replica.raw.wants_snapshot) and not self._turn.locked() and self._pause <= 0
+        return (is_due or replica.raft.wants_snapshot) and not self._lock.locked() and self._backoff_ticks <= 0
 
     async def write(self, *, is_awaited: bool = False) -> str:
         """Writes a snapshot.
@@ -68,22 +71,24 @@ class Snapshotter:
         Returns an empty string, or the error: the old snapshot then stays valid, and a retry follows.
         """
         self._waiting += is_awaited
-        async with self._turn:
+        async with self._lock:
             try:
-                if self._replica.applied_index > self._replica.snapshot_index or self._replica.raw.wants_snapshot:
+                if self._replica.applied_index > self._replica.snapshot_index or self._replica.raft.wants_snapshot:
                     await self._write()
-            except OSError as problem:
-                log.error("cannot write a snapshot, the log keeps growing meanwhile: %s", problem)
-                self._pause = RETRY_TICKS
-                return str(problem)
+            except OSError as error:
+                log.error("cannot write a snapshot, the log keeps growing meanwhile: %s", error)
+                self._backoff_ticks = RETRY_TICKS
+                return str(error)
             finally:
                 self._waiting -= is_awaited
         return ""
 
     async def _write(self) -> None:
         replica = self._replica
-        meta, roster = replica.snapshot_meta(), replica.roster.encode()
-        self._base_index, replica.bytes_since_snapshot = meta.index, 0
+        meta = replica.snapshot_meta()
+        roster = replica.roster.encode()
+        self._base_index = meta.index
+        replica.bytes_since_snapshot = 0
         slices = replica.state_machine.snapshot()
         chunk = next(slices, None)  # the generator reads the state only from here on
         writer = await asyncio.to_thread(replica.storage.create_snapshot, meta, roster)
@@ -91,10 +96,12 @@ class Snapshotter:
         try:
             while chunk is not None:
                 await to_thread_shielded(writer.write, chunk)
-                written, before, logged = written + len(chunk), logged, replica.bytes_since_snapshot
+                written = written + len(chunk)
+                before = logged
+                logged = replica.bytes_since_snapshot
                 # After a newer one from the leader, this one keeps a second state in memory.
-                is_urgent = self._waiting or replica.raw.wants_snapshot or replica.snapshot_index > meta.index
-                if logged > before and written > self._policy.burst_bytes + LEAD * logged and not is_urgent:
+                is_urgent = self._waiting or replica.raft.wants_snapshot or replica.snapshot_index > meta.index
+                if logged > before and written > self._policy.burst_bytes + MIN_SPEED_FACTOR * logged and not is_urgent:
                     await self._clock.sleep(THROTTLE_SECONDS)
                 chunk = next(slices, None)
             file = await to_thread_shielded(writer.finish)
@@ -105,8 +112,8 @@ class Snapshotter:
             if isinstance(slices, Generator):
                 slices.close()  # the state machine may keep history until the generator is closed
         if meta.index > replica.snapshot_index:  # otherwise it replaces a damaged file, or the leader sent a newer one
-            sent = {one.pending_snapshot for one in replica.raw.progress.values()}
-            await self._disk.run(lambda: replica.storage.mark_snapshot(meta, sent))
+            in_transfer = {progress.pending_snapshot for progress in replica.raft.progress.values()}
+            await self._wal_writer.run(lambda: replica.storage.mark_snapshot(meta, in_transfer))
             replica.snapshot_bytes = file.size
-        replica.snapshot_is_durable(meta)
+        replica.on_snapshot_durable(meta)
         log.info("wrote a snapshot of %d bytes up to entry %d", file.size, meta.index)

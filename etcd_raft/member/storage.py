@@ -14,13 +14,13 @@ from collections.abc import Callable, Container, Iterator, Sequence
 import msgspec
 
 from etcd_raft.interfaces import Member
-from etcd_raft.member.batches import entries_of
+from etcd_raft.member.batches import pack_entries
 from etcd_raft.member.roster import ConfChangeContext, encode_context
 from etcd_raft.raft.membership import Change, ChangeKind, encode_change
 from etcd_raft.raft.messages import NO_MEMBER, EntryKind, HardState, LogEntry, Ready, SnapshotMeta
 from etcd_raft.wal.filesystem import FileSystem
 from etcd_raft.wal.log import SEGMENT_BYTES, RecoveredWal, WriteAheadLog
-from etcd_raft.wal.records import RECOVERY, CorruptionError, Identity, SnapshotMarker
+from etcd_raft.wal.records import RECOVERY_HINT, CorruptionError, Identity, SnapshotMarker
 from etcd_raft.wal.snapshots import SnapshotFile, SnapshotHeader, SnapshotStore, SnapshotWriter
 from etcd_raft.wal.watermark import Watermark
 
@@ -35,7 +35,7 @@ class RecoveredState(msgspec.Struct, frozen=True):
     hard_state: HardState
     entries: tuple[LogEntry, ...]
     #: Entries up to this index are stubs without data; `WriteAheadLog.reread` loads it.
-    bare: int = 0
+    last_stub_index: int = 0
 
     @property
     def meta(self) -> SnapshotMeta:
@@ -86,13 +86,13 @@ class Storage:
         self._identity = identity
         self.snapshots = SnapshotStore(self._fs, self._snap_directory)
         self.wal = WriteAheadLog.create(self._fs, self._wal_directory, identity, self._segment_bytes, self.watermark)
-        return self._found(bootstrap)
+        return self._write_initial_members(bootstrap)
 
-    def _found(self, bootstrap: Sequence[Member]) -> RecoveredState:
+    def _write_initial_members(self, bootstrap: Sequence[Member]) -> RecoveredState:
         entries = []
         for index, member in enumerate(sorted(bootstrap, key=lambda m: m.id), 1):
-            words = encode_context(ConfChangeContext(0, 0, member.name, member.peer_urls, member.client_urls))
-            change = encode_change(Change(ChangeKind.ADD_VOTER, member.id, words))
+            context = encode_context(ConfChangeContext(0, 0, member.name, member.peer_urls, member.client_urls))
+            change = encode_change(Change(ChangeKind.ADD_VOTER, member.id, context))
             entries.append(LogEntry(index, 1, change, EntryKind.MEMBERSHIP))
         hard_state = HardState(term=1 if entries else 0, commit=len(entries))
         if entries:
@@ -107,15 +107,19 @@ class Storage:
         self.snapshots = SnapshotStore(self._fs, self._snap_directory)
         files = self.snapshots.files()
         newest = files[0][0] if files else 0
-        self.wal, found = WriteAheadLog.open(self._fs, self._wal_directory, self._segment_bytes, newest, self.watermark)
-        self._identity = found.identity
-        if found.cut_bytes:
-            logger.warning("cut a torn, never acknowledged tail of %d bytes off the write-ahead log", found.cut_bytes)
-        if bootstrap and not found.entries and not found.markers and found.hard_state == HardState():
-            return self._found(bootstrap)
-        last_marked = max((m.index for m in found.markers), default=0)
+        self.wal, replayed = WriteAheadLog.open(
+            self._fs, self._wal_directory, self._segment_bytes, newest, self.watermark
+        )
+        self._identity = replayed.identity
+        if replayed.torn_bytes:
+            logger.warning(
+                "cut a torn, never acknowledged tail of %d bytes off the write-ahead log", replayed.torn_bytes
+            )
+        if bootstrap and not replayed.entries and not replayed.markers and replayed.hard_state == HardState():
+            return self._write_initial_members(bootstrap)
+        last_marked = max((m.index for m in replayed.markers), default=0)
         # Markers of older snapshots may be in segments that were not read.
-        self._marked = {(m.index, m.term) for m in found.markers} | {
+        self._marked = {(m.index, m.term) for m in replayed.markers} | {
             file[:2] for file in files if file[0] < last_marked
         }
         self.snapshots.drop_unmarked(self._marked)
@@ -125,46 +129,48 @@ class Storage:
         base = snapshot.header.meta.index if snapshot is not None else 0
         if base < newest:  # the newest file was damaged or not marked yet, so entries before it are needed
             self.wal.close()
-            self.wal, found = WriteAheadLog.open(
+            self.wal, replayed = WriteAheadLog.open(
                 self._fs, self._wal_directory, self._segment_bytes, base, self.watermark
             )
-        if snapshot is not None and snapshot.header.identity != found.identity:
+        if snapshot is not None and snapshot.header.identity != replayed.identity:
             raise CorruptionError(f"{snapshot.path}: the snapshot belongs to another member")
-        if snapshot is None and _was_restored(found):
+        if snapshot is None and _was_restored(replayed):
             reason = problems[-1] if problems else f"{self._snap_directory}: the file is missing"
-            raise CorruptionError(f"the snapshot with the restored data is corrupt: {reason}; {RECOVERY}")
-        entries = tuple(entry for entry in found.entries if entry.index > base)
-        reaches = entries[-1].index if entries else base
-        if (entries and entries[0].index != base + 1) or max(last_marked, found.hard_state.commit) > reaches:
+            raise CorruptionError(f"the snapshot with the restored data is corrupt: {reason}; {RECOVERY_HINT}")
+        entries = tuple(entry for entry in replayed.entries if entry.index > base)
+        last_index = entries[-1].index if entries else base
+        if (entries and entries[0].index != base + 1) or max(last_marked, replayed.hard_state.commit) > last_index:
             reason = (
-                problems[0] if problems else f"entries up to {max(last_marked, found.hard_state.commit)} are missing"
+                problems[0] if problems else f"entries up to {max(last_marked, replayed.hard_state.commit)} are missing"
             )
             raise CorruptionError(
-                f"{self._wal_directory}: the log does not continue snapshot {base}: {reason}; {RECOVERY}"
+                f"{self._wal_directory}: the log does not continue snapshot {base}: {reason}; {RECOVERY_HINT}"
             )
-        return RecoveredState(found.identity, snapshot, found.hard_state, entries, found.bare)
+        return RecoveredState(replayed.identity, snapshot, replayed.hard_state, entries, replayed.last_stub_index)
 
-    def take_over(self, restart: RecoveredState, changes: Sequence[Change], request: bytes) -> RecoveredState:
+    def force_commit(self, recovered: RecoveredState, changes: Sequence[Change], request: bytes) -> RecoveredState:
         """Marks the whole log as committed and appends membership changes and a request, for --force-new-cluster."""
-        base = restart.entries[-1].index if restart.entries else restart.meta.index
-        term = restart.hard_state.term
+        base = recovered.entries[-1].index if recovered.entries else recovered.meta.index
+        term = recovered.hard_state.term
         added = tuple(
             LogEntry(base + n, term, encode_change(change), EntryKind.MEMBERSHIP) for n, change in enumerate(changes, 1)
         )
-        added += (LogEntry(base + len(added) + 1, term, *entries_of(NO_MEMBER, [(0, request)])[0]),)
-        hard_state = HardState(term, restart.hard_state.vote, base + len(added))
+        added += (LogEntry(base + len(added) + 1, term, *pack_entries(NO_MEMBER, [(0, request)])[0]),)
+        hard_state = HardState(term, recovered.hard_state.vote, base + len(added))
         self.wal.append(hard_state, added)
-        return RecoveredState(restart.identity, restart.snapshot, hard_state, (*restart.entries, *added), restart.bare)
+        return RecoveredState(
+            recovered.identity, recovered.snapshot, hard_state, (*recovered.entries, *added), recovered.last_stub_index
+        )
 
-    def persist(self, ready: Ready, meanwhile: Callable[[], None] | None = None) -> None:
+    def persist(self, ready: Ready, during_write: Callable[[], None] | None = None) -> None:
         """Appends a Ready's entries, hard state and snapshot marker to the WAL, and syncs it.
 
         The file of a received snapshot is already durable. `during_write` is called while the disk writes.
         """
         marker = SnapshotMarker(ready.snapshot.index, ready.snapshot.term) if ready.snapshot is not None else None
-        self.wal.append(ready.hard_state, ready.entries, marker, meanwhile)
+        self.wal.append(ready.hard_state, ready.entries, marker, during_write)
         if marker is not None:
-            self._forget_older(marker)
+            self._purge_older(marker)
 
     # -- Snapshots
 
@@ -181,15 +187,15 @@ class Storage:
     def chunks(self, snapshot: SnapshotFile) -> Iterator[bytes]:
         return self.snapshots.chunks(snapshot)
 
-    def mark_snapshot(self, meta: SnapshotMeta, sent: Container[int] = ()) -> None:
+    def mark_snapshot(self, meta: SnapshotMeta, in_transfer: Container[int] = ()) -> None:
         """A snapshot of our own is durable: writes its marker, and removes log segments from before the last one."""
         marker = SnapshotMarker(meta.index, meta.term)
         self.wal.append(None, (), marker)
-        self._forget_older(marker, sent)
+        self._purge_older(marker, in_transfer)
 
-    def _forget_older(self, marker: SnapshotMarker, sent: Container[int] = ()) -> None:
+    def _purge_older(self, marker: SnapshotMarker, in_transfer: Container[int] = ()) -> None:
         self._marked.add((marker.index, marker.term))
-        if oldest := self.snapshots.purge(self._marked, sent):
+        if oldest := self.snapshots.purge(self._marked, in_transfer):
             self.wal.release(oldest)
 
     def close(self) -> None:

@@ -15,7 +15,7 @@ from etcd_raft.member.replica import Replica
 from etcd_raft.raft.messages import Ready
 
 DISK_BUCKETS = tuple(0.001 * 2**n for n in range(14))
-SYNCS = DurationHistogram(
+FSYNC_DURATION = DurationHistogram(
     "etcd_disk_wal_fsync_duration_seconds",
     "Time that writing and syncing the write-ahead log took.",
     buckets=DISK_BUCKETS,
@@ -33,28 +33,28 @@ class DiskLatencyTracker:
     disk would look slow for ever. So unless that average is very bad, the loop sometimes tries a write itself.
     """
 
-    QUICK_SECONDS = 0.005
+    FAST_SECONDS = 0.005
     SLOW_SECONDS = 0.03
     WRITES_BETWEEN_TRIES = 16
 
     def __init__(self) -> None:
-        self._in_loop = 2 * self.QUICK_SECONDS
-        self._in_thread = 0.0
-        self._since_loop = 0
+        self._loop_average = 2 * self.FAST_SECONDS
+        self._thread_average = 0.0
+        self._writes_since_loop = 0
 
-    def took(self, seconds: float, in_loop: bool) -> None:
+    def observe(self, seconds: float, in_loop: bool) -> None:
         if in_loop:
-            self._in_loop += (seconds - self._in_loop) * (0.5 if self._since_loop else 0.1)
-            self._since_loop = 0
+            self._loop_average += (seconds - self._loop_average) * (0.5 if self._writes_since_loop else 0.1)
+            self._writes_since_loop = 0
         else:
-            self._in_thread += 0.1 * (seconds - self._in_thread)
-            self._since_loop += 1
+            self._thread_average += 0.1 * (seconds - self._thread_average)
+            self._writes_since_loop += 1
 
     @property
-    def is_quick(self) -> bool:
-        if self._in_loop < self.QUICK_SECONDS:
+    def is_fast(self) -> bool:
+        if self._loop_average < self.FAST_SECONDS:
             return True
-        return self._since_loop >= self.WRITES_BETWEEN_TRIES and self._in_thread < self.SLOW_SECONDS
+        return self._writes_since_loop >= self.WRITES_BETWEEN_TRIES and self._thread_average < self.SLOW_SECONDS
 
 
 class WalWriter:
@@ -66,8 +66,8 @@ class WalWriter:
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="wal")
         self._jobs = 0
         #: When the other thread last got work.
-        self.asked_at = 0.0
-        self.pace = DiskLatencyTracker()
+        self.submitted_at = 0.0
+        self.latency = DiskLatencyTracker()
 
     @property
     def is_busy(self) -> bool:
@@ -75,66 +75,67 @@ class WalWriter:
         return self._jobs > 0
 
     @property
-    def is_waited_for(self) -> bool:
+    def can_write_inline(self) -> bool:
         """Returns whether the disk is fast and idle, so that `persist_now` may block the event loop."""
-        return self.pace.is_quick and not self.is_busy
+        return self.latency.is_fast and not self.is_busy
 
-    def persist_now(self, ready: Ready, meanwhile: Callable[[], None] | None = None) -> None:
+    def persist_now(self, ready: Ready, during_write: Callable[[], None] | None = None) -> None:
         """Writes on the event loop's thread; calls `during_write` while the disk writes. Raises StoppedError."""
         assert not self.is_busy
-        with _failing():
-            self._persist(ready, True, meanwhile)
+        with _stop_on_disk_error():
+            self._persist(ready, True, during_write)
 
-    def begin(self, ready: Ready) -> Awaitable[None]:
+    def start_write(self, ready: Ready) -> Awaitable[None]:
         """Starts a write on the worker thread. Pass the result to `wait_written`."""
         return self._submit(lambda: self._persist(ready, False))
 
     @staticmethod
-    async def written(writing: Awaitable[None]) -> None:
+    async def wait_written(writing: Awaitable[None]) -> None:
         """Waits for a write started by `start_write`. Raises StoppedError if it failed."""
-        with _failing():
+        with _stop_on_disk_error():
             await writing
 
     async def run(self, work: Callable[[], None]) -> None:
         """Runs other work that touches the log. Raises StoppedError."""
-        await self.written(self._submit(work))
+        await self.wait_written(self._submit(work))
 
     def close(self) -> None:
         self._thread.shutdown(wait=True)
 
-    def _persist(self, ready: Ready, in_loop: bool, meanwhile: Callable[[], None] | None = None) -> None:
-        now, other = self._clock.monotonic, 0.0
+    def _persist(self, ready: Ready, in_loop: bool, during_write: Callable[[], None] | None = None) -> None:
+        now = self._clock.monotonic
+        callback_seconds = 0.0
 
         def timed() -> None:
-            nonlocal other
-            assert meanwhile is not None
-            begun = now()
-            meanwhile()
-            other = now() - begun
+            nonlocal callback_seconds
+            assert during_write is not None
+            started_at = now()
+            during_write()
+            callback_seconds = now() - started_at
 
         start = now()
-        self._replica.persist(ready, None if meanwhile is None else timed)
-        seconds = now() - start - other
-        self.pace.took(seconds, in_loop)
-        SYNCS.observe(seconds)
+        self._replica.persist(ready, None if during_write is None else timed)
+        seconds = now() - start - callback_seconds
+        self.latency.observe(seconds, in_loop)
+        FSYNC_DURATION.observe(seconds)
 
     def _submit(self, work: Callable[[], None]) -> Awaitable[None]:
         self._jobs += 1
-        self.asked_at = self._clock.monotonic()
+        self.submitted_at = self._clock.monotonic()
         done = asyncio.get_running_loop().run_in_executor(self._thread, work)
-        done.add_done_callback(self._ended)
+        done.add_done_callback(self._on_job_done)
         return done
 
-    def _ended(self, _: object) -> None:
+    def _on_job_done(self, _: object) -> None:
         self._jobs -= 1
 
 
 @contextmanager
-def _failing() -> Iterator[None]:
+def _stop_on_disk_error() -> Iterator[None]:
     try:
         yield
-    except OSError as problem:
+    except OSError as error:
         raise StoppedError(
             "cannot write the log, and what reached the disk is unknown now: "
-            f"{problem.strerror or problem}; free space or repair the disk, then restart"
+            f"{error.strerror or error}; free space or repair the disk, then restart"
         ) from None

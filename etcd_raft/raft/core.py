@@ -14,7 +14,7 @@ from typing import Protocol
 
 from etcd_raft.raft import following, leading, voting
 from etcd_raft.raft.log import RaftLog
-from etcd_raft.raft.membership import Change, changed
+from etcd_raft.raft.membership import Change, apply_conf_change
 from etcd_raft.raft.messages import NO_MEMBER, EntryKind, HardState, LogEntry, Message, MessageType, ReadState, Role
 from etcd_raft.raft.progress import Progress
 from etcd_raft.raft.reading import ReadQueue
@@ -52,13 +52,13 @@ class RaftConfig:
 
 
 #: Messages about state that must be durable first. Heartbeat responses count, too, while the term is not durable.
-_DEPENDENT = frozenset(
+_SEND_AFTER_PERSIST = frozenset(
     {MessageType.APPEND_RESPONSE, MessageType.VOTE, MessageType.VOTE_RESPONSE, MessageType.PRE_VOTE_RESPONSE}
 )
 #: Forwarded client requests have no term.
 _TERMLESS = frozenset({MessageType.PROPOSE, MessageType.READ_INDEX})
 #: Ticks between the members' staggered campaigns: enough for one election, so that the next member need not campaign.
-_TURN_TICKS = 3
+_STAGGER_TICKS = 3
 
 
 class Raft:
@@ -79,14 +79,14 @@ class Raft:
         self.votes: dict[int, bool] = {}
         self.transferee = NO_MEMBER
         #: A leadership transfer was started in this term, so earlier promises not to vote may be broken.
-        self.has_offered_lead = False
+        self.has_started_transfer = False
         #: Ticks since the last message of a leader, or since the start: promises from before the start are unknown.
-        self.silence = 0
+        self.ticks_since_leader = 0
         self.pending_change_index = 0
         self.reads = ReadQueue()
         self.read_states: list[ReadState] = []
         self.messages: list[Message] = []
-        self.dependent_messages: list[Message] = []
+        self.messages_after_persist: list[Message] = []
         self.is_broadcast_due = False
         #: A follower needs entries that are neither in memory nor in a readable snapshot, so one must be made now.
         self.wants_snapshot = False
@@ -106,7 +106,7 @@ class Raft:
         self.election_elapsed = 0
         self.election_timeout = self.config.election_ticks + self.rng.randrange(self.config.election_ticks)
         self.transferee = NO_MEMBER
-        self.has_offered_lead = False
+        self.has_started_transfer = False
         self.pending_change_index = 0
         self.progress = {}
         self.reads = ReadQueue()
@@ -139,26 +139,26 @@ class Raft:
         self._rebuild_progress()
         # The log may contain unapplied membership changes: no new one may be proposed before they are applied.
         self.pending_change_index = self.log.last_index
-        self.append_own([(b"", EntryKind.NORMAL)])
+        self.append_as_leader([(b"", EntryKind.NORMAL)])
 
     def _rebuild_progress(self) -> None:
         old = self.progress
         self.progress = {}
         for member in self.configuration.members():
-            known = old.get(member)
-            if known is None:
-                known = Progress(self.log.last_index + 1, self.config.max_inflight, self.config.max_inflight_bytes)
-                known.recently_active = True
-            known.is_learner = member in self.configuration.learners
-            self.progress[member] = known
-        mine = self.progress.get(self.id)
-        if mine is not None:
-            mine.match = self.log.stable
+            progress = old.get(member)
+            if progress is None:
+                progress = Progress(self.log.last_index + 1, self.config.max_inflight, self.config.max_inflight_bytes)
+                progress.recently_active = True
+            progress.is_learner = member in self.configuration.learners
+            self.progress[member] = progress
+        own_progress = self.progress.get(self.id)
+        if own_progress is not None:
+            own_progress.match = self.log.stable
 
     # -- Time
 
     def tick(self) -> None:
-        self.silence += 1
+        self.ticks_since_leader += 1
         if self.role is Role.LEADER:
             leading.tick(self)
             return
@@ -175,12 +175,16 @@ class Raft:
 
     def trim_log(self) -> None:
         """Keeps the entries that responding followers still need. Without followers, keeps a few for a future one."""
-        active = [known.match for member, known in self.progress.items() if member != self.id and known.recently_active]
-        size = self.config.log_bytes // (1024 if self.is_alone else 1)  # a follower may lead the others next
+        active = [
+            progress.match
+            for member, progress in self.progress.items()
+            if member != self.id and progress.recently_active
+        ]
+        size = self.config.log_bytes // (1024 if self.is_sole_member else 1)  # a follower may lead the others next
         self.log.trim(size, min(active, default=self.log.last_index) + 1)
 
     @property
-    def is_alone(self) -> bool:
+    def is_sole_member(self) -> bool:
         return len(self.configuration.members()) < 2
 
     def on_peer_disconnected(self, member: int) -> None:
@@ -196,10 +200,10 @@ class Raft:
             self.leader = NO_MEMBER
             # All followers notice the leader's exit at once. Without staggering they would split the vote, which costs
             # a whole election timeout.
-            turn = sum(voter < self.id for voter in self.configuration.voters if voter != member)
-            self.election_timeout = min(self.election_timeout, self.election_elapsed + 1 + _TURN_TICKS * turn)
+            position = sum(voter < self.id for voter in self.configuration.voters if voter != member)
+            self.election_timeout = min(self.election_timeout, self.election_elapsed + 1 + _STAGGER_TICKS * position)
 
-    def lose_majority(self) -> None:
+    def on_quorum_lost(self) -> None:
         """Called when this member reaches no majority. A leader steps down: it could commit nothing, and its next check
         of the quorum may be two election time-outs away.
         """
@@ -215,8 +219,8 @@ class Raft:
         """Queues a message; if it depends on a term or vote that is not durable yet, it waits for the disk."""
         assert message.to != self.id
         is_durable = (self.term, self.vote) == (self.persisted.term, self.persisted.vote)
-        if message.kind in _DEPENDENT or not is_durable:
-            self.dependent_messages.append(message)
+        if message.kind in _SEND_AFTER_PERSIST or not is_durable:
+            self.messages_after_persist.append(message)
         else:
             self.messages.append(message)
 
@@ -225,9 +229,9 @@ class Raft:
             return
         if message.kind not in _TERMLESS:
             if message.term < self.term:
-                self._answer_stale(message)
+                self._respond_to_stale_term(message)
                 return
-            if message.term > self.term and not self._meet_higher_term(message):
+            if message.term > self.term and not self._handle_higher_term(message):
                 return
         if message.kind is MessageType.VOTE or message.kind is MessageType.PRE_VOTE:
             voting.handle_request(self, message)
@@ -236,12 +240,12 @@ class Raft:
         if handler is not None:
             handler(self, message)
 
-    def _meet_higher_term(self, message: Message) -> bool:
+    def _handle_higher_term(self, message: Message) -> bool:
         """Adopts the higher term; returns False if the message must be ignored."""
         if message.kind is MessageType.VOTE or message.kind is MessageType.PRE_VOTE:
-            hears_a_leader = self.leader != NO_MEMBER and self.election_elapsed < self.config.election_ticks
-            has_promised = self.config.lease_reads and self.silence < self.config.election_ticks
-            if (hears_a_leader or has_promised) and message.context != voting.TRANSFER:
+            has_active_leader = self.leader != NO_MEMBER and self.election_elapsed < self.config.election_ticks
+            has_promised = self.config.lease_reads and self.ticks_since_leader < self.config.election_ticks
+            if (has_active_leader or has_promised) and message.context != voting.TRANSFER:
                 return False  # a disconnected or removed member must not replace a working leader (section 4.2.3)
         if message.kind is MessageType.PRE_VOTE or (
             message.kind is MessageType.PRE_VOTE_RESPONSE and not message.reject
@@ -250,7 +254,7 @@ class Raft:
         self.become_follower(message.term, message.sender if message.kind in _FROM_LEADER else NO_MEMBER)
         return True
 
-    def _answer_stale(self, message: Message) -> None:
+    def _respond_to_stale_term(self, message: Message) -> None:
         if message.kind in (MessageType.APPEND, MessageType.HEARTBEAT):
             # Our higher term makes the old leader step down. It might never learn of it otherwise: this member
             # may be behind and get no votes, and with PreVote and CheckQuorum no other starts an election.
@@ -266,8 +270,8 @@ class Raft:
             return leading.propose(self, entries)
         if self.role is not Role.FOLLOWER or self.leader == NO_MEMBER:
             return False
-        carried = tuple(LogEntry(0, 0, data, kind) for data, kind in entries)
-        self.send(Message(MessageType.PROPOSE, self.leader, self.id, entries=carried))
+        forwarded = tuple(LogEntry(0, 0, data, kind) for data, kind in entries)
+        self.send(Message(MessageType.PROPOSE, self.leader, self.id, entries=forwarded))
         return True
 
     def read_index(self, context: bytes) -> bool:
@@ -288,9 +292,10 @@ class Raft:
 
     # -- The log
 
-    def append_own(self, entries: Sequence[tuple[bytes, EntryKind]]) -> None:
+    def append_as_leader(self, entries: Sequence[tuple[bytes, EntryKind]]) -> None:
         assert self.role is Role.LEADER
-        index, term = self.log.last_index, self.term
+        index = self.log.last_index
+        term = self.term
         self.log.append([LogEntry(index + n, term, data, kind) for n, (data, kind) in enumerate(entries, 1)])
 
     def is_committed_in_term(self) -> bool:
@@ -298,7 +303,7 @@ class Raft:
 
     def apply_change(self, change: Change) -> None:
         """Applies a committed membership change."""
-        configuration = self.configuration = changed(self.configuration, change)
+        configuration = self.configuration = apply_conf_change(self.configuration, change)
         if self.role is not Role.LEADER:
             return
         if self.id not in configuration.voters:
@@ -334,7 +339,7 @@ HANDLERS: dict[Role, dict[MessageType, Handler]] = {
     Role.CANDIDATE: {**_FROM_LEADER, MessageType.VOTE_RESPONSE: voting.handle_response},
     Role.LEADER: {
         MessageType.PROPOSE: lambda raft, message: leading.propose(
-            raft, [(one.data, one.kind) for one in message.entries]
+            raft, [(entry.data, entry.kind) for entry in message.entries]
         ),
         MessageType.APPEND_RESPONSE: leading.handle_append_response,
         MessageType.HEARTBEAT_RESPONSE: leading.handle_heartbeat_response,

@@ -21,7 +21,7 @@ def _acknowledge_leader(raft: Raft, message: Message) -> None:
     assert raft.leader in (NO_MEMBER, message.sender), (
         f"two leaders in term {raft.term}: {raft.leader}, {message.sender}"
     )
-    raft.election_elapsed = raft.silence = 0
+    raft.election_elapsed = raft.ticks_since_leader = 0
     raft.leader = message.sender
 
 

@@ -56,7 +56,8 @@ def broadcast_append(raft: Raft) -> None:
         if member == raft.id:
             continue
         if progress.state is ProgressState.REPLICATE and progress.next > log.last_index:
-            last, term = log.last_index, log.last_term
+            last = log.last_index
+            term = log.last_term
             notice = Message(
                 MessageType.APPEND, member, raft.id, raft.term, term, last, (), log.committed, is_notice=True
             )
@@ -75,7 +76,8 @@ def broadcast_heartbeat(raft: Raft) -> None:
 
 def send_append(raft: Raft, to: int, even_if_empty: bool) -> bool:
     """Sends the entries that `to` lacks, or a snapshot if the log no longer has them; False if nothing was sent."""
-    progress, log = raft.progress[to], raft.log
+    progress = raft.progress[to]
+    log = raft.log
     if progress.is_paused():
         return False
     if not even_if_empty and progress.next > log.last_index:
@@ -86,7 +88,7 @@ def send_append(raft: Raft, to: int, even_if_empty: bool) -> bool:
         return _send_snapshot(raft, to)
     entries = log.slice(progress.next, log.last_index + 1, raft.config.max_append_bytes)
     raft.send(Message(MessageType.APPEND, to, raft.id, raft.term, previous_term, previous, entries, log.committed))
-    progress.sent(entries[-1].index if entries else None, sum([len(entry.data) for entry in entries]))
+    progress.on_append_sent(entries[-1].index if entries else None, sum([len(entry.data) for entry in entries]))
     return True
 
 
@@ -117,10 +119,10 @@ def commit_and_broadcast(raft: Raft) -> bool:
     return True
 
 
-def own_log_is_stable(raft: Raft) -> None:
+def on_entries_persisted(raft: Raft) -> None:
     """The caller has persisted entries, so the leader's own copy now counts for the majority."""
     progress = raft.progress.get(raft.id)
-    if progress is not None and progress.acknowledged(raft.log.stable) and progress.match > raft.log.committed:
+    if progress is not None and progress.on_acknowledged(raft.log.stable) and progress.match > raft.log.committed:
         commit_and_broadcast(raft)
 
 
@@ -133,20 +135,20 @@ def handle_append_response(raft: Raft, message: Message) -> None:
         hint = message.reject_hint
         if message.log_term > 0:
             hint = raft.log.conflict_hint(hint, message.log_term)[0]
-        if progress.rejected(message.index, hint):
+        if progress.on_rejected(message.index, hint):
             if progress.state is ProgressState.REPLICATE:
                 progress.become_probe()
             send_append(raft, message.sender, even_if_empty=True)
         return
     was_paused = progress.is_paused()
-    is_news = progress.acknowledged(message.index)
-    if is_news or (progress.match == message.index and progress.state is ProgressState.PROBE):
+    has_advanced = progress.on_acknowledged(message.index)
+    if has_advanced or (progress.match == message.index and progress.state is ProgressState.PROBE):
         has_snapshot = progress.state is ProgressState.SNAPSHOT and progress.match + 1 >= raft.log.first
         if has_snapshot or progress.state is ProgressState.PROBE:
             progress.become_replicate()
         progress.free_inflight(message.index)
-        has_moved = progress.match > raft.log.committed and commit_and_broadcast(raft)
-        if not has_moved and was_paused:
+        has_committed = progress.match > raft.log.committed and commit_and_broadcast(raft)
+        if not has_committed and was_paused:
             send_append(raft, message.sender, even_if_empty=True)
         while send_append(raft, message.sender, even_if_empty=False):
             pass  # sends several messages if the missing entries exceed the size of one
@@ -197,7 +199,7 @@ def propose(raft: Raft, entries: Sequence[tuple[bytes, EntryKind]]) -> bool:
         if not raft.is_committed_in_term():
             return False
         raft.pending_change_index = raft.log.last_index + 1
-    raft.append_own(entries)
+    raft.append_as_leader(entries)
     raft.is_broadcast_due = True
     return True
 
@@ -217,7 +219,8 @@ def read_index(raft: Raft, requester: int, context: bytes) -> None:
 
 
 def _release_waiting_reads(raft: Raft) -> None:
-    waiting, raft.reads.waiting_for_commit = raft.reads.waiting_for_commit, []
+    waiting = raft.reads.waiting_for_commit
+    raft.reads.waiting_for_commit = []
     for requester, context in waiting:
         read_index(raft, requester, context)
 
@@ -241,7 +244,7 @@ def transfer(raft: Raft, to: int) -> None:
     if to == raft.id or to not in raft.configuration.voters or raft.transferee == to:
         return
     raft.transferee = to
-    raft.has_offered_lead = True
+    raft.has_started_transfer = True
     raft.election_elapsed = 0
     if raft.progress[to].match == raft.log.last_index:
         raft.send(Message(MessageType.TIMEOUT_NOW, to, raft.id, raft.term))

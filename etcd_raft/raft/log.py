@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from etcd_raft.raft.messages import LogEntry, SnapshotMeta
 
 #: The most memory for entries that a snapshot contains, regardless of how many should be kept.
-KEPT_BYTES = 32 << 20
+MAX_CATCH_UP_BYTES = 32 << 20
 
 #: The approximate memory of an entry in addition to its data.
 ENTRY_OVERHEAD = 24
@@ -61,13 +61,13 @@ class RaftLog:
     def slice(self, low: int, high: int, max_bytes: int) -> tuple[LogEntry, ...]:
         """Entries in [low, high) that fit into `max_bytes`, but at least one if there is any."""
         assert self.first <= low <= high <= self.last_index + 1, (self.first, low, high, self.last_index)
-        chosen = self._entries[low - self.first : high - self.first]
+        entries = self._entries[low - self.first : high - self.first]
         total = 0
-        for position, entry in enumerate(chosen):
+        for position, entry in enumerate(entries):
             total += len(entry.data) + ENTRY_OVERHEAD
             if total > max_bytes and position:
-                return tuple(chosen[:position])
-        return tuple(chosen)
+                return tuple(entries[:position])
+        return tuple(entries)
 
     def append(self, entries: Sequence[LogEntry]) -> None:
         """Appends, and replaces entries at the same and higher indexes."""
@@ -99,9 +99,9 @@ class RaftLog:
         """The highest index <= `index` whose term is <= `term`, and its term (None if compacted)."""
         index = min(index, self.last_index)
         while True:
-            here = self.term(index)
-            if here is None or here <= term:
-                return index, here
+            local_term = self.term(index)
+            if local_term is None or local_term <= term:
+                return index, local_term
             index -= 1
 
     def commit_to(self, index: int) -> None:
@@ -144,7 +144,9 @@ class RaftLog:
         if snapshot.index <= self.snapshot.index:
             return
         self.snapshot = snapshot
-        self._cut(min(needed, self._first_within(snapshot.index - keep + 1, snapshot.index, KEPT_BYTES)))
+        self._drop_before(
+            min(needed, self._first_within(snapshot.index - keep + 1, snapshot.index, MAX_CATCH_UP_BYTES))
+        )
 
     def trim(self, size: int, needed: int) -> None:
         """Drops applied entries below `needed`, oldest first, until the rest takes at most `size` bytes.
@@ -153,18 +155,19 @@ class RaftLog:
         """
         if self.held_bytes <= size:
             return
-        cut, excess = self.first, self.held_bytes - size
+        cut = self.first
+        excess = self.held_bytes - size
         while excess > 0 and cut < needed and cut <= self.applied:
             excess -= _size(self._entries[cut - self.first : cut - self.first + 1])
             cut += 1
-        self._cut(cut)
+        self._drop_before(cut)
 
     @property
     def has_gap(self) -> bool:
         """Whether entries behind the snapshot are missing in memory, so that a new follower needs a newer one."""
         return self.snapshot.index + 1 < self.first
 
-    def _cut(self, first: int) -> None:
+    def _drop_before(self, first: int) -> None:
         if first > self.first:
             base = self.term(first - 1)
             assert base is not None

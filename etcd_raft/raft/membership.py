@@ -46,22 +46,26 @@ encode_change = msgspec.msgpack.Encoder().encode
 decode_change = msgspec.msgpack.Decoder(Change).decode
 
 
-def changed(configuration: Configuration, change: Change) -> Configuration:
+def apply_conf_change(configuration: Configuration, change: Change) -> Configuration:
     """The configuration after `change`. A change whose result exists already changes nothing."""
-    voters, learners, who = configuration.voters, configuration.learners, change.member_id
-    if who <= 0:
-        raise MembershipError(f"member id {who} is not a member id")
+    voters = configuration.voters
+    learners = configuration.learners
+    member_id = change.member_id
+    if member_id <= 0:
+        raise MembershipError(f"member id {member_id} is not a member id")
     match change.kind:
         case ChangeKind.ADD_VOTER:
-            voters, learners = voters | {who}, learners - {who}
+            voters = voters | {member_id}
+            learners = learners - {member_id}
         case ChangeKind.ADD_LEARNER:
-            if who in voters:
-                raise MembershipError(f"member {who:x} votes already: it cannot become a learner")
-            learners = learners | {who}
+            if member_id in voters:
+                raise MembershipError(f"member {member_id:x} votes already: it cannot become a learner")
+            learners = learners | {member_id}
         case ChangeKind.REMOVE:
-            if voters == {who}:
-                raise MembershipError(f"member {who:x} is the last voter: it cannot be removed")
-            voters, learners = voters - {who}, learners - {who}
+            if voters == {member_id}:
+                raise MembershipError(f"member {member_id:x} is the last voter: it cannot be removed")
+            voters = voters - {member_id}
+            learners = learners - {member_id}
         case ChangeKind.UPDATE:
             return configuration
     assert len(configuration.voters ^ voters) <= 1, "single-step changes alter one voter at most"

@@ -64,7 +64,7 @@ class Progress:
     def is_full(self) -> bool:
         return len(self.inflight) >= self.max_inflight or self.inflight_bytes >= self.max_inflight_bytes
 
-    def sent(self, last_index: int | None, size: int = 0) -> None:
+    def on_append_sent(self, last_index: int | None, size: int = 0) -> None:
         """An append of `size` bytes was sent; `last_index` is its last entry (None: it had none)."""
         if self.state is ProgressState.REPLICATE:
             if last_index is not None:
@@ -74,7 +74,7 @@ class Progress:
         elif self.state is ProgressState.PROBE:
             self.probe_sent = True
 
-    def acknowledged(self, index: int) -> bool:
+    def on_acknowledged(self, index: int) -> bool:
         """The follower has everything up to `index`; returns True if that was not known before."""
         if index <= self.match:
             return False
@@ -90,7 +90,7 @@ class Progress:
     def free_oldest(self) -> None:
         self.inflight_bytes -= self.inflight.popleft()[1]
 
-    def rejected(self, index: int, hint: int) -> bool:
+    def on_rejected(self, index: int, hint: int) -> bool:
         """The append after `index` did not fit: continue from `hint`. Returns False for an outdated rejection."""
         if self.state is ProgressState.REPLICATE:
             if index <= self.match:

@@ -61,11 +61,15 @@ class RawNode(Raft):
 
         Entries that a follower needs are kept while it receives an older snapshot, and for one compaction after that.
         """
-        spared = [max(one.match, one.pending_snapshot) for one in self.progress.values() if one.pending_snapshot]
-        self.log.compact(snapshot, self.config.catch_up_entries, min(spared, default=snapshot.index) + 1)
-        for one in self.progress.values():
-            if one.state is not ProgressState.SNAPSHOT:
-                one.pending_snapshot = 0
+        needed_indexes = [
+            max(progress.match, progress.pending_snapshot)
+            for progress in self.progress.values()
+            if progress.pending_snapshot
+        ]
+        self.log.compact(snapshot, self.config.catch_up_entries, min(needed_indexes, default=snapshot.index) + 1)
+        for progress in self.progress.values():
+            if progress.state is not ProgressState.SNAPSHOT:
+                progress.pending_snapshot = 0
         self.wants_snapshot = False
 
     # -- Outputs
@@ -88,7 +92,7 @@ class RawNode(Raft):
         return bool(
             self.messages
             or self.is_broadcast_due
-            or self.dependent_messages
+            or self.messages_after_persist
             or self.read_states
             or log.stable < log.last_index
             or log.pending_snapshot is not None
@@ -114,11 +118,11 @@ class RawNode(Raft):
             hard_state=HardState(self.term, self.vote, log.committed) if must_sync else None,
             entries=entries,
             must_sync=must_sync,
-            messages_after_persist=tuple(self.dependent_messages),
+            messages_after_persist=tuple(self.messages_after_persist),
             committed=committed,
             read_states=self.take_read_states(),
         )
-        self.dependent_messages.clear()
+        self.messages_after_persist.clear()
         if committed:
             log.applying = committed[-1].index
         self._outstanding = ready
@@ -156,7 +160,7 @@ class RawNode(Raft):
         if ready.entries:
             log.stable_to(ready.entries[-1].index, ready.entries[-1].term)
         if self.role is Role.LEADER:
-            leading.own_log_is_stable(self)
+            leading.on_entries_persisted(self)
         log.applied_to(applied)
-        if log.held_bytes > self.config.max_apply_bytes and self.is_alone:  # after a restart, it is long
+        if log.held_bytes > self.config.max_apply_bytes and self.is_sole_member:  # after a restart, it is long
             self.trim_log()

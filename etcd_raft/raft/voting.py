@@ -31,20 +31,23 @@ def campaign(raft: "Raft", kind: Campaign) -> None:
         return  # it would count votes for an outdated configuration
     if kind is Campaign.PRE_VOTE:
         raft.become_pre_candidate()
-        request, term = MessageType.PRE_VOTE, raft.term + 1
+        request = MessageType.PRE_VOTE
+        term = raft.term + 1
     else:
         raft.become_candidate()
-        request, term = MessageType.VOTE, raft.term
-    if _count(raft, raft.id, granted=True):
+        request = MessageType.VOTE
+        term = raft.term
+    if _record_vote(raft, raft.id, granted=True):
         return
     context = TRANSFER if kind is Campaign.TRANSFER else b""
     for voter in sorted(raft.configuration.voters):
         if voter != raft.id:
-            last, last_term = raft.log.last_index, raft.log.last_term
+            last = raft.log.last_index
+            last_term = raft.log.last_term
             raft.send(Message(request, voter, raft.id, term, last_term, last, context=context))
 
 
-def _count(raft: "Raft", voter: int, granted: bool) -> bool:
+def _record_vote(raft: "Raft", voter: int, granted: bool) -> bool:
     """Counts a vote; returns True if the election is decided."""
     raft.votes.setdefault(voter, granted)
     result = vote_result(raft.configuration.voters, raft.votes)
@@ -61,18 +64,18 @@ def _count(raft: "Raft", voter: int, granted: bool) -> bool:
 
 
 def handle_response(raft: "Raft", message: Message) -> None:
-    _count(raft, message.sender, granted=not message.reject)
+    _record_vote(raft, message.sender, granted=not message.reject)
 
 
 def handle_request(raft: "Raft", message: Message) -> None:
     is_pre_vote = message.kind is MessageType.PRE_VOTE
     response = MessageType.PRE_VOTE_RESPONSE if is_pre_vote else MessageType.VOTE_RESPONSE
-    is_free = (
+    can_vote = (
         raft.vote == message.sender
         or (raft.vote == NO_MEMBER and raft.leader == NO_MEMBER)
         or (is_pre_vote and message.term > raft.term)
     )
-    if not is_free or not raft.log.is_up_to_date(message.index, message.log_term):
+    if not can_vote or not raft.log.is_up_to_date(message.index, message.log_term):
         raft.send(Message(response, message.sender, raft.id, raft.term, reject=True))
         return
     if not is_pre_vote:

@@ -38,14 +38,14 @@ class Retention:
     def __init__(self, schedule: CompactionSchedule) -> None:
         self._schedule = schedule
         window = round(schedule.seconds / schedule.period) if schedule.seconds else 0
-        self._seen: deque[int] = deque(maxlen=window + 1)
+        self._samples: deque[int] = deque(maxlen=window + 1)
 
-    def look(self, revision: int) -> int:
+    def observe(self, revision: int) -> int:
         """Records the current revision and returns the revision to compact to, or 0 if there is none yet."""
         if self._schedule.revisions:
             return max(0, revision - self._schedule.revisions)
-        self._seen.append(revision)
-        return self._seen[0] if len(self._seen) == self._seen.maxlen else 0
+        self._samples.append(revision)
+        return self._samples[0] if len(self._samples) == self._samples.maxlen else 0
 
 
 async def run_auto_compaction(
@@ -56,11 +56,11 @@ async def run_auto_compaction(
     retention = Retention(schedule)
     while True:
         await clock.sleep(schedule.period)
-        target = retention.look(store.space.revision)
-        if target <= store.space.compacted or not node.is_leader:
+        target = retention.observe(store.keyspace.revision)
+        if target <= store.keyspace.compacted or not node.is_leader:
             continue
         try:
-            await node.propose(requests.entry(rpc_pb2.CompactionRequest(revision=target)))
+            await node.propose(requests.encode_request(rpc_pb2.CompactionRequest(revision=target)))
             log.info("compacted the history up to revision %d", target)
-        except EtcdError as refusal:
-            log.warning("cannot compact the history up to revision %d: %s", target, refusal.message)
+        except EtcdError as error:
+            log.warning("cannot compact the history up to revision %d: %s", target, error.message)

@@ -24,19 +24,20 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 
-async def hashed(store: StoreMachine, revision: int = 0) -> peer_pb2.HashReply:
+async def compute_hash(store: StoreMachine, revision: int = 0) -> peer_pb2.HashReply:
     """Computes the HashKV result at `revision`, by default the newest. Raises EtcdError."""
-    space = store.space
-    revision = revision or space.revision
-    check_revision(space, revision)
-    compacted, crc = space.compacted, 0
-    space.pin()
+    keyspace = store.keyspace
+    revision = revision or keyspace.revision
+    check_revision(keyspace, revision)
+    compacted = keyspace.compacted
+    crc = 0
+    keyspace.pin()
     try:
-        for step in hash_steps(space, revision):
+        for step in hash_steps(keyspace, revision):
             crc = step
             await asyncio.sleep(0)
     finally:
-        space.unpin()
+        keyspace.unpin()
     return peer_pb2.HashReply(hash=crc, revision=revision, compact_revision=compacted)
 
 
@@ -48,36 +49,36 @@ class CorruptionChecker:
     _store: StoreMachine
     _peers: "PeerQueries"
     _clock: Clock
-    _seconds: float
+    _interval: float
 
-    async def differing(self) -> list[Member]:
+    async def find_mismatched_members(self) -> list[Member]:
         """The members whose data differ at this member's newest revision."""
-        own = await hashed(self._store)
-        found = []
+        local = await compute_hash(self._store)
+        mismatched = []
         for member in self._node.members():
             if member.id == self._node.member_id or not member.name:
                 continue
             try:
-                theirs = await self._peers.hash_of(member, own.revision)
-            except (RpcError, OSError) as problem:
-                log.warning("cannot compare with member %x: %s", member.id, problem)
+                remote = await self._peers.fetch_hash(member, local.revision)
+            except (RpcError, OSError) as error:
+                log.warning("cannot compare with member %x: %s", member.id, error)
                 continue
             # Members with different compactions have different hashes; the next comparison will tell.
-            if theirs.compact_revision == own.compact_revision and theirs.hash != own.hash:
-                found.append(member)
-        return found
+            if remote.compact_revision == local.compact_revision and remote.hash != local.hash:
+                mismatched.append(member)
+        return mismatched
 
     async def run(self) -> None:
-        if not self._seconds:
+        if not self._interval:
             return
         while True:
-            await self._clock.sleep(self._seconds)
+            await self._clock.sleep(self._interval)
             if not self._node.is_leader:
                 continue
             try:
                 await self._node.read_index()
-                for member in await self.differing():
+                for member in await self.find_mismatched_members():
                     log.error("member %x has a different KV hash than the leader: raising the CORRUPT alarm", member.id)
-                    await self._node.propose(requests.entry(requests.Alarm(member.id, CORRUPT, True)))
-            except EtcdError as refusal:
-                log.warning("corruption check failed: %s", refusal.message)
+                    await self._node.propose(requests.encode_request(requests.Alarm(member.id, CORRUPT, True)))
+            except EtcdError as error:
+                log.warning("corruption check failed: %s", error.message)

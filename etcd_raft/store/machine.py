@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from component_base import rpc
-from component_base.varints import number
+from component_base.varints import varint_field
 from etcd_raft.interfaces import AppliedEntry, EtcdError
 from etcd_raft.store import requests, saved_state
 from etcd_raft.store.auth import access
@@ -17,8 +17,8 @@ from etcd_raft.store.lease.table import LeaseTable
 from etcd_raft.store.mvcc import transaction
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import Reply
-from etcd_raft.store.mvcc.shelving import RecentRecords
 from etcd_raft.store.mvcc.sorting import Pause
+from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.mvcc.swap import swap
 from etcd_raft.store.mvcc.watching import WatchTable
 from etcd_raft.store.rpc_errors import etcd_error
@@ -34,7 +34,7 @@ _PRUNE_REVISIONS: Final = 500
 _PLAIN_PUT: Final = requests.PLAIN_PUT[0]
 _TXN: Final = requests.TXN[0]
 #: Requests that are rejected when the cluster is known to be corrupt.
-_CHANGES: Final = frozenset(
+_WRITE_REQUESTS: Final = frozenset(
     (rpc_pb2.PutRequest, rpc_pb2.DeleteRangeRequest, rpc_pb2.TxnRequest, rpc_pb2.CompactionRequest)
 ) | {requests.LeaseGrant, requests.LeaseRevoke}
 
@@ -44,10 +44,11 @@ class StoreMachine:
 
     def __init__(self, recent: Callable[[], RecentRecords | None] = lambda: None, pause: Pause = tuple) -> None:
         """`recent` is called for each key space, which then keeps only its newest values in memory."""
-        self._recent, self._pause = recent, pause
-        self.space = Keyspace(recent())
+        self._recent = recent
+        self._pause = pause
+        self.keyspace = Keyspace(recent())
         self.leases = LeaseTable()
-        self.watches = WatchTable(self.space)
+        self.watches = WatchTable(self.keyspace)
         self.alarms: set[tuple[int, int]] = set()
         self.accounts = AuthStore()
         self.applied_index = 0
@@ -63,7 +64,7 @@ class StoreMachine:
             requests.LeaseRenew: self._lease_renew,
             requests.LeaseCheckpoint: self._lease_checkpoint,
             requests.Alarm: self._alarm,
-            requests.BumpRevision: self._raise,
+            requests.BumpRevision: self._bump_revision,
             requests.AuthChange: self._auth_change,
             requests.AuthToken: self._auth_token,
             requests.AuthenticatedRequest: self._as_user,
@@ -75,25 +76,25 @@ class StoreMachine:
             assert entry.index >= self.applied_index, "entries arrive in order"
             self.applied_index = entry.index
             data = entry.data
-            if not self.alarms and not self.accounts.is_enabled and (reply := self._plain(data)) is not None:
+            if not self.alarms and not self.accounts.is_enabled and (reply := self._apply_fast_path(data)) is not None:
                 results.append(reply)
                 continue
             self._is_awaited = entry.is_awaited
             try:
                 results.append(self._handle(data, entry.term, None))
-            except EtcdError as refusal:
-                results.append(refusal)
+            except EtcdError as error:
+                results.append(error)
         self.watches.publish()
-        self.space.prune(_PRUNE_REVISIONS)
-        if self.space.recent is not None:
-            self.space.recent.shelve()
+        self.keyspace.prune(_PRUNE_REVISIONS)
+        if self.keyspace.recent is not None:
+            self.keyspace.recent.spill()
         return results
 
-    def _plain(self, data: bytes) -> Reply | None:
+    def _apply_fast_path(self, data: bytes) -> Reply | None:
         """Applies a plain put or a compare-and-swap. Returns None if the request needs the general path."""
         if data[0] == _PLAIN_PUT:
-            return transaction.put_plain(self.space, self.leases, data)
-        if data[0] == _TXN and (reply := swap(self.space, self.leases, data)) is not None:
+            return transaction.put_plain(self.keyspace, self.leases, data)
+        if data[0] == _TXN and (reply := swap(self.keyspace, self.leases, data)) is not None:
             self.txns += 1
             return reply
         return None
@@ -104,7 +105,9 @@ class StoreMachine:
     # -- Snapshots
 
     def snapshot(self) -> Iterator[bytes]:
-        return saved_state.save(self.space, self.applied_index, self.leases.rows(), self.alarms, self.accounts.dump())
+        return saved_state.save(
+            self.keyspace, self.applied_index, self.leases.rows(), self.alarms, self.accounts.dump()
+        )
 
     def load(self, chunks: Iterable[bytes]) -> SavedState:
         """Decodes a snapshot without installing it. Raises ValueError if the data is not a snapshot of
@@ -112,88 +115,89 @@ class StoreMachine:
         """
         return saved_state.load(chunks, self._recent(), self._pause)
 
-    def become(self, loaded: object) -> object:
+    def install(self, loaded: object) -> object:
         assert isinstance(loaded, SavedState)
-        replaced, self.space = self.space, loaded.space
+        replaced = self.keyspace
+        self.keyspace = loaded.keyspace
         self.applied_index = loaded.applied_index
         self.alarms = loaded.alarms
         self.accounts.restore(loaded.accounts)
-        attached = ((record.key, record.lease) for record in self.space.live.values() if record.lease)
+        attached = ((record.key, record.lease) for record in self.keyspace.live.values() if record.lease)
         self.leases.restore(loaded.leases, attached)
-        self.watches.reset(self.space)
+        self.watches.reset(self.keyspace)
         return replaced
 
     def restore(self, chunks: Iterable[bytes]) -> None:
-        self.become(self.load(chunks))
+        self.install(self.load(chunks))
 
     # -- Requests
 
     def _handle(self, data: bytes, term: int, caller: Caller | None) -> Reply:
-        request = requests.request_in(data)
-        if self.alarms and type(request) in _CHANGES and self.has_alarm(CORRUPT):
+        request = requests.decode_request(data)
+        if self.alarms and type(request) in _WRITE_REQUESTS and self.has_alarm(CORRUPT):
             raise etcd_error("corrupt cluster")
         return self._handlers[type(request)](request, term, caller)
 
     def _put(self, request: rpc_pb2.PutRequest, term: int, caller: Caller | None) -> Reply:
         if self.alarms:
-            self._refuse_growth()
+            self._check_nospace_alarm()
         access.check_put(self.accounts, self.leases, caller, request)
-        return transaction.put(self.space, self.leases, request)
+        return transaction.put(self.keyspace, self.leases, request)
 
     def _delete_range(self, request: rpc_pb2.DeleteRangeRequest, term: int, caller: Caller | None) -> Reply:
         access.check_delete(self.accounts, caller, request)
-        return transaction.delete_range(self.space, self.leases, request)
+        return transaction.delete_range(self.keyspace, self.leases, request)
 
     def _txn(self, request: rpc_pb2.TxnRequest, term: int, caller: Caller | None) -> Reply:
         self.txns += 1
         if self.alarms and transaction.has_puts(request):
-            self._refuse_growth()
+            self._check_nospace_alarm()
         if self.accounts.is_enabled:
             access.check_txn(self.accounts, self.leases, caller, request)
-        return transaction.transact(self.space, self.leases, request, self._is_awaited)
+        return transaction.transact(self.keyspace, self.leases, request, self._is_awaited)
 
     def _compact(self, request: rpc_pb2.CompactionRequest, term: int, caller: Caller | None) -> Reply:
         # As in etcd, every user may compact, also an apiserver's; automatic compaction has no user at all.
         revision = request.revision
-        if revision <= self.space.compacted:
+        if revision <= self.keyspace.compacted:
             raise etcd_error("mvcc: required revision has been compacted")
-        if revision > self.space.revision:
+        if revision > self.keyspace.revision:
             raise etcd_error("mvcc: required revision is a future revision")
-        self.space.compact(revision)
-        return Reply(self.space.revision, b"")
+        self.keyspace.compact(revision)
+        return Reply(self.keyspace.revision, b"")
 
     def _lease_grant(self, request: requests.LeaseGrant, term: int, caller: Caller | None) -> Reply:
         if self.alarms:
-            self._refuse_growth()
+            self._check_nospace_alarm()
         lease = self.leases.grant(request.id, request.ttl)
-        return Reply(self.space.revision, number(b"\x10", lease.id) + number(b"\x18", lease.ttl))
+        return Reply(self.keyspace.revision, varint_field(b"\x10", lease.id) + varint_field(b"\x18", lease.ttl))
 
     def _lease_revoke(self, request: requests.LeaseRevoke, term: int, caller: Caller | None) -> Reply:
         lease = self.leases.find(request.id)
         if request.term == 0:
             access.check_lease(self.accounts, caller, lease)
         if request.term == 0 or (request.term == term and request.renewals == lease.renewals):
-            write = transaction.WriteTxn(self.space, self.leases)
+            write = transaction.WriteTxn(self.keyspace, self.leases)
             # Sorted, so that every member produces the same events in the same order.
-            write.delete([self.space.live[key] for key in sorted(lease.keys)])
+            write.delete([self.keyspace.live[key] for key in sorted(lease.keys)])
             write.finish()
             self.leases.drop(lease)
-        return Reply(self.space.revision, b"")
+        return Reply(self.keyspace.revision, b"")
 
     def _lease_renew(self, request: requests.LeaseRenew, term: int, caller: Caller | None) -> Reply:
         lease = self.leases.find(request.id)
         self.leases.renew(lease)
-        return Reply(self.space.revision, number(b"\x10", lease.id) + number(b"\x18", lease.ttl))
+        return Reply(self.keyspace.revision, varint_field(b"\x10", lease.id) + varint_field(b"\x18", lease.ttl))
 
     def _lease_checkpoint(self, request: requests.LeaseCheckpoint, term: int, caller: Caller | None) -> Reply:
         if request.term == term:
             for lease_id, remaining in request.remaining:
                 self.leases.checkpoint(lease_id, remaining)
-        return Reply(self.space.revision, b"")
+        return Reply(self.keyspace.revision, b"")
 
-    def _raise(self, request: requests.BumpRevision, term: int, caller: Caller | None) -> Reply:
-        self.space.raise_to(max(request.revision, self.space.revision + request.gap))
-        return Reply(self.space.revision, b"")
+    def _bump_revision(self, request: requests.BumpRevision, term: int, caller: Caller | None) -> Reply:
+        self.keyspace.bump_revision(max(request.revision, self.keyspace.revision + request.gap))
+        return Reply(self.keyspace.revision, b"")
 
     def _alarm(self, request: requests.Alarm, term: int, caller: Caller | None) -> Reply:
         alarm = (request.member_id, request.alarm)
@@ -201,18 +205,18 @@ class StoreMachine:
             self.alarms.add(alarm)
         else:
             self.alarms.discard(alarm)
-        return Reply(self.space.revision, b"")
+        return Reply(self.keyspace.revision, b"")
 
     def _auth_change(self, change: requests.AuthChange, term: int, caller: Caller | None) -> Reply:
         self.accounts.check_admin(caller)
         request = rpc.request_class(_AUTH.methods_by_name[change.name]).FromString(change.request)
         getattr(self.accounts, rpc.handler_name(change.name))(request)
-        return Reply(self.space.revision, b"")
+        return Reply(self.keyspace.revision, b"")
 
     def _auth_token(self, request: requests.AuthToken, term: int, caller: Caller | None) -> Reply:
         if request.auth_revision == self.accounts.revision:
             self.accounts.on_assigned(request.user, request.token)
-        return Reply(self.space.revision, b"")
+        return Reply(self.keyspace.revision, b"")
 
     def _as_user(self, request: requests.AuthenticatedRequest, term: int, caller: Caller | None) -> Reply:
         caller = Caller(request.user, request.auth_revision)
@@ -221,6 +225,6 @@ class StoreMachine:
             self.accounts.check_caller(caller)
         return self._handle(request.request, term, caller)
 
-    def _refuse_growth(self) -> None:
+    def _check_nospace_alarm(self) -> None:
         if self.has_alarm(NOSPACE):
             raise etcd_error("mvcc: database space exceeded")

@@ -111,11 +111,11 @@ _DECODERS: Final[Mapping[int, Callable[[bytes], Any]]] = {
 } | {PLAIN_PUT[0]: rpc_pb2.PutRequest.FromString}
 
 
-def entry(request: Request) -> bytes:
+def encode_request(request: Request) -> bytes:
     """The log entry for a request of one of the types above."""
     encoded = request.SerializeToString() if isinstance(request, Message) else _encode(request)
     return _KINDS[type(request)] + encoded
 
 
-def request_in(entry: bytes) -> Any:
+def decode_request(entry: bytes) -> Any:
     return _DECODERS[entry[0]](entry[1:])

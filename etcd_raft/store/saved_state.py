@@ -6,12 +6,12 @@ from typing import Final
 
 import msgspec
 
-from etcd_raft.store.auth.accounts import Dump as AccountsDump
+from etcd_raft.store.auth.accounts import AuthSnapshot as AccountsDump
 from etcd_raft.store.lease.table import LeaseRow
 from etcd_raft.store.mvcc import dump, loading
 from etcd_raft.store.mvcc.keyspace import Keyspace
-from etcd_raft.store.mvcc.shelving import RecentRecords
 from etcd_raft.store.mvcc.sorting import Pause
+from etcd_raft.store.mvcc.spilling import RecentRecords
 
 _FORMAT: Final = 2
 #: Format 3 has some records as the requests that wrote them.
@@ -32,7 +32,7 @@ class _Meta(msgspec.Struct, frozen=True, array_like=True):
 class SavedState:
     """A whole state that was read but does not replace the present one yet."""
 
-    space: Keyspace
+    keyspace: Keyspace
     applied_index: int
     leases: list[LeaseRow]
     alarms: set[tuple[int, int]]
@@ -40,9 +40,9 @@ class SavedState:
 
 
 def save(
-    space: Keyspace, applied_index: int, leases: list[LeaseRow], alarms: set[tuple[int, int]], accounts: AccountsDump
+    keyspace: Keyspace, applied_index: int, leases: list[LeaseRow], alarms: set[tuple[int, int]], accounts: AccountsDump
 ) -> Iterator[bytes]:
-    return dump.dump(space, msgspec.msgpack.encode(_Meta(_FORMAT, applied_index, leases, sorted(alarms), accounts)))
+    return dump.dump(keyspace, msgspec.msgpack.encode(_Meta(_FORMAT, applied_index, leases, sorted(alarms), accounts)))
 
 
 def load(chunks: Iterable[bytes], recent: RecentRecords | None = None, pause: Pause = tuple) -> SavedState:
@@ -52,5 +52,5 @@ def load(chunks: Iterable[bytes], recent: RecentRecords | None = None, pause: Pa
     meta = msgspec.msgpack.decode(buffer[start:end], type=_Meta)
     if meta.format not in _READABLE:
         raise ValueError(f"the snapshot has format {meta.format}; this version reads format {_READABLE[-1]}")
-    space = loading.load(stream, recent, pause)
-    return SavedState(space, meta.applied_index, meta.leases, set(meta.alarms), meta.accounts)
+    keyspace = loading.load(stream, recent, pause)
+    return SavedState(keyspace, meta.applied_index, meta.leases, set(meta.alarms), meta.accounts)

@@ -11,40 +11,40 @@ import threading
 import weakref
 from pathlib import Path
 
-from component_base.free_memory import empty_at_rest
+from component_base.free_memory import clear_when_idle
 
 log = logging.getLogger(__name__)
 #: What stays free on the disk: a member that cannot write its log stops.
-FREE_BYTES = 256 << 20
+MIN_FREE_BYTES = 256 << 20
 
 
 class SpillFiles:
     """Stores each chunk in an unnamed file, which is freed with the last reference to the chunk, or by a crash."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         """`directory` must exist when the first chunk is added."""
-        self._folder = folder
+        self._directory = directory
         #: `add` may run on the thread that reads a snapshot.
         self._lock = threading.Lock()
         self._maps: weakref.WeakSet[mmap.mmap] = weakref.WeakSet()
         #: Each keeps a file open, and the log and connections need some, too.
-        self._most = resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2
-        empty_at_rest(self.unmap)
+        self._max_files = resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2
+        clear_when_idle(self.unmap)
 
     def add(self, data: bytes) -> bytes | mmap.mmap:
         """Writes data to a file and returns its memory map, or returns `data` itself if no file can be written."""
         try:
-            if len(self._maps) >= self._most:
+            if len(self._maps) >= self._max_files:
                 raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
-            if shutil.disk_usage(self._folder).free < FREE_BYTES:
+            if shutil.disk_usage(self._directory).free < MIN_FREE_BYTES:
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
             # If the file needs a temporary name, the .tmp suffix gets it removed at the next start.
-            with tempfile.TemporaryFile(dir=self._folder, suffix=".tmp") as file:
+            with tempfile.TemporaryFile(dir=self._directory, suffix=".tmp") as file:
                 file.write(data)
                 file.flush()
                 mapped = mmap.mmap(file.fileno(), len(data), access=mmap.ACCESS_READ)
-        except OSError as problem:
-            log.warning("cannot write a spill file in %s, keeping values in memory: %s", self._folder, problem)
+        except OSError as error:
+            log.warning("cannot write a spill file in %s, keeping values in memory: %s", self._directory, error)
             return data
         with self._lock:
             self._maps.add(mapped)

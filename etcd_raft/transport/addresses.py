@@ -21,7 +21,7 @@ class Address:
 
     @property
     def target(self) -> str:
-        return f"unix://{self.host}" if self.is_path else hosts.authority(self.host, self.port)
+        return f"unix://{self.host}" if self.is_path else hosts.join_host_port(self.host, self.port)
 
     @property
     def is_path(self) -> bool:
@@ -57,8 +57,8 @@ def other_hosts(path: Path | None, own_urls: Sequence[str]) -> list[str]:
         return []
     try:
         with path.open("rb") as file:
-            found = [urlsplit(word).hostname for word in file.read(MAX_FILE_BYTES).decode().split()]
+            hostnames = [urlsplit(listed_url).hostname for listed_url in file.read(MAX_FILE_BYTES).decode().split()]
     except (OSError, ValueError):
         return []
-    own = {parse_url(url).host for url in own_urls}
-    return [host for host in found if host and host not in own]
+    own_hosts = {parse_url(url).host for url in own_urls}
+    return [host for host in hostnames if host and host not in own_hosts]

@@ -13,42 +13,46 @@ WORK_BYTES: Final = 1024
 class Mailbox:
     """A size-limited queue of callbacks for another thread's event loop."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, most_bytes: int, failed: Callable[[Exception], None]) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, max_bytes: int, on_error: Callable[[Exception], None]) -> None:
         """`on_error` gets the exception of a callback. The callbacks queued behind it are lost."""
-        self.loop, self._most_bytes, self._failed = loop, most_bytes, failed
+        self.loop = loop
+        self._max_bytes = max_bytes
+        self._on_error = on_error
         self._lock = threading.Lock()
         self._emptied = threading.Condition(self._lock)
         self._waiting: list[Callable[[], object]] = []
         self._size = 0
 
     def has_room(self) -> bool:
-        return self._size < self._most_bytes
+        return self._size < self._max_bytes
 
-    def post(self, work: Callable[[], object], size: int = 0, waits: bool = False) -> None:
+    def post(self, work: Callable[[], object], size: int = 0, block: bool = False) -> None:
         """Queues a callback for the other event loop.
 
         With `block` it waits for room; otherwise check `has_room` first.
         """
         with self._lock:
-            while waits and not self.has_room():
+            while block and not self.has_room():
                 self._emptied.wait()
             is_first = not self._waiting
             self._waiting.append(work)
             self._size += size + WORK_BYTES
         if is_first:
             with suppress(RuntimeError):  # the loop is closed, so the member is about to end
-                self.loop.call_soon_threadsafe(self._empty)
+                self.loop.call_soon_threadsafe(self._drain)
 
-    def _empty(self) -> None:
+    def _drain(self) -> None:
         with self._lock:
             if not self.has_room():
                 self._emptied.notify()
-            taken, self._waiting, self._size = self._waiting, [], 0
+            callbacks = self._waiting
+            self._waiting = []
+            self._size = 0
         try:
-            for work in taken:
+            for work in callbacks:
                 work()
         except Exception as error:  # noqa: BLE001 - it ends the member
-            self._failed(error)
+            self._on_error(error)
 
     async def call(self, work: Coroutine[Any, Any, Any]) -> Any:
         """Runs `work` as a task of that loop. If either side is cancelled, so is the other."""

@@ -26,7 +26,7 @@ from etcd_raft.transport import wire
 from etcd_raft.transport.addresses import parse_url
 from etcd_raft.transport.mailbox import Mailbox
 from etcd_raft.transport.peer_queries import call_peer
-from etcd_raft.transport.snapshot_stream import parts_of
+from etcd_raft.transport.snapshot_stream import iter_snapshot_parts
 from etcd_raft.wal.records import CorruptionError
 from etcd_raft.wal.snapshots import SnapshotFile, SnapshotWriter
 from skiff_pb.raft import peer_pb2
@@ -40,12 +40,12 @@ MAX_LOGGED_ERRORS = 8
 REMOVED = "the member has been permanently removed from the cluster"
 SNAPSHOT_SECONDS = 600.0
 #: A failed snapshot is reported after a pause that doubles: the leader sends it again at once, also to a full disk.
-FIRST_PAUSE, MAX_PAUSE = 0.25, 10.0
+INITIAL_BACKOFF, MAX_BACKOFF = 0.25, 10.0
 #: After so many seconds without an acknowledgement, the peer is looked for at its next address.
-GONE_SECONDS = 5.0
+DEAD_PEER_SECONDS = 5.0
 SENT = Counter("etcd_network_peer_sent_bytes_total", "Bytes sent to peers.", ("To",))
 SEND_FAILURES = Counter("etcd_network_peer_sent_failures_total", "Times that sending to a peer failed.", ("To",))
-BEATS_FAILED = Counter("etcd_server_heartbeat_send_failures_total", "Times that a peer could not be sent to.")
+HEARTBEAT_FAILURES = Counter("etcd_server_heartbeat_send_failures_total", "Times that a peer could not be sent to.")
 ROUND_TRIP = DurationHistogram(
     "etcd_network_peer_round_trip_time_seconds",
     "Round-trip time between peers.",
@@ -69,11 +69,11 @@ class ConnectedNode(Protocol):
     def peer_unreachable(self, member: int) -> None: ...
     def snapshot_sent(self, member: int, arrived: bool) -> None: ...
     def snapshot_unreadable(self) -> None: ...
-    def removed_elsewhere(self) -> None: ...
+    def on_removal_reported(self) -> None: ...
     def deliver(self, messages: Iterable[Message]) -> None: ...
     def wants_snapshot(self, message: Message) -> bool: ...
     def is_removed_member(self, member: int) -> bool: ...
-    def meet(self, member: int, urls: Sequence[str]) -> None:
+    def add_unknown_peer(self, member: int, urls: Sequence[str]) -> None:
         """Records the peer URLs that a connecting member has announced."""
         ...
 
@@ -106,14 +106,16 @@ class _Outbox:
     def take(self) -> tuple[list[bytes], int]:
         """As many messages as fit into one envelope, and their size."""
         messages = self.messages
-        taken, size = 0, 0
+        count = 0
+        size = 0
         for data in messages:
-            if taken and size + len(data) > wire.MAX_ENVELOPE_BYTES:
+            if count and size + len(data) > wire.MAX_ENVELOPE_BYTES:
                 break
-            taken, size = taken + 1, size + len(data)
-        self.messages = messages[taken:]
+            count = count + 1
+            size = size + len(data)
+        self.messages = messages[count:]
         self._size -= size
-        return messages[:taken], size
+        return messages[:count], size
 
 
 class PeerTransport:
@@ -131,8 +133,8 @@ class PeerTransport:
         tls: ClientTls | None,
         source: SnapshotFiles,
         clock: Clock,
-        silence_seconds: float = 3.0,
-        elsewhere: Callable[[], Sequence[str]] = tuple,
+        ack_timeout: float = 3.0,
+        fallback_hosts: Callable[[], Sequence[str]] = tuple,
     ) -> None:
         """`fallback_hosts` returns additional hosts to try for a member that is unreachable at its URLs."""
         self.cluster_id = cluster_id
@@ -140,26 +142,26 @@ class PeerTransport:
         self.tls = tls
         self.source = source
         self.clock = clock
-        self.silence_seconds = silence_seconds
-        self._elsewhere = elsewhere
+        self.ack_timeout = ack_timeout
+        self._fallback_hosts = fallback_hosts
         self._peers: dict[int, _Peer] = {}
         self.own_urls: Sequence[str] = ()
         #: Called before there is a peer, unless a second thread runs; that sets the two mailboxes.
-        self.before_peers: Callable[[], None] = lambda: None
+        self.on_first_peer: Callable[[], None] = lambda: None
         self.to_peers: Mailbox | None = None
         self.to_node: Mailbox | None = None
 
-    def _at_peers(self, work: Callable[[], None]) -> None:
+    def _run_on_peer_thread(self, work: Callable[[], None]) -> None:
         if self.to_peers is None:
             work()
         else:
             self.to_peers.post(work)
 
-    def at_node(self, work: Callable[[], None]) -> None:
+    def run_on_node_thread(self, work: Callable[[], None]) -> None:
         if self.to_node is None:
             work()
         else:
-            self.to_node.post(work, waits=True)
+            self.to_node.post(work, block=True)
 
     def send(self, messages: Sequence[Message]) -> None:
         if self.to_peers is None:
@@ -181,29 +183,31 @@ class PeerTransport:
                 peer.send(message)
                 addressed[peer] = None
             elif message.kind is MessageType.SNAPSHOT:
-                self.at_node(partial(self.listener.snapshot_sent, message.to, False))
+                self.run_on_node_thread(partial(self.listener.snapshot_sent, message.to, False))
         for peer in addressed:
             peer.flush()
 
     def set_peers(self, members: Sequence[Member]) -> None:
         if members and self.to_peers is None:
-            self.before_peers()
-        self._at_peers(partial(self._set_peers, {one.id: one.peer_urls for one in members}, self.listener.peer_urls))
+            self.on_first_peer()
+        self._run_on_peer_thread(
+            partial(self._set_peers, {member.id: member.peer_urls for member in members}, self.listener.peer_urls)
+        )
 
-    def _set_peers(self, wanted: dict[int, tuple[str, ...]], own_urls: Sequence[str]) -> None:
+    def _set_peers(self, urls_by_member: dict[int, tuple[str, ...]], own_urls: Sequence[str]) -> None:
         self.own_urls = own_urls
         for member in list(self._peers):
-            if wanted.get(member) != self._peers[member].urls:
+            if urls_by_member.get(member) != self._peers[member].urls:
                 self._peers.pop(member).stop()
-        for member, urls in wanted.items():
+        for member, urls in urls_by_member.items():
             if member not in self._peers and urls:
                 self._peers[member] = _Peer(self, member, urls)
 
-    def candidates(self, urls: Sequence[str]) -> list[str]:
+    def candidate_urls(self, urls: Sequence[str]) -> list[str]:
         """`urls`, and URLs with the same port on hosts that belong to no known member."""
         known = {parse_url(url).host for peer in self._peers.values() for url in peer.urls}
-        usual = parse_url(urls[0])
-        return [*urls, *(str(replace(usual, host=host)) for host in self._elsewhere() if host not in known)]
+        primary = parse_url(urls[0])
+        return [*urls, *(str(replace(primary, host=host)) for host in self._fallback_hosts() if host not in known)]
 
     async def promote(self, leader: int, member_id: int) -> None:
         peer = self._peers.get(leader)
@@ -215,15 +219,15 @@ class PeerTransport:
         peer = self._peers.get(member)
         return peer is not None and peer.is_connected
 
-    def is_lost(self, member: int) -> bool:
+    def is_host_down(self, member: int) -> bool:
         peer = self._peers.get(member)
         if peer is not None and (self.to_peers is None or self.to_peers.has_room()):
-            self._at_peers(peer.probe)
-        return peer is not None and peer.is_unheard()
+            self._run_on_peer_thread(peer.probe)
+        return peer is not None and peer.is_host_down()
 
-    def is_reached(self, member: int) -> bool:
+    def is_reachable(self, member: int) -> bool:
         peer = self._peers.get(member)
-        return peer is not None and peer.is_connected and not peer.is_unheard()
+        return peer is not None and peer.is_connected and not peer.is_host_down()
 
     async def close(self) -> None:
         peers = list(self._peers.values())
@@ -253,16 +257,16 @@ class _Peer:
         #: A copy: the event loop may close its own at any time, and another file may get that number.
         self._socket: socket.socket | None = None
         #: When the oldest envelope without a receipt was sent.
-        self._waits_since = math.inf
+        self._oldest_unacked_at = math.inf
         self._draining: asyncio.Task[None] | None = None
         self._sequence = 0
-        self._answered_at = 0.0
+        self._last_receipt_at = 0.0
         #: When the latest envelopes without a receipt were sent; older ones are not needed.
         self._sent_at: deque[tuple[int, float]] = deque(maxlen=4096)
         #: Problems that were logged since the connection last worked, so that each is logged only once.
-        self._complaints: set[str] = set()
+        self._logged_errors: set[str] = set()
         self._snapshots: set[asyncio.Task[bool]] = set()
-        self._pause = FIRST_PAUSE
+        self._snapshot_backoff = INITIAL_BACKOFF
         self.task = spawn(self._run(), f"peer-{member:x}")
 
     def send(self, message: Message) -> None:
@@ -270,14 +274,14 @@ class _Peer:
         if message.kind is MessageType.SNAPSHOT:
             task = spawn(self._send_snapshot(message), f"snapshot-to-{self._member:x}")
             self._snapshots.add(task)
-            task.add_done_callback(self._snapshot_ended)
+            task.add_done_callback(self._on_snapshot_done)
         elif not self._outbox.put(wire.encode(message)):
             self._fail()
 
     def _fail(self) -> None:
         SEND_FAILURES.add(self._name)
-        BEATS_FAILED.add()
-        self._transport.at_node(partial(self._transport.listener.peer_unreachable, self._member))
+        HEARTBEAT_FAILURES.add()
+        self._transport.run_on_node_thread(partial(self._transport.listener.peer_unreachable, self._member))
 
     def flush(self) -> None:
         """Sends waiting messages before it returns, since the caller may write to its disk next.
@@ -291,14 +295,14 @@ class _Peer:
             if requests.is_blocked:
                 self._draining = self._draining or spawn(self._drain(requests), f"draining-{self._member:x}")
                 return
-            self._post(requests)
+            self._send_envelope(requests)
 
     async def _drain(self, requests: RequestStream) -> None:
-        await requests.drained()
+        await requests.drain()
         self._draining = None
         self.flush()
 
-    def _post(self, requests: RequestStream) -> None:
+    def _send_envelope(self, requests: RequestStream) -> None:
         """Sends one envelope, an empty one if no messages wait."""
         transport = self._transport
         messages, size = self._outbox.take()
@@ -306,28 +310,30 @@ class _Peer:
         envelope = peer_pb2.Envelope(messages=messages, sequence=self._sequence)
         if self._sequence == 1:
             envelope.cluster_id = transport.cluster_id
-            envelope.sender, envelope.receiver = transport.member_id, self._member
+            envelope.sender = transport.member_id
+            envelope.receiver = self._member
             envelope.sender_urls.extend(transport.own_urls)
         self._sent_at.append((self._sequence, transport.clock.monotonic()))
-        self._waits_since = self._sent_at[0][1]
+        self._oldest_unacked_at = self._sent_at[0][1]
         SENT.add(self._name, by=size)
         requests.send(envelope.SerializeToString())
 
-    def _opened(self, requests: RequestStream) -> None:
+    def _on_stream_opened(self, requests: RequestStream) -> None:
         self._requests, self._socket = requests, requests.copy_socket()
         # Sent even without messages: this member may have been removed, or have connected to the wrong cluster.
-        self._post(requests)
+        self._send_envelope(requests)
         self.flush()
 
     def probe(self) -> None:
         """If all envelopes were acknowledged, sends an empty one, so that the host has something to acknowledge."""
         if self._requests is not None and not self._sent_at:
-            self._post(self._requests)
+            self._send_envelope(self._requests)
 
-    def is_unheard(self) -> bool:
+    def is_host_down(self) -> bool:
         """Whether the host acknowledges nothing; False if all envelopes were acknowledged."""
-        return self._transport.clock.monotonic() - self._waits_since >= ACK_TIMEOUT_SECONDS and is_peer_unreachable(
-            self._socket
+        return (
+            self._transport.clock.monotonic() - self._oldest_unacked_at >= ACK_TIMEOUT_SECONDS
+            and is_peer_unreachable(self._socket)
         )
 
     def stop(self) -> None:
@@ -340,16 +346,16 @@ class _Peer:
         while True:
             attempt += 1
             try:
-                candidates = self._transport.candidates(self.urls)
+                candidates = self._transport.candidate_urls(self.urls)
                 self.url = candidates[(attempt - 1) % len(candidates)]
                 await self._stream(self.url)
-            except (RpcError, OSError, ValueError) as problem:
-                if isinstance(problem, RpcError) and problem.message == REMOVED:
-                    self._transport.at_node(self._transport.listener.removed_elsewhere)
-                complaint = str(problem)
-                if complaint not in self._complaints and len(self._complaints) < MAX_LOGGED_ERRORS:
-                    log.warning("the connection to member %x at %s is down: %s", self._member, self.url, complaint)
-                    self._complaints.add(complaint)
+            except (RpcError, OSError, ValueError) as error:
+                if isinstance(error, RpcError) and error.message == REMOVED:
+                    self._transport.run_on_node_thread(self._transport.listener.on_removal_reported)
+                error_text = str(error)
+                if error_text not in self._logged_errors and len(self._logged_errors) < MAX_LOGGED_ERRORS:
+                    log.warning("the connection to member %x at %s is down: %s", self._member, self.url, error_text)
+                    self._logged_errors.add(error_text)
             self.is_connected = False
             self._outbox = _Outbox()
             self._fail()
@@ -359,57 +365,59 @@ class _Peer:
         address = parse_url(url)
         tls = self._transport.tls if address.is_tls else None
         channel = Http2Channel(
-            address.target, tls, gone_seconds=GONE_SECONDS, max_message_bytes=DATASTORE_MESSAGE_BYTES
+            address.target, tls, dead_peer_timeout=DEAD_PEER_SECONDS, max_message_bytes=DATASTORE_MESSAGE_BYTES
         )
         now = self._transport.clock.monotonic
         self._sequence = 0
         self._sent_at.clear()
-        self._answered_at = now()
+        self._last_receipt_at = now()
         watchdog = None
         try:
             async with asyncio.timeout(None) as limit:
-                watchdog = spawn(self._watch(limit), "peer-watchdog")
-                async for receipt in channel.stream(PEER, "Exchange", self._opened):
-                    self._answered_at = now()
+                watchdog = spawn(self._watchdog(limit), "peer-watchdog")
+                async for receipt in channel.stream(PEER, "Exchange", self._on_stream_opened):
+                    self._last_receipt_at = now()
                     while self._sent_at and self._sent_at[0][0] <= receipt.sequence:
                         number, sent_at = self._sent_at.popleft()
                         if number == receipt.sequence:
-                            ROUND_TRIP.observe(self._answered_at - sent_at, self._name)
-                    self._waits_since = self._sent_at[0][1] if self._sent_at else math.inf
+                            ROUND_TRIP.observe(self._last_receipt_at - sent_at, self._name)
+                    self._oldest_unacked_at = self._sent_at[0][1] if self._sent_at else math.inf
                     if not self.is_connected:
                         self.is_connected = True
-                        self._complaints.clear()
+                        self._logged_errors.clear()
                         log.info("connected to member %x at %s", self._member, url)
         except TimeoutError:
-            raise OSError(f"no response for {self._transport.silence_seconds:g} seconds") from None
+            raise OSError(f"no response for {self._transport.ack_timeout:g} seconds") from None
         finally:
-            self._requests, self._waits_since = None, math.inf
+            self._requests = None
+            self._oldest_unacked_at = math.inf
             if self._socket is not None:
                 self._socket.close()
             if watchdog is not None:
                 watchdog.cancel()
             channel.close_now()
 
-    async def _watch(self, stream: asyncio.Timeout) -> None:
+    async def _watchdog(self, stream: asyncio.Timeout) -> None:
         """Ends the stream if the peer does not respond although something was sent."""
-        clock, limit = self._transport.clock, self._transport.silence_seconds
+        clock = self._transport.clock
+        limit = self._transport.ack_timeout
         while True:
             await clock.sleep(limit / 3)
             if not self._sent_at:
-                self._answered_at = clock.monotonic()
-            elif clock.monotonic() - self._answered_at > limit:
+                self._last_receipt_at = clock.monotonic()
+            elif clock.monotonic() - self._last_receipt_at > limit:
                 stream.reschedule(asyncio.get_running_loop().time())
                 return
             elif self._requests is not None and not self._requests.is_blocked:
-                self._post(self._requests)  # forces a receipt
+                self._send_envelope(self._requests)  # forces a receipt
 
     # -- Snapshots
 
-    def _snapshot_ended(self, task: asyncio.Task[bool]) -> None:
+    def _on_snapshot_done(self, task: asyncio.Task[bool]) -> None:
         """Also called for a task that was cancelled before it began: the leader waits for this report."""
         self._snapshots.discard(task)
         arrived = not task.cancelled() and task.exception() is None and task.result()
-        self._transport.at_node(partial(self._transport.listener.snapshot_sent, self._member, arrived))
+        self._transport.run_on_node_thread(partial(self._transport.listener.snapshot_sent, self._member, arrived))
 
     async def _send_snapshot(self, message: Message) -> bool:
         assert message.snapshot is not None
@@ -424,16 +432,16 @@ class _Peer:
                 message=wire.encode(message),
                 membership=file.header.membership,
             )
-            parts = parts_of(first, self._transport.source.chunks(file))
+            parts = iter_snapshot_parts(first, self._transport.source.chunks(file))
             await call_peer(self.url, self._transport.tls, PEER, "InstallSnapshot", parts, SNAPSHOT_SECONDS)
             log.info("member %x has received a snapshot of %d bytes", self._member, file.size)
-            self._pause = FIRST_PAUSE
+            self._snapshot_backoff = INITIAL_BACKOFF
             return True
-        except RpcError as problem:
-            log.warning("cannot send a snapshot to member %x: %s", self._member, problem)
-        except (OSError, CorruptionError) as problem:
-            log.warning("cannot read the snapshot for member %x, so a new one is written: %s", self._member, problem)
-            self._transport.at_node(self._transport.listener.snapshot_unreadable)
-        pause, self._pause = self._pause, min(2 * self._pause, MAX_PAUSE)
+        except RpcError as error:
+            log.warning("cannot send a snapshot to member %x: %s", self._member, error)
+        except (OSError, CorruptionError) as error:
+            log.warning("cannot read the snapshot for member %x, so a new one is written: %s", self._member, error)
+            self._transport.run_on_node_thread(self._transport.listener.snapshot_unreadable)
+        pause, self._snapshot_backoff = self._snapshot_backoff, min(2 * self._snapshot_backoff, MAX_BACKOFF)
         await self._transport.clock.sleep(pause)
         return False

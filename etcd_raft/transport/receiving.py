@@ -26,18 +26,18 @@ RECEIVED = Counter("etcd_network_peer_received_bytes_total", "Bytes received fro
 DecodedEnvelope = tuple[peer_pb2.Envelope, list[Message], int]
 
 
-def _decoded(encoded: Iterable[bytes]) -> list[Message]:
+def _decode_messages(encoded: Iterable[bytes]) -> list[Message]:
     try:
         return [wire.decode(data) for data in encoded]
-    except ValueError as problem:
-        raise RpcError(Code.INVALID_ARGUMENT, f"cannot decode message: {problem}") from None
+    except ValueError as error:
+        raise RpcError(Code.INVALID_ARGUMENT, f"cannot decode message: {error}") from None
 
 
 def decode_envelope(data: bytes) -> DecodedEnvelope:
     """Decodes an envelope of Raft messages. Thread-safe. Raises RpcError."""
     envelope = peer_pb2.Envelope.FromString(data)
     encoded = list(envelope.messages)
-    return envelope, _decoded(encoded), sum(map(len, encoded))
+    return envelope, _decode_messages(encoded), sum(map(len, encoded))
 
 
 @dataclass
@@ -50,8 +50,10 @@ class PeerHandler:
     #: The call that is receiving a snapshot at present.
     _receiving: asyncio.Task[Any] | None = None
 
-    def _check(self, first: peer_pb2.Envelope | peer_pb2.SnapshotPart) -> None:
-        node, cluster_id, receiver = self._node, first.cluster_id, first.receiver
+    def _check_ids(self, first: peer_pb2.Envelope | peer_pb2.SnapshotPart) -> None:
+        node = self._node
+        cluster_id = first.cluster_id
+        receiver = first.receiver
         if cluster_id != node.cluster_id:
             raise RpcError(
                 Code.FAILED_PRECONDITION,
@@ -74,35 +76,35 @@ class PeerHandler:
 
         It needs no task, so the Raft core gets a message in the event-loop iteration in which it was read.
         """
-        take = self.receiver(stream.send)
-        return lambda data: take(decode_envelope(data))
+        on_envelope = self.receiver(stream.send)
+        return lambda data: on_envelope(decode_envelope(data))
 
-    def receiver(self, answer: Callable[[bytes], None]) -> Callable[[DecodedEnvelope], None]:
+    def receiver(self, send_receipt: Callable[[bytes], None]) -> Callable[[DecodedEnvelope], None]:
         """The part of `open_exchange` that needs the node. Only its result touches the node."""
         sender, due = 0, float("-inf")
 
-        def take(found: DecodedEnvelope) -> None:
+        def on_envelope(decoded: DecodedEnvelope) -> None:
             nonlocal sender, due
-            envelope, messages, size = found
+            envelope, messages, size = decoded
             if envelope.sequence == 1:
                 sender = envelope.sender
-                self._check(envelope)
-                self._node.meet(sender, tuple(envelope.sender_urls))
+                self._check_ids(envelope)
+                self._node.add_unknown_peer(sender, tuple(envelope.sender_urls))
             self._check_sender(sender, messages)
             RECEIVED.add(f"{sender:x}", by=size)
             self._node.deliver(messages)
             if (now := self._clock.monotonic()) >= due:
                 due = now + RECEIPT_SECONDS
-                answer(peer_pb2.Receipt(sequence=envelope.sequence).SerializeToString())
+                send_receipt(peer_pb2.Receipt(sequence=envelope.sequence).SerializeToString())
 
-        return take
+        return on_envelope
 
     async def install_snapshot(
         self, requests: AsyncIterator[peer_pb2.SnapshotPart], context: CallContext
     ) -> peer_pb2.Empty:
         first = await anext(aiter(requests))
-        self._check(first)
-        (message,) = _decoded([first.message])
+        self._check_ids(first)
+        (message,) = _decode_messages([first.message])
         self._check_sender(first.sender, [message])
         if message.snapshot is None:
             raise RpcError(Code.INVALID_ARGUMENT, "the message names no snapshot")
@@ -116,8 +118,8 @@ class PeerHandler:
             self._receiving = asyncio.current_task()
             try:
                 await self._receive(requests, message.snapshot, first.membership)
-            except OSError as problem:
-                raise RpcError(Code.UNAVAILABLE, f"cannot write the snapshot: {problem}") from None
+            except OSError as error:
+                raise RpcError(Code.UNAVAILABLE, f"cannot write the snapshot: {error}") from None
             finally:
                 self._receiving = None
         self._node.deliver([message])

@@ -20,8 +20,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from component_base.http2.host import GrpcServer
-from component_base.http2.streaming import each_of
+from component_base.http2.server import GrpcServer
+from component_base.http2.streaming import iter_messages
 from component_base.rpc import CallContext, DirectStream, RpcService, handler_name
 from component_base.tasks import new_loop, spawn
 from etcd_raft.transport.mailbox import Mailbox
@@ -39,52 +39,60 @@ class PeerThread:
     def __init__(self, transport: PeerTransport) -> None:
         self._transport = transport
         #: Either thread sets it to end the second one.
-        self._over: Future[None] = Future()
-        self._ended = asyncio.Event()
+        self._stop_requested: Future[None] = Future()
+        self._exited = asyncio.Event()
         self._has_failed = False
 
-    def start(self, host: GrpcServer, services: Sequence[RpcService]) -> None:
+    def start(self, server: GrpcServer, services: Sequence[RpcService]) -> None:
         """Takes over the transport, which has no peer yet, and the port of `server`, whose clients reconnect."""
-        main = asyncio.get_running_loop()
-        to_node, to_peers = Mailbox(main, INBOX_BYTES, self._end), Mailbox(new_loop(), OUTBOX_BYTES, self._end)
-        heir = host.heir([RpcService(one.descriptor, _Relay(one, to_node, to_peers)) for one in services])
-        spawn(host.stop(0), "leaving the peers' port")
-        threading.Thread(target=self._run, args=(heir, to_peers.loop, main), name="peers", daemon=True).start()
-        self._transport.to_node, self._transport.to_peers = to_node, to_peers
+        main_loop = asyncio.get_running_loop()
+        to_node, to_peers = (
+            Mailbox(main_loop, INBOX_BYTES, self._request_stop),
+            Mailbox(new_loop(), OUTBOX_BYTES, self._request_stop),
+        )
+        thread_server = server.clone_with_listeners(
+            [RpcService(service.descriptor, _Relay(service, to_node, to_peers)) for service in services]
+        )
+        spawn(server.stop(0), "leaving the peers' port")
+        threading.Thread(
+            target=self._run, args=(thread_server, to_peers.loop, main_loop), name="peers", daemon=True
+        ).start()
+        self._transport.to_node = to_node
+        self._transport.to_peers = to_peers
         log.info("connections between members run on a second thread")
 
-    async def has_failed(self) -> bool:
+    async def wait_for_exit(self) -> bool:
         """Waits until the thread exits, and returns whether it failed."""
-        await self._ended.wait()
+        await self._exited.wait()
         return self._has_failed
 
     async def stop(self) -> None:
         """Closes the transport, also if the thread has never started. Running calls of peers may finish."""
-        self._end(None)
-        await (self._transport.close() if self._transport.to_peers is None else self._ended.wait())
+        self._request_stop(None)
+        await (self._transport.close() if self._transport.to_peers is None else self._exited.wait())
 
-    def _end(self, error: Exception | None) -> None:
+    def _request_stop(self, error: Exception | None) -> None:
         with suppress(InvalidStateError):  # the first reason counts
             if error is None:
-                self._over.set_result(None)
+                self._stop_requested.set_result(None)
             else:
-                self._over.set_exception(error)
+                self._stop_requested.set_exception(error)
 
-    def _run(self, host: GrpcServer, loop: asyncio.AbstractEventLoop, main: asyncio.AbstractEventLoop) -> None:
+    def _run(self, server: GrpcServer, loop: asyncio.AbstractEventLoop, main_loop: asyncio.AbstractEventLoop) -> None:
         try:
             with asyncio.Runner(loop_factory=lambda: loop) as runner:
-                runner.run(self._serve(host))
+                runner.run(self._serve(server))
         except BaseException:  # whatever it is, the member must not go on without its peers
             log.exception("the peer transport thread failed")
             self._has_failed = True
-        main.call_soon_threadsafe(self._ended.set)
+        main_loop.call_soon_threadsafe(self._exited.set)
 
-    async def _serve(self, host: GrpcServer) -> None:
+    async def _serve(self, server: GrpcServer) -> None:
         try:
-            await host.start()
-            await asyncio.wrap_future(self._over)
+            await server.start()
+            await asyncio.wrap_future(self._stop_requested)
         finally:
-            await host.stop(0.5)
+            await server.stop(0.5)
             await self._transport.close()
 
 
@@ -93,7 +101,8 @@ class _Relay:
 
     def __init__(self, service: RpcService, to_node: Mailbox, to_peers: Mailbox) -> None:
         self._handler: Any = service.handler
-        self._to_node, self._to_peers = to_node, to_peers
+        self._to_node = to_node
+        self._to_peers = to_peers
         for method in service.descriptor.methods:
             setattr(self, handler_name(method.name), partial(self._call, handler_name(method.name)))
 
@@ -102,21 +111,21 @@ class _Relay:
             return await anext(request, None)
 
         is_stream = isinstance(request, AsyncIterator)
-        self._to_node.post(lambda: None, 0 if is_stream else request.ByteSize(), waits=True)  # calls need room, too
-        passed = each_of(lambda: self._to_peers.call(next_part())) if is_stream else request
-        return await self._to_node.call(getattr(self._handler, name)(passed, None))
+        self._to_node.post(lambda: None, 0 if is_stream else request.ByteSize(), block=True)  # calls need room, too
+        argument = iter_messages(lambda: self._to_peers.call(next_part())) if is_stream else request
+        return await self._to_node.call(getattr(self._handler, name)(argument, None))
 
     def open_exchange(self, stream: DirectStream) -> Callable[[bytes], None]:
-        take = self._handler.receiver(lambda receipt: self._to_peers.post(partial(stream.send, receipt)))
-        is_refused = False
+        on_envelope = self._handler.receiver(lambda receipt: self._to_peers.post(partial(stream.send, receipt)))
+        has_failed = False
 
-        def at_node(envelope: DecodedEnvelope) -> None:
-            nonlocal is_refused
+        def deliver_to_node(envelope: DecodedEnvelope) -> None:
+            nonlocal has_failed
             try:
-                if not is_refused:  # more may have been read before the stream ends
-                    take(envelope)
+                if not has_failed:  # more may have been read before the stream ends
+                    on_envelope(envelope)
             except Exception as error:  # noqa: BLE001 - the request boundary
-                is_refused = True
-                self._to_peers.post(partial(stream.refuse, error))
+                has_failed = True
+                self._to_peers.post(partial(stream.fail, error))
 
-        return lambda data: self._to_node.post(partial(at_node, decode_envelope(data)), len(data), waits=True)
+        return lambda data: self._to_node.post(partial(deliver_to_node, decode_envelope(data)), len(data), block=True)

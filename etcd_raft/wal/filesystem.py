@@ -14,7 +14,7 @@ from typing import Protocol
 _sync_file_range = getattr(ctypes.CDLL(None), "sync_file_range", None)
 if _sync_file_range is not None:
     _sync_file_range.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
-_WRITE = 2
+_SYNC_FILE_RANGE_WRITE = 2
 
 
 class File(Protocol):
@@ -50,9 +50,9 @@ class FileSystem(Protocol):
 
 
 class DiskFile:
-    def __init__(self, descriptor: int, syncs: bool = True) -> None:
+    def __init__(self, descriptor: int, fsync: bool = True) -> None:
         self._descriptor = descriptor
-        self._syncs = syncs
+        self._fsync = fsync
 
     def write_at(self, offset: int, data: bytes) -> None:
         view = memoryview(data)
@@ -62,11 +62,11 @@ class DiskFile:
             offset += written
 
     def begin_sync(self, offset: int, size: int) -> None:
-        if self._syncs and _sync_file_range is not None:
-            _sync_file_range(self._descriptor, offset, size, _WRITE)  # if it fails, so does `sync`
+        if self._fsync and _sync_file_range is not None:
+            _sync_file_range(self._descriptor, offset, size, _SYNC_FILE_RANGE_WRITE)  # if it fails, so does `sync`
 
     def sync(self) -> None:
-        if self._syncs:
+        if self._fsync:
             os.fdatasync(self._descriptor)
 
     def truncate(self, size: int) -> None:
@@ -74,7 +74,8 @@ class DiskFile:
 
     def close(self) -> None:
         """Closes the file. Later calls do nothing, since the descriptor may then belong to another file."""
-        descriptor, self._descriptor = self._descriptor, -1
+        descriptor = self._descriptor
+        self._descriptor = -1
         if descriptor != -1:
             os.close(descriptor)
 
@@ -82,9 +83,9 @@ class DiskFile:
 class DiskFileSystem:
     """Implements `FileSystem` on the real disk."""
 
-    def __init__(self, syncs: bool = True) -> None:
+    def __init__(self, fsync: bool = True) -> None:
         """Without `fsync`, what was written survives a crash of the process, but not one of the machine."""
-        self._syncs = syncs
+        self._fsync = fsync
         self._closer = ThreadPoolExecutor(1, thread_name_prefix="remove")
 
     def make_directory(self, path: str) -> None:
@@ -112,17 +113,17 @@ class DiskFileSystem:
         if preallocate:
             try:
                 os.posix_fallocate(descriptor, 0, preallocate)
-            except OSError as problem:
-                if problem.errno not in (errno.EOPNOTSUPP, errno.EINVAL):
+            except OSError as error:
+                if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL):
                     os.close(descriptor)
                     with contextlib.suppress(OSError):
                         os.unlink(path)
                     raise
                 os.ftruncate(descriptor, preallocate)
-        return DiskFile(descriptor, self._syncs)
+        return DiskFile(descriptor, self._fsync)
 
     def open(self, path: str) -> DiskFile:
-        return DiskFile(os.open(path, os.O_RDWR | os.O_CLOEXEC), self._syncs)
+        return DiskFile(os.open(path, os.O_RDWR | os.O_CLOEXEC), self._fsync)
 
     def rename(self, old: str, new: str) -> None:
         os.rename(old, new)
@@ -132,9 +133,9 @@ class DiskFileSystem:
 
         The last close takes half a second per gigabyte, and all writes would wait behind the WAL's thread.
         """
-        with contextlib.ExitStack() as later:
+        with contextlib.ExitStack() as cleanup:
             with contextlib.suppress(OSError):  # what cannot be opened can still be removed
-                later.callback(self._closer.submit, os.close, os.open(path, os.O_RDONLY | os.O_CLOEXEC))
+                cleanup.callback(self._closer.submit, os.close, os.open(path, os.O_RDONLY | os.O_CLOEXEC))
             os.unlink(path)
 
     def sync_directory(self, path: str) -> None:

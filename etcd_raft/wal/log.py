@@ -17,16 +17,16 @@ from component_base.failpoints import failpoint
 from etcd_raft.raft.messages import CHANGES, HardState, LogEntry
 from etcd_raft.wal import records
 from etcd_raft.wal.filesystem import File, FileSystem
-from etcd_raft.wal.records import RECOVERY, CorruptionError, Identity, SnapshotMarker
+from etcd_raft.wal.records import RECOVERY_HINT, CorruptionError, Identity, SnapshotMarker
 from etcd_raft.wal.watermark import Watermark
 
 SEGMENT_BYTES = 16 << 20
 #: Zeros are written this far ahead of the frames. A segment is preallocated, but the first write to a block needs a
 #: filesystem journal commit, which fdatasync waits for. This way only one sync in many does.
-AHEAD_BYTES = 512 << 10
+ZERO_FILL_BYTES = 512 << 10
 #: A start reads so much at once. A whole segment would get new memory from the kernel, which takes longer than reading.
 READ_BYTES = 512 << 10
-_NAME = re.compile(r"^([0-9a-f]{16})-([0-9a-f]{16})\.wal$")
+_SEGMENT_NAME = re.compile(r"^([0-9a-f]{16})-([0-9a-f]{16})\.wal$")
 
 
 class RecoveredWal(NamedTuple):
@@ -37,10 +37,10 @@ class RecoveredWal(NamedTuple):
     #: Contiguous, after all replacements.
     entries: tuple[LogEntry, ...]
     #: Up to this index they are committed and come without their data, since they are many: see `reread`.
-    bare: int
+    last_stub_index: int
     markers: tuple[SnapshotMarker, ...]
     #: The size of the incomplete frame that was removed at the end; 0 after a clean stop.
-    cut_bytes: int
+    torn_bytes: int
 
 
 class _Segment(NamedTuple):
@@ -52,33 +52,33 @@ class _Segment(NamedTuple):
 class _Replay:
     """Computes the state from the records in file order, with at most `max_bytes` of committed entries."""
 
-    def __init__(self, most: int) -> None:
-        self._most = most
-        self._held = 0
+    def __init__(self, max_bytes: int) -> None:
+        self._max_bytes = max_bytes
+        self._held_bytes = 0
         #: The number of entries without their data.
-        self.bare = 0
+        self.stub_count = 0
         self.identity: Identity | None = None
         self.hard_state = HardState()
         self.entries: list[LogEntry] = []
         self.markers: dict[int, SnapshotMarker] = {}
 
-    def take(self, record: records.Record) -> None:
+    def apply(self, record: records.Record) -> None:
         if isinstance(record, LogEntry):
             if self.entries:
                 keep = record.index - self.entries[0].index
                 if keep > len(self.entries):
                     raise ValueError(f"entry {record.index} follows entry {self.entries[-1].index}")
-                self._cut(max(keep, 0))
+                self._truncate(max(keep, 0))
             self.entries.append(record)
-            self._held += len(record.data)
+            self._held_bytes += len(record.data)
         elif isinstance(record, HardState):
             self.hard_state = record
-            while self._held > self._most and self.entries[self.bare].index <= record.commit:
-                entry = self.entries[self.bare]
+            while self._held_bytes > self._max_bytes and self.entries[self.stub_count].index <= record.commit:
+                entry = self.entries[self.stub_count]
                 if entry.kind not in CHANGES:  # a start needs those to know the members
-                    self.entries[self.bare] = LogEntry(entry.index, entry.term, b"", entry.kind)
-                    self._held -= len(entry.data)
-                self.bare += 1
+                    self.entries[self.stub_count] = LogEntry(entry.index, entry.term, b"", entry.kind)
+                    self._held_bytes -= len(entry.data)
+                self.stub_count += 1
         elif isinstance(record, SnapshotMarker):
             self.markers[record.index] = record
             # A snapshot from the leader replaces the log if the log does not reach it, or has another term there.
@@ -86,15 +86,15 @@ class _Replay:
                 return
             position = record.index - self.entries[0].index
             if position >= len(self.entries) or (position >= 0 and self.entries[position].term != record.term):
-                self._cut(0)
+                self._truncate(0)
         elif self.identity not in (None, record):
             raise ValueError("the segments belong to different members")
         else:
             self.identity = record
 
-    def _cut(self, count: int) -> None:
-        self._held -= sum([len(entry.data) for entry in self.entries[count:]])
-        self.bare = min(self.bare, count)
+    def _truncate(self, count: int) -> None:
+        self._held_bytes -= sum([len(entry.data) for entry in self.entries[count:]])
+        self.stub_count = min(self.stub_count, count)
         del self.entries[count:]
 
 
@@ -121,7 +121,7 @@ class WriteAheadLog:
     @staticmethod
     def exists(filesystem: FileSystem, directory: str) -> bool:
         try:
-            return any(_NAME.match(name) for name in filesystem.list(directory))
+            return any(_SEGMENT_NAME.match(name) for name in filesystem.list(directory))
         except FileNotFoundError:
             return False
 
@@ -159,43 +159,47 @@ class WriteAheadLog:
         log = cls(filesystem, directory, segment_bytes, watermark)
         log._segments = log._list_segments()
         replay = _Replay(2 * segment_bytes)
-        cut = 0
+        torn_bytes = 0
         first = max([n for n, segment in enumerate(log._segments) if segment.first_index <= after], default=0)
         for segment in log._segments[first:]:
-            cut = log._replay_segment(segment, replay, is_last=segment is log._segments[-1])
+            torn_bytes = log._replay_segment(segment, replay, is_last=segment is log._segments[-1])
         if replay.identity is None:
             raise CorruptionError(f"{log._segments[0].path}: offset 0: the segment has no identity record")
         if watermark is not None and (durable := watermark.read()) >= log._sequence:
             raise CorruptionError(
                 f"{log._segments[-1].path}: offset {log._offset}: the write-ahead log is corrupt: it ends at frame "
-                f"{log._sequence - 1}, but {watermark.path} shows that frame {durable} was durable; {RECOVERY}"
+                f"{log._sequence - 1}, but {watermark.path} shows that frame {durable} was durable; {RECOVERY_HINT}"
             )
-        log._identity, log._hard_state = replay.identity, replay.hard_state
+        log._identity = replay.identity
+        log._hard_state = replay.hard_state
         log._marker = max(replay.markers.values(), key=lambda m: m.index, default=SnapshotMarker(0, 0))
         log._last_index = max(log._marker.index, replay.entries[-1].index if replay.entries else 0)
-        log._continue_segment(is_torn=cut > 0)
+        log._reopen_last_segment(is_torn=torn_bytes > 0)
         markers = tuple(sorted(replay.markers.values(), key=lambda m: m.index))
-        bare = replay.entries[replay.bare - 1].index if replay.bare else 0
-        return log, RecoveredWal(replay.identity, replay.hard_state, tuple(replay.entries), bare, markers, cut)
+        last_stub_index = replay.entries[replay.stub_count - 1].index if replay.stub_count else 0
+        return log, RecoveredWal(
+            replay.identity, replay.hard_state, tuple(replay.entries), last_stub_index, markers, torn_bytes
+        )
 
-    def reread(self, bare: Sequence[LogEntry]) -> Iterator[LogEntry]:
+    def reread(self, stubs: Sequence[LogEntry]) -> Iterator[LogEntry]:
         """Yields recovered entries with their data read back from disk. Call it before anything is appended."""
-        left = iter(bare)
-        wanted = next(left, None)
-        for segment, after in itertools.zip_longest(self._segments, self._segments[1:]):
-            if wanted is None or (after is not None and after.first_index <= wanted.index):
+        remaining = iter(stubs)
+        stub = next(remaining, None)
+        for segment, next_segment in itertools.zip_longest(self._segments, self._segments[1:]):
+            if stub is None or (next_segment is not None and next_segment.first_index <= stub.index):
                 continue
-            for frame in self._frames(segment.path):
+            for frame in self._read_frames(segment.path):
                 for record in records.decode_records(frame.payload):
-                    if not isinstance(record, LogEntry) or wanted is None or record.index != wanted.index:
+                    if not isinstance(record, LogEntry) or stub is None or record.index != stub.index:
                         continue
-                    if record.term == wanted.term:  # otherwise it was replaced before it could be committed
+                    if record.term == stub.term:  # otherwise it was replaced before it could be committed
                         yield record
-                        wanted = next(left, None)
+                        stub = next(remaining, None)
 
-    def _frames(self, path: str) -> Iterator[records.Frame]:
+    def _read_frames(self, path: str) -> Iterator[records.Frame]:
         """The frames of a segment, up to the first that is not intact."""
-        start, size = 0, READ_BYTES
+        start = 0
+        size = READ_BYTES
         while (data := self._fs.read_at(path, start, size)).startswith(records.MAGIC_BYTES):
             offset = 0
             while (frame := records.decode_frame(data, offset)) is not None:
@@ -203,13 +207,14 @@ class WriteAheadLog:
                 yield records.Frame(frame.sequence, frame.payload, start + offset)
             if len(data) < size:
                 return
-            start, size = start + offset, READ_BYTES if offset else 4 * size
+            start = start + offset
+            size = READ_BYTES if offset else 4 * size
 
     def _list_segments(self) -> list[_Segment]:
         segments = []
         for name in self._fs.list(self._directory):
             path = os.path.join(self._directory, name)
-            parsed = _NAME.match(name)
+            parsed = _SEGMENT_NAME.match(name)
             if parsed:
                 segments.append(_Segment(int(parsed[1], 16), int(parsed[2], 16), path))
             elif name.endswith(".tmp"):
@@ -222,8 +227,9 @@ class WriteAheadLog:
 
     def _replay_segment(self, segment: _Segment, replay: _Replay, is_last: bool) -> int:
         """Returns the number of bytes after the last intact frame."""
-        offset, is_first_frame = 0, True
-        for frame in self._frames(segment.path):
+        offset = 0
+        is_first_frame = True
+        for frame in self._read_frames(segment.path):
             expected = frame.sequence if replay.identity is None else self._sequence
             if frame.sequence != expected:
                 raise CorruptionError(
@@ -231,11 +237,12 @@ class WriteAheadLog:
                 )
             try:
                 for record in records.decode_records(frame.payload):
-                    replay.take(record)
-            except ValueError as problem:
-                raise CorruptionError(f"{segment.path}: offset {offset}: {problem}") from None
+                    replay.apply(record)
+            except ValueError as error:
+                raise CorruptionError(f"{segment.path}: offset {offset}: {error}") from None
             self._sequence = frame.sequence + 1
-            offset, is_first_frame = frame.end, False
+            offset = frame.end
+            is_first_frame = False
         data = self._fs.read_at(segment.path, offset, max(0, self._fs.size(segment.path) - offset))
         if is_first_frame and not data.startswith(records.MAGIC_BYTES):
             raise CorruptionError(
@@ -248,12 +255,13 @@ class WriteAheadLog:
             proof = f"an intact frame follows at offset {offset + later}" if later else "later segments follow"
             proof = "the segment's first frame" if is_first_frame else proof
             raise CorruptionError(
-                f"{segment.path}: offset {offset}: checksum mismatch in data that was durable ({proof}); {RECOVERY}"
+                f"{segment.path}: offset {offset}: checksum mismatch in data that was durable ({proof}); "
+                f"{RECOVERY_HINT}"
             )
         self._offset = offset
         return len(rest)
 
-    def _continue_segment(self, is_torn: bool) -> None:
+    def _reopen_last_segment(self, is_torn: bool) -> None:
         """Overwrites the incomplete frame with zeros, so that no later read finds parts of it."""
         path = self._segments[-1].path
         self._file = self._fs.open(path)
@@ -272,7 +280,7 @@ class WriteAheadLog:
         hard_state: HardState | None,
         entries: Sequence[LogEntry] = (),
         marker: SnapshotMarker | None = None,
-        meanwhile: Callable[[], None] | None = None,
+        during_write: Callable[[], None] | None = None,
     ) -> None:
         """Writes one frame and makes it durable. After an OSError the log accepts nothing more.
 
@@ -290,7 +298,7 @@ class WriteAheadLog:
                 parts.append(records.encode_entries(entries))
             if hard_state is not None:
                 parts.append(records.encode_hard_state(hard_state))
-            self._write(b"".join(parts), meanwhile)
+            self._write(b"".join(parts), during_write)
             if self._watermark is not None:
                 self._watermark.advance(self._sequence - 1)
         except OSError:
@@ -304,18 +312,18 @@ class WriteAheadLog:
         elif marker is not None:
             self._last_index = max(self._last_index, marker.index)
 
-    def _write(self, payload: bytes, meanwhile: Callable[[], None] | None = None) -> None:
+    def _write(self, payload: bytes, during_write: Callable[[], None] | None = None) -> None:
         assert self._file is not None
         frame = records.encode_frame(self._sequence, payload)
         end = self._offset + len(frame)
         zeros = b""
         if end > self._written:
-            self._written = max(end, min(end + AHEAD_BYTES, self._segment_bytes))
+            self._written = max(end, min(end + ZERO_FILL_BYTES, self._segment_bytes))
             zeros = bytes(self._written - end)
         self._file.write_at(self._offset, frame + zeros)
-        if meanwhile is not None:
+        if during_write is not None:
             self._file.begin_sync(self._offset, len(frame))
-            meanwhile()
+            during_write()
         failpoint("wal_before_sync")
         self._file.sync()
         failpoint("wal_after_sync")
@@ -326,7 +334,10 @@ class WriteAheadLog:
         name = f"{number:016x}-{self._last_index + 1:016x}.wal"
         path = os.path.join(self._directory, name)
         file = self._fs.create(path + ".tmp", preallocate=self._segment_bytes)
-        old, self._file, self._offset, self._written = self._file, file, 0, 0
+        old = self._file
+        self._file = file
+        self._offset = 0
+        self._written = 0
         parts = [records.encode_identity(self._identity)]
         if self._marker.index:
             parts.append(records.encode_marker(self._marker))

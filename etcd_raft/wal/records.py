@@ -29,7 +29,7 @@ ALIGNMENT = 8
 MAX_FRAME = 1 << 30
 VERSION = 1
 #: What to do about a CorruptionError.
-RECOVERY = "remove the member and add it again with an empty data directory, or restore a backup"
+RECOVERY_HINT = "remove the member and add it again with an empty data directory, or restore a backup"
 
 _HEADER = struct.Struct("<IIQI")
 _SEQUENCE = struct.Struct("<Q")
@@ -136,7 +136,8 @@ def find_frame_after(data: bytes, sequence: int) -> int | None:
 
 def decode_records(payload: bytes) -> Iterator[Record]:
     """The records of an intact frame. Raises ValueError if the checksum is right but the content is not."""
-    offset, size = 0, len(payload)
+    offset = 0
+    size = len(payload)
     try:
         while offset < size:
             kind = payload[offset]
@@ -161,5 +162,5 @@ def decode_records(payload: bytes) -> Iterator[Record]:
                 offset += _IDENTITY.size
             else:
                 raise ValueError(f"unknown record type {kind}")
-    except (struct.error, KeyError) as problem:
-        raise ValueError(f"a record is malformed: {problem}") from None
+    except (struct.error, KeyError) as error:
+        raise ValueError(f"a record is malformed: {error}") from None

@@ -23,7 +23,7 @@ from etcd_raft.wal.filesystem import File, FileSystem
 from etcd_raft.wal.records import CorruptionError, Identity
 
 MAGIC = b"SKSNAP01"
-KEEP = 2
+RETAINED_SNAPSHOTS = 2
 MAX_CHUNK = 64 << 20
 #: A snapshot is synced after each part of this size. The log's syncs wait behind it, and with them all writes.
 SYNC_BYTES = 8 << 20
@@ -60,9 +60,9 @@ class SnapshotWriter:
         self._file: File = filesystem.create(self._temporary)
         encoded = msgspec.msgpack.encode(header)
         #: Written by `finish`: if a write failed here, nobody could call `abort`.
-        self._start = MAGIC + _U32.pack(len(encoded)) + encoded + _U32.pack(zlib.crc32(encoded))
+        self._file_header = MAGIC + _U32.pack(len(encoded)) + encoded + _U32.pack(zlib.crc32(encoded))
         self._header = header
-        self._offset = self._synced = len(self._start)
+        self._offset = self._synced = len(self._file_header)
         self._crc = 0
 
     def write(self, chunk: bytes) -> None:
@@ -78,12 +78,12 @@ class SnapshotWriter:
 
     def finish(self) -> SnapshotFile:
         self._file.write_at(self._offset, _CHUNK.pack(0, self._crc))
-        self._file.write_at(0, self._start)
+        self._file.write_at(0, self._file_header)
         self._file.sync()
         self._file.close()
         self._fs.rename(self._temporary, self._path)
         self._fs.sync_directory(self._directory)
-        return SnapshotFile(self._path, self._header, len(self._start), self._offset + _CHUNK.size)
+        return SnapshotFile(self._path, self._header, len(self._file_header), self._offset + _CHUNK.size)
 
     def abort(self) -> None:
         """Removes the temporary file. Does nothing after `finish`."""
@@ -110,12 +110,12 @@ class SnapshotStore:
 
     def files(self) -> list[tuple[int, int, str]]:
         """(index, term, path) of the files, newest first."""
-        found = []
+        snapshots = []
         for name in self._fs.list(self._directory):
             parsed = _NAME.match(name)
             if parsed:
-                found.append((int(parsed[2], 16), int(parsed[1], 16), os.path.join(self._directory, name)))
-        return sorted(found, reverse=True)
+                snapshots.append((int(parsed[2], 16), int(parsed[1], 16), os.path.join(self._directory, name)))
+        return sorted(snapshots, reverse=True)
 
     def open(self, path: str) -> SnapshotFile:
         """Read the header. Raises CorruptionError."""
@@ -126,33 +126,36 @@ class SnapshotStore:
         if length > MAX_CHUNK:
             raise CorruptionError(f"{path}: offset {len(MAGIC)}: the header's length {length} is impossible")
         rest = self._fs.read_at(path, len(start), length + _U32.size)
-        encoded, crc = rest[:length], rest[length:]
+        encoded = rest[:length]
+        crc = rest[length:]
         if len(crc) < _U32.size or _U32.unpack(crc)[0] != zlib.crc32(encoded):
             raise CorruptionError(f"{path}: offset {len(start)}: checksum mismatch in the header")
         try:
             header = msgspec.msgpack.decode(encoded, type=SnapshotHeader)
-        except msgspec.MsgspecError as problem:
-            raise CorruptionError(f"{path}: offset {len(start)}: {problem}") from None
+        except msgspec.MsgspecError as error:
+            raise CorruptionError(f"{path}: offset {len(start)}: {error}") from None
         return SnapshotFile(path, header, len(start) + length + _U32.size, self._fs.size(path))
 
     def chunks(self, file: SnapshotFile) -> Iterator[bytes]:
         """The state machine's bytes. Raises CorruptionError, possibly after some chunks."""
-        offset, running = file.body_offset, 0
-        is_intact, self._intact = file == self._intact, None
+        offset = file.body_offset
+        total_crc = 0
+        is_intact = file == self._intact
+        self._intact = None
         while True:
             head = self._fs.read_at(file.path, offset, _CHUNK.size)
             if len(head) < _CHUNK.size:
                 raise CorruptionError(f"{file.path}: offset {offset}: the file is truncated")
             length, crc = _CHUNK.unpack(head)
             if length == 0:
-                if crc != running:
+                if crc != total_crc:
                     raise CorruptionError(f"{file.path}: offset {offset}: chunks are missing")
                 return
             data = self._fs.read_at(file.path, offset + _CHUNK.size, min(length, MAX_CHUNK))
             if len(data) < length or not (is_intact or zlib.crc32(data) == crc):
                 raise CorruptionError(f"{file.path}: offset {offset}: checksum mismatch")
             yield data
-            running = zlib.crc32(_U32.pack(crc), running)
+            total_crc = zlib.crc32(_U32.pack(crc), total_crc)
             offset += _CHUNK.size + length
 
     def newest_valid(self) -> tuple[SnapshotFile | None, list[str]]:
@@ -163,14 +166,14 @@ class SnapshotStore:
                 file = self.open(path)
                 for _ in self.chunks(file):
                     pass
-            except CorruptionError as problem:
-                problems.append(str(problem))
+            except CorruptionError as error:
+                problems.append(str(error))
                 continue
             self._intact = file
             return file, problems
         return None, problems
 
-    def purge(self, marked: Collection[tuple[int, int]], sent: Container[int]) -> int:
+    def purge(self, marked: Collection[tuple[int, int]], in_transfer: Container[int]) -> int:
         """Deletes old snapshot files.
 
         Keeps the newest `RETAINED_SNAPSHOTS` files whose (index, term) is in `marked`, newer files, which will be
@@ -178,12 +181,12 @@ class SnapshotStore:
         if there are fewer.
         """
         files = self.files()
-        counted = [file for file in files if file[:2] in marked]
-        newest = counted[0][0] if counted else 0
+        marked_files = [file for file in files if file[:2] in marked]
+        newest = marked_files[0][0] if marked_files else 0
         for file in files:
-            if file[0] <= newest and file not in counted[:KEEP] and file[0] not in sent:
+            if file[0] <= newest and file not in marked_files[:RETAINED_SNAPSHOTS] and file[0] not in in_transfer:
                 self._fs.remove(file[2])
-        return counted[KEEP - 1][0] if len(counted) >= KEEP else 0
+        return marked_files[RETAINED_SNAPSHOTS - 1][0] if len(marked_files) >= RETAINED_SNAPSHOTS else 0
 
     def drop_unmarked(self, marked: Collection[tuple[int, int]]) -> None:
         """After a crash: removes files that were received but never used."""

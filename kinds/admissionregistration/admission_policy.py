@@ -10,88 +10,98 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from apimachinery import Obj, names
-from apimachinery.fields import SPEC, Errors, Path, invalid, one_of, required
+from apimachinery.fields import SPEC, Errors, Path, invalid, required, validate_one_of
 from apimachinery.kind import RESET_BY_STATUS, Kind
 from kinds.admissionregistration.webhook_configuration import (
-    COMMON,
+    COMMON_RULES,
     RULES,
-    condition,
     reserved_name_warnings,
+    validate_match_condition,
     validate_unreserved_name,
 )
-from kinds.parts.fields import same
+from kinds.parts.fields import semantic_equal
 from kinds.parts.formats import Rule
-from kinds.parts.table_cells import AGE, NAME, UNSET, Cells, named_reference
+from kinds.parts.table_cells import AGE, NAME, UNSET, Cells, format_param_ref
 
 if TYPE_CHECKING:
     from kinds.admissionregistration.expressions.composition import PolicyExpressions
 
 
-MUTABLE = ("*", "CONNECT", "CREATE", "UPDATE")
+MUTATING_OPERATIONS = ("*", "CONNECT", "CREATE", "UPDATE")
 MAX_AUDIT_ANNOTATIONS = 20
 MAX_VALUE_EXPRESSION_BYTES = 5 * 1024
-_NOTHING = "validations or auditAnnotations must contain at least one item"
+_EMPTY_POLICY_MESSAGE = "validations or auditAnnotations must contain at least one item"
 _NO_EXPRESSION = "expression is not specified"
 _IDENTIFIER = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*")
 
 
 def validate_status(new: Obj, old: Obj) -> Errors:
     status = new.get("status") or {}
-    place = Path("status", "typeChecking", "expressionWarnings")
-    for where, warning in place.items((status.get("typeChecking") or {}).get("expressionWarnings")):
+    field_path = Path("status", "typeChecking", "expressionWarnings")
+    for item_path, warning in field_path.items((status.get("typeChecking") or {}).get("expressionWarnings")):
         yield from [
-            required(where.child(field)) for field in ("warning", "fieldRef") if not (warning.get(field) or "").strip()
+            required(item_path.child(field))
+            for field in ("warning", "fieldRef")
+            if not (warning.get(field) or "").strip()
         ]
 
 
-def _policy(obj: Obj, old: Obj | None = None, *, mutating: bool = False) -> Errors:
+def _validate_policy(obj: Obj, old: Obj | None = None, *, mutating: bool = False) -> Errors:
     # Imported late: most clusters have no policies, and CEL is large.
     from kinds.admissionregistration.expressions.composition import PolicyExpressions
 
-    spec, before = obj.get("spec") or {}, (old or {}).get("spec") or {}
-    expressions, constraints = PolicyExpressions(spec), spec.get("matchConstraints") or {}
+    spec, old_spec = obj.get("spec") or {}, (old or {}).get("spec") or {}
+    expressions = PolicyExpressions(spec)
+    constraints = spec.get("matchConstraints") or {}
     if constraints and not constraints.get("resourceRules"):
         yield required(SPEC.child("matchConstraints", "resourceRules"))
     if mutating:
         yield from validate_mutating_operations(constraints, SPEC.child("matchConstraints"))
-    if old is None or any(not same(spec.get(field), before.get(field)) for field in ("paramKind", "matchConditions")):
-        for place, one in SPEC.each(spec, "matchConditions"):
-            yield from condition(one, place, params=spec.get("paramKind") is not None)
-    for where, variable in SPEC.each(spec, "variables"):
-        yield from _variable(variable, where, expressions)
-    for place, mutation in SPEC.each(spec, "mutations"):
-        kind = mutation.get("patchType") or ""
-        form = {"JSONPatch": "jsonPatch", "ApplyConfiguration": "applyConfiguration"}.get(kind, "")
-        if (one := mutation.get(form)) is not None:
-            yield from expressions.check(kind, one.get("expression") or "", place.child(form, "expression"))
+    if old is None or any(
+        not semantic_equal(spec.get(field), old_spec.get(field)) for field in ("paramKind", "matchConditions")
+    ):
+        for field_path, entry in SPEC.each(spec, "matchConditions"):
+            yield from validate_match_condition(entry, field_path, params=spec.get("paramKind") is not None)
+    for item_path, variable in SPEC.each(spec, "variables"):
+        yield from _validate_variable(variable, item_path, expressions)
+    for field_path, mutation in SPEC.each(spec, "mutations"):
+        patch_type = mutation.get("patchType") or ""
+        patch_field = {"JSONPatch": "jsonPatch", "ApplyConfiguration": "applyConfiguration"}.get(patch_type, "")
+        if (entry := mutation.get(patch_field)) is not None:
+            yield from expressions.check(
+                patch_type, entry.get("expression") or "", field_path.child(patch_field, "expression")
+            )
     if not mutating:
-        yield from _decisions(spec, (obj.get("metadata") or {}).get("name") or "", expressions)
+        yield from _validate_validations_and_annotations(
+            spec, (obj.get("metadata") or {}).get("name") or "", expressions
+        )
     if old is None:
         yield from validate_unreserved_name(obj)
 
 
 def validate_mutating_operations(constraints: Obj, path: Path) -> Errors:
     """Validates that a mutating policy matches only operations that carry an object; `*` means all of these."""
-    place = path.child("resourceRules", "operations")
+    field_path = path.child("resourceRules", "operations")
     for rule in constraints.get("resourceRules") or ():
         for operation in rule.get("operations") or ():
-            yield from one_of(place, operation, MUTABLE)
+            yield from validate_one_of(field_path, operation, MUTATING_OPERATIONS)
 
 
-def _decisions(spec: Obj, name: str, expressions: "PolicyExpressions") -> Errors:
-    validations, annotations = spec.get("validations") or [], spec.get("auditAnnotations") or []
+def _validate_validations_and_annotations(spec: Obj, name: str, expressions: "PolicyExpressions") -> Errors:
+    validations = spec.get("validations") or []
+    annotations = spec.get("auditAnnotations") or []
     if not validations and not annotations:
-        yield from [required(SPEC.child(field), _NOTHING) for field in ("validations", "auditAnnotations")]
-    for where, validation in SPEC.child("validations").items(validations):
-        yield from _validation(validation, where, expressions)
-    place = SPEC.child("auditAnnotations")
+        yield from [required(SPEC.child(field), _EMPTY_POLICY_MESSAGE) for field in ("validations", "auditAnnotations")]
+    for item_path, validation in SPEC.child("validations").items(validations):
+        yield from _validate_validation(validation, item_path, expressions)
+    field_path = SPEC.child("auditAnnotations")
     if len(annotations) > MAX_AUDIT_ANNOTATIONS:
-        yield invalid(place, annotations, f"must not have more than {MAX_AUDIT_ANNOTATIONS} auditAnnotations")
-    for spot, annotation in place.items(annotations):
-        yield from _audit_annotation(annotation, name, spot, expressions)
+        yield invalid(field_path, annotations, f"must not have more than {MAX_AUDIT_ANNOTATIONS} auditAnnotations")
+    for annotation_path, annotation in field_path.items(annotations):
+        yield from _validate_audit_annotation(annotation, name, annotation_path, expressions)
 
 
-def _variable(variable: Obj, path: Path, expressions: "PolicyExpressions") -> Errors:
+def _validate_variable(variable: Obj, path: Path, expressions: "PolicyExpressions") -> Errors:
     from apimachinery.cel.parser import RESERVED
 
     name = variable.get("name") or ""
@@ -99,11 +109,11 @@ def _variable(variable: Obj, path: Path, expressions: "PolicyExpressions") -> Er
         yield required(path.child("name"), "name is not specified")
     elif not _IDENTIFIER.fullmatch(name) or name in RESERVED:
         yield invalid(path.child("name"), name, "must be a valid CEL identifier")
-    text = variable.get("expression") or ""
-    yield from expressions.variable(name, text, path.child("expression"), _NO_EXPRESSION)
+    expression = variable.get("expression") or ""
+    yield from expressions.validate_variable(name, expression, path.child("expression"), _NO_EXPRESSION)
 
 
-def _validation(validation: Obj, path: Path, expressions: "PolicyExpressions") -> Errors:
+def _validate_validation(validation: Obj, path: Path, expressions: "PolicyExpressions") -> Errors:
     text = validation.get("expression") or ""
     yield from expressions.check("validation", text, path.child("expression"), _NO_EXPRESSION)
     for field in ("messageExpression", "message"):
@@ -116,50 +126,54 @@ def _validation(validation: Obj, path: Path, expressions: "PolicyExpressions") -
             yield from expressions.check("message", text, path.child(field))
 
 
-def _audit_annotation(annotation: Obj, name: str, path: Path, expressions: "PolicyExpressions") -> Errors:
+def _validate_audit_annotation(annotation: Obj, name: str, path: Path, expressions: "PolicyExpressions") -> Errors:
     key = annotation.get("key") or ""
-    full = f"{name}/{key}"
+    qualified_key = f"{name}/{key}"
     if name:
-        yield from [invalid(path.child("key"), full, text) for text in names.qualified_name(full)]
+        yield from [invalid(path.child("key"), qualified_key, text) for text in names.qualified_name(qualified_key)]
     else:
         yield invalid(path.child("key"), key, "requires metadata.name be non-empty")
     text = annotation.get("valueExpression") or ""
-    place = path.child("valueExpression")
+    field_path = path.child("valueExpression")
     if len(text.strip().encode()) > MAX_VALUE_EXPRESSION_BYTES:
-        yield required(place, f"must not exceed {MAX_VALUE_EXPRESSION_BYTES} bytes in length")
+        yield required(field_path, f"must not exceed {MAX_VALUE_EXPRESSION_BYTES} bytes in length")
     else:
-        yield from expressions.check("annotation", text, place, "valueExpression is not specified")
+        yield from expressions.check("annotation", text, field_path, "valueExpression is not specified")
 
 
-def row(obj: Obj, now: float) -> Cells:
+def table_row(obj: Obj, now: float) -> Cells:
     kind = (obj.get("spec") or {}).get("paramKind")
     return [UNSET if kind is None else f"{kind.get('apiVersion') or ''}/{kind.get('kind') or ''}"]
 
 
-def _policies(name: str, column: str, *, mutating: bool) -> Kind:
-    rule = partial(_policy, mutating=mutating)
+def _policy_kind(name: str, column: str, *, mutating: bool) -> Kind:
+    rule = partial(_validate_policy, mutating=mutating)
     return Kind(
         f"admissionregistration.k8s.io/v1 {name[:-1].lower()}ies {name} c all cat=api-extensions"
         + " status:status" * (not mutating),
         rules=replace(
-            COMMON, parts=RULES, create=rule, update=rule, subresources={} if mutating else {"status": validate_status}
+            COMMON_RULES,
+            parts=RULES,
+            create=rule,
+            update=rule,
+            subresources={} if mutating else {"status": validate_status},
         ),
-        advice=reserved_name_warnings,
+        warnings=reserved_name_warnings,
         columns=(NAME, column, "ParamKind|string||0|The kind of the policy's parameters.", AGE),
-        row=row,
-        first_status=None if mutating else {},
-        generation=("spec",),
-        needs_version=True,
-        kept_by_status=() if mutating else RESET_BY_STATUS,
+        row=table_row,
+        initial_status=None if mutating else {},
+        generation_fields=("spec",),
+        requires_resource_version=True,
+        preserved_on_status_update=() if mutating else RESET_BY_STATUS,
     )
 
 
-VALIDATING_ADMISSION_POLICY = _policies(
+VALIDATING_ADMISSION_POLICY = _policy_kind(
     "ValidatingAdmissionPolicy",
     "Validations|integer||0|How many rules this policy holds.|#spec.validations",
     mutating=False,
 )
-MUTATING_ADMISSION_POLICY = _policies(
+MUTATING_ADMISSION_POLICY = _policy_kind(
     "MutatingAdmissionPolicy",
     "Mutations|integer||0|How many mutations this policy holds.|#spec.mutations",
     mutating=True,
@@ -173,22 +187,22 @@ BINDING_PARTS: Mapping[str, Rule] = {
 }
 
 
-def _kind(name: str) -> Kind:
+def _binding_kind(name: str) -> Kind:
     return Kind(
         f"admissionregistration.k8s.io/v1 {name.lower()}s {name} c all cat=api-extensions",
-        rules=replace(COMMON, parts=BINDING_PARTS),
-        advice=reserved_name_warnings,
+        rules=replace(COMMON_RULES, parts=BINDING_PARTS),
+        warnings=reserved_name_warnings,
         columns=(
             NAME,
             "PolicyName|string||0|The policy that is bound.|spec.policyName",
             "ParamRef|string||0|The parameters given to the policy.",
             AGE,
         ),
-        row=lambda obj, now: [named_reference((obj.get("spec") or {}).get("paramRef"))],
-        generation=("spec",),
-        needs_version=True,
+        row=lambda obj, now: [format_param_ref((obj.get("spec") or {}).get("paramRef"))],
+        generation_fields=("spec",),
+        requires_resource_version=True,
     )
 
 
-VALIDATING_ADMISSION_POLICY_BINDING = _kind("ValidatingAdmissionPolicyBinding")
-MUTATING_ADMISSION_POLICY_BINDING = _kind("MutatingAdmissionPolicyBinding")
+VALIDATING_ADMISSION_POLICY_BINDING = _binding_kind("ValidatingAdmissionPolicyBinding")
+MUTATING_ADMISSION_POLICY_BINDING = _binding_kind("MutatingAdmissionPolicyBinding")

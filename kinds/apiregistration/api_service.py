@@ -1,28 +1,35 @@
 """APIServices: write strategy, validation and table columns."""
 
 from apimachinery import Obj, names
-from apimachinery.conditions import condition
+from apimachinery.conditions import find_condition
 from apimachinery.fields import SPEC, Errors, Path, invalid, quote, required
 from apimachinery.kind import USER_METADATA_FIELDS, Kind, Rules
 from kinds.parts.table_cells import AGE, NAME, Cells
 
-LOCAL = {"type": "Available", "status": "True", "reason": "Local", "message": "Local APIServices are always available"}
+LOCAL_AVAILABLE_CONDITION = {
+    "type": "Available",
+    "status": "True",
+    "reason": "Local",
+    "message": "Local APIServices are always available",
+}
 
 
-def make_available(obj: Obj, now: str) -> None:
+def mark_local_available(obj: Obj, now: str) -> None:
     """Sets the Available condition on a local APIService: it names no Service, so this apiserver serves it."""
     if (obj.get("spec") or {}).get("service") is not None:
         return
-    obj["status"] = {"conditions": [{**LOCAL, "lastTransitionTime": now}]}
+    obj["status"] = {"conditions": [{**LOCAL_AVAILABLE_CONDITION, "lastTransitionTime": now}]}
 
 
 def validate(obj: Obj) -> Errors:
     spec = obj.get("spec") or {}
-    group, version = spec.get("group") or "", spec.get("version") or ""
+    group = spec.get("group") or ""
+    version = spec.get("version") or ""
     for field in ("generateName", "name"):
-        name, wanted = (obj.get("metadata") or {}).get(field) or "", f"{version}.{group}"
-        if name not in ("", wanted) and not names.path_segment(name):  # metadata validation rejects other names
-            detail = f'must be `spec.version+"."+spec.group`: {quote(wanted)}'
+        name = (obj.get("metadata") or {}).get(field) or ""
+        expected = f"{version}.{group}"
+        if name not in ("", expected) and not names.path_segment(name):  # metadata validation rejects other names
+            detail = f'must be `spec.version+"."+spec.group`: {quote(expected)}'
             yield invalid(Path("metadata", field), name, detail)
     if not group and version != "v1":
         yield required(SPEC.child("group"), "only v1 may have an empty group and it better be legacy kube")
@@ -31,18 +38,18 @@ def validate(obj: Obj) -> Errors:
         size = len(bundle) * 3 // 4 - bundle[-2:].count("=")
         yield invalid(SPEC.child("caBundle"), f"{size} bytes", "local APIServices may not have a caBundle")
     port = (spec.get("service") or {"port": 443}).get("port") or 0
-    if wrong := names.port_number(port):
-        yield invalid(SPEC.child("service", "port"), port, f"port is not valid: {', '.join(wrong)}")
+    if messages := names.port_number(port):
+        yield invalid(SPEC.child("service", "port"), port, f"port is not valid: {', '.join(messages)}")
 
 
-def row(obj: Obj, now: float) -> Cells:
+def table_row(obj: Obj, now: float) -> Cells:
     service = (obj.get("spec") or {}).get("service")
-    shown = "Local" if service is None else f"{service.get('namespace') or ''}/{service.get('name') or ''}"
-    available = condition(obj, "Available")
+    service_cell = "Local" if service is None else f"{service.get('namespace') or ''}/{service.get('name') or ''}"
+    available = find_condition(obj, "Available")
     state = available.get("status", "Unknown")
     if state != "True" and available.get("reason"):
         state = f"{state} ({available['reason']})"
-    return [shown, state]
+    return [service_cell, state]
 
 
 API_SERVICE = Kind(
@@ -55,9 +62,9 @@ API_SERVICE = Kind(
         "Available|string||0|Whether this service is available.",
         AGE,
     ),
-    row=row,
-    first_status={},
-    needs_version=True,
-    prepare_for_create=make_available,
-    kept_by_status=USER_METADATA_FIELDS,
+    row=table_row,
+    initial_status={},
+    requires_resource_version=True,
+    prepare_for_create=mark_local_available,
+    preserved_on_status_update=USER_METADATA_FIELDS,
 )

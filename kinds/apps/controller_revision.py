@@ -17,7 +17,7 @@ def validate_update(new: Obj, old: Obj) -> Errors:
     return [] if new.get("data") == old.get("data") else [invalid(Path("data"), new.get("data"), IMMUTABLE)]
 
 
-def row(obj: Obj, now: float) -> Cells:
+def table_row(obj: Obj, now: float) -> Cells:
     for reference in (obj.get("metadata") or {}).get("ownerReferences") or ():
         if reference.get("controller"):
             group = (reference.get("apiVersion") or "").rpartition("/")[0]
@@ -35,5 +35,5 @@ CONTROLLER_REVISION = Kind(
         "Revision|string||0|ControllerRevision.revision|revision=0",
         AGE,
     ),
-    row=row,
+    row=table_row,
 )

@@ -12,6 +12,6 @@ _RESOURCES = (
 )
 REVIEWS = tuple(Kind(line) for line in _RESOURCES)
 #: As in `tokenreviews.authentication.k8s.io`.
-NAMES = frozenset(f"{line.split()[1]}.{line.split('/')[0]}" for line in _RESOURCES)
+REVIEW_RESOURCE_NAMES = frozenset(f"{line.split()[1]}.{line.split('/')[0]}" for line in _RESOURCES)
 
 TOKEN_REQUEST = Kind("authentication.k8s.io/v1 tokenrequests TokenRequest n none")

@@ -32,7 +32,7 @@ _DESCRIPTORS = {
 
 _YEARS_AHEAD = 5
 #: `datetime` ends with the year 9999.
-_LAST = datetime(9990, 1, 1, tzinfo=UTC).timestamp()
+_MAX_TIMESTAMP = datetime(9990, 1, 1, tzinfo=UTC).timestamp()
 
 
 class _Field(Struct, frozen=True):
@@ -55,25 +55,25 @@ class Schedule(Struct, frozen=True):
         """
         if self.every:
             return float(int(after) + self.every)
-        if after > _LAST:
+        if after > _MAX_TIMESTAMP:
             return None
         minute, hour, day, month, weekday = self.fields
-        moment = datetime.fromtimestamp(int(after) // 60 * 60 + 60, UTC).astimezone(zone)
-        limit = moment.year + _YEARS_AHEAD
-        while moment.year <= limit:
-            if moment.month not in month.values:
-                first = datetime(moment.year + moment.month // 12, moment.month % 12 + 1, 1, tzinfo=zone)
-                moment = _settled(first, zone)
-            elif not self._day_matches(moment, day, weekday):
-                following = datetime(moment.year, moment.month, moment.day, tzinfo=zone) + timedelta(days=1)
-                moment = _settled(following, zone)
-            elif moment.hour not in hour.values:
-                start = moment.astimezone(UTC) - timedelta(minutes=moment.minute)
-                moment = (start + timedelta(hours=1)).astimezone(zone)
-            elif moment.minute not in minute.values:
-                moment = (moment.astimezone(UTC) + timedelta(minutes=1)).astimezone(zone)
+        candidate = datetime.fromtimestamp(int(after) // 60 * 60 + 60, UTC).astimezone(zone)
+        limit = candidate.year + _YEARS_AHEAD
+        while candidate.year <= limit:
+            if candidate.month not in month.values:
+                first = datetime(candidate.year + candidate.month // 12, candidate.month % 12 + 1, 1, tzinfo=zone)
+                candidate = _normalize_local_time(first, zone)
+            elif not self._day_matches(candidate, day, weekday):
+                following = datetime(candidate.year, candidate.month, candidate.day, tzinfo=zone) + timedelta(days=1)
+                candidate = _normalize_local_time(following, zone)
+            elif candidate.hour not in hour.values:
+                start = candidate.astimezone(UTC) - timedelta(minutes=candidate.minute)
+                candidate = (start + timedelta(hours=1)).astimezone(zone)
+            elif candidate.minute not in minute.values:
+                candidate = (candidate.astimezone(UTC) + timedelta(minutes=1)).astimezone(zone)
             else:
-                return moment.timestamp()
+                return candidate.timestamp()
         return None
 
     @staticmethod
@@ -84,7 +84,7 @@ class Schedule(Struct, frozen=True):
         return of_month and of_week if day.star or weekday.star else of_month or of_week
 
 
-def _settled(moment: datetime, zone: tzinfo) -> datetime:
+def _normalize_local_time(moment: datetime, zone: tzinfo) -> datetime:
     """Returns a valid local time in `zone`; midnight may not exist on the day of a DST change."""
     return moment.astimezone(UTC).astimezone(zone)
 
@@ -98,7 +98,7 @@ def parse(text: str) -> Schedule:
     if text.startswith("@"):
         if text.startswith("@every "):
             try:
-                length = durations.nanoseconds(text.removeprefix("@every "))
+                length = durations.parse_nanoseconds(text.removeprefix("@every "))
             except ValueError as error:
                 raise ValueError(f"failed to parse duration {text}: {error}") from None
             return Schedule(every=max(1, length // durations.SECOND))
@@ -108,30 +108,31 @@ def parse(text: str) -> Schedule:
     parts = text.split()
     if len(parts) != len(_FIELDS):
         raise ValueError(f"expected exactly 5 fields, found {len(parts)}: [{' '.join(parts)}]")
-    return Schedule(tuple(_field(part, *bounds) for part, bounds in zip(parts, _FIELDS, strict=True)))
+    return Schedule(tuple(_parse_field(part, *bounds) for part, bounds in zip(parts, _FIELDS, strict=True)))
 
 
-def _field(text: str, low: int, high: int, names: dict[str, int]) -> _Field:
-    parts = [_range(part, low, high, names) for part in text.split(",") if part]
+def _parse_field(text: str, low: int, high: int, names: dict[str, int]) -> _Field:
+    parts = [_parse_range(part, low, high, names) for part in text.split(",") if part]
     return _Field(frozenset(value for part in parts for value in part.values), any(part.star for part in parts))
 
 
-def _range(text: str, low: int, high: int, names: dict[str, int]) -> _Field:
+def _parse_range(text: str, low: int, high: int, names: dict[str, int]) -> _Field:
     """The values of `A`, `A-B` or `*`, with steps of `/N`, and whether it allows every value."""
     span, slash, step = text.partition("/")
     first, dash, last = span.partition("-")
-    star, width = first in {"*", "?"}, _number(step, {}) if slash else 1
-    start = low if star else _number(first, names)
+    star = first in {"*", "?"}
+    step_size = _parse_number(step, {}) if slash else 1
+    start = low if star else _parse_number(first, names)
     if dash and not star:
-        end = _number(last, names)
+        end = _parse_number(last, names)
     else:
         end = high if star or slash else start
-    if not low <= start <= end <= high or not width:
+    if not low <= start <= end <= high or not step_size:
         raise ValueError(f"must be a range within {low}-{high}: {text}")
-    return _Field(frozenset(range(start, end + 1, width)), star and width == 1)
+    return _Field(frozenset(range(start, end + 1, step_size)), star and step_size == 1)
 
 
-def _number(text: str, names: dict[str, int]) -> int:
+def _parse_number(text: str, names: dict[str, int]) -> int:
     if text.lower() in names:
         return names[text.lower()]
     if not re.fullmatch(r"\+?[0-9]+", text, re.ASCII):

@@ -11,7 +11,7 @@ from kinds.batch.job.validation import NAME
 from kinds.parts import table_cells
 from kinds.parts.table_cells import AGE
 from kinds.podspec import defaults
-from kinds.podspec.api_warnings import is_changed, name
+from kinds.podspec.api_warnings import generation_changed, name_warnings
 
 _ZONE_PART = re.compile(r"(?!-|\.\.?$)[A-Za-z._0-9+-]{1,14}", re.ASCII)
 
@@ -24,34 +24,36 @@ def validate(obj: Obj) -> Errors:
 
 
 def validate_spec(obj: Obj, old: Obj | None) -> Errors:
-    spec, before = obj["spec"], None if old is None else old["spec"]
-    yield from _schedule(spec, before)
-    if before is None or before.get("timeZone") != spec.get("timeZone"):
-        yield from _time_zone(spec.get("timeZone"), SPEC.child("timeZone"))
-    inner, place = (spec.get("jobTemplate") or {}).get("spec") or {}, SPEC.child("jobTemplate", "spec")
-    yield from validation.job_spec(inner, place)
-    if inner.get("selector") is not None:
-        yield invalid(place.child("selector"), inner["selector"], "`selector` will be auto-generated")
-    if inner.get("manualSelector"):
-        yield not_supported(place.child("manualSelector"), True, ("nil", "false"))
+    spec, old_spec = obj["spec"], None if old is None else old["spec"]
+    yield from _validate_schedule(spec, old_spec)
+    if old_spec is None or old_spec.get("timeZone") != spec.get("timeZone"):
+        yield from _validate_time_zone(spec.get("timeZone"), SPEC.child("timeZone"))
+    job_spec = (spec.get("jobTemplate") or {}).get("spec") or {}
+    field_path = SPEC.child("jobTemplate", "spec")
+    yield from validation.validate_job_spec(job_spec, field_path)
+    if job_spec.get("selector") is not None:
+        yield invalid(field_path.child("selector"), job_spec["selector"], "`selector` will be auto-generated")
+    if job_spec.get("manualSelector"):
+        yield not_supported(field_path.child("manualSelector"), True, ("nil", "false"))
 
 
-def _schedule(spec: Obj, before: Obj | None) -> Errors:
-    text, place = spec.get("schedule") or "", SPEC.child("schedule")
+def _validate_schedule(spec: Obj, old_spec: Obj | None) -> Errors:
+    text = spec.get("schedule") or ""
+    field_path = SPEC.child("schedule")
     if not text:
         return
     try:
         cron.parse(text)
-    except ValueError as wrong:
-        yield invalid(place, text, str(wrong))
+    except ValueError as error:
+        yield invalid(field_path, text, str(error))
     if "TZ" in text:
-        if before is None or "TZ" not in (before.get("schedule") or ""):
-            yield invalid(place, text, "cannot use TZ or CRON_TZ in schedule, use timeZone field instead")
+        if old_spec is None or "TZ" not in (old_spec.get("schedule") or ""):
+            yield invalid(field_path, text, "cannot use TZ or CRON_TZ in schedule, use timeZone field instead")
         elif spec.get("timeZone") is not None:
-            yield invalid(place, text, "cannot use both timeZone field and TZ or CRON_TZ in schedule")
+            yield invalid(field_path, text, "cannot use both timeZone field and TZ or CRON_TZ in schedule")
 
 
-def _time_zone(zone: str | None, path: Path) -> Errors:
+def _validate_time_zone(zone: str | None, path: Path) -> Errors:
     import zoneinfo
 
     try:
@@ -65,8 +67,8 @@ def _time_zone(zone: str | None, path: Path) -> Errors:
 def warnings(obj: Obj, old: Obj | None) -> Warnings:
     spec, path = obj["spec"], Path("spec", "jobTemplate", "spec")
     if old is None:
-        yield from name(obj)
-    if is_changed(obj, old):
+        yield from name_warnings(obj)
+    if generation_changed(obj, old):
         yield from kind.spec_warnings(spec["jobTemplate"].get("spec") or {}, path)
     if old is not None and "TZ" in spec["schedule"]:
         yield (
@@ -77,9 +79,9 @@ def warnings(obj: Obj, old: Obj | None) -> Warnings:
 
 CRON_JOB = Kind(
     "batch/v1 cronjobs CronJob n all short=cj cat=all status:status",
-    defaults=lambda obj: defaults.template(obj["spec"]["jobTemplate"]["spec"]),
+    defaults=lambda obj: defaults.set_template_defaults(obj["spec"]["jobTemplate"]["spec"]),
     rules=Rules(create=validate, update=validate_spec, create_on_update=False, core_finalizers_in_status=False),
-    advice=warnings,
+    warnings=warnings,
     columns=(
         table_cells.NAME,
         "Schedule|string||0|CronJobSpec.schedule|spec.schedule",
@@ -88,9 +90,9 @@ CRON_JOB = Kind(
         "Active|integer||0|CronJobStatus.active|#status.active",
         "Last Schedule|string||0|CronJobStatus.lastScheduleTime|~status.lastScheduleTime=<none>",
         AGE,
-        *table_cells.template("spec.jobTemplate.spec.template"),
+        *table_cells.template_columns("spec.jobTemplate.spec.template"),
         "Selector|string||1|JobSpec.selector|?spec.jobTemplate.spec.selector=<none>",
     ),
-    first_status={},
-    generation=("spec",),
+    initial_status={},
+    generation_fields=("spec",),
 )

@@ -12,7 +12,7 @@ def count_indexes(text: str, completions: int) -> int:
     total = 0
     last = -1
     for part in text.split(",") if text else ():
-        first, end = _interval(part, completions)
+        first, end = _parse_interval(part, completions)
         if last >= first:
             raise ValueError(f"non-increasing order, previous: {last}, current: {first}")
         total += end - first + 1
@@ -22,34 +22,34 @@ def count_indexes(text: str, completions: int) -> int:
 
 def members(text: str) -> set[int]:
     """Expands a valid index list such as `1,3-5` into a set."""
-    found: set[int] = set()
+    indexes: set[int] = set()
     for part in text.split(",") if text else ():
         first, dash, end = part.partition("-")
-        found.update(range(int(first), int(end if dash else first) + 1))
-    return found
+        indexes.update(range(int(first), int(end if dash else first) + 1))
+    return indexes
 
 
-def first_shared(one: str, other: str, completions: int) -> int | None:
+def first_overlap(left: str, right: str, completions: int) -> int | None:
     """Returns the first index that two lists have in common. Invalid intervals are skipped."""
-    mine, theirs = (_readable(text, completions) for text in (one, other))
-    while mine and theirs:
-        (first, last), (start, end) = mine[-1], theirs[-1]
+    left_intervals, right_intervals = (_valid_intervals(text, completions) for text in (left, right))
+    while left_intervals and right_intervals:
+        (first, last), (start, end) = left_intervals[-1], right_intervals[-1]
         if first <= end and start <= last:
             return max(first, start)
-        (mine if first <= start else theirs).pop()
+        (left_intervals if first <= start else right_intervals).pop()
     return None
 
 
-def _readable(text: str, completions: int) -> list[tuple[int, int]]:
+def _valid_intervals(text: str, completions: int) -> list[tuple[int, int]]:
     """Returns the valid intervals in reverse order."""
-    found = []
+    intervals = []
     for part in reversed(text.split(",")) if text else ():
         with suppress(ValueError):
-            found.append(_interval(part, completions))
-    return found
+            intervals.append(_parse_interval(part, completions))
+    return intervals
 
 
-def _interval(text: str, completions: int) -> tuple[int, int]:
+def _parse_interval(text: str, completions: int) -> tuple[int, int]:
     first, dash, last = text.partition("-")
     for index in (first, last) if dash else (first,):
         if not (index.isascii() and index.isdigit()):

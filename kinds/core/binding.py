@@ -3,21 +3,21 @@
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid, not_supported, required
 from apimachinery.kind import Kind, Rules
-from kinds.parts.metadata import METADATA, labels, valid_annotations
+from kinds.parts.metadata import METADATA, validate_annotations, validate_labels
 
 
 def validate(obj: Obj) -> Errors:
     """Checks a Binding, which assigns a pod to a node, and adds its labels and annotations to those of the pod."""
-    target, metadata, place = obj.get("target") or {}, obj["metadata"], Path("target").child("name")
+    target, metadata, name_path = obj.get("target") or {}, obj["metadata"], Path("target").child("name")
     is_node = target.get("kind") in {None, "", "Node"}
     if not is_node:
         yield not_supported(Path("target").child("kind"), target["kind"], ("Node", "<empty>"))
     if not (node := target.get("name")):
-        yield required(place)
+        yield required(name_path)
     elif is_node:
-        yield from [invalid(place, node, text) for text in names.dns1123_subdomain(node)]
-    yield from valid_annotations(metadata.get("annotations"), METADATA.child("annotations"))
-    yield from labels(metadata.get("labels"), METADATA.child("labels"))
+        yield from [invalid(name_path, node, text) for text in names.dns1123_subdomain(node)]
+    yield from validate_annotations(metadata.get("annotations"), METADATA.child("annotations"))
+    yield from validate_labels(metadata.get("labels"), METADATA.child("labels"))
 
 
 BINDING = Kind("v1 bindings Binding n create", rules=Rules(create=validate, core_finalizers=False))

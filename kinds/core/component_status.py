@@ -5,7 +5,7 @@ from apimachinery.kind import Kind
 from kinds.parts.table_cells import NAME, Cells
 
 
-def row(obj: Obj, now: float) -> Cells:
+def table_row(obj: Obj, now: float) -> Cells:
     for condition in obj.get("conditions") or ():
         if condition.get("type") == "Healthy":
             state = "Healthy" if condition.get("status") == "True" else "Unhealthy"
@@ -21,5 +21,5 @@ COMPONENT_STATUS = Kind(
         "Message|string||0|Message of the component conditions",
         "Error|string||0|Error of the component conditions",
     ),
-    row=row,
+    row=table_row,
 )

@@ -3,44 +3,44 @@
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, Warnings, required
 from apimachinery.kind import Kind, Rules
-from kinds.parts.addresses import CONTROLLERS, address
-from kinds.parts.table_cells import AGE, NAME, NONE, Cells, first_few
+from kinds.parts.addresses import TRUSTED_CONTROLLERS, ip_warnings
+from kinds.parts.table_cells import AGE, NAME, NONE, Cells, format_truncated_list
 
 
-def _subset(subset: Obj, path: Path) -> Errors:
+def _validate_subset(subset: Obj, path: Path) -> Errors:
     ports = subset.get("ports") or ()
-    for place, port in path.child("ports").items(ports if len(ports) > 1 else ()):
+    for item_path, port in path.child("ports").items(ports if len(ports) > 1 else ()):
         if not port.get("name"):
-            yield required(place.child("name"))
+            yield required(item_path.child("name"))
 
 
 def warnings(obj: Obj, old: Obj | None) -> Warnings:
-    if (obj["metadata"].get("labels") or {}).get("endpoints.kubernetes.io/managed-by") in CONTROLLERS:
+    if (obj["metadata"].get("labels") or {}).get("endpoints.kubernetes.io/managed-by") in TRUSTED_CONTROLLERS:
         return
-    for place, subset in Path("subsets").items(obj.get("subsets")):
+    for item_path, subset in Path("subsets").items(obj.get("subsets")):
         for field in ("addresses", "notReadyAddresses"):
-            for where, one in place.each(subset, field):
-                yield from address(one["ip"], where.child("ip"))
+            for address_path, endpoint in item_path.each(subset, field):
+                yield from ip_warnings(endpoint["ip"], address_path.child("ip"))
 
 
-def row(obj: Obj, now: float) -> Cells:
-    found: list[str] = []
+def table_row(obj: Obj, now: float) -> Cells:
+    endpoints: list[str] = []
     for subset in obj.get("subsets") or ():
-        addresses = [one.get("ip") or "" for one in subset.get("addresses") or ()]
+        addresses = [entry.get("ip") or "" for entry in subset.get("addresses") or ()]
         ports = subset.get("ports") or ()
         if not ports:
-            found += addresses
+            endpoints += addresses
         for port in ports:
             number = port.get("port") or 0
-            found += [f"[{one}]:{number}" if ":" in one else f"{one}:{number}" for one in addresses]
-    return [first_few(found, empty="") if obj.get("subsets") else NONE]
+            endpoints += [f"[{ip}]:{number}" if ":" in ip else f"{ip}:{number}" for ip in addresses]
+    return [format_truncated_list(endpoints, empty="") if obj.get("subsets") else NONE]
 
 
 ENDPOINTS = Kind(
     "v1 endpoints Endpoints n all short=ep singular=endpoints list=EndpointsList key=services/endpoints",
-    rules=Rules(parts={"EndpointSubset": _subset}, meta_on_update=True),
-    advice=warnings,
+    rules=Rules(parts={"EndpointSubset": _validate_subset}, meta_on_update=True),
+    warnings=warnings,
     columns=(NAME, "Endpoints|string||0|Endpoints.subsets", AGE),
-    row=row,
-    created_by_put=True,
+    row=table_row,
+    allow_create_on_update=True,
 )

@@ -9,13 +9,13 @@ from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid, required
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import Metadata, Selectable
-from kinds.core.namespace import standard_finalizers
+from kinds.core.namespace import validate_kube_finalizers
 from kinds.parts import ages
-from kinds.parts.metadata import immutable, object_meta
+from kinds.parts.metadata import validate_immutable, validate_object_meta
 from kinds.parts.table_cells import Cells
 
-_SHORT = 128
-_NOTE = 1024
+_MAX_FIELD_BYTES = 128
+_MAX_NOTE_BYTES = 1024
 _UNSET = "needs to be unset"
 _MISMATCH = "does not match event.namespace"
 #: field in `v1` -> in `events.k8s.io/v1`
@@ -30,11 +30,11 @@ _NEW_NAMES = {
 }
 _OLD_NAMES = {new: old for old, new in _NEW_NAMES.items()}
 #: Immutable fields, by their `v1` names; upstream reports a changed reason twice.
-_FROZEN = (
+_IMMUTABLE_FIELDS = (
     "involvedObject", "reason", "message", "source", "firstTimestamp", "lastTimestamp", "count", "reason", "type",
     "eventTime", "action", "related", "reportingController", "reportingInstance",
 )  # fmt: skip
-_ABOUT = ("kind", "namespace", "name", "uid", "apiVersion", "resourceVersion", "fieldPath")
+_REFERENCE_FIELDS = ("kind", "namespace", "name", "uid", "apiVersion", "resourceVersion", "fieldPath")
 
 
 class Event(Struct, gc=False):
@@ -46,10 +46,10 @@ class Event(Struct, gc=False):
     type: str | None = None
 
 
-def _read(event: Event) -> dict[str, str]:
-    about = event.involvedObject or {}
+def _selectable_fields(event: Event) -> dict[str, str]:
+    involved = event.involvedObject or {}
     return {
-        **{f"involvedObject.{name}": about.get(name) or "" for name in _ABOUT},
+        **{f"involvedObject.{name}": involved.get(name) or "" for name in _REFERENCE_FIELDS},
         "reason": event.reason or "",
         "reportingComponent": event.reportingComponent or "",
         "source": (event.source or {}).get("component") or event.reportingComponent or "",
@@ -57,12 +57,12 @@ def _read(event: Event) -> dict[str, str]:
     }
 
 
-SELECTABLE = Selectable(Event, _read, is_read_when_asked=True)
+SELECTABLE = Selectable(Event, _selectable_fields, is_lazy=True)
 SELECTABLE_IN_EVENTS_GROUP = replace(
     SELECTABLE,
     only_aliases=True,
     aliases={
-        **{f"regarding.{name}": f"involvedObject.{name}" for name in _ABOUT},
+        **{f"regarding.{name}": f"involvedObject.{name}" for name in _REFERENCE_FIELDS},
         **{name: name for name in ("reason", "type", "metadata.name", "metadata.namespace")},
         "reportingController": "reportingComponent",
     },
@@ -73,36 +73,41 @@ def validate(event: Obj, controller: str = "reportingComponent") -> Errors:
     """Validates a new or updated Event in its core `v1` form; metadata is validated elsewhere."""
     involved = (event.get("involvedObject") or {}).get("namespace") or ""
     namespace = (event.get("metadata") or {}).get("namespace") or ""
-    place = Path("involvedObject", "namespace")
+    field_path = Path("involvedObject", "namespace")
     if not event.get("eventTime"):
         allowed = {involved} if involved else {"", "default"}
         if namespace not in allowed:
-            yield invalid(place, involved, _MISMATCH)
+            yield invalid(field_path, involved, _MISMATCH)
     else:
         if not involved and namespace not in {"default", "kube-system"}:
-            yield invalid(place, involved, _MISMATCH)
-        name, place = event.get("reportingComponent") or "", Path(controller)
+            yield invalid(field_path, involved, _MISMATCH)
+        name = event.get("reportingComponent") or ""
+        field_path = Path(controller)
         if not name:
-            yield required(place)
-        yield from [invalid(place, name, text) for text in names.qualified_name(name)]
-        yield from _short(event.get("reportingInstance") or "", Path("reportingInstance"))
+            yield required(field_path)
+        yield from [invalid(field_path, name, text) for text in names.qualified_name(name)]
+        yield from _validate_short_field(event.get("reportingInstance") or "", Path("reportingInstance"))
         for field in ("action", "reason"):
-            yield from _short(event.get(field) or "", Path(field))
-        if len((event.get("message") or "").encode()) > _NOTE:
-            yield invalid(Path("message"), "", f"can have at most {_NOTE} characters")
+            yield from _validate_short_field(event.get(field) or "", Path(field))
+        if len((event.get("message") or "").encode()) > _MAX_NOTE_BYTES:
+            yield invalid(Path("message"), "", f"can have at most {_MAX_NOTE_BYTES} characters")
     yield from [invalid(Path("namespace"), namespace, text) for text in names.dns1123_subdomain(namespace)]
 
 
-def _short(text: str, place: Path) -> Errors:
+def _validate_short_field(text: str, field_path: Path) -> Errors:
     if not text:
-        return [required(place)]
-    return [invalid(place, "", f"can have at most {_SHORT} characters")] if len(text.encode()) > _SHORT else []
+        return [required(field_path)]
+    return (
+        [invalid(field_path, "", f"can have at most {_MAX_FIELD_BYTES} characters")]
+        if len(text.encode()) > _MAX_FIELD_BYTES
+        else []
+    )
 
 
 def validate_strictly(event: Obj) -> Errors:
     yield from validate(to_core(event), "reportingController")
-    yield from object_meta(event.get("metadata") or {}, True, names.dns1123_subdomain)
-    yield from standard_finalizers(event.get("metadata") or {})
+    yield from validate_object_meta(event.get("metadata") or {}, True, names.dns1123_subdomain)
+    yield from validate_kube_finalizers(event.get("metadata") or {})
     kind = event.get("type") or ""
     if kind not in {"Normal", "Warning"}:
         yield invalid(Path("type"), "", f"has invalid value: {kind}")
@@ -116,10 +121,11 @@ def validate_strictly(event: Obj) -> Errors:
 
 def validate_update(new: Obj, old: Obj) -> Errors:
     yield from validate(to_core(new), "reportingController")
-    yield from standard_finalizers(new.get("metadata") or {})
-    for name in _FROZEN:
-        field, absent = _NEW_NAMES.get(name, name), {"count": 0, "related": None}.get(name, "")
-        yield from immutable(new.get(field, absent), old.get(field, absent), Path(name))
+    yield from validate_kube_finalizers(new.get("metadata") or {})
+    for name in _IMMUTABLE_FIELDS:
+        field = _NEW_NAMES.get(name, name)
+        absent = {"count": 0, "related": None}.get(name, "")
+        yield from validate_immutable(new.get(field, absent), old.get(field, absent), Path(name))
 
 
 def to_events(obj: dict[str, Any]) -> dict[str, Any]:
@@ -134,15 +140,19 @@ def to_core(obj: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def row(obj: Obj, now: float) -> Cells:
+def table_row(obj: Obj, now: float) -> Cells:
     """Returns the table cells of an Event in its stored `v1` form."""
-    subject, series, source = obj.get("involvedObject") or {}, obj.get("series"), obj.get("source") or {}
+    subject = obj.get("involvedObject") or {}
+    series = obj.get("series")
+    source = obj.get("source") or {}
     first_seen = ages.since(obj.get("firstTimestamp") or obj.get("eventTime"), now)
-    last_seen, count = first_seen, obj.get("count") or 1
+    last_seen = first_seen
+    count = obj.get("count") or 1
     if obj.get("lastTimestamp"):
         last_seen = ages.since(obj["lastTimestamp"], now)
     if series is not None:
-        last_seen, count = ages.since(series.get("lastObservedTime"), now), series.get("count") or 0
+        last_seen = ages.since(series.get("lastObservedTime"), now)
+        count = series.get("count") or 0
     kind = (subject.get("kind") or "").lower()
     component = source.get("component") or obj.get("reportingComponent") or ""
     host = source.get("host") or obj.get("reportingInstance") or ""
@@ -168,15 +178,15 @@ EVENT = Kind(
     "v1 events Event n all short=ev",
     rules=Rules(create=validate, metadata=False),
     columns=_COLUMNS,
-    row=row,
-    created_by_put=True,
+    row=table_row,
+    allow_create_on_update=True,
     conversions={"v1": to_core, "events.k8s.io/v1": to_events},
     selectable=SELECTABLE,
     expires=True,
     group_in_errors="",
 )
 
-EVENT_OF_EVENTS = replace(
+EVENTS_V1_EVENT = replace(
     EVENT,
     resources="events.k8s.io/v1 events Event n all short=ev stored=v1",
     rules=Rules(create=validate_strictly, update=validate_update, create_on_update=False, metadata=False),

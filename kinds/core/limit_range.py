@@ -1,10 +1,10 @@
 """LimitRanges: defaulting and validation."""
 
 from apimachinery import Obj, names
-from apimachinery.fields import SPEC, Errors, Path, forbidden, invalid, once, required
+from apimachinery.fields import SPEC, Errors, Path, forbidden, invalid, required, validate_unique
 from apimachinery.kind import Kind, Rules
 from apimachinery.quantity import Quantity
-from kinds.parts.resource_validation import container_resource_name, may_overcommit, resource_name
+from kinds.parts.resource_validation import may_overcommit, validate_container_resource_name, validate_resource_name
 
 LIMIT_TYPES = frozenset({"Pod", "Container", "PersistentVolumeClaim"})
 ONE = Quantity.parse("1")
@@ -19,37 +19,37 @@ _ORDER = (
 )
 
 
-def create(obj: Obj, now: str) -> None:
+def prepare_for_create(obj: Obj, now: str) -> None:
     if not obj["metadata"].get("name"):
         obj["metadata"]["name"] = obj["metadata"]["uid"]
 
 
-def default(obj: Obj) -> None:
+def set_defaults(obj: Obj) -> None:
     for limit in obj.setdefault("spec", {}).get("limits") or ():
         if limit.get("type") == "Container":
-            standard = {**(limit.get("max") or {}), **(limit.get("default") or {})}
-            request = {**(limit.get("min") or {}), **standard, **(limit.get("defaultRequest") or {})}
+            default_limit = {**(limit.get("max") or {}), **(limit.get("default") or {})}
+            request = {**(limit.get("min") or {}), **default_limit, **(limit.get("defaultRequest") or {})}
             # Go creates empty maps here, which its encoder omits.
-            if standard:
-                limit["default"] = standard
+            if default_limit:
+                limit["default"] = default_limit
             if request:
                 limit["defaultRequest"] = request
 
 
 def validate(obj: Obj) -> Errors:
     seen: set[str] = set()
-    for place, limit in SPEC.each(obj.get("spec") or {}, "limits"):
+    for field_path, limit in SPEC.each(obj.get("spec") or {}, "limits"):
         kind = limit.get("type") or ""
-        wrong = [invalid(place.child("type"), kind, text) for text in names.qualified_name(kind)]
-        if not wrong and "/" not in kind and kind not in LIMIT_TYPES:
-            wrong.append(invalid(place.child("type"), kind, "must be a standard limit type or fully qualified"))
-        yield from wrong
-        yield from once(place.child("type"), kind, seen)
-        yield from _limit(limit, kind, place)
+        errors = [invalid(field_path.child("type"), kind, text) for text in names.qualified_name(kind)]
+        if not errors and "/" not in kind and kind not in LIMIT_TYPES:
+            errors.append(invalid(field_path.child("type"), kind, "must be a standard limit type or fully qualified"))
+        yield from errors
+        yield from validate_unique(field_path.child("type"), kind, seen)
+        yield from _validate_limit(limit, kind, field_path)
 
 
-def _limit(limit: Obj, kind: str, path: Path) -> Errors:
-    rule = container_resource_name if kind in {"Pod", "Container"} else resource_name
+def _validate_limit(limit: Obj, kind: str, path: Path) -> Errors:
+    rule = validate_container_resource_name if kind in {"Pod", "Container"} else validate_resource_name
     fields = ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"]
     for field in ("default", "defaultRequest") if kind == "Pod" else ():
         fields.remove(field)
@@ -58,40 +58,41 @@ def _limit(limit: Obj, kind: str, path: Path) -> Errors:
     if kind == "PersistentVolumeClaim" and not any("storage" in (limit.get(f) or ()) for f in ("min", "max")):
         detail = "either minimum or maximum storage value is required, but neither was provided"
         yield required(path.child("limits"), detail)
-    held: dict[str, dict[str, Quantity]] = {}
+    quantities: dict[str, dict[str, Quantity]] = {}
     for field in fields:
         for name, text in (limit.get(field) or {}).items():
             yield from rule(name, path.child(field).key(name))
-            held.setdefault(name, {})[field] = Quantity.parse(text)
-    for name, amounts in held.items():
-        yield from _relations(name, amounts, path)
+            quantities.setdefault(name, {})[field] = Quantity.parse(text)
+    for name, amounts in quantities.items():
+        yield from _validate_ordering(name, amounts, path)
 
 
-def _relations(name: str, held: dict[str, Quantity], path: Path) -> Errors:
+def _validate_ordering(name: str, quantities: dict[str, Quantity], path: Path) -> Errors:
     """Checks the order of the five amounts of one resource."""
-    for small, large, at, shown in _ORDER:
-        if small in held and large in held and held[small] > held[large]:
-            detail = f"{small} value {held[small]} is greater than {large} value {held[large]}"
-            yield invalid(path.child(at).key(name), str(held[shown]), detail)
-    ratio = held.get("maxLimitRequestRatio")
+    for small, large, error_field, value_field in _ORDER:
+        if small in quantities and large in quantities and quantities[small] > quantities[large]:
+            detail = f"{small} value {quantities[small]} is greater than {large} value {quantities[large]}"
+            yield invalid(path.child(error_field).key(name), str(quantities[value_field]), detail)
+    ratio = quantities.get("maxLimitRequestRatio")
     if ratio is not None:
-        place = path.child("maxLimitRequestRatio").key(name)
+        field_path = path.child("maxLimitRequestRatio").key(name)
         if ratio < ONE:
-            yield invalid(place, str(ratio), f"ratio {ratio} is less than 1")
-        if "min" in held and "max" in held and held["min"].milli_value():
-            bound = held["max"].milli_value() / held["min"].milli_value()
+            yield invalid(field_path, str(ratio), f"ratio {ratio} is less than 1")
+        if "min" in quantities and "max" in quantities and quantities["min"].milli_value():
+            bound = quantities["max"].milli_value() / quantities["min"].milli_value()
             if ratio.milli_value() / 1000 > bound:
-                yield invalid(place, str(ratio), f"ratio {ratio} is greater than max/min = {bound:f}")
-    standard, request = held.get("default"), held.get("defaultRequest")
-    if not may_overcommit(name) and None not in (standard, request) and standard != request:
-        detail = f"default value {standard} must equal to defaultRequest value {request} in {name}"
+                yield invalid(field_path, str(ratio), f"ratio {ratio} is greater than max/min = {bound:f}")
+    default_limit = quantities.get("default")
+    request = quantities.get("defaultRequest")
+    if not may_overcommit(name) and None not in (default_limit, request) and default_limit != request:
+        detail = f"default value {default_limit} must equal to defaultRequest value {request} in {name}"
         yield invalid(path.child("defaultRequest").key(name), str(request), detail)
 
 
 LIMIT_RANGE = Kind(
     "v1 limitranges LimitRange n all short=limits",
-    defaults=default,
+    defaults=set_defaults,
     rules=Rules(create=validate, meta_on_update=True),
-    created_by_put=True,
-    prepare_for_create=create,
+    allow_create_on_update=True,
+    prepare_for_create=prepare_for_create,
 )

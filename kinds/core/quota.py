@@ -10,24 +10,30 @@ from typing import NamedTuple
 from apimachinery import Obj, timestamps
 from apimachinery.quantity import Quantity
 from kinds.podspec import resources
-from kinds.podspec.node_matching import pod_terms
-from kinds.podspec.resources import ResourceList, add, amounts, limits, requests
+from kinds.podspec.node_matching import pod_affinity_terms
+from kinds.podspec.resources import ResourceList, add_resources, limits, parse_resource_list, requests
 
 ONE = Quantity.of(1)
 ZERO = Quantity.of(0)
 #: kinds that also count under an old name
 ALIASES = frozenset(("", name) for name in ("configmaps", "resourcequotas", "replicationcontrollers", "secrets"))
-CLAIMS = ("", "persistentvolumeclaims")
-COMPUTE = ("cpu", "memory", "ephemeral-storage")
+PVCS = ("", "persistentvolumeclaims")
+COMPUTE_RESOURCES = ("cpu", "memory", "ephemeral-storage")
 #: resources that each container must specify if a quota limits them
-EXPLICIT = frozenset({"cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"})
+REQUIRED_RESOURCES = frozenset({"cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"})
 _POD_NAMES = frozenset(
-    {"count/pods", "pods", *COMPUTE, *(f"requests.{c}" for c in COMPUTE), *(f"limits.{c}" for c in COMPUTE)}
+    {
+        "count/pods",
+        "pods",
+        *COMPUTE_RESOURCES,
+        *(f"requests.{c}" for c in COMPUTE_RESOURCES),
+        *(f"limits.{c}" for c in COMPUTE_RESOURCES),
+    }
 )
-DEVICE_CLAIMS = ("resource.k8s.io", "resourceclaims")
+RESOURCE_CLAIMS = ("resource.k8s.io", "resourceclaims")
 _CLASS_DEVICES = ".deviceclass.resource.k8s.io/devices"
 #: Prefix of the implicit extended resource of a DeviceClass.
-_OF_CLASS = "requests.deviceclass.resource.kubernetes.io/"
+_DEVICE_CLASS_PREFIX = "requests.deviceclass.resource.kubernetes.io/"
 #: The most devices that a request with allocationMode All can get.
 MAX_DEVICES = 32
 _CLASS_CLAIMS = ".storageclass.storage.k8s.io/persistentvolumeclaims"
@@ -49,26 +55,26 @@ class ResourceClaimContext(NamedTuple):
 EMPTY_CONTEXT = ResourceClaimContext()
 
 
-def usage(group: str, plural: str, obj: Obj, now: float, around: ResourceClaimContext = EMPTY_CONTEXT) -> ResourceList:
+def usage(group: str, plural: str, obj: Obj, now: float, context: ResourceClaimContext = EMPTY_CONTEXT) -> ResourceList:
     """Returns an object's quota usage. Terminated pods count only towards `count/pods`; ResourceClaims
     need `context`.
     """
     used: ResourceList = {f"count/{plural}.{group}" if group else f"count/{plural}": ONE}
     if (group, plural) == ("", "pods"):
         if _is_live(obj, now):
-            add(used, _of_resources(requests(obj, use_status=True), limits(obj, use_status=True)))
+            add_resources(used, _compute_usage(requests(obj, use_status=True), limits(obj, use_status=True)))
     elif (group, plural) == ("", "services"):
-        used |= _of_service(obj)
-    elif (group, plural) == CLAIMS:
-        used |= _of_claim(obj)
-    elif (group, plural) == DEVICE_CLAIMS:
-        add(used, _of_device_claim(obj, now, around))
+        used |= _service_usage(obj)
+    elif (group, plural) == PVCS:
+        used |= _pvc_usage(obj)
+    elif (group, plural) == RESOURCE_CLAIMS:
+        add_resources(used, _resource_claim_usage(obj, now, context))
     elif (group, plural) in ALIASES:
         used[plural] = ONE
     return used
 
 
-def concerns(group: str, plural: str, name: str) -> bool:
+def matches_resource_name(group: str, plural: str, name: str) -> bool:
     """Whether the name in `hard` applies to objects of this kind."""
     if name == (f"count/{plural}.{group}" if group else f"count/{plural}"):
         return True
@@ -76,26 +82,29 @@ def concerns(group: str, plural: str, name: str) -> bool:
         return name in _POD_NAMES or name.startswith(("hugepages-", "requests.hugepages-")) or _is_extended(name)
     if (group, plural) == ("", "services"):
         return name in ("services", "services.nodeports", "services.loadbalancers")
-    if (group, plural) == DEVICE_CLAIMS:
+    if (group, plural) == RESOURCE_CLAIMS:
         return name.endswith(_CLASS_DEVICES) or _is_extended(name)
-    if (group, plural) == CLAIMS:
+    if (group, plural) == PVCS:
         return name in ("persistentvolumeclaims", "requests.storage") or name.endswith((_CLASS_CLAIMS, _CLASS_STORAGE))
     return (group, plural) in ALIASES and plural == name
 
 
-def covers(quota: Obj, hard: Iterable[str], group: str, plural: str, obj: Obj) -> bool:
+def quota_matches(quota: Obj, hard: Iterable[str], group: str, plural: str, obj: Obj) -> bool:
     """Whether the quota applies to this object: by a name in `hard`, and by all its scopes."""
-    wanted = scopes(quota)
-    return any(concerns(group, plural, name) for name in hard) and matching(group, plural, wanted, obj) == wanted
+    requirements = scope_selectors(quota)
+    return (
+        any(matches_resource_name(group, plural, name) for name in hard)
+        and matching_scopes(group, plural, requirements, obj) == requirements
+    )
 
 
-def matching(group: str, plural: str, wanted: Iterable[Obj], obj: Obj) -> list[Obj]:
+def matching_scopes(group: str, plural: str, requirements: Iterable[Obj], obj: Obj) -> list[Obj]:
     """Returns the quota scopes that match the object; only pods and PVCs have scopes."""
-    fits = {("", "pods"): _in_scope, CLAIMS: _has_attributes}.get((group, plural))
-    return [one for one in wanted if fits is not None and fits(one, obj)]
+    matcher = {("", "pods"): _pod_matches_scope, PVCS: _pvc_matches_scope}.get((group, plural))
+    return [scope for scope in requirements if matcher is not None and matcher(scope, obj)]
 
 
-def scopes(quota: Obj) -> list[Obj]:
+def scope_selectors(quota: Obj) -> list[Obj]:
     spec = quota.get("spec") or {}
     named: list[Obj] = [{"scopeName": scope, "operator": "Exists"} for scope in spec.get("scopes") or ()]
     return named + list((spec.get("scopeSelector") or {}).get("matchExpressions") or ())
@@ -103,7 +112,7 @@ def scopes(quota: Obj) -> list[Obj]:
 
 def has_same_usage(old: Obj, new: Obj) -> bool:
     """Returns whether a PVC status change leaves its quota usage and matching scopes unchanged."""
-    return _of_claim(old) == _of_claim(new) and _attributes_classes(old) == _attributes_classes(new)
+    return _pvc_usage(old) == _pvc_usage(new) and _attributes_classes(old) == _attributes_classes(new)
 
 
 def missing_resources(hard: Iterable[str], pod: Obj) -> str:
@@ -114,23 +123,25 @@ def missing_resources(hard: Iterable[str], pod: Obj) -> str:
     missing: dict[str, set[str]] = {}
     for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ())):
         resources = container.get("resources") or {}
-        named = _of_resources(amounts(resources.get("requests")), amounts(resources.get("limits")))
-        for name in EXPLICIT.intersection(hard) - set(named):
+        specified = _compute_usage(
+            parse_resource_list(resources.get("requests")), parse_resource_list(resources.get("limits"))
+        )
+        for name in REQUIRED_RESOURCES.intersection(hard) - set(specified):
             missing.setdefault(name, set()).add(container["name"])
     return "; ".join(f"{name} for: {','.join(sorted(names))}" for name, names in sorted(missing.items()))
 
 
-def _of_resources(wanted: ResourceList, bounds: ResourceList) -> ResourceList:
+def _compute_usage(requested: ResourceList, limited: ResourceList) -> ResourceList:
     used: ResourceList = {"pods": ONE}
-    for name, amount in wanted.items():
-        if name in COMPUTE or name.startswith("hugepages-"):
+    for name, amount in requested.items():
+        if name in COMPUTE_RESOURCES or name.startswith("hugepages-"):
             used[name] = used[f"requests.{name}"] = amount
         elif "/" in name:
             used[f"requests.{name}"] = amount
-    return used | {f"limits.{name}": bounds[name] for name in COMPUTE if name in bounds}
+    return used | {f"limits.{name}": limited[name] for name in COMPUTE_RESOURCES if name in limited}
 
 
-def _of_service(service: Obj) -> ResourceList:
+def _service_usage(service: Obj) -> ResourceList:
     spec = service.get("spec") or {}
     is_balancer = spec.get("type") == "LoadBalancer"
     ports = (spec.get("ports") or ()) if is_balancer or spec.get("type") == "NodePort" else ()
@@ -140,13 +151,13 @@ def _of_service(service: Obj) -> ResourceList:
     return {"services": ONE, "services.nodeports": Quantity.of(len(ports)), "services.loadbalancers": balancers}
 
 
-def _of_claim(claim: Obj) -> ResourceList:
+def _pvc_usage(claim: Obj) -> ResourceList:
     spec = claim.get("spec") or {}
     used: ResourceList = {"persistentvolumeclaims": ONE}
     annotations = (claim.get("metadata") or {}).get("annotations") or {}
     storage_class = annotations.get("volume.beta.kubernetes.io/storage-class") or spec.get("storageClassName") or ""
-    sizes = amounts((spec.get("resources") or {}).get("requests"))
-    resources.merge_max(sizes, amounts((claim.get("status") or {}).get("allocatedResources")))
+    sizes = parse_resource_list((spec.get("resources") or {}).get("requests"))
+    resources.merge_max(sizes, parse_resource_list((claim.get("status") or {}).get("allocatedResources")))
     size = sizes.get("storage", ZERO)
     used["requests.storage"] = storage = Quantity.of(size.value(), size.format)  # whole bytes, which 1.1Gi is not
     if storage_class:
@@ -154,39 +165,48 @@ def _of_claim(claim: Obj) -> ResourceList:
     return used
 
 
-def _of_device_claim(claim: Obj, now: float, around: ResourceClaimContext) -> ResourceList:
+def _resource_claim_usage(claim: Obj, now: float, context: ResourceClaimContext) -> ResourceList:
     """Counts devices per DeviceClass and per extended resource. For `firstAvailable`, the largest subrequest counts."""
     used: ResourceList = {}
-    resources = {one["metadata"]["name"]: one["spec"].get("extendedResourceName") for one in around.classes}
+    resources = {
+        device_class["metadata"]["name"]: device_class["spec"].get("extendedResourceName")
+        for device_class in context.classes
+    }
     for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
-        most: ResourceList = {}
-        for one in request.get("firstAvailable") or filter(None, [request.get("exactly")]):
-            count = Quantity.of(MAX_DEVICES if one.get("allocationMode") == "All" else one.get("count", 1))
-            most[one["deviceClassName"]] = max(count, most.get(one["deviceClassName"], ZERO))
-        add(used, most)
-    counted = _of_its_pod(claim, now, around)
-    extended = {_OF_CLASS + name: count for name, count in used.items()}
+        max_by_class: ResourceList = {}
+        for subrequest in request.get("firstAvailable") or filter(None, [request.get("exactly")]):
+            count = Quantity.of(
+                MAX_DEVICES if subrequest.get("allocationMode") == "All" else subrequest.get("count", 1)
+            )
+            max_by_class[subrequest["deviceClassName"]] = max(
+                count, max_by_class.get(subrequest["deviceClassName"], ZERO)
+            )
+        add_resources(used, max_by_class)
+    counted = _owner_pod_usage(claim, now, context)
+    extended = {_DEVICE_CLASS_PREFIX + name: count for name, count in used.items()}
     extended |= {f"requests.{resources[name]}": count for name, count in used.items() if resources.get(name)}
-    left = {name: count - counted.get(name, ZERO) for name, count in extended.items()}
+    remaining = {name: count - counted.get(name, ZERO) for name, count in extended.items()}
     by_class = {name + _CLASS_DEVICES: count for name, count in used.items()}
-    return by_class | {name: count for name, count in left.items() if count > ZERO}
+    return by_class | {name: count for name, count in remaining.items() if count > ZERO}
 
 
-def _of_its_pod(claim: Obj, now: float, around: ResourceClaimContext) -> ResourceList:
+def _owner_pod_usage(claim: Obj, now: float, context: ResourceClaimContext) -> ResourceList:
     """Returns the usage of the pod that owns an extended resource claim, so that its devices are not counted twice.
 
     A forged claim gets no discount: it must be the one in the pod's status, or else the pod's oldest.
     """
     owner = owner_pod(claim)
-    pod = around.pod(owner["name"]) if owner else None
+    pod = context.pod(owner["name"]) if owner else None
     if pod is None or pod["metadata"]["uid"] != owner["uid"]:
         return {}
-    own = claim["metadata"]["name"]
-    named = ((pod.get("status") or {}).get("extendedResourceClaimStatus") or {}).get("resourceClaimName")
-    if not named:
-        candidates = [one["metadata"] for one in around.claims() if owner_pod(one) == owner]
-        named = min(((one["creationTimestamp"], one["name"]) for one in candidates), default=("", own))[1]
-    return usage("", "pods", pod, now) if named == own else {}
+    claim_name = claim["metadata"]["name"]
+    pod_claim_name = ((pod.get("status") or {}).get("extendedResourceClaimStatus") or {}).get("resourceClaimName")
+    if not pod_claim_name:
+        candidates = [other["metadata"] for other in context.claims() if owner_pod(other) == owner]
+        pod_claim_name = min(
+            ((other["creationTimestamp"], other["name"]) for other in candidates), default=("", claim_name)
+        )[1]
+    return usage("", "pods", pod, now) if pod_claim_name == claim_name else {}
 
 
 def owner_pod(claim: Obj) -> Obj:
@@ -195,7 +215,7 @@ def owner_pod(claim: Obj) -> Obj:
     if (metadata.get("annotations") or {}).get("resource.kubernetes.io/extended-resource-claim") != "true":
         return {}
     owners = metadata.get("ownerReferences") or ()
-    return next((one for one in owners if one.get("controller") and one["kind"] == "Pod"), {})
+    return next((owner for owner in owners if owner.get("controller") and owner["kind"] == "Pod"), {})
 
 
 def _is_live(pod: Obj, now: float) -> bool:
@@ -205,35 +225,37 @@ def _is_live(pod: Obj, now: float) -> bool:
     if (pod.get("status") or {}).get("phase") in ("Failed", "Succeeded"):
         return False
     metadata = pod.get("metadata") or {}
-    deleted, grace = metadata.get("deletionTimestamp"), metadata.get("deletionGracePeriodSeconds")
+    deleted = metadata.get("deletionTimestamp")
+    grace = metadata.get("deletionGracePeriodSeconds")
     return deleted is None or grace is None or now <= timestamps.parse(deleted) + grace
 
 
 def _is_extended(name: str) -> bool:
-    if name.startswith(_OF_CLASS):
+    if name.startswith(_DEVICE_CLASS_PREFIX):
         return True
     resource = name.removeprefix("requests.")
     return resource != name and "/" in resource and not resource.partition("/")[0].endswith("kubernetes.io")
 
 
-def _in_scope(requirement: Obj, pod: Obj) -> bool:
-    scope, spec = requirement.get("scopeName"), pod.get("spec") or {}
+def _pod_matches_scope(requirement: Obj, pod: Obj) -> bool:
+    scope = requirement.get("scopeName")
+    spec = pod.get("spec") or {}
     if scope in ("Terminating", "NotTerminating"):
         return (spec.get("activeDeadlineSeconds") is not None) is (scope == "Terminating")
     if scope in ("BestEffort", "NotBestEffort"):
         return (resources.compute_qos(spec) == "BestEffort") is (scope == "BestEffort")
     if scope == "PriorityClass":
-        return _names(requirement, spec.get("priorityClassName") or "")
+        return _matches_class_name(requirement, spec.get("priorityClassName") or "")
     return scope == "CrossNamespacePodAffinity" and any(
         term.get("namespaces") or term.get("namespaceSelector") is not None
-        for term in pod_terms(spec.get("affinity") or {})
+        for term in pod_affinity_terms(spec.get("affinity") or {})
     )
 
 
-def _has_attributes(requirement: Obj, claim: Obj) -> bool:
+def _pvc_matches_scope(requirement: Obj, claim: Obj) -> bool:
     if requirement.get("scopeName") != "VolumeAttributesClass":
         return False
-    return any(_names(requirement, name) for name in _attributes_classes(claim) or {""})
+    return any(_matches_class_name(requirement, name) for name in _attributes_classes(claim) or {""})
 
 
 def _attributes_classes(claim: Obj) -> set[str]:
@@ -247,9 +269,10 @@ def _attributes_classes(claim: Obj) -> set[str]:
     return {name for name in names if name}
 
 
-def _names(requirement: Obj, name: str) -> bool:
+def _matches_class_name(requirement: Obj, name: str) -> bool:
     """Whether the requirement allows this name of a class; "" is none."""
-    operator, values = requirement.get("operator"), requirement.get("values") or ()
+    operator = requirement.get("operator")
+    values = requirement.get("values") or ()
     if operator in ("Exists", "DoesNotExist"):
         return bool(name) is (operator == "Exists")
     if operator == "In":

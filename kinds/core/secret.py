@@ -10,21 +10,21 @@ from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, forbidden, invalid, required, too_long
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import Metadata, Selectable
-from kinds.parts.fields import same, take
-from kinds.parts.metadata import immutable
+from kinds.parts.fields import copy_field, semantic_equal
+from kinds.parts.metadata import validate_immutable
 from kinds.parts.table_cells import AGE, NAME
 
-LIMIT = 1024 * 1024
+MAX_DATA_BYTES = 1024 * 1024
 REDACTED = "<secret contents redacted>"
-SERVICE_ACCOUNT = "kubernetes.io/service-account.name"
+SERVICE_ACCOUNT_ANNOTATION = "kubernetes.io/service-account.name"
 
-FROZEN = "field is immutable when `immutable` is set"
+IMMUTABLE_MESSAGE = "field is immutable when `immutable` is set"
 
 
-def update(obj: Obj, old: Obj, now: str) -> None:
+def prepare_for_update(obj: Obj, old: Obj, now: str) -> None:
     merge_string_data(obj)
     if not obj.get("type"):
-        take(obj, old, "type")
+        copy_field(obj, old, "type")
 
 
 def merge_string_data(obj: Obj) -> None:
@@ -39,41 +39,48 @@ def decoded_size(text: str) -> int:
     return len(text) * 3 // 4 - text[-2:].count("=")
 
 
-def frozen(new: Obj, old: Obj, *fields: str) -> Errors:
+def validate_immutable_data(new: Obj, old: Obj, *fields: str) -> Errors:
     if not old.get("immutable"):
         return []
-    found = [] if new.get("immutable") else [forbidden(Path("immutable"), FROZEN)]
-    return [*found, *[forbidden(Path(field), FROZEN) for field in fields if not same(new.get(field), old.get(field))]]
+    errors = [] if new.get("immutable") else [forbidden(Path("immutable"), IMMUTABLE_MESSAGE)]
+    return [
+        *errors,
+        *[
+            forbidden(Path(field), IMMUTABLE_MESSAGE)
+            for field in fields
+            if not semantic_equal(new.get(field), old.get(field))
+        ],
+    ]
 
 
-def secret_validate(obj: Obj) -> Errors:
+def validate_secret(obj: Obj) -> Errors:
     data = obj.get("data") or {}
-    place = Path("data")
+    data_path = Path("data")
     for key in data:
-        yield from [invalid(place.key(key), key, wrong) for wrong in names.config_map_key(key)]
-    if sum(decoded_size(text) for text in data.values()) > LIMIT:
-        yield too_long(place, "", LIMIT)
+        yield from [invalid(data_path.key(key), key, message) for message in names.config_map_key(key)]
+    if sum(decoded_size(text) for text in data.values()) > MAX_DATA_BYTES:
+        yield too_long(data_path, "", MAX_DATA_BYTES)
     annotations = (obj.get("metadata") or {}).get("annotations") or {}
     match obj.get("type"):
         case "kubernetes.io/service-account-token":
-            if not annotations.get(SERVICE_ACCOUNT):
-                yield required(Path("metadata", "annotations").key(SERVICE_ACCOUNT))
+            if not annotations.get(SERVICE_ACCOUNT_ANNOTATION):
+                yield required(Path("metadata", "annotations").key(SERVICE_ACCOUNT_ANNOTATION))
         case "kubernetes.io/dockercfg":
-            yield from _json_object(data, ".dockercfg")
+            yield from _validate_json_object(data, ".dockercfg")
         case "kubernetes.io/dockerconfigjson":
-            yield from _json_object(data, ".dockerconfigjson")
+            yield from _validate_json_object(data, ".dockerconfigjson")
         case "kubernetes.io/basic-auth":
             if "username" not in data and "password" not in data:
-                yield required(place.key("username"))
-                yield required(place.key("password"))
+                yield required(data_path.key("username"))
+                yield required(data_path.key("password"))
         case "kubernetes.io/ssh-auth":
             if not data.get("ssh-privatekey"):
-                yield required(place.key("ssh-privatekey"))
+                yield required(data_path.key("ssh-privatekey"))
         case "kubernetes.io/tls":
-            yield from [required(place.key(key)) for key in ("tls.crt", "tls.key") if key not in data]
+            yield from [required(data_path.key(key)) for key in ("tls.crt", "tls.key") if key not in data]
 
 
-def _json_object(data: Obj, key: str) -> Errors:
+def _validate_json_object(data: Obj, key: str) -> Errors:
     if key not in data:
         return [required(Path("data").key(key))]
     with suppress(ValueError):
@@ -92,13 +99,13 @@ def warnings(obj: Obj, old: Obj | None) -> list[str]:
 
     certificate, key = (base64.b64decode((obj.get("data") or {}).get(name) or "") for name in ("tls.crt", "tls.key"))
     try:
-        fits = x509.load_pem_x509_certificate(certificate).public_key() == load_key(key).public_key()
+        keys_match = x509.load_pem_x509_certificate(certificate).public_key() == load_key(key).public_key()
     except (ValueError, TypeError):
         return ["tls: the certificate or its key cannot be read"]
-    return [] if fits else ["tls: private key does not match public key"]
+    return [] if keys_match else ["tls: private key does not match public key"]
 
 
-class _Typed(Struct, gc=False):
+class _SecretView(Struct, gc=False):
     metadata: Metadata
     type: str | None = None
 
@@ -107,38 +114,43 @@ SECRET = Kind(
     "v1 secrets Secret n all",
     defaults=merge_string_data,
     rules=Rules(
-        create=secret_validate,
-        update=lambda new, old: [*immutable(new.get("type"), old.get("type"), Path("type")), *frozen(new, old, "data")],
+        create=validate_secret,
+        update=lambda new, old: [
+            *validate_immutable(new.get("type"), old.get("type"), Path("type")),
+            *validate_immutable_data(new, old, "data"),
+        ],
         meta_on_update=True,
     ),
-    advice=warnings,
+    warnings=warnings,
     columns=(NAME, "Type|string||0|Secret.type|type", "Data|string||0|Secret.data|#data", AGE),
     prepare_for_create=lambda obj, now: merge_string_data(obj),
-    prepare_for_update=update,
-    selectable=Selectable(_Typed, lambda view: {"type": view.type or ""}),
+    prepare_for_update=prepare_for_update,
+    selectable=Selectable(_SecretView, lambda view: {"type": view.type or ""}),
 )
 
 
-def config_validate(obj: Obj) -> Errors:
+def validate_config_map(obj: Obj) -> Errors:
     size = 0
     binary = obj.get("binaryData") or {}
     for key, text in (obj.get("data") or {}).items():
-        if wrong := names.config_map_key(key):
-            yield from [invalid(Path("data").key(key), key, one) for one in wrong]
+        if messages := names.config_map_key(key):
+            yield from [invalid(Path("data").key(key), key, message) for message in messages]
         if key in binary:
             yield invalid(Path("data").key(key), key, "duplicate of key present in binaryData")
         size += len(text) if text.isascii() else len(text.encode())
     for key, text in binary.items():
-        yield from [invalid(Path("binaryData").key(key), key, wrong) for wrong in names.config_map_key(key)]
+        yield from [invalid(Path("binaryData").key(key), key, message) for message in names.config_map_key(key)]
         size += decoded_size(text)
-    if size > LIMIT:
-        yield too_long(Path("[]"), "", LIMIT)
+    if size > MAX_DATA_BYTES:
+        yield too_long(Path("[]"), "", MAX_DATA_BYTES)
 
 
 CONFIG_MAP = Kind(
     "v1 configmaps ConfigMap n all short=cm",
     rules=Rules(
-        create=config_validate, update=lambda new, old: frozen(new, old, "data", "binaryData"), meta_on_update=True
+        create=validate_config_map,
+        update=lambda new, old: validate_immutable_data(new, old, "data", "binaryData"),
+        meta_on_update=True,
     ),
     columns=(NAME, "Data|string||0|ConfigMap.data", AGE),
     row=lambda obj, now: [len(obj.get("data") or ()) + len(obj.get("binaryData") or ())],

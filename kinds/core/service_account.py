@@ -15,8 +15,10 @@ def clean_secret_references(account: Obj) -> None:
 
 
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
-    now, before = ((one or {}).get("metadata", {}).get("annotations") or () for one in (obj, old))
-    if _MOUNTABLE not in now or _MOUNTABLE in before:
+    annotations, old_annotations = (
+        (account or {}).get("metadata", {}).get("annotations") or () for account in (obj, old)
+    )
+    if _MOUNTABLE not in annotations or _MOUNTABLE in old_annotations:
         return []
     detail = "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets"
     return [f"metadata.annotations[{_MOUNTABLE}]: {detail}"]
@@ -25,9 +27,9 @@ def warnings(obj: Obj, old: Obj | None) -> list[str]:
 SERVICE_ACCOUNT = Kind(
     "v1 serviceaccounts ServiceAccount n all short=sa token:create:TokenRequest:authentication.k8s.io/v1",
     rules=Rules(meta_on_update=True),
-    advice=warnings,
+    warnings=warnings,
     columns=(NAME, AGE),
-    returned_when_deleted=True,
+    return_deleted_object=True,
     prepare_for_create=lambda obj, now: clean_secret_references(obj),
     prepare_for_update=lambda obj, old, now: clean_secret_references(obj),
 )

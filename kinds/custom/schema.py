@@ -9,22 +9,56 @@ from apimachinery.formats import known_format
 PRESERVE, EMBEDDED = "x-kubernetes-preserve-unknown-fields", "x-kubernetes-embedded-resource"
 INT_OR_STRING = "x-kubernetes-int-or-string"
 LIST_TYPE, LIST_KEYS, MAP_TYPE = "x-kubernetes-list-type", "x-kubernetes-list-map-keys", "x-kubernetes-map-type"
-RULES = "x-kubernetes-validations"
+VALIDATIONS = "x-kubernetes-validations"
 #: Fields that every object has, without a schema.
 META_FIELDS = frozenset(("apiVersion", "kind", "metadata"))
 _PLAIN = {"string": str, "boolean": bool}
-NOTHING: "dict[str, Schema]" = {}
+NO_PROPERTIES: "dict[str, Schema]" = {}
 
 
 class Schema:
     """A node of a compiled CRD schema. `additional` is additionalProperties: None, a bool or a schema."""
 
     __slots__ = (
-        "additional", "all_of", "any_of", "compiled", "default", "embedded", "enum", "exclusive_maximum",
-        "exclusive_minimum", "fills", "format", "has_default", "has_lists", "has_resources", "has_rules", "items",
-        "list_keys", "list_type", "map_type", "max_items", "max_length", "max_properties", "maximum", "min_items",
-        "min_length", "min_properties", "minimum", "multiple_of", "negated", "nullable", "one_of", "pattern", "plain",
-        "preserve", "properties", "required", "rules", "said_format", "types",
+        "additional",
+        "all_of",
+        "any_of",
+        "compiled",
+        "declared_format",
+        "default",
+        "embedded",
+        "enum",
+        "exclusive_maximum",
+        "exclusive_minimum",
+        "format",
+        "has_default",
+        "has_lists",
+        "has_nested_defaults",
+        "has_resources",
+        "has_rules",
+        "items",
+        "list_keys",
+        "list_type",
+        "map_type",
+        "max_items",
+        "max_length",
+        "max_properties",
+        "maximum",
+        "min_items",
+        "min_length",
+        "min_properties",
+        "minimum",
+        "multiple_of",
+        "negated",
+        "nullable",
+        "one_of",
+        "pattern",
+        "plain_type",
+        "preserve",
+        "properties",
+        "required",
+        "rules",
+        "types",
     )  # fmt: skip
 
     def __init__(self, raw: Obj) -> None:
@@ -39,33 +73,38 @@ class Schema:
         self.list_type: str = raw.get(LIST_TYPE) or ""
         self.list_keys: tuple[str, ...] = tuple(raw.get(LIST_KEYS) or ())
         self.map_type: str = raw.get(MAP_TYPE) or ""
-        self.rules: tuple[Obj, ...] = tuple(raw.get(RULES) or ())
+        self.rules: tuple[Obj, ...] = tuple(raw.get(VALIDATIONS) or ())
         #: For `rules/evaluate.py`, which keeps the compiled rules here as long as the schema lives.
         self.compiled: Any = None
-        self._limits(raw)
-        self.properties = {name: Schema(one) for name, one in (raw.get("properties") or {}).items()} or NOTHING
-        items, more = raw.get("items"), raw.get("additionalProperties")
+        self._read_constraints(raw)
+        self.properties = {
+            name: Schema(subschema) for name, subschema in (raw.get("properties") or {}).items()
+        } or NO_PROPERTIES
+        items = raw.get("items")
+        additional = raw.get("additionalProperties")
         self.items: Schema | None = Schema(items) if isinstance(items, dict) else None
-        self.additional: Schema | bool | None = Schema(more) if isinstance(more, dict) else more
-        self.all_of = tuple(Schema(one) for one in raw.get("allOf") or ())
-        self.any_of = tuple(Schema(one) for one in raw.get("anyOf") or ())
-        self.one_of = tuple(Schema(one) for one in raw.get("oneOf") or ())
+        self.additional: Schema | bool | None = Schema(additional) if isinstance(additional, dict) else additional
+        self.all_of = tuple(Schema(subschema) for subschema in raw.get("allOf") or ())
+        self.any_of = tuple(Schema(subschema) for subschema in raw.get("anyOf") or ())
+        self.one_of = tuple(Schema(subschema) for subschema in raw.get("oneOf") or ())
         self.negated: Schema | None = Schema(raw["not"]) if isinstance(raw.get("not"), dict) else None
-        below = list(self.below())
+        children = list(self.children())
         #: Whether this node or one below it has rules, keyed lists or sets, or embedded resources; otherwise checks can
         #: stop here.
-        self.has_rules: bool = bool(self.rules) or any(one.has_rules for one in below)
-        self.has_lists: bool = self.list_type in ("map", "set") or any(one.has_lists for one in below)
-        self.has_resources: bool = self.embedded or any(one.has_resources for one in below)
+        self.has_rules: bool = bool(self.rules) or any(subschema.has_rules for subschema in children)
+        self.has_lists: bool = self.list_type in ("map", "set") or any(subschema.has_lists for subschema in children)
+        self.has_resources: bool = self.embedded or any(subschema.has_resources for subschema in children)
         #: Whether a node below it has a default.
-        self.fills: bool = any(one.has_default or one.fills for one in below)
+        self.has_nested_defaults: bool = any(
+            subschema.has_default or subschema.has_nested_defaults for subschema in children
+        )
         #: Fast path for unconstrained fields: the Python type of which every value is valid, or None.
-        self.plain = _PLAIN.get(kind) if raw.keys() <= {"type", "description", "default"} else None
+        self.plain_type = _PLAIN.get(kind) if raw.keys() <= {"type", "description", "default"} else None
 
-    def _limits(self, raw: Obj) -> None:
+    def _read_constraints(self, raw: Obj) -> None:
         #: The format as written in the schema, even if the server does not know it.
-        self.said_format: str = raw.get("format") or ""
-        self.format = known_format(self.said_format, self.types)
+        self.declared_format: str = raw.get("format") or ""
+        self.format = known_format(self.declared_format, self.types)
         self.enum: list[Any] = raw.get("enum") or []
         self.maximum: float | None = raw.get("maximum")
         self.minimum: float | None = raw.get("minimum")
@@ -81,7 +120,7 @@ class Schema:
         self.min_properties: int | None = raw.get("minProperties")
         self.required: tuple[str, ...] = tuple(raw.get("required") or ())
 
-    def below(self) -> "Iterator[Schema]":
+    def children(self) -> "Iterator[Schema]":
         """Yields the schemas of properties and items, but not of allOf, anyOf, oneOf and not."""
         yield from self.properties.values()
         if self.items is not None:
@@ -94,10 +133,10 @@ class Schema:
         return self.properties.get(name, self.additional if isinstance(self.additional, Schema) else None)
 
 
-def copied(value: Any) -> Any:
+def deep_copy_json(value: Any) -> Any:
     """A deep copy of a JSON value."""
     if type(value) is dict:
-        return {name: copied(item) for name, item in value.items()}
+        return {name: deep_copy_json(item) for name, item in value.items()}
     if type(value) is list:
-        return [copied(item) for item in value]
+        return [deep_copy_json(item) for item in value]
     return value

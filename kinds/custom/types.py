@@ -40,19 +40,19 @@ class CustomObject(ObjectNode):
     custom = True
 
 
-def root(name: str, schema: Schema | None) -> Field:
+def root_field(name: str, schema: Schema | None) -> Field:
     """Returns the server-side apply type of a whole custom resource."""
     node = CustomObject(name)
     if schema is not None:
-        node.fields = {key: field(key, one) for key, one in schema.properties.items()}
+        node.fields = {key: build_field(key, subschema) for key, subschema in schema.properties.items()}
     node.fields["metadata"] = Field("metadata", object_meta())
     return Field("", node)
 
 
-def field(name: str, schema: Schema) -> Field:
+def build_field(name: str, schema: Schema) -> Field:
     return Field(
         name,
-        _node(name, schema),
+        _build_node(name, schema),
         list_type=schema.list_type,
         list_keys=schema.list_keys,
         atomic=schema.map_type == "atomic",
@@ -60,22 +60,22 @@ def field(name: str, schema: Schema) -> Field:
     )
 
 
-def _node(name: str, schema: Schema) -> SchemaNode:
+def _build_node(name: str, schema: Schema) -> SchemaNode:
     kind = schema.types[0] if len(schema.types) == 1 else ""
     if kind == "array" and schema.items is not None:
-        part = field("", schema.items)
-        return ListNode(part.node, part)
+        element = build_field("", schema.items)
+        return ListNode(element.node, element)
     if kind in _SCALARS:
-        return _FORMATTED if kind == "string" and schema.said_format not in ("", "byte") else _SCALARS[kind]
+        return _FORMATTED if kind == "string" and schema.declared_format not in ("", "byte") else _SCALARS[kind]
     if kind != "object" and not (schema.preserve and schema.properties):
         return DEDUCED.node if schema.preserve and not kind else _ANY
     if isinstance(schema.additional, Schema):
-        part = field("", schema.additional)
-        return MapNode(part.node, part)
+        element = build_field("", schema.additional)
+        return MapNode(element.node, element)
     if not schema.properties and schema.preserve and not schema.embedded:
         return DEDUCED.node
     node = CustomObject(name)
-    node.fields = {key: field(key, one) for key, one in schema.properties.items()}
+    node.fields = {key: build_field(key, subschema) for key, subschema in schema.properties.items()}
     if schema.embedded:
         node.fields["metadata"] = Field("metadata", object_meta())
     node.atomic = schema.map_type == "atomic"

@@ -11,20 +11,20 @@ from apimachinery.resources import Convert, ResourceInfo
 from apimachinery.scale_paths import ScalePaths
 from apimachinery.schema.nodes import DecodeReport, Field
 from kinds.custom import lists, types
-from kinds.custom.prune import fill, prune_defaults, pruned
+from kinds.custom.prune import apply_defaults, prune_defaults, prune_unknown_fields
 from kinds.custom.rules import evaluate
-from kinds.custom.schema import Schema, copied
+from kinds.custom.schema import Schema, deep_copy_json
 from kinds.custom.validate import ABSENT, validate
 
 #: After such errors, rules are not evaluated, since they would get values of the wrong structure.
-_BLOCKING = frozenset(
+_BLOCKING_ERRORS = frozenset(
     (ErrorKind.NOT_SUPPORTED, ErrorKind.REQUIRED, ErrorKind.TOO_LONG, ErrorKind.TOO_MANY, ErrorKind.TYPE_INVALID)
 )
-_BLOCKED = (
+_RULES_SKIPPED_MESSAGE = (
     "some validation rules were not checked because the object was invalid; correct the existing errors to complete "
     "validation"
 )
-_OWN_FINALIZERS = frozenset(("orphan", "foregroundDeletion", "kubernetes"))
+_STANDARD_FINALIZERS = frozenset(("orphan", "foregroundDeletion", "kubernetes"))
 
 
 class CustomVersion:
@@ -50,7 +50,7 @@ class CustomVersion:
         self.name: str = version["name"]
         self.digest = digest
         self.columns: list[Obj] = version.get("additionalPrinterColumns") or []
-        self.selectable = tuple(one["jsonPath"].lstrip(".") for one in version.get("selectableFields") or ())
+        self.selectable = tuple(entry["jsonPath"].lstrip(".") for entry in version.get("selectableFields") or ())
         self.deprecation = ""
         subresources = version.get("subresources") or {}
         self.has_status = subresources.get("status") is not None
@@ -81,9 +81,9 @@ class CustomVersion:
         return compiled
 
     @cached_property
-    def typed(self) -> Field:
+    def apply_type(self) -> Field:
         """The type of the whole object, for server-side apply."""
-        return types.root(f"{self.group}.{self.name}.{self.kind}", self.schema)
+        return types.root_field(f"{self.group}.{self.name}.{self.kind}", self.schema)
 
     # -- Pruning, defaulting and conversion
 
@@ -91,18 +91,18 @@ class CustomVersion:
         """Returns a copy without unknown fields, whose paths go to the decode report. Raises DecodeError."""
         if self.keep_unknown:
             return obj
-        return pruned(obj, self.schema, findings, root=True)
+        return prune_unknown_fields(obj, self.schema, findings, root=True)
 
-    def default(self, obj: Obj) -> None:
+    def set_defaults(self, obj: Obj) -> None:
         """Fill in defaults, in place."""
-        fill(obj, self.schema)
+        apply_defaults(obj, self.schema)
 
     def _default_status(self, obj: Obj) -> None:
         """Adds the default status to an object whose own status was removed because its writer may not set it."""
         status = self.schema.properties.get("status") if self.schema is not None else None
         if "status" not in obj and status is not None and status.has_default:
-            obj["status"] = copied(status.default)
-            fill(obj["status"], status)
+            obj["status"] = deep_copy_json(status.default)
+            apply_defaults(obj["status"], status)
 
     def read(self, stored: Obj) -> Obj:
         """Returns a stored object pruned and defaulted by the current schema of its own version."""
@@ -110,10 +110,10 @@ class CustomVersion:
         if version is None:
             return stored
         copy = version.prune(stored)
-        version.default(copy)
+        version.set_defaults(copy)
         return copy
 
-    def renamed(self, obj: Obj) -> Obj:
+    def convert_without_webhook(self, obj: Obj) -> Obj:
         """Converts an object with the strategy None, which only changes the version."""
         return self.prune({**obj, "apiVersion": self.api_version})
 
@@ -121,72 +121,72 @@ class CustomVersion:
     def strategy(self) -> Kind:
         """Returns the REST strategy of this custom resource, in the same form as for built-in kinds."""
         return Kind(
-            defaults=self.default,
-            generation=EVERY_FIELD,
-            prepare_for_create=self._begin,
-            status_update=lambda obj, old, now: self._default_status(obj),
-            kept_by_status=USER_METADATA_FIELDS,
+            defaults=self.set_defaults,
+            generation_fields=EVERY_FIELD,
+            prepare_for_create=self._prepare_for_create,
+            prepare_for_status_update=lambda obj, old, now: self._default_status(obj),
+            preserved_on_status_update=USER_METADATA_FIELDS,
             rules=Rules(
-                create=self.judge,
-                update=self.judge,
+                create=self.validate_object,
+                update=self.validate_object,
                 create_on_update=False,
                 core_finalizers=False,
                 subresources=dict.fromkeys(("status", "scale"), self.validate_status_update),
             ),
-            advice=self.warnings,
-            needs_version=True,
+            warnings=self.warnings,
+            requires_resource_version=True,
         )
 
-    def _begin(self, obj: Obj, now: str) -> None:
+    def _prepare_for_create(self, obj: Obj, now: str) -> None:
         if self.has_status:
             obj.pop("status", None)
             self._default_status(obj)
 
     # -- Validation, without the general rules for metadata
 
-    def judge(self, obj: Obj, old: Any = ABSENT) -> Errors:
+    def validate_object(self, obj: Obj, old: Any = ABSENT) -> Errors:
         """Validates a custom resource against its schema, scale paths and CEL rules."""
-        found: list[FieldError] = []
+        errors: list[FieldError] = []
         schema = self.schema
         if schema is not None:
-            found += validate(obj, schema, old)
+            errors += validate(obj, schema, old)
         if self.scale is not None:
-            found += [*self.scale.check_spec(obj), *self.scale.check_status(obj)]
-        found += lists.check_embedded(obj, schema, Path())
-        return self._with_rules(obj, old, found)
+            errors += [*self.scale.check_spec(obj), *self.scale.check_status(obj)]
+        errors += lists.validate_embedded_resources(obj, schema, Path())
+        return self._add_list_and_rule_errors(obj, old, errors)
 
     def validate_status_update(self, obj: Obj, old: Obj) -> Errors:
-        found: list[FieldError] = []
+        errors: list[FieldError] = []
         schema = self.schema
         status = schema.properties.get("status") if schema is not None else None
         if status is not None and "status" in obj:
-            found += validate(obj["status"], status, old.get("status", ABSENT), "status")
+            errors += validate(obj["status"], status, old.get("status", ABSENT), "status")
         if self.scale is not None:
-            found += self.scale.check_status(obj)
-        return self._with_rules(obj, old, found)
+            errors += self.scale.check_status(obj)
+        return self._add_list_and_rule_errors(obj, old, errors)
 
-    def _with_rules(self, obj: Obj, old: Any, found: list[FieldError]) -> Errors:
+    def _add_list_and_rule_errors(self, obj: Obj, old: Any, errors: list[FieldError]) -> Errors:
         """Adds errors for duplicate list items, unless the old object had some too, and then those of the CEL rules."""
         schema = self.schema
-        repeated = [*lists.check(obj, schema, Path())]
-        if repeated and not any(lists.check(old, schema, Path())):
-            found += repeated
+        duplicates = [*lists.validate_list_types(obj, schema, Path())]
+        if duplicates and not any(lists.validate_list_types(old, schema, Path())):
+            errors += duplicates
         if schema is None or not schema.has_rules:
-            return found
-        if any(error.kind in _BLOCKING for error in found):
-            return [*found, invalid(Path(), None, _BLOCKED)]
-        return [*found, *evaluate.walk(schema, obj, old, Path())]
+            return errors
+        if any(error.kind in _BLOCKING_ERRORS for error in errors):
+            return [*errors, invalid(Path(), None, _RULES_SKIPPED_MESSAGE)]
+        return [*errors, *evaluate.evaluate_rules(schema, obj, old, Path())]
 
     def warnings(self, obj: Obj, old: Obj | None) -> list[str]:
         """Warnings about an object: new finalizers whose names have no domain."""
-        before = ((old or {}).get("metadata") or {}).get("finalizers") or ()
-        added = set((obj.get("metadata") or {}).get("finalizers") or ()) - set(before)
-        found = []
+        old_finalizers = ((old or {}).get("metadata") or {}).get("finalizers") or ()
+        added = set((obj.get("metadata") or {}).get("finalizers") or ()) - set(old_finalizers)
+        messages = []
         for name in sorted(added):
             head = f"metadata.finalizers: {quote(name)}: "
-            found += [head + text for text in names.qualified_name(name)]
-            if "/" not in name and name not in _OWN_FINALIZERS:
+            messages += [head + text for text in names.qualified_name(name)]
+            if "/" not in name and name not in _STANDARD_FINALIZERS:
                 path = " including a path (/)" if "." in name else ""
-                advice = f"prefer a domain-qualified finalizer name{path} to avoid accidental conflicts"
-                found.append(f"{head}{advice} with other finalizer writers")
-        return found
+                hint = f"prefer a domain-qualified finalizer name{path} to avoid accidental conflicts"
+                messages.append(f"{head}{hint} with other finalizer writers")
+        return messages

@@ -3,68 +3,74 @@
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid
 from apimachinery.kind import Kind, Rules
-from kinds.parts.addresses import balancer_addresses, load_balancer_status
+from kinds.parts.addresses import format_load_balancer_addresses, validate_load_balancer_status
 from kinds.parts.field_rules import TypeValidator
-from kinds.parts.table_cells import AGE, MARKED_NAME, NAME, NONE, Cells, marked_name
+from kinds.parts.table_cells import AGE, MARKED_NAME, NAME, NONE, Cells, name_with_default_marker
 
 CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 
 
 def validate(obj: Obj) -> Errors:
     annotation = ((obj.get("metadata") or {}).get("annotations") or {}).get(CLASS_ANNOTATION)
-    chosen = (obj.get("spec") or {}).get("ingressClassName")
-    if annotation is None or chosen is None or annotation == chosen:
+    class_name = (obj.get("spec") or {}).get("ingressClassName")
+    if annotation is None or class_name is None or annotation == class_name:
         return []
-    place = Path("annotations", CLASS_ANNOTATION)
-    return [invalid(place, annotation, "must match `ingressClassName` when both are specified")]
+    field_path = Path("annotations", CLASS_ANNOTATION)
+    return [invalid(field_path, annotation, "must match `ingressClassName` when both are specified")]
 
 
-def _rule(rule: Obj, path: Path) -> Errors:
+def _validate_rule(rule: Obj, path: Path) -> Errors:
     host = rule.get("host") or ""
     detail = "must be a DNS name, not an IP address"
     return [invalid(path.child("host"), host, detail)] if host and not names.ip_address(host) else []
 
 
-def _path(one: Obj, path: Path) -> Errors:
-    kind, text, where = one.get("pathType"), one.get("path") or "", path.child("path")
+def _validate_http_path(http_path: Obj, path: Path) -> Errors:
+    kind = http_path.get("pathType")
+    text = http_path.get("path") or ""
+    field_path = path.child("path")
     is_strict = kind in {"Exact", "Prefix"}
     if (is_strict or (kind == "ImplementationSpecific" and text)) and not text.startswith("/"):
-        yield invalid(where, text, "must be an absolute path")
+        yield invalid(field_path, text, "must be an absolute path")
     if not is_strict:
         return
-    for mark in ("//", "/./", "/../", "%2f", "%2F"):
-        if mark in text:
-            yield invalid(where, text, f"must not contain '{mark}'")
-    yield from [invalid(where, text, f"cannot end with '{mark}'") for mark in ("/..", "/.") if text.endswith(mark)]
+    for sequence in ("//", "/./", "/../", "%2f", "%2F"):
+        if sequence in text:
+            yield invalid(field_path, text, f"must not contain '{sequence}'")
+    yield from [
+        invalid(field_path, text, f"cannot end with '{sequence}'")
+        for sequence in ("/..", "/.")
+        if text.endswith(sequence)
+    ]
 
 
-def _backend(backend: Obj, path: Path) -> Errors:
+def _validate_backend(backend: Obj, path: Path) -> Errors:
     """Validates a backend's `resource`, unless it also has a `service`."""
     resource = backend.get("resource") if backend.get("service") is None else None
-    return [] if resource is None else _reference(resource, path.child("resource"))
+    return [] if resource is None else _validate_reference(resource, path.child("resource"))
 
 
 #: The type is shared with others, which have other rules.
-_reference = TypeValidator("networking.v1.IngressClassParametersReference")
-PARTS = {"HTTPIngressPath": _path, "IngressBackend": _backend, "IngressRule": _rule}
+_validate_reference = TypeValidator("networking.v1.IngressClassParametersReference")
+PARTS = {"HTTPIngressPath": _validate_http_path, "IngressBackend": _validate_backend, "IngressRule": _validate_rule}
 
 
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
-    is_old = CLASS_ANNOTATION in (obj["metadata"].get("annotations") or ())
-    if old is not None or not is_old or obj["spec"].get("ingressClassName") is not None:
+    has_annotation = CLASS_ANNOTATION in (obj["metadata"].get("annotations") or ())
+    if old is not None or not has_annotation or obj["spec"].get("ingressClassName") is not None:
         return []
     return [f"annotation \"{CLASS_ANNOTATION}\" is deprecated, please use 'spec.ingressClassName' instead"]
 
 
-def row(obj: Obj, now: float) -> Cells:
+def table_row(obj: Obj, now: float) -> Cells:
     spec = obj.get("spec") or {}
     rules = spec.get("rules") or []
     named = [index for index, rule in enumerate(rules) if rule.get("host")][:3]
     more = len(named) == 3 and named[-1] < len(rules) - 1
-    shown = ",".join(rules[index]["host"] for index in named) or "*"
+    hosts = ",".join(rules[index]["host"] for index in named) or "*"
     return [
-        f"{shown} + {len(rules) - 3} more..." if more else shown,
-        balancer_addresses(obj.get("status") or {}),
+        f"{hosts} + {len(rules) - 3} more..." if more else hosts,
+        format_load_balancer_addresses(obj.get("status") or {}),
         "80, 443" if spec.get("tls") else "80",
     ]
 
@@ -76,9 +82,9 @@ INGRESS = Kind(
         create=validate,
         create_on_update=False,
         meta_on_update=True,
-        subresources={"status": load_balancer_status},
+        subresources={"status": validate_load_balancer_status},
     ),
-    advice=warnings,
+    warnings=warnings,
     columns=(
         NAME,
         "Class|string||0|The IngressClass which configures it.|spec.ingressClassName=<none>",
@@ -87,18 +93,19 @@ INGRESS = Kind(
         "Ports|string||0|Ports which it opens.",
         AGE,
     ),
-    row=row,
-    first_status={"loadBalancer": {}},
-    generation=("spec",),
+    row=table_row,
+    initial_status={"loadBalancer": {}},
+    generation_fields=("spec",),
 )
 
 
 def class_row(obj: Obj, now: float) -> Cells:
-    shown, target = marked_name(obj, "ingressclass.kubernetes.io/is-default-class"), NONE
+    name_cell = name_with_default_marker(obj, "ingressclass.kubernetes.io/is-default-class")
+    target = NONE
     if (parameters := (obj.get("spec") or {}).get("parameters")) is not None:
         group = f".{parameters['apiGroup']}" if parameters.get("apiGroup") is not None else ""
         target = f"{parameters.get('kind') or ''}{group}/{parameters.get('name') or ''}"
-    return [shown, target]
+    return [name_cell, target]
 
 
 INGRESS_CLASS = Kind(
@@ -111,5 +118,5 @@ INGRESS_CLASS = Kind(
         AGE,
     ),
     row=class_row,
-    generation=("spec",),
+    generation_fields=("spec",),
 )

@@ -11,15 +11,19 @@ _METADATA = ("name", "namespace", "uid", "resourceVersion", "deletionTimestamp",
 
 def from_pod(pod: Obj) -> Obj:
     """Returns the PodAddress of a pod. `addresses` is empty for terminated and hostNetwork pods."""
-    spec, status, metadata = pod.get("spec") or {}, pod.get("status") or {}, pod["metadata"]
-    sidecars = [one for one in spec.get("initContainers") or () if one.get("restartPolicy") == "Always"]
-    own = not spec.get("hostNetwork") and status.get("phase") not in ("Succeeded", "Failed")
+    spec = pod.get("spec") or {}
+    status = pod.get("status") or {}
+    metadata = pod["metadata"]
+    sidecars = [
+        container for container in spec.get("initContainers") or () if container.get("restartPolicy") == "Always"
+    ]
+    has_pod_ip = not spec.get("hostNetwork") and status.get("phase") not in ("Succeeded", "Failed")
     return {
         "kind": KIND,
         "apiVersion": API_VERSION,
         "metadata": {name: metadata[name] for name in _METADATA if name in metadata},
         "nodeName": spec.get("nodeName") or "",
-        "addresses": [one["ip"] for one in status.get("podIPs") or () if one.get("ip")] if own else [],
+        "addresses": [pod_ip["ip"] for pod_ip in status.get("podIPs") or () if pod_ip.get("ip")] if has_pod_ip else [],
         "ports": [
             {"name": port["name"], "port": port["containerPort"], "protocol": port.get("protocol") or "TCP"}
             for container in [*(spec.get("containers") or ()), *sidecars]

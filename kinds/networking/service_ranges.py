@@ -7,7 +7,7 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
-def networks(cidrs: Iterable[str]) -> Iterator[Network]:
+def parse_cidrs(cidrs: Iterable[str]) -> Iterator[Network]:
     """Parses CIDRs and skips invalid ones, which only another datastore client can have written."""
     for text in cidrs:
         try:

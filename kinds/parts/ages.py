@@ -8,33 +8,35 @@ UNKNOWN = "<unknown>"
 _MINUTE, _HOUR, _DAY = 60, 3600, 86400
 
 
-def human(seconds: float) -> str:
+def human_duration(seconds: float) -> str:
     """A duration in at most two units; up to two seconds in the future count as now, since clocks differ."""
-    whole = int(seconds)
-    if whole < -1:
+    total_seconds = int(seconds)
+    if total_seconds < -1:
         return "<invalid>"
-    if whole < 2 * _MINUTE:
-        return f"{max(whole, 0)}s"
-    minutes, hours = whole // _MINUTE, whole // _HOUR
-    days, years = hours // 24, hours // 24 // 365
+    if total_seconds < 2 * _MINUTE:
+        return f"{max(total_seconds, 0)}s"
+    minutes = total_seconds // _MINUTE
+    hours = total_seconds // _HOUR
+    days = hours // 24
+    years = hours // 24 // 365
     if minutes < 10:
-        return _two(minutes, "m", whole % 60, "s")
+        return _format_two_units(minutes, "m", total_seconds % 60, "s")
     if minutes < 180:
         return f"{minutes}m"
     if hours < 8:
-        return _two(hours, "h", minutes % 60, "m")
+        return _format_two_units(hours, "h", minutes % 60, "m")
     if hours < 48:
         return f"{hours}h"
     if hours < 24 * 8:
-        return _two(days, "d", hours % 24, "h")
+        return _format_two_units(days, "d", hours % 24, "h")
     if years < 2:
         return f"{days}d"
     if years < 8:
-        return _two(years, "y", days % 365, "d")
+        return _format_two_units(years, "y", days % 365, "d")
     return f"{years}y"
 
 
-def _two(large: int, large_unit: str, small: int, small_unit: str) -> str:
+def _format_two_units(large: int, large_unit: str, small: int, small_unit: str) -> str:
     return f"{large}{large_unit}{small}{small_unit}" if small else f"{large}{large_unit}"
 
 
@@ -43,11 +45,11 @@ def since(text: Any, now: float) -> str:
     if not text:
         return UNKNOWN
     try:
-        return human(now - timestamps.parse(text))
+        return human_duration(now - timestamps.parse(text))
     except (ValueError, TypeError):
         return UNKNOWN
 
 
-def of(obj: dict[str, Any], now: float) -> str:
+def object_age(obj: dict[str, Any], now: float) -> str:
     """An object's age."""
     return since((obj.get("metadata") or {}).get("creationTimestamp"), now)

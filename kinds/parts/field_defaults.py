@@ -18,18 +18,18 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, field_tags
 from apimachinery.schema.nodes import QuantityNode
-from kinds.parts.field_predicates import condition, is_pointer
-from kinds.parts.quantities import round_amounts
+from kinds.parts.field_predicates import compile_predicate, is_pointer
+from kinds.parts.quantities import round_quantities
 
-Fill = Callable[[Any], None]
+Defaulter = Callable[[Any], None]
 
 _LINE = re.compile(r"  (\S+)(?: if\(([^)]*)\))? (.*)")
 
 
 @cache
-def _lines() -> dict[str, list[tuple[str, str, Any]]]:
+def _load_defaults() -> dict[str, list[tuple[str, str, Any]]]:
     """Type -> field, condition and value: JSON, or a text without quotes."""
-    found: dict[str, list[tuple[str, str, Any]]] = {}
+    by_type: dict[str, list[tuple[str, str, Any]]] = {}
     names: list[str] = []
     for line in Path(__file__).with_suffix(".txt").read_text().splitlines():
         if (match := _LINE.fullmatch(line)) is None:
@@ -39,46 +39,46 @@ def _lines() -> dict[str, list[tuple[str, str, Any]]]:
         with suppress(ValueError):
             value = json.loads(value)
         for name, field in product(names, fields.split(",")):
-            found.setdefault(name, []).append((field, test or "", value))
-    return found
+            by_type.setdefault(name, []).append((field, test or "", value))
+    return by_type
 
 
-def of_type(node: SchemaNode | None, around: tuple[SchemaNode, ...] = ()) -> Fill | None:
+def defaulter_for(node: SchemaNode | None, ancestors: tuple[SchemaNode, ...] = ()) -> Defaulter | None:
     """Returns a function that defaults a value of the type in place; None if the type has no defaults."""
     if isinstance(node, MapNode) and isinstance(node.element, QuantityNode):
-        return round_amounts
+        return round_quantities
     if isinstance(node, ListNode | MapNode):
-        inner = of_type(node.element, around)
-        return None if inner is None else lambda value: _each(inner, value)
-    if not isinstance(node, ObjectNode) or node in around or node.go_name == "PodSpec":
+        inner = defaulter_for(node.element, ancestors)
+        return None if inner is None else lambda value: _apply_to_items(inner, value)
+    if not isinstance(node, ObjectNode) or node in ancestors or node.go_name == "PodSpec":
         return None
-    known = field_tags.by_name(node.name)
-    missing = [
-        (name.split("."), test and condition(node, test), value, is_pointer(node, name.split(".")))
-        for name, test, value in _lines().get(node.name.removeprefix("io.k8s.api."), ())
+    tags = field_tags.by_name(node.name)
+    defaults = [
+        (name.split("."), test and compile_predicate(node, test), value, is_pointer(node, name.split(".")))
+        for name, test, value in _load_defaults().get(node.name.removeprefix("io.k8s.api."), ())
     ]
-    below = [
-        (name, fill, isinstance(field.node, ObjectNode) and name in known and not known[name].pointer)
+    nested = [
+        (name, fill, isinstance(field.node, ObjectNode) and name in tags and not tags[name].pointer)
         for name, field in node.fields.items()
-        if (fill := of_type(field.node, (*around, node)))
+        if (fill := defaulter_for(field.node, (*ancestors, node)))
     ]
 
-    def fill_in(value: Obj) -> None:
-        for (*above, last), test, default, pointer in missing:
+    def set_defaults(value: Obj) -> None:
+        for (*parents, last), test, default, pointer in defaults:
             if test and not test(value):
                 continue
-            holder = value
-            for name in above:
-                holder = holder.setdefault(name, {})
-            if (now := holder.get(last)) is None or not (now or pointer):
-                holder[last] = copy.copy(default)
-        for name, fill, is_made in below:
-            if (inner := value.setdefault(name, {}) if is_made else value.get(name)) is not None:
+            parent = value
+            for name in parents:
+                parent = parent.setdefault(name, {})
+            if (current := parent.get(last)) is None or not (current or pointer):
+                parent[last] = copy.copy(default)
+        for name, fill, always_created in nested:
+            if (inner := value.setdefault(name, {}) if always_created else value.get(name)) is not None:
                 fill(inner)
 
-    return fill_in if missing or below else None
+    return set_defaults if defaults or nested else None
 
 
-def _each(fill: Fill, value: Any) -> None:
-    for one in value.values() if isinstance(value, dict) else value:
-        fill(one)
+def _apply_to_items(fill: Defaulter, value: Any) -> None:
+    for item in value.values() if isinstance(value, dict) else value:
+        fill(item)

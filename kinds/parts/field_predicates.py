@@ -7,51 +7,53 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.schema import ObjectNode, SchemaNode, field_tags
 
-Test = Callable[[Obj], bool]
+Predicate = Callable[[Obj], bool]
 _TERM = re.compile(r"(!?)([\w.]+)(?:([=>])([\w,./*-]+))?")
 
 
-def reader(path: str) -> Callable[[Obj], Any]:
+def field_getter(path: str) -> Callable[[Obj], Any]:
     """Returns a getter for a dotted field path; it gives None if a parent is absent."""
     first, _, rest = path.partition(".")
     if not rest:
-        return lambda holder: holder.get(path)
-    inner = reader(rest)
-    return lambda holder: inner(holder.get(first) or {})
+        return lambda obj: obj.get(path)
+    inner = field_getter(rest)
+    return lambda obj: inner(obj.get(first) or {})
 
 
 def is_pointer(node: SchemaNode, names: list[str]) -> bool:
     """Whether the field distinguishes an empty value from none."""
     for name in names[:-1]:
         node = node.fields[name].node if isinstance(node, ObjectNode) else node
-    fact = field_tags.by_name(node.name).get(names[-1]) if isinstance(node, ObjectNode) else None
-    return fact is not None and fact.pointer
+    tag = field_tags.by_name(node.name).get(names[-1]) if isinstance(node, ObjectNode) else None
+    return tag is not None and tag.pointer
 
 
-def is_set(node: SchemaNode, name: str) -> Test:
-    read = reader(name)
+def is_set_predicate(node: SchemaNode, name: str) -> Predicate:
+    read = field_getter(name)
     if is_pointer(node, name.split(".")):
-        return lambda holder: read(holder) is not None
-    return lambda holder: bool(read(holder))
+        return lambda obj: read(obj) is not None
+    return lambda obj: bool(read(obj))
 
 
-def condition(node: SchemaNode, text: str) -> Test:
+def compile_predicate(node: SchemaNode, text: str) -> Predicate:
     first, _, rest = text.partition("&")
-    no, *term = _TERM.findall(first)[0]
-    test, wanted, others = _test(node, *term), not no, condition(node, rest) if rest else None
-    return lambda holder: test(holder) == wanted and (others is None or others(holder))
+    negated, *term = _TERM.findall(first)[0]
+    test = _compile_term(node, *term)
+    expected = not negated
+    others = compile_predicate(node, rest) if rest else None
+    return lambda obj: test(obj) == expected and (others is None or others(obj))
 
 
-def _test(node: SchemaNode, name: str, sign: str, other: str) -> Test:
-    read = reader(name)
-    if sign == "=":
-        known = {{"true": True, "false": False}.get(one, one) for one in other.split(",")}
+def _compile_term(node: SchemaNode, name: str, operator: str, operand: str) -> Predicate:
+    read = field_getter(name)
+    if operator == "=":
+        accepted = {{"true": True, "false": False}.get(value, value) for value in operand.split(",")}
 
-        def is_one(holder: Obj) -> bool:
-            value = "" if (value := read(holder)) is None else value
-            return not known.isdisjoint(value) if isinstance(value, list) else value in known
+        def is_accepted(obj: Obj) -> bool:
+            value = "" if (value := read(obj)) is None else value
+            return not accepted.isdisjoint(value) if isinstance(value, list) else value in accepted
 
-        return is_one
-    if sign == ">":
-        return lambda holder: (read(holder) or 0) > (int(other) if other.isdigit() else holder.get(other) or 0)
-    return is_set(node, name)
+        return is_accepted
+    if operator == ">":
+        return lambda obj: (read(obj) or 0) > (int(operand) if operand.isdigit() else obj.get(operand) or 0)
+    return is_set_predicate(node, name)

@@ -45,7 +45,7 @@ from typing import Any, Final
 import orjson
 
 from apimachinery import Obj
-from apimachinery.content_cache import ContentCache, content
+from apimachinery.content_cache import ContentCache, content_key
 from apimachinery.fields import (
     OMITTED,
     Errors,
@@ -61,8 +61,8 @@ from apimachinery.fields import (
 )
 from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, definitions, field_tags, types
 from apimachinery.schema.nodes import AnyNode
-from kinds.parts.field_predicates import condition, is_set, reader
-from kinds.parts.fields import same
+from kinds.parts.field_predicates import compile_predicate, field_getter, is_set_predicate
+from kinds.parts.fields import semantic_equal
 from kinds.parts.formats import FORMATS, Rule
 from kinds.parts.metadata import IMMUTABLE
 
@@ -71,12 +71,12 @@ Check = Callable[[Any, Any, Path], list[FieldError]]
 #: Short type names -> handwritten validators.
 Parts = Mapping[str, Rule]
 #: What errors of lines with `if` may show instead of a field.
-_SHOWN: Mapping[str, Any] = {"null": None, "omitted": OMITTED, "empty": "", "[]": []}
+_SPECIAL_BAD_VALUES: Mapping[str, Any] = {"null": None, "omitted": OMITTED, "empty": "", "[]": []}
 #: Sentinel for the old value on create.
 NEW: Final = object()
 _API = "io.k8s.api."
-_WORD = re.compile(r'([a-zA-Z:]+)(?:=([^\s"]+))?(?: ("(?:\\.|[^"\\])*"))?')
-_IF = re.compile(rf"if\(([^)]*)\):{_WORD.pattern}")
+_TAG = re.compile(r'([a-zA-Z:]+)(?:=([^\s"]+))?(?: ("(?:\\.|[^"\\])*"))?')
+_IF = re.compile(rf"if\(([^)]*)\):{_TAG.pattern}")
 
 
 class _NullPath(Path):
@@ -93,8 +93,8 @@ class _NullPath(Path):
     def key(self, key: str) -> Path:
         return self
 
-    def items(self, listed: Any) -> Iterator[tuple[Path, Any]]:
-        return zip(repeat(self), listed.values() if isinstance(listed, dict) else listed or ())
+    def items(self, values: Any) -> Iterator[tuple[Path, Any]]:
+        return zip(repeat(self), values.values() if isinstance(values, dict) else values or ())
 
 
 NULL_PATH = _NullPath()
@@ -106,199 +106,222 @@ class TypeValidator:
     `parts` maps short type names to handwritten validators, which run after the declarative rules.
     """
 
-    def __init__(self, node: SchemaNode | str | None, parts: Parts | None = None, *, repeats: bool = False) -> None:
+    def __init__(self, node: SchemaNode | str | None, parts: Parts | None = None, *, cache_valid: bool = False) -> None:
         """`node` is a type or its name, such as `core.v1.Container`.
 
         With `cache_valid`, valid values are cached, so `parts` must depend on nothing else.
         """
         self._node = node
         self._parts = parts or {}
-        self._valid: ContentCache[bool] | None = ContentCache() if repeats else None
+        self._valid: ContentCache[bool] | None = ContentCache() if cache_valid else None
 
     def __call__(self, value: Any, path: Path, old: Any = NEW) -> list[FieldError]:
         """Returns the errors in a value. Fields that equal those of the stored value `old` are not revalidated."""
         valid = self._valid if old is NEW else None
-        if self._check is None or (valid and valid.get(text := content(value))):
+        if self._check is None or (valid and valid.get(text := content_key(value))):
             return []
         # Most values are valid, so field paths are built only in a second pass if there are errors.
         if self._check(value, old, NULL_PATH):
             return self._check(value, old, path)
         if valid and text:
-            valid.keep(text, True)
+            valid.put(text, True)
         return []
 
     @cached_property
     def _check(self) -> Check | None:
         node = types().by_name[_API + self._node] if isinstance(self._node, str) else self._node
-        return _below(node, self._parts, ()) if node else None
+        return _compile_type(node, self._parts, ()) if node else None
 
 
 @cache
-def _lines() -> tuple[dict[str, dict[str, str]], dict[str, list[tuple[str, str]]]]:
+def _load_rules() -> tuple[dict[str, dict[str, str]], dict[str, list[tuple[str, str]]]]:
     """Returns two maps: type -> field -> tags, and type -> (field, `if` rule) pairs."""
-    words: dict[str, dict[str, str]] = orjson.loads(definitions.data("rules.json"))["rules"]
+    tags_by_type: dict[str, dict[str, str]] = orjson.loads(definitions.read_data_file("rules.json"))["rules"]
     conditional: dict[str, list[tuple[str, str]]] = {}
-    present: list[str] = []
+    current_types: list[str] = []
     for line in File(__file__).with_suffix(".txt").read_text().splitlines():
         names, _, tags = line.strip().partition(" ")
         if names == "#":
             continue
         if not line.startswith(" "):
-            present = line.split()
+            current_types = line.split()
             continue
-        for owner, name in product(present, names.split(",")):
+        for owner, name in product(current_types, names.split(",")):
             if tags.startswith("if("):
                 conditional.setdefault(owner, []).append((name, tags))
             else:
-                words.setdefault(owner, {})[name] = tags
-    return words, conditional
+                tags_by_type.setdefault(owner, {})[name] = tags
+    return tags_by_type, conditional
 
 
-def _struct(node: ObjectNode, parts: Parts, around: tuple[SchemaNode, ...]) -> Check | None:
-    words, conditional = _lines()
+def _compile_struct(node: ObjectNode, parts: Parts, ancestors: tuple[SchemaNode, ...]) -> Check | None:
+    tags_by_type, conditional = _load_rules()
     name = node.name.removeprefix(_API)
-    lines, checks = words.get(name, {}), []
+    lines = tags_by_type.get(name, {})
+    checks = []
     for field in dict.fromkeys([*(field for field in lines if field in node.fields), *node.fields]):
-        if check := _field(node, field, lines.get(field, ""), parts, (*around, node)):
+        if check := _compile_field(node, field, lines.get(field, ""), parts, (*ancestors, node)):
             checks.append((field, *check))
-    rules = [_conditional(node, *line) for line in conditional.get(name, ())]
+    rules = [_compile_conditional(node, *line) for line in conditional.get(name, ())]
     if node.go_name in parts:
         rules.append(parts[node.go_name])
     if not checks and not rules:
         return None
 
-    def judge(value: Obj, old: Any, path: Path) -> list[FieldError]:
-        found: list[FieldError] = []
-        for name, check, may_lack in checks:
-            if may_lack and (name not in value or value[name] is None):
+    def validate_struct(value: Obj, old: Any, path: Path) -> list[FieldError]:
+        errors: list[FieldError] = []
+        for name, check, is_optional in checks:
+            if is_optional and (name not in value or value[name] is None):
                 continue
             if old is NEW:
-                found += check(value.get(name), NEW, path if path is NULL_PATH else path.child(name))
-            elif not same(now := value.get(name), before := (old or {}).get(name)):
-                found += check(now, before, path.child(name))
+                errors += check(value.get(name), NEW, path if path is NULL_PATH else path.child(name))
+            elif not semantic_equal(new_value := value.get(name), old_value := (old or {}).get(name)):
+                errors += check(new_value, old_value, path.child(name))
         for rule in rules:
-            found += rule(value, path)
-        return found
+            errors += rule(value, path)
+        return errors
 
-    return judge
+    return validate_struct
 
 
-def _conditional(node: ObjectNode, name: str, line: str) -> Rule:
+def _compile_conditional(node: ObjectNode, name: str, line: str) -> Rule:
     """The rule of a line with `if`."""
     match = _IF.fullmatch(line)
     assert match is not None, f"{node.name}.{name}: {line}"
-    test, word, argument, text = match.groups()
-    holds, detail = condition(node, test), json.loads(text or '""')
-    given = is_set(node, name) if name != "." and word in {"required", "forbidden"} else None
-    is_usual, shown = word not in {"required", "forbidden", "invalid"}, argument or name
-    usual = _rule(word, argument or "", detail, f"{node.name}.{name}") if is_usual else None
+    test, tag, argument, text = match.groups()
+    predicate = compile_predicate(node, test)
+    detail = json.loads(text or '""')
+    is_present = is_set_predicate(node, name) if name != "." and tag in {"required", "forbidden"} else None
+    is_value_tag = tag not in {"required", "forbidden", "invalid"}
+    bad_value_field = argument or name
+    value_rule = _compile_tag(tag, argument or "", detail, f"{node.name}.{name}") if is_value_tag else None
 
-    def value_of(holder: Obj, field: str) -> Any:
-        value = reader(field)(holder)
+    def value_of(obj: Obj, field: str) -> Any:
+        value = field_getter(field)(obj)
         if value is None and field in node.fields and not isinstance(node.fields[field].node, ListNode):
             return node.fields[field].node.zero()
         return value
 
-    def rule(holder: Obj, path: Path) -> Errors:
-        if not holds(holder) or (given and given(holder) != (word == "forbidden")):
+    def rule(obj: Obj, path: Path) -> Errors:
+        if not predicate(obj) or (is_present and is_present(obj) != (tag == "forbidden")):
             return []
-        place = path if name == "." else path.child(name)
-        if usual is not None:
-            return usual(holder if name == "." else value_of(holder, name), place)
-        message = re.sub(r"\{(\w+)\}", lambda field: str(value_of(holder, field[1])), detail)
-        if word != "invalid":
-            return [required(place, message) if word == "required" else forbidden(place, message)]
-        if shown == ".":
-            return [invalid(place, holder, message)]
-        is_field = shown.partition(".")[0] in node.fields
-        return [invalid(place, value_of(holder, shown) if is_field else _SHOWN.get(shown, shown), message)]
+        field_path = path if name == "." else path.child(name)
+        if value_rule is not None:
+            return value_rule(obj if name == "." else value_of(obj, name), field_path)
+        message = re.sub(r"\{(\w+)\}", lambda field: str(value_of(obj, field[1])), detail)
+        if tag != "invalid":
+            return [required(field_path, message) if tag == "required" else forbidden(field_path, message)]
+        if bad_value_field == ".":
+            return [invalid(field_path, obj, message)]
+        is_field = bad_value_field.partition(".")[0] in node.fields
+        return [
+            invalid(
+                field_path,
+                value_of(obj, bad_value_field)
+                if is_field
+                else _SPECIAL_BAD_VALUES.get(bad_value_field, bad_value_field),
+                message,
+            )
+        ]
 
     return rule
 
 
-def _below(node: SchemaNode, parts: Parts, around: tuple[SchemaNode, ...]) -> Check | None:
+def _compile_type(node: SchemaNode, parts: Parts, ancestors: tuple[SchemaNode, ...]) -> Check | None:
     """The rules of a field's type, if it has any. Those of a pod's spec are called by `kinds/podspec`."""
     if isinstance(node, ObjectNode):
-        return None if node in around or (around and node.go_name == "PodSpec") else _struct(node, parts, around)
-    inner = _below(node.element, parts, around) if isinstance(node, ListNode | MapNode) else None
+        return (
+            None
+            if node in ancestors or (ancestors and node.go_name == "PodSpec")
+            else _compile_struct(node, parts, ancestors)
+        )
+    inner = _compile_type(node.element, parts, ancestors) if isinstance(node, ListNode | MapNode) else None
     if inner is None:
         return None
 
-    def judge(value: Any, old: Any, path: Path) -> list[FieldError]:
+    def validate_items(value: Any, old: Any, path: Path) -> list[FieldError]:
         if old is NEW or not old:
-            return [error for place, one in path.items(value) for error in inner(one, NEW, place)]
-        known = list(old.values() if isinstance(old, dict) else old)
+            return [error for field_path, item in path.items(value) for error in inner(item, NEW, field_path)]
+        old_items = list(old.values() if isinstance(old, dict) else old)
         return [
             error
-            for index, (place, one) in enumerate(path.items(value))
-            if index >= len(known) or one != known[index]
-            for error in inner(one, NEW, place)
+            for index, (field_path, item) in enumerate(path.items(value))
+            if index >= len(old_items) or item != old_items[index]
+            for error in inner(item, NEW, field_path)
         ]
 
-    return judge
+    return validate_items
 
 
-def _field(
-    owner: ObjectNode, name: str, line: str, parts: Parts, around: tuple[SchemaNode, ...]
+def _compile_field(
+    owner: ObjectNode, name: str, line: str, parts: Parts, ancestors: tuple[SchemaNode, ...]
 ) -> tuple[Check, bool] | None:
     """The rules of a field, and whether an absent one is always valid."""
-    node, fact = owner.fields[name].node, field_tags.by_name(owner.name).get(name)
-    words = {word: (argument, json.loads(text or '""')) for word, argument, text in _WORD.findall(line)}
-    missing, final = words.pop("required", None), words.pop("final", None)
-    fixed = words.pop("immutable", None) or final
-    modifies = words.pop("update", None)  # the only word after it is NoModify
-    monotonic = words.pop("monotonic", None)
-    may_lack, most, empty = words.pop("optional", None), words.pop("maxItems", None), words.pop("empty", None)
-    below = None if words.pop("opaque", None) else _below(node, parts, around)
-    rules = [_rule(word, *arguments, f"{owner.name}.{name}") for word, arguments in words.items()]
-    if not (missing or fixed or modifies or monotonic or most or below or rules):
+    node = owner.fields[name].node
+    go_tag = field_tags.by_name(owner.name).get(name)
+    tags = {tag: (argument, json.loads(text or '""')) for tag, argument, text in _TAG.findall(line)}
+    required_tag = tags.pop("required", None)
+    final = tags.pop("final", None)
+    immutable_tag = tags.pop("immutable", None) or final
+    no_modify = tags.pop("update", None)  # the only word after it is NoModify
+    monotonic = tags.pop("monotonic", None)
+    is_optional = tags.pop("optional", None)
+    max_items = tags.pop("maxItems", None)
+    empty = tags.pop("empty", None)
+    nested_check = None if tags.pop("opaque", None) else _compile_type(node, parts, ancestors)
+    rules = [_compile_tag(tag, *arguments, f"{owner.name}.{name}") for tag, arguments in tags.items()]
+    if not (required_tag or immutable_tag or no_modify or monotonic or max_items or nested_check or rules):
         return None
-    pointer = (fact is not None and fact.pointer) or isinstance(node, AnyNode)  # `{}` is a value, too
-    skips = may_lack or pointer or isinstance(node, ListNode | MapNode)
+    pointer = (go_tag is not None and go_tag.pointer) or isinstance(node, AnyNode)  # `{}` is a value, too
+    skip_if_empty = is_optional or pointer or isinstance(node, ListNode | MapNode)
     is_struct = isinstance(node, ObjectNode)
 
     def check(value: Any, old: Any, path: Path) -> list[FieldError]:
-        changed = old is not NEW and (fixed or (modifies and old is not None and value is not None))
-        found = [invalid(path, value, (fixed and fixed[1]) or IMMUTABLE)] if changed else []
+        changed = old is not NEW and (immutable_tag or (no_modify and old is not None and value is not None))
+        errors = [invalid(path, value, (immutable_tag and immutable_tag[1]) or IMMUTABLE)] if changed else []
         if changed and final:
-            return found
+            return errors
         if monotonic and old is not NEW and not (pointer and old is None) and (value or 0) < (old or 0):
-            found.append(invalid(path, value or 0, monotonic[1] or "cannot be decremented"))
+            errors.append(invalid(path, value or 0, monotonic[1] or "cannot be decremented"))
         if value is None or not (value or pointer or is_struct):
-            if missing:
-                return [*found, required(path, missing[1])]
-            if skips:
-                return found
+            if required_tag:
+                return [*errors, required(path, required_tag[1])]
+            if skip_if_empty:
+                return errors
             value = node.zero()
         if empty and not value:
-            return found
-        if most and len(value) > int(most[0]):
-            return [*found, too_many(path, len(value), int(most[0]))]
+            return errors
+        if max_items and len(value) > int(max_items[0]):
+            return [*errors, too_many(path, len(value), int(max_items[0]))]
         for rule in rules:
-            found += rule(value, path)
-        return found + below(value, NEW if old is None else old, path) if below else found
+            errors += rule(value, path)
+        return errors + nested_check(value, NEW if old is None else old, path) if nested_check else errors
 
-    return check, not (missing or fixed or monotonic) and bool(skips or empty)
+    return check, not (required_tag or immutable_tag or monotonic) and bool(skip_if_empty or empty)
 
 
-def _rule(word: str, argument: str, detail: str, field: str) -> Rule:
-    part, _, rest = word.partition(":")
+def _compile_tag(tag: str, argument: str, detail: str, field: str) -> Rule:
+    part, _, rest = tag.partition(":")
     if rest:
-        inner = _rule(rest, argument, detail, field)
+        inner = _compile_tag(rest, argument, detail, field)
         if part == "eachKey":
             return lambda value, path: [error for key in value for error in inner(key, path)]
-        return lambda value, path: [error for place, one in path.items(value) for error in inner(one, place)]
+        return lambda value, path: [
+            error for field_path, item in path.items(value) for error in inner(item, field_path)
+        ]
     bound = int(argument) if argument.lstrip("-").isdecimal() else 0
-    match word:
+    match tag:
         case "format":
-            form = FORMATS[argument]
+            format_rule = FORMATS[argument]
             return (
-                (lambda value, path: [invalid(path, value, detail)] if [*form(value, path)] else []) if detail else form
+                (lambda value, path: [invalid(path, value, detail)] if [*format_rule(value, path)] else [])
+                if detail
+                else format_rule
             )
         case "enum":
             type_, _, name = field.rpartition(".")
-            known = argument.split(",") if argument else definitions.enums()[type_][name]
-            return lambda value, path: [] if value in known else [not_supported(path, value, known)]
+            allowed = argument.split(",") if argument else definitions.enums()[type_][name]
+            return lambda value, path: [] if value in allowed else [not_supported(path, value, allowed)]
         case "minimum":
             text = detail or f"must be greater than or equal to {bound}"
             return lambda value, path: [invalid(path, value, text)] if value < bound else []
@@ -310,20 +333,21 @@ def _rule(word: str, argument: str, detail: str, field: str) -> Rule:
         case "alone":
             return lambda value, path: [invalid(path, value, detail)] if "*" in value and len(value) > 1 else []
         case "unique":
-            return _unique(argument)
-    raise ValueError(f"{field}: unknown validation tag {word}")
+            return _compile_unique(argument)
+    raise ValueError(f"{field}: unknown validation tag {tag}")
 
 
-def _unique(argument: str) -> Rule:
-    named, may_lack = argument.startswith("."), argument.endswith("?")
+def _compile_unique(argument: str) -> Rule:
+    named = argument.startswith(".")
+    is_optional = argument.endswith("?")
     keys = [key for key in argument.strip(".?").split(",") if key]
 
     def rule(value: Any, path: Path) -> Errors:
         seen: set[Any] = set()
-        for place, one in path.items(value):
-            key = "/".join(one.get(key) or "" for key in keys) if keys else one
-            if key in seen and (key or not may_lack):
-                yield duplicate(place.child(keys[0]) if named else place, key)
+        for field_path, item in path.items(value):
+            key = "/".join(item.get(key) or "" for key in keys) if keys else item
+            if key in seen and (key or not is_optional):
+                yield duplicate(field_path.child(keys[0]) if named else field_path, key)
             seen.add(key)
 
     return rule

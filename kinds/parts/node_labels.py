@@ -22,30 +22,30 @@ DEPRECATED_LABELS = {
 }
 
 
-def renamed(old: Any, new: Any) -> Any:
+def replace_deprecated_labels(old: Any, new: Any) -> Any:
     """The old selector, in which old labels are replaced if the new selector has their successors.
 
     An empty key in the new selector counts as a successor, too: validation then reports only that it is missing.
     """
     if isinstance(old, dict) and isinstance(new, dict):
-        kept = {name: renamed(value, new.get(name)) for name, value in old.items()}
+        result = {name: replace_deprecated_labels(value, new.get(name)) for name, value in old.items()}
         key = new.get("key") or ""
-        return {**kept, "key": key} if "key" in old and key == _RENAMED.get(old["key"], ("",))[0] else kept
+        return {**result, "key": key} if "key" in old and key == _RENAMED.get(old["key"], ("",))[0] else result
     if isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
-        return [renamed(*pair) for pair in zip(old, new, strict=True)]
+        return [replace_deprecated_labels(*pair) for pair in zip(old, new, strict=True)]
     return old
 
 
-def expressions(holder: Obj, path: Path, *, values: bool = False) -> Warnings:
+def match_expression_warnings(term: Obj, path: Path, *, values: bool = False) -> Warnings:
     """Warns about deprecated node labels in `matchExpressions`; with `values`, also about invalid label values."""
-    for place, one in path.each(holder, "matchExpressions"):
-        key = one.get("key") or ""
+    for item_path, requirement in path.each(term, "matchExpressions"):
+        key = requirement.get("key") or ""
         if key in DEPRECATED_LABELS:
-            yield f"{place.child('key')}: {key} is {DEPRECATED_LABELS[key]}"
-        for where, value in place.child("values").items(one.get("values") or () if values else ()):
-            yield from [f"{where}: {value} is invalid, {text}" for text in names.label_value(value)]
+            yield f"{item_path.child('key')}: {key} is {DEPRECATED_LABELS[key]}"
+        for value_path, value in item_path.child("values").items(requirement.get("values") or () if values else ()):
+            yield from [f"{value_path}: {value} is invalid, {text}" for text in names.label_value(value)]
 
 
-def required_terms(affinity: Obj, field: str, path: Path) -> list[str]:
+def required_term_warnings(affinity: Obj, field: str, path: Path) -> list[str]:
     terms = path.child(field).each(affinity.get(field) or {}, "nodeSelectorTerms")
-    return [text for place, term in terms for text in expressions(term, place)]
+    return [text for item_path, term in terms for text in match_expression_warnings(term, item_path)]

@@ -7,7 +7,7 @@ from component_base.string_cache import cached_if_short
 
 
 @cached_if_short(4096)
-def canonical(text: str, *, finest: bool = True) -> str:
+def canonical_quantity(text: str, *, finest: bool = True) -> str:
     """The canonical text of an amount (`1000m` becomes `1`); an invalid text is returned unchanged.
 
     Validation reports it later; this function must not fail. Without `finest`, the amount is rounded up to thousandths,
@@ -20,13 +20,13 @@ def canonical(text: str, *, finest: bool = True) -> str:
     return str(amount if finest else amount.rounded_to_milli())
 
 
-def round_amounts(amounts: dict[str, Any]) -> None:
+def round_quantities(amounts: dict[str, Any]) -> None:
     for name, amount in amounts.items():
-        amounts[name] = canonical(str(amount), finest=False)
+        amounts[name] = canonical_quantity(str(amount), finest=False)
 
 
-def round_lists(holder: dict[str, Any], *fields: str) -> None:
+def round_resource_lists(obj: dict[str, Any], *fields: str) -> None:
     """Rounds the quantities in the named resource lists up to milli-units, in place; skips absent lists."""
     for field in fields:
-        if isinstance(holder.get(field), dict):
-            round_amounts(holder[field])
+        if isinstance(obj.get(field), dict):
+            round_quantities(obj[field])

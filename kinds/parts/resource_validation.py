@@ -10,16 +10,16 @@ from apimachinery.quantity import ZERO, Quantity
 from kinds.parts.metadata import NOT_NEGATIVE, POSITIVE
 
 NameRule = Callable[[str, Path], Errors]
-CONTAINER = frozenset({"cpu", "memory", "ephemeral-storage"})
-INTEGERS = {
+CONTAINER_RESOURCES = frozenset({"cpu", "memory", "ephemeral-storage"})
+INTEGER_RESOURCES = {
     "pods", "resourcequotas", "services", "replicationcontrollers", "secrets", "configmaps", "persistentvolumeclaims",
     "services.nodeports", "services.loadbalancers",
 }  # fmt: skip
-QUOTA = INTEGERS | {
+QUOTA_RESOURCES = INTEGER_RESOURCES | {
     "cpu", "memory", "ephemeral-storage", "requests.cpu", "requests.memory", "requests.storage",
     "requests.ephemeral-storage", "limits.cpu", "limits.memory", "limits.ephemeral-storage",
 }  # fmt: skip
-STANDARD = QUOTA | {"storage"}
+STANDARD_RESOURCES = QUOTA_RESOURCES | {"storage"}
 
 
 def is_huge_page(name: str) -> bool:
@@ -41,68 +41,70 @@ def may_overcommit(name: str) -> bool:
     return is_native(name) and not is_huge_page(name)
 
 
-def resource_name(name: str, path: Path) -> Errors:
-    found = [invalid(path, name, text) for text in names.qualified_name(name)]
-    if not found and "/" not in name and name not in STANDARD and not _quota_huge(name):
-        found.append(invalid(path, name, "must be a standard resource type or fully qualified"))
-    return found
+def validate_resource_name(name: str, path: Path) -> Errors:
+    errors = [invalid(path, name, text) for text in names.qualified_name(name)]
+    if not errors and "/" not in name and name not in STANDARD_RESOURCES and not _is_quota_huge_page(name):
+        errors.append(invalid(path, name, "must be a standard resource type or fully qualified"))
+    return errors
 
 
-def _quota_huge(name: str) -> bool:
+def _is_quota_huge_page(name: str) -> bool:
     return name.startswith(("hugepages-", "requests.hugepages-"))
 
 
-def container_resource_name(name: str, path: Path) -> Errors:
-    found = resource_name(name, path)
+def validate_container_resource_name(name: str, path: Path) -> Errors:
+    errors = validate_resource_name(name, path)
     if "/" not in name:
-        if name not in CONTAINER and not is_huge_page(name):
-            return [*found, invalid(path, name, "must be a standard resource for containers")]
+        if name not in CONTAINER_RESOURCES and not is_huge_page(name):
+            return [*errors, invalid(path, name, "must be a standard resource for containers")]
     elif not is_native(name) and not is_extended(name):
-        return [*found, invalid(path, name, "doesn't follow extended resource name standard")]
-    return found
+        return [*errors, invalid(path, name, "doesn't follow extended resource name standard")]
+    return errors
 
 
-def pod_resource_name(name: str, path: Path) -> Errors:
-    found = [*resource_name(name, path)]
-    if not found and name not in {"cpu", "memory"} and not is_huge_page(name):
-        found.append(not_supported(path, name, ("cpu", "hugepages-", "memory")))
-    return found
+def validate_pod_resource_name(name: str, path: Path) -> Errors:
+    errors = [*validate_resource_name(name, path)]
+    if not errors and name not in {"cpu", "memory"} and not is_huge_page(name):
+        errors.append(not_supported(path, name, ("cpu", "hugepages-", "memory")))
+    return errors
 
 
-def quota_resource_name(name: str, path: Path) -> Errors:
-    yield from resource_name(name, path)
-    if "/" not in name and name not in QUOTA and not _quota_huge(name):
+def validate_quota_resource_name(name: str, path: Path) -> Errors:
+    yield from validate_resource_name(name, path)
+    if "/" not in name and name not in QUOTA_RESOURCES and not _is_quota_huge_page(name):
         yield invalid(path, name, "must be a standard resource for quota")
 
 
-def amount(name: str, text: Any, path: Path) -> Errors:
+def validate_resource_quantity(name: str, text: Any, path: Path) -> Errors:
     """Validates a resource quantity: not negative, and an integer if the resource is countable."""
-    yield from non_negative_amount(text, path)
-    if (name in INTEGERS or is_extended(name)) and not Quantity.parse(text).looks_whole:
+    yield from validate_non_negative_quantity(text, path)
+    if (name in INTEGER_RESOURCES or is_extended(name)) and not Quantity.parse(text).is_integral:
         yield invalid(path, text, "must be an integer")
 
 
-def positive_amount(text: Any, path: Path) -> Errors:
+def validate_positive_quantity(text: Any, path: Path) -> Errors:
     return [] if Quantity.parse(text) > ZERO else [invalid(path, text, POSITIVE)]
 
 
-def non_negative_amount(text: Any, path: Path) -> Errors:
+def validate_non_negative_quantity(text: Any, path: Path) -> Errors:
     return [] if Quantity.parse(text) >= ZERO else [invalid(path, text, NOT_NEGATIVE)]
 
 
-def requirements(
-    wanted: Obj, claims: Collection[str], path: Path, name_rule: NameRule = container_resource_name
+def validate_requirements(
+    resources: Obj, claims: Collection[str], path: Path, name_rule: NameRule = validate_container_resource_name
 ) -> Errors:
     """Validates the requests and limits of a container, or with another `name_rule` of a whole pod."""
-    limits, requests = wanted.get("limits") or {}, wanted.get("requests") or {}
-    for side, table in (("limits", limits), ("requests", requests)):
-        for name, text in table.items():
-            place = path.child(side).key(name)
-            yield from name_rule(name, place)
-            yield from amount(name, text, place)
-            yield from _huge_page(name, text, place)
+    limits = resources.get("limits") or {}
+    requests = resources.get("requests") or {}
+    for side, resource_list in (("limits", limits), ("requests", requests)):
+        for name, text in resource_list.items():
+            item_path = path.child(side).key(name)
+            yield from name_rule(name, item_path)
+            yield from validate_resource_quantity(name, text, item_path)
+            yield from _validate_huge_page(name, text, item_path)
     for name, text in requests.items():
-        quantity, limit = Quantity.parse(text), Quantity.parse(limits.get(name, "0"))
+        quantity = Quantity.parse(text)
+        limit = Quantity.parse(limits.get(name, "0"))
         if name not in limits:
             if not may_overcommit(name):
                 yield required(path.child("limits"), "Limit must be set for non overcommitable resources")
@@ -110,13 +112,13 @@ def requirements(
             yield invalid(path.child("requests"), text, f"must be equal to {name} limit of {limit}")
         elif quantity > limit:
             yield invalid(path.child("requests"), text, f"must be less than or equal to {name} limit of {limit}")
-    every = limits.keys() | requests.keys()
-    if any(is_huge_page(name) for name in every) and not every & {"cpu", "memory"}:
+    all_names = limits.keys() | requests.keys()
+    if any(is_huge_page(name) for name in all_names) and not all_names & {"cpu", "memory"}:
         yield forbidden(path, "HugePages require cpu or memory")
-    yield from _claims(wanted.get("claims") or (), claims, path.child("claims"))
+    yield from _validate_claims(resources.get("claims") or (), claims, path.child("claims"))
 
 
-def _huge_page(name: str, text: Any, path: Path) -> Errors:
+def _validate_huge_page(name: str, text: Any, path: Path) -> Errors:
     if not is_huge_page(name):
         return []
     with suppress(ValueError, ZeroDivisionError):  # any text can be behind the prefix
@@ -126,23 +128,24 @@ def _huge_page(name: str, text: Any, path: Path) -> Errors:
     return [invalid(path, text, f"{text} is not positive integer multiple of {name}")]
 
 
-def _claims(listed: Sequence[Obj], known: Collection[str], path: Path) -> Errors:
+def _validate_claims(claims: Sequence[Obj], pod_claims: Collection[str], path: Path) -> Errors:
     seen: set[str] = set()
-    for place, claim in path.items(listed):
-        name, request = claim.get("name") or "", claim.get("request") or ""
+    for item_path, claim in path.items(claims):
+        name = claim.get("name") or ""
+        request = claim.get("request") or ""
         if not name:
-            yield required(place)
+            yield required(item_path)
             continue
         if name in seen:
-            yield duplicate(place, name)
+            yield duplicate(item_path, name)
         else:
             key = f"{name}/{request}" if request else name
             if request:
-                yield from [invalid(place.child("request"), request, text) for text in names.dns1123_label(request)]
-            if key in seen or (not request and any(one.startswith(f"{name}/") for one in seen)):
-                yield duplicate(place, key)
+                yield from [invalid(item_path.child("request"), request, text) for text in names.dns1123_label(request)]
+            if key in seen or (not request and any(seen_key.startswith(f"{name}/") for seen_key in seen)):
+                yield duplicate(item_path, key)
             seen.add(key)
-        if name not in known:
+        if name not in pod_claims:
             detail = "must be one of the names in pod.spec.resourceClaims"
-            detail += f": {', '.join(sorted(known))}" if known else " which is empty"
-            yield not_found(place, name, detail)
+            detail += f": {', '.join(sorted(pod_claims))}" if pod_claims else " which is empty"
+            yield not_found(item_path, name, detail)

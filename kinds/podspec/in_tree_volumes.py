@@ -17,47 +17,51 @@ _QUALIFIED = {
 }
 
 
-def _iscsi(unknown: str) -> Rule:
-    def name(value: str, path: Path) -> Errors:
-        form = _QUALIFIED.get(value[:3])
-        if form is None:
-            return [invalid(path, value, unknown)]
-        found = form.search(value) if value.startswith("iqn") else form.match(value)
+def _iscsi_validator(unknown_prefix_message: str) -> Rule:
+    def validate_name(value: str, path: Path) -> Errors:
+        pattern = _QUALIFIED.get(value[:3])
+        if pattern is None:
+            return [invalid(path, value, unknown_prefix_message)]
+        found = pattern.search(value) if value.startswith("iqn") else pattern.match(value)
         return [] if found else [invalid(path, value, "must be valid format")]
 
     def rule(source: Obj, path: Path) -> Errors:
         if source.get("iqn"):
-            yield from name(source["iqn"], path.child("iqn"))
+            yield from validate_name(source["iqn"], path.child("iqn"))
         if source.get("initiatorName") is not None:
-            yield from name(source["initiatorName"], path.child("initiatorname"))
+            yield from validate_name(source["initiatorName"], path.child("initiatorname"))
 
     return rule
 
 
-def _flocker(source: Obj, path: Path) -> Errors:
+def _validate_flocker(source: Obj, path: Path) -> Errors:
     name = source.get("datasetName") or ""
     return [invalid(path.child("datasetName"), name, "must not contain '/'")] if "/" in name else []
 
 
-def _quobyte(source: Obj, path: Path) -> Errors:
+def _validate_quobyte(source: Obj, path: Path) -> Errors:
     registry = source.get("registry") or ""
     if not registry:
         return [required(path.child("registry"), _REGISTRY)]
     if len(source.get("tenant") or "") > 64:
         return [required(path.child("tenant"), "must be a UUID and may not exceed a length of 64 characters")]
-    wrong = [one for one in registry.split(",") if not re.fullmatch(r"(\[[^\[\]]*\]|[^:\[\]]*):[^:\[\]]*", one)]
-    return [invalid(path.child("registry"), registry, _REGISTRY) for _ in wrong]
+    malformed = [
+        address for address in registry.split(",") if not re.fullmatch(r"(\[[^\[\]]*\]|[^:\[\]]*):[^:\[\]]*", address)
+    ]
+    return [invalid(path.child("registry"), registry, _REGISTRY) for _ in malformed]
 
 
-def _azure_disk(source: Obj, path: Path) -> Errors:
-    place, uri, kind = path.child("diskURI"), source.get("diskURI") or "", source.get("kind")
+def _validate_azure_disk(source: Obj, path: Path) -> Errors:
+    uri_path = path.child("diskURI")
+    uri = source.get("diskURI") or ""
+    kind = source.get("kind")
     if kind == "Managed" and not uri.startswith("/subscriptions/"):
-        return [not_supported(place, uri, (_MANAGED,))]
-    wrong = kind not in (None, "Managed") and not uri.startswith("https://")
-    return [not_supported(place, uri, (_BLOB,))] if wrong else []
+        return [not_supported(uri_path, uri, (_MANAGED,))]
+    is_invalid = kind not in (None, "Managed") and not uri.startswith("https://")
+    return [not_supported(uri_path, uri, (_BLOB,))] if is_invalid else []
 
 
-def _flex_volume(source: Obj, path: Path) -> Errors:
+def _validate_flex_volume(source: Obj, path: Path) -> Errors:
     return [
         invalid(path.child("options").key(key), key, "kubernetes.io and k8s.io namespaces are reserved")
         for key in source.get("options") or ()
@@ -67,14 +71,14 @@ def _flex_volume(source: Obj, path: Path) -> Errors:
 
 #: The types of pods' volumes, and those of PersistentVolumes.
 PARTS: Mapping[str, Rule] = {
-    "AzureDiskVolumeSource": _azure_disk,
+    "AzureDiskVolumeSource": _validate_azure_disk,
     "AzureFilePersistentVolumeSource": lambda source, path: (
         [required(path.child("secretNamespace"))] if source.get("secretNamespace") == "" else []
     ),
-    "FlexPersistentVolumeSource": _flex_volume,
-    "FlexVolumeSource": _flex_volume,
-    "FlockerVolumeSource": _flocker,
-    "ISCSIPersistentVolumeSource": _iscsi("must be valid format"),
-    "ISCSIVolumeSource": _iscsi("must be valid format starting with iqn, eui, or naa"),
-    "QuobyteVolumeSource": _quobyte,
+    "FlexPersistentVolumeSource": _validate_flex_volume,
+    "FlexVolumeSource": _validate_flex_volume,
+    "FlockerVolumeSource": _validate_flocker,
+    "ISCSIPersistentVolumeSource": _iscsi_validator("must be valid format"),
+    "ISCSIVolumeSource": _iscsi_validator("must be valid format starting with iqn, eui, or naa"),
+    "QuobyteVolumeSource": _validate_quobyte,
 }

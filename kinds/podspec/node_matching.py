@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec import Struct, field
 
 from apimachinery import Obj
-from apimachinery.integers import int64
+from apimachinery.integers import parse_int64
 
 #: The only field that node selectors support.
 NAME_FIELD = "metadata.name"
@@ -48,7 +48,7 @@ class Toleration(Struct, frozen=True, omit_defaults=True, gc=False):
     tolerationSeconds: int | None = None
 
 
-def pod_terms(affinity: Obj) -> Iterator[Obj]:
+def pod_affinity_terms(affinity: Obj) -> Iterator[Obj]:
     """Yields all pod affinity terms, then all anti-affinity terms; preferred before required within each."""
     for part in (affinity.get("podAffinity") or {}, affinity.get("podAntiAffinity") or {}):
         for weighted in part.get("preferredDuringSchedulingIgnoredDuringExecution") or ():
@@ -56,7 +56,7 @@ def pod_terms(affinity: Obj) -> Iterator[Obj]:
         yield from part.get("requiredDuringSchedulingIgnoredDuringExecution") or ()
 
 
-def holds(requirement: Requirement, values: Mapping[str, str]) -> bool:
+def requirement_matches(requirement: Requirement, values: Mapping[str, str]) -> bool:
     """Returns whether labels satisfy a node selector requirement.
 
     NotIn also matches an absent label. Gt and Lt compare integers and are false for other values.
@@ -72,7 +72,8 @@ def holds(requirement: Requirement, values: Mapping[str, str]) -> bool:
         case "DoesNotExist":
             return value is None
         case "Gt" | "Lt":
-            number, bound = int64(value or ""), int64(requirement.values[0] if requirement.values else "")
+            number = parse_int64(value or "")
+            bound = parse_int64(requirement.values[0] if requirement.values else "")
             if number is None or bound is None:
                 return False
             return number > bound if requirement.operator == "Gt" else number < bound
@@ -84,7 +85,9 @@ def term_matches(term: NodeSelectorTerm, node_name: str, labels: Mapping[str, st
     if not term.matchExpressions and not term.matchFields:
         return False
     fields = {NAME_FIELD: node_name}
-    return all(holds(e, labels) for e in term.matchExpressions) and all(holds(e, fields) for e in term.matchFields)
+    return all(requirement_matches(e, labels) for e in term.matchExpressions) and all(
+        requirement_matches(e, fields) for e in term.matchFields
+    )
 
 
 def node_matches(
@@ -112,7 +115,7 @@ def tolerates(toleration: Toleration, taint: Taint) -> bool:
             return bool(toleration.key) and toleration.value == taint.value
         case "Lt" | "Gt":
             # numeric operators of KEP-5471
-            value, bound = int64(taint.value), int64(toleration.value)
+            value, bound = parse_int64(taint.value), parse_int64(toleration.value)
             if value is None or bound is None or (str(value), str(bound)) != (taint.value, toleration.value):
                 return False  # these must be in canonical form, without a plus sign or leading zeros
             return value < bound if toleration.operator == "Lt" else value > bound

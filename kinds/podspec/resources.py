@@ -12,52 +12,52 @@ from functools import partial
 from typing import Any, TypeVar
 
 from apimachinery import Obj
-from apimachinery.conditions import condition
+from apimachinery.conditions import find_condition
 from apimachinery.quantity import Quantity
 
 ResourceList = dict[str, Quantity]
 Number = TypeVar("Number", Quantity, Fraction, int)
 
 
-def amounts(table: Mapping[str, Any] | None) -> ResourceList:
+def parse_resource_list(resource_list: Mapping[str, Any] | None) -> ResourceList:
     """Converts a resource list to quantities. Raises ValueError if the object was not validated and contains invalid
     ones.
     """
-    return {name: Quantity.parse(str(amount)) for name, amount in table.items()} if table else {}
+    return {name: Quantity.parse(str(amount)) for name, amount in resource_list.items()} if resource_list else {}
 
 
-def add(total: dict[str, Number], part: Mapping[str, Number]) -> None:
+def add_resources(total: dict[str, Number], part: Mapping[str, Number]) -> None:
     for name, amount in part.items():
-        known = total.get(name)
-        total[name] = amount if known is None else known + amount
+        current = total.get(name)
+        total[name] = amount if current is None else current + amount
 
 
 def merge_max(total: dict[str, Number], part: Mapping[str, Number]) -> None:
     for name, amount in part.items():
-        known = total.get(name)
-        if known is None or amount > known:
+        current = total.get(name)
+        if current is None or amount > current:
             total[name] = amount
 
 
 def aggregate_containers(
-    running: Iterable[Mapping[str, Number]], steps: Iterable[tuple[Mapping[str, Number], bool]]
+    regular: Iterable[Mapping[str, Number]], init: Iterable[tuple[Mapping[str, Number], bool]]
 ) -> dict[str, Number]:
     """Returns the peak resource needs of a pod's containers.
 
     `regular` has the regular containers; `init` the init containers in order, and whether each is a sidecar.
     """
     total: dict[str, Number] = {}
-    for part in running:
-        add(total, part)
+    for part in regular:
+        add_resources(total, part)
     sidecars: dict[str, Number] = {}
     peak: dict[str, Number] = {}
-    for part, stays in steps:
-        moment = dict(sidecars)
-        add(moment, part)
-        merge_max(peak, moment)
-        if stays:
-            sidecars = moment
-    add(total, sidecars)
+    for part, restartable in init:
+        step_total = dict(sidecars)
+        add_resources(step_total, part)
+        merge_max(peak, step_total)
+        if restartable:
+            sidecars = step_total
+    add_resources(total, sidecars)
     merge_max(total, peak)
     return total
 
@@ -71,41 +71,41 @@ def is_pod_level(name: str) -> bool:
     return name in {"cpu", "memory"} or name.startswith("hugepages-")
 
 
-def of_containers(
+def container_totals(
     spec: Mapping[str, Any], field: str, reader: Callable[[Obj], ResourceList] | None = None
 ) -> ResourceList:
     """Requests or limits (`field`) of all containers together, without pod-level amounts and overhead."""
-    read = reader or (lambda container: amounts((container.get("resources") or {}).get(field)))
+    read = reader or (lambda container: parse_resource_list((container.get("resources") or {}).get(field)))
     steps = [(read(container), is_sidecar(container)) for container in spec.get("initContainers") or ()]
     return aggregate_containers([read(container) for container in spec.get("containers") or ()], steps)
 
 
-def _effective(
+def _effective_resources(
     pod: Mapping[str, Any], field: str, *, use_status: bool = False, with_overhead: bool = True
 ) -> ResourceList:
     spec = pod.get("spec") or {}
-    total = of_containers(spec, field, _status_reader(pod, field) if use_status else None)
-    whole = amounts((spec.get("resources") or {}).get(field))
-    if use_status and whole:
+    total = container_totals(spec, field, _status_reader(pod, field) if use_status else None)
+    pod_level = parse_resource_list((spec.get("resources") or {}).get(field))
+    if use_status and pod_level:
         status = pod.get("status") or {}
-        held = amounts((status.get("resources") or {}).get(field))
-        allocated = amounts(status.get("allocatedResources")) if field == "requests" else {}
+        actual = parse_resource_list((status.get("resources") or {}).get(field))
+        allocated = parse_resource_list(status.get("allocatedResources")) if field == "requests" else {}
         if status.get("resources") is not None:
-            whole = _held(pod, whole, held, allocated)
-    total.update((name, amount) for name, amount in whole.items() if is_pod_level(name))
+            pod_level = _max_during_resize(pod, pod_level, actual, allocated)
+    total.update((name, amount) for name, amount in pod_level.items() if is_pod_level(name))
     if with_overhead:
-        overhead = amounts(spec.get("overhead"))
+        overhead = parse_resource_list(spec.get("overhead"))
         if field == "limits":
             overhead = {name: amount for name, amount in overhead.items() if total.get(name)}
-        add(total, overhead)
+        add_resources(total, overhead)
     return total
 
 
 #: The pod's effective requests. `use_status` includes what a running pod still holds while it is resized.
-requests = partial(_effective, field="requests")
+requests = partial(_effective_resources, field="requests")
 
 #: The pod's effective limits; overhead is only added to existing limits.
-limits = partial(_effective, field="limits")
+limits = partial(_effective_resources, field="limits")
 
 
 def _status_reader(pod: Mapping[str, Any], field: str) -> Callable[[Obj], ResourceList]:
@@ -115,45 +115,47 @@ def _status_reader(pod: Mapping[str, Any], field: str) -> Callable[[Obj], Resour
     running = {container.get("name") for container in (pod.get("spec") or {}).get("containers") or ()}
 
     def read(container: Obj) -> ResourceList:
-        wanted = amounts((container.get("resources") or {}).get(field))
+        desired = parse_resource_list((container.get("resources") or {}).get(field))
         entry = by_name.get(container.get("name"))
         counts = container.get("name") in running or is_sidecar(container)
         if entry is None or entry.get("resources") is None or not counts:
-            return wanted
-        allocated = amounts(entry.get("allocatedResources")) if field == "requests" else {}
-        return _held(pod, wanted, amounts(entry["resources"].get(field)), allocated)
+            return desired
+        allocated = parse_resource_list(entry.get("allocatedResources")) if field == "requests" else {}
+        return _max_during_resize(pod, desired, parse_resource_list(entry["resources"].get(field)), allocated)
 
     return read
 
 
-def _held(pod: Mapping[str, Any], wanted: ResourceList, held: ResourceList, allocated: ResourceList) -> ResourceList:
+def _max_during_resize(
+    pod: Mapping[str, Any], desired: ResourceList, actual: ResourceList, allocated: ResourceList
+) -> ResourceList:
     """Returns the maximum of desired, actual and allocated resources; the desired ones of an infeasible resize are
     ignored.
     """
-    is_infeasible = condition(dict(pod), "PodResizePending").get("reason") == "Infeasible"
-    result = dict(held if is_infeasible else wanted)
-    merge_max(result, held)
+    is_infeasible = find_condition(dict(pod), "PodResizePending").get("reason") == "Infeasible"
+    result = dict(actual if is_infeasible else desired)
+    merge_max(result, actual)
     merge_max(result, allocated)
     return result
 
 
-def default_pod_level(spec: Obj) -> None:
+def set_pod_level_defaults(spec: Obj) -> None:
     """Fills in missing pod-level `resources` from the containers' and from the pod's own limits, in place.
 
     Does nothing unless the user has set some: pod-level resources are opt-in.
     """
-    wanted = spec["resources"]
-    limit = wanted.get("limits") or {}
-    request = wanted.get("requests") or {}
+    pod_level = spec["resources"]
+    limit = pod_level.get("limits") or {}
+    request = pod_level.get("requests") or {}
     if limit or request:
-        for name, amount in _readable(spec, "limits").items():
+        for name, amount in _totals_or_empty(spec, "limits").items():
             if name.startswith("hugepages-") and name not in request:
                 limit.setdefault(name, str(amount))
         if limit:
-            wanted["limits"] = limit
+            pod_level["limits"] = limit
     if not limit:
         return
-    for name, amount in _readable(spec, "requests").items():
+    for name, amount in _totals_or_empty(spec, "requests").items():
         # Only for resources that can be overcommitted: for huge pages and extended resources, request and limit are
         # equal anyway.
         if is_pod_level(name) and not name.startswith("hugepages-"):
@@ -162,12 +164,12 @@ def default_pod_level(spec: Obj) -> None:
         if is_pod_level(name):
             request.setdefault(name, text)
     if request:
-        wanted["requests"] = request
+        pod_level["requests"] = request
 
 
-def _readable(spec: Obj, field: str) -> ResourceList:
+def _totals_or_empty(spec: Obj, field: str) -> ResourceList:
     try:
-        return of_containers(spec, field)
+        return container_totals(spec, field)
     except ValueError:  # validation will report it; defaulting must not fail
         return {}
 
@@ -182,24 +184,25 @@ def qos_class(pod: Mapping[str, Any]) -> str:
 
 def compute_qos(spec: Mapping[str, Any]) -> str:
     """Computes the QoS class from requests and limits; ephemeral containers have none and do not count."""
-    whole = spec.get("resources") or {}
-    if any(is_pod_level(name) for field in ("requests", "limits") for name in whole.get(field) or ()):
-        return _class(whole)
+    pod_level = spec.get("resources") or {}
+    if any(is_pod_level(name) for field in ("requests", "limits") for name in pod_level.get(field) or ()):
+        return _qos_of(pod_level)
     containers = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
-    classes = {_class(container.get("resources") or {}) for container in containers} or {BEST_EFFORT}
+    classes = {_qos_of(container.get("resources") or {}) for container in containers} or {BEST_EFFORT}
     return classes.pop() if len(classes) == 1 else "Burstable"
 
 
-def _class(resources: Mapping[str, Any]) -> str:
-    requests, limits = _counted(resources.get("requests")), _counted(resources.get("limits"))
+def _qos_of(resources: Mapping[str, Any]) -> str:
+    requests = _qos_resources(resources.get("requests"))
+    limits = _qos_resources(resources.get("limits"))
     if requests != limits or len(limits) == 1:
         return "Burstable"
     return "Guaranteed" if limits else BEST_EFFORT
 
 
-def _counted(table: Mapping[str, Any] | None) -> ResourceList:
+def _qos_resources(resource_list: Mapping[str, Any] | None) -> ResourceList:
     counted = {}
     for name in "cpu", "memory":
-        if table and name in table and (amount := Quantity.parse(table[name])).value() > 0:
+        if resource_list and name in resource_list and (amount := Quantity.parse(resource_list[name])).value() > 0:
             counted[name] = amount
     return counted

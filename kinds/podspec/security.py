@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, duplicate, forbidden, invalid, quote, required
-from kinds.parts.formats import Rule, relative_path
+from kinds.parts.formats import Rule, validate_relative_path
 from kinds.podspec import windows
 
 #: Followed by a container's name; old manifests use this instead of `appArmorProfile`.
@@ -17,24 +17,25 @@ _SYSCTL = r"([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?
 _sysctl_re = re.compile(_SYSCTL, re.ASCII)
 _IPC_SYSCTLS = ("kernel.shm", "kernel.msg", "fs.mqueue.")
 
-PARTS: Mapping[str, Rule] = {"WindowsSecurityContextOptions": windows.options}
+PARTS: Mapping[str, Rule] = {"WindowsSecurityContextOptions": windows.validate_options}
 
 
-def sysctls(spec: Obj, path: Path) -> Errors:
+def validate_sysctls(spec: Obj, path: Path) -> Errors:
     seen: set[str] = set()
-    for where, one in path.items((spec.get("securityContext") or {}).get("sysctls")):
-        place, name = where.child("name"), one.get("name") or ""
+    for item_path, sysctl in path.items((spec.get("securityContext") or {}).get("sysctls")):
+        name_path = item_path.child("name")
+        name = sysctl.get("name") or ""
         if not name:
-            yield required(place)
+            yield required(name_path)
         elif len(name) > 253 or not _sysctl_re.fullmatch(name):
-            yield invalid(place, name, f"must have at most 253 characters and match regex ^{_SYSCTL}$")
+            yield invalid(name_path, name, f"must have at most 253 characters and match regex ^{_SYSCTL}$")
         elif name in seen:
-            yield duplicate(place, name)
+            yield duplicate(name_path, name)
         dotted = name.replace("/", ".")
         if spec.get("hostNetwork") and dotted.startswith("net."):
-            yield invalid(place, name, "may not be specified when 'hostNetwork' is true")
+            yield invalid(name_path, name, "may not be specified when 'hostNetwork' is true")
         elif spec.get("hostIPC") and (dotted.startswith(_IPC_SYSCTLS) or dotted == "kernel.sem"):
-            yield invalid(place, name, "may not be specified when 'hostIPC' is true")
+            yield invalid(name_path, name, "may not be specified when 'hostIPC' is true")
         seen.add(name)
 
 
@@ -43,17 +44,17 @@ def kubernetes_annotations(annotations: Obj) -> Obj:
     return {key: value for key, value in annotations.items() if "kubernetes.io/" in key}
 
 
-def seccomp_annotations(annotations: Obj, path: Path) -> Errors:
+def validate_seccomp_annotations(annotations: Obj, path: Path) -> Errors:
     for key, value in annotations.items():
         if key != SECCOMP_POD and not key.startswith(SECCOMP_CONTAINER):
             continue
         if value.startswith("localhost/"):
-            yield from relative_path(value.removeprefix("localhost/"), path.child(key))
+            yield from validate_relative_path(value.removeprefix("localhost/"), path.child(key))
         elif value not in {"runtime/default", "docker/default", "unconfined"}:
             yield invalid(path.child(key), value, "must be a valid seccomp profile")
 
 
-def app_armor_annotations(annotations: Obj, containers: set[str], path: Path) -> Errors:
+def validate_app_armor_annotations(annotations: Obj, containers: set[str], path: Path) -> Errors:
     for key, value in annotations.items():
         if not key.startswith(APP_ARMOR_PREFIX):
             continue
@@ -64,12 +65,13 @@ def app_armor_annotations(annotations: Obj, containers: set[str], path: Path) ->
             yield invalid(path.key(key), value, f"invalid AppArmor profile name: {quote(value)}")
 
 
-def matching_annotation(annotation: str, profile: Obj, path: Path, subject: str) -> Errors:
+def validate_annotation_matches_field(annotation: str, profile: Obj, path: Path, subject: str) -> Errors:
     """Validates that a profile's annotation and field agree; `subject` is `seccomp` or `apparmor`."""
-    kind, local = profile.get("type"), annotation.startswith("localhost/")
+    kind = profile.get("type")
+    local = annotation.startswith("localhost/")
     default = ("runtime/default", "docker/default") if subject == "seccomp" else ("runtime/default",)
-    known = {"Unconfined": ("unconfined",), "RuntimeDefault": default}.get(kind or "")
-    if (kind == "Localhost" and not local) or (known and annotation not in known):
+    expected = {"Unconfined": ("unconfined",), "RuntimeDefault": default}.get(kind or "")
+    if (kind == "Localhost" and not local) or (expected and annotation not in expected):
         yield forbidden(path.child("type"), f"{subject} type in annotation and field must match")
     elif kind == "Localhost" and annotation != f"localhost/{profile.get('localhostProfile')}":
         yield forbidden(path.child("localhostProfile"), f"{subject} profile in annotation and field must match")

@@ -12,10 +12,10 @@ _NETBIOS = re.compile(r'[^\x00-\x1f\x7f\\/:*?"<>|.][^\x00-\x1f\x7f\\/:*?"<>|]{0,
 _USER = re.compile(r'[^\x00-\x1f\x7f"/\\:;|=,+*?<>@\[\]]+')
 _LABEL = r"[a-zA-Z0-9](?:[a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
 _DOMAIN = re.compile(rf"{_LABEL}(?:\.{_LABEL})*")
-_NOT_HERE = "cannot be set for a windows pod"
+_FORBIDDEN_MESSAGE = "cannot be set for a windows pod"
 #: Linux fields of pods and containers, in upstream's order; some fields of pods are outside the securityContext.
-_BESIDE_CONTEXT = frozenset(("hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"))
-_MEANS_NOTHING_EMPTY = frozenset(("hostPID", "hostIPC", "sysctls"))
+_POD_SPEC_FIELDS = frozenset(("hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"))
+_UNSET_IF_EMPTY = frozenset(("hostPID", "hostIPC", "sysctls"))
 _LINUX_POD_FIELDS = (
     *("appArmorProfile", "seLinuxOptions", "hostUsers", "hostPID", "hostIPC", "seccompProfile", "fsGroup"),
     *("fsGroupChangePolicy", "sysctls", "shareProcessNamespace", "runAsUser", "runAsGroup", "supplementalGroups"),
@@ -27,16 +27,17 @@ _LINUX_CONTAINER_FIELDS = (
 )
 
 
-def options(given: Obj, path: Path) -> Errors:
+def validate_options(windows_options: Obj, path: Path) -> Errors:
     """Checks `windowsOptions` in the context of a pod or a container."""
-    credentials, user = given.get("gmsaCredentialSpec"), given.get("runAsUserName")
+    credentials = windows_options.get("gmsaCredentialSpec")
+    user = windows_options.get("runAsUserName")
     if credentials is not None and not 0 < len(credentials.encode()) <= _MAX_CREDENTIAL_BYTES:
         yield invalid(path.child("gmsaCredentialSpec"), credentials, "must have 1 byte to 64 KiB")
-    if user is not None and not _is_user(user):
+    if user is not None and not _is_valid_user_name(user):
         yield invalid(path.child("runAsUserName"), user, r"must be a name of at most 104 characters, or DOMAIN\NAME")
 
 
-def _is_user(text: str) -> bool:
+def _is_valid_user_name(text: str) -> bool:
     r"""Whether this is `USER` or `DOMAIN\USER`."""
     domain, backslash, user = text.rpartition("\\")
     is_domain = len(domain.encode()) < 256 and (_NETBIOS.fullmatch(domain) or _DOMAIN.fullmatch(domain))
@@ -44,20 +45,20 @@ def _is_user(text: str) -> bool:
     return bool(is_user and (is_domain or not backslash))
 
 
-def host_processes(spec: Obj, containers: Iterable[tuple[Obj, Path]], path: Path) -> Errors:
+def validate_host_process(spec: Obj, containers: Iterable[tuple[Obj, Path]], path: Path) -> Errors:
     """Validates that either all containers of a pod are HostProcess containers, with hostNetwork, or none."""
-    of_pod = _host_process(spec)
-    count = on_host = 0
-    for container, place in containers:
-        own = _host_process(container)
-        if of_pod is not None and own is not None and own != of_pod:
-            detail = f"pod hostProcess value must be identical if both are specified, was {str(of_pod).lower()}"
-            yield invalid(place.child("securityContext", "windowsOptions", "hostProcess"), own, detail)
+    pod_value = _host_process(spec)
+    count = host_process_count = 0
+    for container, field_path in containers:
+        container_value = _host_process(container)
+        if pod_value is not None and container_value is not None and container_value != pod_value:
+            detail = f"pod hostProcess value must be identical if both are specified, was {str(pod_value).lower()}"
+            yield invalid(field_path.child("securityContext", "windowsOptions", "hostProcess"), container_value, detail)
         count += 1
-        on_host += bool(of_pod if own is None else own)
-    if not on_host:
+        host_process_count += bool(pod_value if container_value is None else container_value)
+    if not host_process_count:
         return
-    if on_host != count:
+    if host_process_count != count:
         detail = "If pod contains any hostProcess containers then all containers must be HostProcess containers"
         yield invalid(path, "", detail)
     if not spec.get("hostNetwork"):
@@ -65,23 +66,23 @@ def host_processes(spec: Obj, containers: Iterable[tuple[Obj, Path]], path: Path
         yield invalid(path.child("hostNetwork"), False, detail)
 
 
-def forbidden_fields(spec: Obj, containers: Iterable[tuple[Obj, Path]], path: Path) -> Errors:
+def validate_no_linux_fields(spec: Obj, containers: Iterable[tuple[Obj, Path]], path: Path) -> Errors:
     """Rejects Linux-only fields in a Windows pod."""
     context = spec.get("securityContext") or {}
     for field in _LINUX_POD_FIELDS:
-        holder, place = (spec, path) if field in _BESIDE_CONTEXT else (context, path.child("securityContext"))
-        value = holder.get(field)
-        if value is not None and (value or field not in _MEANS_NOTHING_EMPTY):
-            yield forbidden(place.child(field), _NOT_HERE)
-    for container, place in containers:
+        parent, field_path = (spec, path) if field in _POD_SPEC_FIELDS else (context, path.child("securityContext"))
+        value = parent.get(field)
+        if value is not None and (value or field not in _UNSET_IF_EMPTY):
+            yield forbidden(field_path.child(field), _FORBIDDEN_MESSAGE)
+    for container, field_path in containers:
         context = container.get("securityContext") or {}
-        place = place.child("securityContext")
+        field_path = field_path.child("securityContext")
         yield from [
-            forbidden(place.child(field), _NOT_HERE)
+            forbidden(field_path.child(field), _FORBIDDEN_MESSAGE)
             for field in _LINUX_CONTAINER_FIELDS
             if context.get(field) is not None
         ]
 
 
-def _host_process(around: Obj) -> bool | None:
-    return ((around.get("securityContext") or {}).get("windowsOptions") or {}).get("hostProcess")
+def _host_process(pod_or_container: Obj) -> bool | None:
+    return ((pod_or_container.get("securityContext") or {}).get("windowsOptions") or {}).get("hostProcess")

@@ -13,7 +13,7 @@ POD_DISRUPTION_BUDGET = Kind(
         "Allowed Disruptions|integer||0|How many pods may be disrupted now.|status.disruptionsAllowed",
         AGE,
     ),
-    first_status={"disruptionsAllowed": 0, "currentHealthy": 0, "desiredHealthy": 0, "expectedPods": 0},
-    generation=("spec",),
-    needs_version=True,
+    initial_status={"disruptionsAllowed": 0, "currentHealthy": 0, "desiredHealthy": 0, "expectedPods": 0},
+    generation_fields=("spec",),
+    requires_resource_version=True,
 )

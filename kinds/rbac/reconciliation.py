@@ -4,43 +4,45 @@ from collections.abc import Mapping
 from typing import Any
 
 from apimachinery import Obj
-from kinds.rbac.rules import AccessRule, missing
+from kinds.rbac.rules import AccessRule, uncovered_rules
 
 #: The annotation with which an object opts out, by `false`.
 AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"
 
 
-def merged(present: Obj, wanted: Obj, is_exact: bool = False) -> Obj | None:
+def compute_reconciled(existing: Obj, desired: Obj, remove_extra: bool = False) -> Obj | None:
     """Returns the stored role or binding with missing parts added; None if nothing changes or autoupdate is off.
 
     With `remove_extra`, permissions or subjects that `desired` lacks are removed.
     """
-    metadata = present["metadata"]
-    notes = {key: metadata.get(key) or {} for key in ("labels", "annotations")}
-    if notes["annotations"].get(AUTOUPDATE) == "false":
+    metadata = existing["metadata"]
+    existing_maps = {key: metadata.get(key) or {} for key in ("labels", "annotations")}
+    if existing_maps["annotations"].get(AUTOUPDATE) == "false":
         return None
-    before = {**present, "metadata": {**metadata, **notes}}
-    every = {key: {**wanted["metadata"].get(key, {}), **values} for key, values in notes.items()}
-    result = {**present, "metadata": {**metadata, **every}}
-    if is_exact:
-        parts = ("subjects",) if "roleRef" in wanted else ("aggregationRule", "rules")
-        if wanted.get("aggregationRule") and present.get("aggregationRule"):
+    before = {**existing, "metadata": {**metadata, **existing_maps}}
+    merged_maps = {key: {**desired["metadata"].get(key, {}), **values} for key, values in existing_maps.items()}
+    result = {**existing, "metadata": {**metadata, **merged_maps}}
+    if remove_extra:
+        parts = ("subjects",) if "roleRef" in desired else ("aggregationRule", "rules")
+        if desired.get("aggregationRule") and existing.get("aggregationRule"):
             parts = ("aggregationRule",)  # from which the server makes the rules
-        result |= {key: wanted.get(key) for key in parts if (wanted.get(key) or None) != (present.get(key) or None)}
-    elif "roleRef" in wanted:
-        subjects = present.get("subjects") or []
-        known = set(map(_subject_key, subjects))
-        if added := [one for one in wanted.get("subjects", ()) if _subject_key(one) not in known]:
+        result |= {key: desired.get(key) for key in parts if (desired.get(key) or None) != (existing.get(key) or None)}
+    elif "roleRef" in desired:
+        subjects = existing.get("subjects") or []
+        subject_keys = set(map(_subject_key, subjects))
+        if added := [subject for subject in desired.get("subjects", ()) if _subject_key(subject) not in subject_keys]:
             result["subjects"] = [*subjects, *added]
-    elif "aggregationRule" in wanted:
-        rule = present.get("aggregationRule") or {}
+    elif "aggregationRule" in desired:
+        rule = existing.get("aggregationRule") or {}
         selectors = rule.get("clusterRoleSelectors") or []
-        if added := [one for one in wanted["aggregationRule"]["clusterRoleSelectors"] if one not in selectors]:
+        if added := [
+            selector for selector in desired["aggregationRule"]["clusterRoleSelectors"] if selector not in selectors
+        ]:
             result["aggregationRule"] = {**rule, "clusterRoleSelectors": [*selectors, *added]}
-    elif present.get("rules") != (rules := wanted.get("rules") or []):
-        held = [AccessRule.of(rule) for rule in present.get("rules") or ()]
-        if lacking := missing(held, [AccessRule.of(rule) for rule in rules]):
-            result["rules"] = [*(present.get("rules") or ()), *(rule.as_object() for rule in lacking)]
+    elif existing.get("rules") != (rules := desired.get("rules") or []):
+        existing_rules = [AccessRule.from_policy_rule(rule) for rule in existing.get("rules") or ()]
+        if missing_rules := uncovered_rules(existing_rules, [AccessRule.from_policy_rule(rule) for rule in rules]):
+            result["rules"] = [*(existing.get("rules") or ()), *(rule.to_policy_rule() for rule in missing_rules)]
     return None if result == before else result
 
 
@@ -48,7 +50,7 @@ def _subject_key(subject: Mapping[str, Any]) -> tuple[str, str, str]:
     return subject["kind"], subject.get("namespace") or "", subject["name"]
 
 
-def binds_another_role(present: Obj, wanted: Obj) -> bool:
-    if "roleRef" not in wanted or (present["metadata"].get("annotations") or {}).get(AUTOUPDATE) == "false":
+def binds_another_role(existing: Obj, desired: Obj) -> bool:
+    if "roleRef" not in desired or (existing["metadata"].get("annotations") or {}).get(AUTOUPDATE) == "false":
         return False
-    return any(present["roleRef"].get(key) != wanted["roleRef"][key] for key in ("kind", "name"))
+    return any(existing["roleRef"].get(key) != desired["roleRef"][key] for key in ("kind", "name"))

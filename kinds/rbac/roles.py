@@ -3,70 +3,73 @@
 from functools import partial
 
 from apimachinery import Obj, names
-from apimachinery.fields import Errors, Path, invalid, not_supported, one_of, required
+from apimachinery.fields import Errors, Path, invalid, not_supported, required, validate_one_of
 from apimachinery.kind import Kind, Rules
-from kinds.parts.metadata import label_selector
+from kinds.parts.metadata import validate_label_selector
 from kinds.parts.table_cells import AGE, NAME, Cells
 
 
 def validate_role(obj: Obj) -> Errors:
     detail = "namespaced rules cannot apply to non-resource URLs"
     return [
-        invalid(place.child("nonResourceURLs"), rule["nonResourceURLs"], detail)
-        for place, rule in Path("rules").items(obj.get("rules"))
+        invalid(field_path.child("nonResourceURLs"), rule["nonResourceURLs"], detail)
+        for field_path, rule in Path("rules").items(obj.get("rules"))
         if rule.get("nonResourceURLs")
     ]
 
 
-def _aggregation(aggregation: Obj, path: Path) -> Errors:
-    place = path.child("clusterRoleSelectors")
-    for where, selector in place.items(aggregation.get("clusterRoleSelectors")):
-        if wrong := [*label_selector(selector, where)]:
-            yield from wrong
-            yield invalid(where, None, "invalid label selector.")
+def _validate_aggregation_rule(aggregation: Obj, path: Path) -> Errors:
+    field_path = path.child("clusterRoleSelectors")
+    for item_path, selector in field_path.items(aggregation.get("clusterRoleSelectors")):
+        if errors := [*validate_label_selector(selector, item_path)]:
+            yield from errors
+            yield invalid(item_path, None, "invalid label selector.")
 
 
 ROLE = Kind(
     "rbac.authorization.k8s.io/v1 roles Role n all",
     rules=Rules(name=names.path_segment, create=validate_role, meta_on_update=True),
-    created_by_put=True,
+    allow_create_on_update=True,
 )
 
 CLUSTER_ROLE = Kind(
     "rbac.authorization.k8s.io/v1 clusterroles ClusterRole c all",
-    rules=Rules(name=names.path_segment, parts={"AggregationRule": _aggregation}, meta_on_update=True),
-    created_by_put=True,
+    rules=Rules(name=names.path_segment, parts={"AggregationRule": _validate_aggregation_rule}, meta_on_update=True),
+    allow_create_on_update=True,
 )
 
 
-def _binding(obj: Obj, *, namespaced: bool) -> Errors:
+def _validate_binding(obj: Obj, *, namespaced: bool) -> Errors:
     kind = (obj.get("roleRef") or {}).get("kind") or ""
-    known = ("Role", "ClusterRole") if namespaced else ("ClusterRole",)
-    yield from one_of(Path("roleRef", "kind"), kind, known)
-    for where, subject in Path("subjects").items(obj.get("subjects")):
+    supported = ("Role", "ClusterRole") if namespaced else ("ClusterRole",)
+    yield from validate_one_of(Path("roleRef", "kind"), kind, supported)
+    for item_path, subject in Path("subjects").items(obj.get("subjects")):
         if subject.get("kind") == "ServiceAccount" and subject.get("apiGroup"):
-            yield not_supported(where.child("apiGroup"), subject["apiGroup"], ("",))
+            yield not_supported(item_path.child("apiGroup"), subject["apiGroup"], ("",))
         if subject.get("kind") == "ServiceAccount" and not namespaced and not subject.get("namespace"):
-            yield required(where.child("namespace"))
+            yield required(item_path.child("namespace"))
 
 
-def row(obj: Obj, now: float) -> Cells:
+def table_row(obj: Obj, now: float) -> Cells:
     reference = obj.get("roleRef") or {}
     by_kind: dict[str, list[str]] = {"User": [], "Group": [], "ServiceAccount": []}
     for subject in obj.get("subjects") or ():
-        kind, own = subject.get("kind"), subject.get("name") or ""
+        kind = subject.get("kind")
+        subject_name = subject.get("name") or ""
         if kind == "ServiceAccount":
-            own = f"{subject.get('namespace') or ''}/{own}"
+            subject_name = f"{subject.get('namespace') or ''}/{subject_name}"
         if kind in by_kind:
-            by_kind[kind].append(own)
+            by_kind[kind].append(subject_name)
     role = f"{reference.get('kind') or ''}/{reference.get('name') or ''}"
-    return [role, *(", ".join(listed) for listed in by_kind.values())]
+    return [role, *(", ".join(subjects) for subjects in by_kind.values())]
 
 
-def _kind(name: str, scope: str) -> Kind:
+def _binding_kind(name: str, scope: str) -> Kind:
     return Kind(
         f"rbac.authorization.k8s.io/v1 {name.lower()}s {name} {scope} all",
-        rules=Rules(name=names.path_segment, create=partial(_binding, namespaced=scope == "n"), meta_on_update=True),
+        rules=Rules(
+            name=names.path_segment, create=partial(_validate_binding, namespaced=scope == "n"), meta_on_update=True
+        ),
         columns=(
             NAME,
             "Role|string||0|RoleBinding.roleRef",
@@ -75,10 +78,10 @@ def _kind(name: str, scope: str) -> Kind:
             "Groups|string||1|Groups the role is given to.",
             "ServiceAccounts|string||1|Service accounts the role is given to.",
         ),
-        row=row,
-        created_by_put=True,
+        row=table_row,
+        allow_create_on_update=True,
     )
 
 
-ROLE_BINDING = _kind("RoleBinding", "n")
-CLUSTER_ROLE_BINDING = _kind("ClusterRoleBinding", "c")
+ROLE_BINDING = _binding_kind("RoleBinding", "n")
+CLUSTER_ROLE_BINDING = _binding_kind("ClusterRoleBinding", "c")

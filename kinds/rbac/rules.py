@@ -26,25 +26,27 @@ class AccessRule(Struct, frozen=True):
     paths: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, stored: Mapping[str, Any]) -> "AccessRule":
+    def from_policy_rule(cls, stored: Mapping[str, Any]) -> "AccessRule":
         """Compiles a PolicyRule of the API."""
-        return cls(**{own: tuple(stored.get(key) or ()) for key, own in _FIELDS.items()})
+        return cls(**{attribute: tuple(stored.get(key) or ()) for key, attribute in _FIELDS.items()})
 
-    def allows(self, question: Any) -> bool:
+    def allows(self, attributes: Any) -> bool:
         """Returns whether the rule allows a request, given its authorization attributes."""
-        return (not self.names or question.is_path or question.name in self.names) and self.allows_some(question)
+        return (not self.names or attributes.is_path or attributes.name in self.names) and self.allows_any_name(
+            attributes
+        )
 
-    def allows_some(self, question: Any) -> bool:
+    def allows_any_name(self, attributes: Any) -> bool:
         """Whether the rule allows the request for at least one name."""
-        if question.verb not in self.verbs and ALL not in self.verbs:
+        if attributes.verb not in self.verbs and ALL not in self.verbs:
             return False
-        if question.is_path:
-            return any(path_covers(path, question.path) for path in self.paths)
-        if question.group not in self.groups and ALL not in self.groups:
+        if attributes.is_path:
+            return any(path_covers(path, attributes.path) for path in self.paths)
+        if attributes.group not in self.groups and ALL not in self.groups:
             return False
-        return self._names_resource(question.resource, question.subresource)
+        return self._matches_resource(attributes.resource, attributes.subresource)
 
-    def _names_resource(self, resource: str, subresource: str) -> bool:
+    def _matches_resource(self, resource: str, subresource: str) -> bool:
         if ALL in self.resources:
             return True
         if not subresource:
@@ -62,7 +64,7 @@ class AccessRule(Struct, frozen=True):
         if self.names and (not atom.names or atom.names[0] not in self.names):
             return False
         resource, _, subresource = atom.resources[0].partition("/")
-        return self._names_resource(resource, subresource)
+        return self._matches_resource(resource, subresource)
 
     def atoms(self) -> "list[AccessRule]":
         """Splits the rule into the smallest ones: one verb, group, resource and name each, or one verb and path."""
@@ -76,9 +78,9 @@ class AccessRule(Struct, frozen=True):
         ]
         return parts + [AccessRule((verb,), paths=(path,)) for path in self.paths for verb in self.verbs]
 
-    def as_object(self) -> dict[str, Any]:
+    def to_policy_rule(self) -> dict[str, Any]:
         """The rule as a PolicyRule of the API."""
-        fields = {key: list(getattr(self, own)) for key, own in _FIELDS.items()}
+        fields = {key: list(getattr(self, attribute)) for key, attribute in _FIELDS.items()}
         return {key: value for key, value in fields.items() if value or key == "verbs"}
 
     def __str__(self) -> str:
@@ -93,8 +95,8 @@ class AccessRule(Struct, frozen=True):
         return "{" + ", ".join(f"{key}:{quoted_list(value)}" for key, value in fields.items() if value) + "}"
 
 
-def is_listed(listed: Sequence[str] | None, wanted: str) -> bool:
-    return listed is not None and (wanted in listed or ALL in listed)
+def contains_or_wildcard(values: Sequence[str] | None, value: str) -> bool:
+    return values is not None and (value in values or ALL in values)
 
 
 def path_covers(pattern: str, path: str) -> bool:
@@ -103,21 +105,23 @@ def path_covers(pattern: str, path: str) -> bool:
     return pattern.endswith(ALL) and path.startswith(pattern.rstrip(ALL))
 
 
-def missing(held: Sequence[AccessRule], wanted: Iterable[AccessRule]) -> list[AccessRule]:
+def uncovered_rules(held: Sequence[AccessRule], requested: Iterable[AccessRule]) -> list[AccessRule]:
     """Returns the permissions in `requested` that `held` does not cover; verbs on one resource are merged into one
     rule.
     """
-    atoms = [atom for rule in wanted for atom in rule.atoms()]
+    atoms = [atom for rule in requested for atom in rule.atoms()]
     uncovered = [atom for atom in atoms if not any(rule.covers(atom) for rule in held)]
-    gathered: dict[AccessRule, list[str]] = {}
+    verbs_by_resource: dict[AccessRule, list[str]] = {}
     result = []
     for atom in uncovered:
         if atom.paths:
             result.append(atom)
         else:
             key = AccessRule((), atom.groups, atom.resources, atom.names)
-            gathered.setdefault(key, []).append(atom.verbs[0])
-    result += [AccessRule(tuple(verbs), key.groups, key.resources, key.names) for key, verbs in gathered.items()]
+            verbs_by_resource.setdefault(key, []).append(atom.verbs[0])
+    result += [
+        AccessRule(tuple(verbs), key.groups, key.resources, key.names) for key, verbs in verbs_by_resource.items()
+    ]
     return result
 
 

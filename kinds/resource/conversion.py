@@ -11,7 +11,7 @@ from apimachinery import Obj
 _EXACTLY = ("deviceClassName", "selectors", "allocationMode", "count", "adminAccess", "tolerations", "capacity")
 
 
-def _parts(obj: Obj) -> Iterator[Obj]:
+def _requests_or_devices(obj: Obj) -> Iterator[Obj]:
     """The requests of a claim or a template, or the devices of a slice."""
     spec = obj.get("spec") or {}
     devices = (spec.get("spec") or spec).get("devices") or {}
@@ -21,7 +21,7 @@ def _parts(obj: Obj) -> Iterator[Obj]:
 def to_v1(obj: Obj) -> Obj:
     """Returns a v1 copy of a ResourceClaim, its template or a ResourceSlice in any version."""
     obj = copy.deepcopy(obj)
-    for part in _parts(obj):
+    for part in _requests_or_devices(obj):
         part |= part.pop("basic", None) or {}
         moved = {name: part.pop(name) for name in _EXACTLY if name in part} if "driver" not in obj["spec"] else {}
         if any(value or value is False for value in moved.values()):
@@ -32,7 +32,7 @@ def to_v1(obj: Obj) -> Obj:
 def to_v1beta1(obj: Obj) -> Obj:
     """Returns a v1beta1 copy of a ResourceClaim, its template or a ResourceSlice in any later version."""
     obj = copy.deepcopy(obj)
-    for part in _parts(obj):
+    for part in _requests_or_devices(obj):
         if "driver" in obj["spec"]:
             part["basic"] = {name: part.pop(name) for name in [*part] if name != "name"}
         else:

@@ -14,7 +14,7 @@ from apimachinery.cel.types import ObjectTypes
 from apimachinery.cel.values import TypedObject
 
 #: The CEL cost charged for compiling one character.
-COMPILING_COST = 25
+COMPILE_COST_PER_CHAR = 25
 #: The most characters of all compiled expressions that are kept. Each becomes about 140 bytes.
 MAX_CACHED_CHARACTERS = 512 * 1024
 
@@ -34,13 +34,13 @@ def selector_error(text: str) -> str:
 @lru_cache(maxsize=1)
 def _environment() -> Environment:
     device = types.struct("kubernetes.DRADevice")
-    known = types.fields(
+    device_fields = types.fields(
         driver=types.STRING,
         allowMultipleAllocations=types.BOOL,
         attributes=types.map_of(types.STRING, types.map_of(types.STRING, types.DYN)),
         capacity=types.map_of(types.STRING, types.map_of(types.STRING, QUANTITY_TYPE)),
     )
-    return Environment({"device": device}, ObjectTypes({device.name: known}), binds=True)
+    return Environment({"device": device}, ObjectTypes({device.name: device_fields}), binds=True)
 
 
 class _Domains(dict[str, Any]):
@@ -50,12 +50,12 @@ class _Domains(dict[str, Any]):
         return super().get(domain, {})
 
 
-def selects(
+def device_matches(
     text: str,
     driver: str,
     attributes: Mapping[str, Obj],
     capacity: Mapping[str, Obj],
-    allows_several: bool,
+    allow_multiple: bool,
     budget: Budget | None = None,
 ) -> bool:
     """Returns whether a CEL selector matches a device; `allow_multiple` is its allowMultipleAllocations.
@@ -64,9 +64,9 @@ def selects(
     """
     device = {
         "driver": driver,
-        "allowMultipleAllocations": allows_several,
-        "attributes": _by_domain(driver, attributes, _attribute),
-        "capacity": _by_domain(driver, capacity, lambda given: parse_quantity(str(given["value"]))),
+        "allowMultipleAllocations": allow_multiple,
+        "attributes": _by_domain(driver, attributes, _attribute_value),
+        "capacity": _by_domain(driver, capacity, lambda entry: parse_quantity(str(entry["value"]))),
     }
     return _programs.get(text, budget).run({"device": TypedObject("kubernetes.DRADevice", device)}, budget) is True
 
@@ -75,36 +75,36 @@ class ProgramCache:
     """An LRU cache of compiled device selectors, bounded by their total length."""
 
     def __init__(self) -> None:
-        self._kept: OrderedDict[str, Program] = OrderedDict()
+        self._programs: OrderedDict[str, Program] = OrderedDict()
         self._characters = 0
 
     def get(self, text: str, budget: Budget | None) -> Program:
-        if (known := self._kept.get(text)) is not None:
-            self._kept.move_to_end(text)
-            return known
+        if (cached := self._programs.get(text)) is not None:
+            self._programs.move_to_end(text)
+            return cached
         if budget is not None:
-            budget.charge(len(text) * COMPILING_COST)
-        program = self._kept[text] = _environment().compile(text)
+            budget.charge(len(text) * COMPILE_COST_PER_CHAR)
+        program = self._programs[text] = _environment().compile(text)
         self._characters += len(text)
         while self._characters > MAX_CACHED_CHARACTERS:
-            self._characters -= len(self._kept.popitem(last=False)[0])
+            self._characters -= len(self._programs.popitem(last=False)[0])
         return program
 
 
 _programs = ProgramCache()
 
 
-def _by_domain(driver: str, given: Mapping[str, Obj], value: Callable[[Obj], Any]) -> _Domains:
-    found = _Domains()
-    for name, each in given.items():
-        domain, _, own = name.rpartition("/")
-        found.setdefault(domain or driver, {})[own] = value(each)
-    return found
+def _by_domain(driver: str, entries: Mapping[str, Obj], convert: Callable[[Obj], Any]) -> _Domains:
+    domains = _Domains()
+    for name, entry in entries.items():
+        domain, _, identifier = name.rpartition("/")
+        domains.setdefault(domain or driver, {})[identifier] = convert(entry)
+    return domains
 
 
-def _attribute(given: Obj) -> Any:
-    if "version" in given:
-        return parse_semver(given["version"])
-    if not given:
+def _attribute_value(attribute: Obj) -> Any:
+    if "version" in attribute:
+        return parse_semver(attribute["version"])
+    if not attribute:
         raise CelError("unsupported attribute value")
-    return next(iter(given.values()))
+    return next(iter(attribute.values()))

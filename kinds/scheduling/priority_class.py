@@ -11,7 +11,8 @@ HIGHEST_USER_PRIORITY = 1_000_000_000
 
 
 def validate(obj: Obj) -> Errors:
-    name, value = (obj.get("metadata") or {}).get("name") or "", obj.get("value") or 0
+    name = (obj.get("metadata") or {}).get("name") or ""
+    value = obj.get("value") or 0
     if name.startswith(SYSTEM_PREFIX):
         if SYSTEM_CLASSES.get(name) != value or obj.get("globalDefault"):
             detail = f"priority class names with '{SYSTEM_PREFIX}' prefix are reserved for system use only"
@@ -35,5 +36,5 @@ PRIORITY_CLASS = Kind(
         AGE,
         "PreemptionPolicy|string||0|PriorityClass.preemptionPolicy|preemptionPolicy",
     ),
-    generation=(),
+    generation_fields=(),
 )

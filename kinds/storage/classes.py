@@ -6,8 +6,8 @@ from apimachinery import Obj, timestamps
 from apimachinery.fields import Errors, Path, Warnings, duplicate, forbidden
 from apimachinery.kind import Kind, Rules
 from kinds.parts import node_labels
-from kinds.parts.fields import same
-from kinds.parts.table_cells import AGE, MARKED_NAME, NAME, Cells, marked_name
+from kinds.parts.fields import semantic_equal
+from kinds.parts.table_cells import AGE, MARKED_NAME, NAME, Cells, name_with_default_marker
 
 #: The annotations that make a StorageClass the default.
 DEFAULT_CLASS_ANNOTATIONS = (
@@ -17,28 +17,33 @@ DEFAULT_CLASS_ANNOTATIONS = (
 
 
 def validate(obj: Obj) -> Errors:
-    listed = obj.get("allowedTopologies") or ()
+    terms = obj.get("allowedTopologies") or ()
     # Upstream's list begins with an empty term for each given one, so a term without expressions is a duplicate.
-    seen: list[dict[str, set[str]]] = [{} for _ in listed]
-    for place, term in Path("allowedTopologies").items(listed):
-        wanted = {one.get("key") or "": set(one.get("values") or ()) for one in term.get("matchLabelExpressions") or ()}
-        yield from [duplicate(place.child("matchLabelExpressions"), "") for known in seen if known == wanted]
-        seen.append(wanted)
+    seen: list[dict[str, set[str]]] = [{} for _ in terms]
+    for term_path, term in Path("allowedTopologies").items(terms):
+        expressions = {
+            expression.get("key") or "": set(expression.get("values") or ())
+            for expression in term.get("matchLabelExpressions") or ()
+        }
+        yield from [
+            duplicate(term_path.child("matchLabelExpressions"), "") for earlier in seen if earlier == expressions
+        ]
+        seen.append(expressions)
 
 
 def class_warnings(obj: Obj, old: Obj | None) -> Warnings:
-    for place, term in Path("allowedTopologies").items(obj.get("allowedTopologies")):
-        for where, one in place.each(term, "matchLabelExpressions"):
-            if one.get("key") in node_labels.DEPRECATED_LABELS:
-                yield f"{where.child('key')}: {node_labels.DEPRECATED_LABELS[one['key']]}"
+    for term_path, term in Path("allowedTopologies").items(obj.get("allowedTopologies")):
+        for item_path, expression in term_path.each(term, "matchLabelExpressions"):
+            if expression.get("key") in node_labels.DEPRECATED_LABELS:
+                yield f"{item_path.child('key')}: {node_labels.DEPRECATED_LABELS[expression['key']]}"
 
 
 def newest_default(classes: Iterable[Obj], *annotations: str) -> str:
     """The name of the newest class marked as default; among equally old ones, the first by name; "" without any."""
     marked = [
-        one["metadata"]
-        for one in classes
-        if any((one["metadata"].get("annotations") or {}).get(key) == "true" for key in annotations)
+        obj["metadata"]
+        for obj in classes
+        if any((obj["metadata"].get("annotations") or {}).get(key) == "true" for key in annotations)
     ]
     marked.sort(key=lambda metadata: (-timestamps.parse(metadata["creationTimestamp"]), metadata["name"]))
     return str(marked[0]["name"]) if marked else ""
@@ -46,16 +51,16 @@ def newest_default(classes: Iterable[Obj], *annotations: str) -> str:
 
 def mark_effective_default(rows: Sequence[tuple[Obj, Cells]]) -> None:
     """Removes "(default)" from all table rows except the newest default StorageClass, which alone takes effect."""
-    chosen = newest_default((obj for obj, _ in rows), *DEFAULT_CLASS_ANNOTATIONS)
+    default_name = newest_default((obj for obj, _ in rows), *DEFAULT_CLASS_ANNOTATIONS)
     for obj, cells in rows:
-        if (name := obj["metadata"].get("name", "")) != chosen:  # a bookmark has none
+        if (name := obj["metadata"].get("name", "")) != default_name:  # a bookmark has none
             cells[0] = name
 
 
 STORAGE_CLASS = Kind(
     "storage.k8s.io/v1 storageclasses StorageClass c all short=sc",
     rules=Rules(create=validate, meta_on_update=True),
-    advice=class_warnings,
+    warnings=class_warnings,
     columns=(
         MARKED_NAME,
         "Provisioner|string||0|StorageClass.provisioner|provisioner",
@@ -64,9 +69,9 @@ STORAGE_CLASS = Kind(
         "AllowVolumeExpansion|string||0|StorageClass.allowVolumeExpansion|allowVolumeExpansion=false",
         AGE,
     ),
-    row=lambda obj, now: [marked_name(obj, *DEFAULT_CLASS_ANNOTATIONS)],
-    settle_rows=mark_effective_default,
-    returned_when_deleted=True,
+    row=lambda obj, now: [name_with_default_marker(obj, *DEFAULT_CLASS_ANNOTATIONS)],
+    adjust_rows=mark_effective_default,
+    return_deleted_object=True,
 )
 
 
@@ -74,7 +79,7 @@ def validate_update(new: Obj, old: Obj) -> Errors:
     return [
         forbidden(Path(field), f"updates to {field} are forbidden.")
         for field in ("driverName", "parameters")
-        if not same(new.get(field), old.get(field))
+        if not semantic_equal(new.get(field), old.get(field))
     ]
 
 
@@ -82,13 +87,14 @@ VOLUME_ATTRIBUTES_CLASS = Kind(
     "storage.k8s.io/v1 volumeattributesclasses VolumeAttributesClass c all short=vac",
     rules=Rules(update=validate_update, meta_on_update=True),
     columns=(NAME, "DriverName|string||0|VolumeAttributesClass.driverName|driverName", AGE),
-    returned_when_deleted=True,
+    return_deleted_object=True,
 )
 
 
 def capacity_warnings(obj: Obj, old: Obj | None) -> Warnings:
-    topology, path = obj.get("nodeTopology") or {}, Path("nodeTopology")
-    yield from node_labels.expressions(topology, path)
+    topology = obj.get("nodeTopology") or {}
+    path = Path("nodeTopology")
+    yield from node_labels.match_expression_warnings(topology, path)
     for label in node_labels.DEPRECATED_LABELS.keys() & (topology.get("matchLabels") or {}).keys():
         yield f"{path.child('matchLabels', label)}: {node_labels.DEPRECATED_LABELS[label]}"
 
@@ -96,6 +102,6 @@ def capacity_warnings(obj: Obj, old: Obj | None) -> Warnings:
 CSI_STORAGE_CAPACITY = Kind(
     "storage.k8s.io/v1 csistoragecapacities CSIStorageCapacity n all",
     rules=Rules(meta_on_update=True),
-    advice=capacity_warnings,
-    needs_version=True,
+    warnings=capacity_warnings,
+    requires_resource_version=True,
 )

@@ -9,12 +9,12 @@ from apimachinery import Obj
 def apply(obj: Obj) -> None:
     """Completes a decoded and defaulted object in place."""
     if obj["kind"] == "Service":
-        _ip_families(obj["spec"])
+        _default_ip_families(obj["spec"])
     elif obj["kind"] == "PersistentVolumeClaim":
-        _data_source(obj["spec"])
+        _default_data_source(obj["spec"])
 
 
-def _ip_families(spec: Obj) -> None:
+def _default_ip_families(spec: Obj) -> None:
     if spec.get("clusterIP"):
         spec.setdefault("clusterIPs", [spec["clusterIP"]])
     if spec["type"] == "ExternalName" or spec.get("ipFamilies") or not spec.get("clusterIPs"):
@@ -27,7 +27,7 @@ def _ip_families(spec: Obj) -> None:
     spec["ipFamilyPolicy"] = "SingleStack" if len(families) == 1 else "RequireDualStack"
 
 
-def _data_source(spec: Obj) -> None:
+def _default_data_source(spec: Obj) -> None:
     source = spec.get("dataSource")
     reference = spec.get("dataSourceRef")
     if source and not reference:

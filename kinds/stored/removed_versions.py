@@ -85,7 +85,7 @@ def _rename(part: Obj, old: str, new: str) -> None:
         part[new] = part.pop(old)
 
 
-def _custom_resource_definition(obj: Obj, _: str) -> None:
+def _convert_crd(obj: Obj, _: str) -> None:
     """v1beta1 keeps what all versions share at the top of `spec`."""
     spec = obj["spec"]
     first_version = spec.pop("version", "")
@@ -115,7 +115,7 @@ def _ingress_paths(spec: Obj) -> Iterator[Obj]:
         yield from (rule.get("http") or {}).get("paths") or ()
 
 
-def _ingress(obj: Obj, _: str) -> None:
+def _convert_ingress(obj: Obj, _: str) -> None:
     spec = obj["spec"]
     _rename(spec, "backend", "defaultBackend")
     backends = [spec.get("defaultBackend") or {}]
@@ -129,7 +129,7 @@ def _ingress(obj: Obj, _: str) -> None:
             backend["service"] = {"name": name, "port": {"name" if isinstance(port, str) else "number": port}}
 
 
-def _pod_disruption_budget(obj: Obj, _: str) -> None:
+def _convert_pod_disruption_budget(obj: Obj, _: str) -> None:
     """An empty selector matches no pod in v1beta1, and every pod in v1."""
     spec = obj["spec"]
     if spec.get("selector") == {}:
@@ -138,7 +138,7 @@ def _pod_disruption_budget(obj: Obj, _: str) -> None:
         spec["selector"] = {}
 
 
-def _endpoint_slice(obj: Obj, _: str) -> None:
+def _convert_endpoint_slice(obj: Obj, _: str) -> None:
     for endpoint in obj.get("endpoints") or ():
         if "zone" in endpoint:  # v1beta1 has `hints`, alpha at that time, under this protobuf number
             raise ValueError("topology hints of discovery.k8s.io/v1beta1 are not supported")
@@ -152,7 +152,7 @@ def _endpoint_slice(obj: Obj, _: str) -> None:
             endpoint["deprecatedTopology"] = topology
 
 
-def _priority_level(obj: Obj, stored_version: str) -> None:
+def _convert_priority_level(obj: Obj, stored_version: str) -> None:
     """Before v1, zero shares meant the default."""
     limited = obj["spec"].get("limited") or {}
     _rename(limited, "assuredConcurrencyShares", "nominalConcurrencyShares")
@@ -165,7 +165,7 @@ def _priority_level(obj: Obj, stored_version: str) -> None:
         del limited["nominalConcurrencyShares"]
 
 
-def _webhook_configuration(obj: Obj, _: str) -> None:
+def _convert_webhook_configuration(obj: Obj, _: str) -> None:
     """v1beta1 has other defaults than v1."""
     for webhook in obj.get("webhooks") or ():
         webhook.setdefault("failurePolicy", "Ignore")
@@ -182,13 +182,13 @@ def _inherit_labels(obj: Obj, stored_version: str) -> None:
         obj["metadata"].setdefault("labels", dict(labels))
 
 
-def _daemon_set(obj: Obj, stored_version: str) -> None:
+def _convert_daemon_set(obj: Obj, stored_version: str) -> None:
     _inherit_labels(obj, stored_version)
     if generation := obj["spec"].pop("templateGeneration", 0):
         obj["metadata"].setdefault("annotations", {})["deprecated.daemonset.template.generation"] = str(generation)
 
 
-def _deployment(obj: Obj, stored_version: str) -> None:
+def _convert_deployment(obj: Obj, stored_version: str) -> None:
     """extensions/v1beta1 kept every revision and had no progress deadline by default."""
     _inherit_labels(obj, stored_version)
     if stored_version == "extensions/v1beta1":
@@ -197,15 +197,15 @@ def _deployment(obj: Obj, stored_version: str) -> None:
 
 
 _CONVERSIONS: dict[str, Callable[[Obj, str], None]] = {
-    "CustomResourceDefinition": _custom_resource_definition,
-    "DaemonSet": _daemon_set,
-    "Deployment": _deployment,
-    "EndpointSlice": _endpoint_slice,
-    "Ingress": _ingress,
-    "MutatingWebhookConfiguration": _webhook_configuration,
-    "PodDisruptionBudget": _pod_disruption_budget,
-    "PriorityLevelConfiguration": _priority_level,
+    "CustomResourceDefinition": _convert_crd,
+    "DaemonSet": _convert_daemon_set,
+    "Deployment": _convert_deployment,
+    "EndpointSlice": _convert_endpoint_slice,
+    "Ingress": _convert_ingress,
+    "MutatingWebhookConfiguration": _convert_webhook_configuration,
+    "PodDisruptionBudget": _convert_pod_disruption_budget,
+    "PriorityLevelConfiguration": _convert_priority_level,
     "ReplicaSet": _inherit_labels,
     "StatefulSet": _inherit_labels,
-    "ValidatingWebhookConfiguration": _webhook_configuration,
+    "ValidatingWebhookConfiguration": _convert_webhook_configuration,
 }

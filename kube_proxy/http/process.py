@@ -17,16 +17,16 @@ from pathlib import Path
 
 from component_base.pki import write_file, write_private
 from component_base.processes import start_ticks, wait_for_pid
-from kube_proxy.entry import HTTP_PROXY_PID, SOCKET, http_proxy_pid
-from kube_proxy.http.haproxy import CONFIG, ROOT
+from kube_proxy.entry import ADMIN_SOCKET, HTTP_PROXY_PID, http_proxy_pid
+from kube_proxy.http.haproxy import CHROOT_DIR, CONFIG_FILE
 
-USERS = ("haproxy", "nobody")
-LOG = "haproxy.log"
+WORKER_USERS = ("haproxy", "nobody")
+LOG_FILE = "haproxy.log"
 MASTER_SOCKET = "master.sock"
 #: The most Runtime API commands per line.
 MAX_COMMANDS = 100
-KEPT_BYTES = 64 << 20
-_TAKEN = re.compile(r"frontend port-(\d+)\b.*cannot bind")
+MALLOC_TRIM_BYTES = 64 << 20
+_BIND_FAILURE = re.compile(r"frontend port-(\d+)\b.*cannot bind")
 TIMEOUT_SECONDS, POLL_SECONDS = 10.0, 0.02
 
 
@@ -45,79 +45,79 @@ class PortsInUseError(ProxyError):
 
 
 class HaproxyProcess:
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self._pid_file = folder / HTTP_PROXY_PID
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self._pid_file = directory / HTTP_PROXY_PID
         self._child: subprocess.Popen[bytes] | None = None  # to be reaped
 
     @property
     def pid(self) -> int:
         """The PID of HAProxy, or 0 if it is not running."""
-        return http_proxy_pid(self.folder)
+        return http_proxy_pid(self.directory)
 
-    def _note(self, pid: int) -> None:
+    def _write_pid_file(self, pid: int) -> None:
         write_file(self._pid_file, f"{pid} {start_ticks(pid)}\n".encode(), 0o644)
 
-    def write(self, texts: Mapping[str, str]) -> None:
+    def write_files(self, files: Mapping[str, str]) -> None:
         """Replaces these files. Only this user can read them, since some are private keys."""
-        (self.folder / ROOT).mkdir(mode=0o711, parents=True, exist_ok=True)
-        (self.folder / ROOT).chmod(0o711)  # the workers find their own sockets there
-        for name, text in texts.items():
-            write_private(self.folder / name, text.encode())
+        (self.directory / CHROOT_DIR).mkdir(mode=0o711, parents=True, exist_ok=True)
+        (self.directory / CHROOT_DIR).chmod(0o711)  # the workers find their own sockets there
+        for name, text in files.items():
+            write_private(self.directory / name, text.encode())
 
-    def forget(self, kept: Set[str]) -> None:
+    def remove_unused_files(self, keep: Set[str]) -> None:
         """Deletes files that are no longer used; they may be private keys."""
-        for path in self.folder.iterdir() if self.folder.exists() else ():
-            if path.is_file() and path.name not in kept and path.name not in (LOG, HTTP_PROXY_PID):
+        for path in self.directory.iterdir() if self.directory.exists() else ():
+            if path.is_file() and path.name not in keep and path.name not in (LOG_FILE, HTTP_PROXY_PID):
                 path.unlink(missing_ok=True)
 
-    async def check(self) -> None:
+    async def validate_config(self) -> None:
         """Raises InvalidConfigError if HAProxy cannot use its files."""
-        check = await self._run("-c")
-        await asyncio.to_thread(check.wait)
-        if check.returncode != 0:
-            raise InvalidConfigError(self.complaint() or "haproxy rejects its configuration")
+        process = await self._spawn("-c")
+        await asyncio.to_thread(process.wait)
+        if process.returncode != 0:
+            raise InvalidConfigError(self.recent_alerts() or "haproxy rejects its configuration")
 
-    async def load(self) -> None:
+    async def start_or_reload(self) -> None:
         """Starts or reloads HAProxy. Call `validate_config` first. Raises ProxyError."""
-        before = await self.worker()
+        old_worker = await self.worker_pid()
         if pid := self.pid:
-            self._note(pid)  # it may be known by its socket only
-            await self._master_listens()
+            self._write_pid_file(pid)  # it may be known by its socket only
+            await self._wait_for_master()
             os.kill(pid, signal.SIGUSR2)
         else:
-            self._child = child = await self._run("-W")
+            self._child = child = await self._spawn("-W")
             try:
-                self._note(child.pid)
+                self._write_pid_file(child.pid)
             except OSError:
                 child.kill()  # it could not be found without a PID file
                 raise
         for _ in range(int(TIMEOUT_SECONDS / POLL_SECONDS)):
-            if await self.worker() not in ("", before):
+            if await self.worker_pid() not in ("", old_worker):
                 return
-            if taken := _TAKEN.findall((self.folder / LOG).read_text(errors="replace")):
-                raise PortsInUseError(set(map(int, taken)))
+            if ports := _BIND_FAILURE.findall((self.directory / LOG_FILE).read_text(errors="replace")):
+                raise PortsInUseError(set(map(int, ports)))
             await asyncio.sleep(POLL_SECONDS)
-        late = f"haproxy did not load its new configuration within {TIMEOUT_SECONDS:.0f} s"
-        raise ProxyError(f"{late}; {self.complaint()}")
+        message = f"haproxy did not load its new configuration within {TIMEOUT_SECONDS:.0f} s"
+        raise ProxyError(f"{message}; {self.recent_alerts()}")
 
-    async def _master_listens(self) -> None:
+    async def _wait_for_master(self) -> None:
         """Waits for HAProxy's master process, which restarts on each reload and loses signals until it is ready."""
-        for _ in range(int(TIMEOUT_SECONDS / POLL_SECONDS) if (self.folder / MASTER_SOCKET).exists() else 0):
+        for _ in range(int(TIMEOUT_SECONDS / POLL_SECONDS) if (self.directory / MASTER_SOCKET).exists() else 0):
             with contextlib.suppress(ProxyError):
                 if "# workers" in await self.command("show proc", MASTER_SOCKET):
                     return
             await asyncio.sleep(POLL_SECONDS)
 
-    def complaint(self) -> str:
+    def recent_alerts(self) -> str:
         """Returns the first alerts that HAProxy logged since its last start or reload."""
         try:
-            lines = (self.folder / LOG).read_text(errors="replace").splitlines()
+            lines = (self.directory / LOG_FILE).read_text(errors="replace").splitlines()
         except OSError:
             return ""
         return "; ".join([line.partition(" : ")[2] for line in lines if line.startswith("[ALERT]")][:3])
 
-    async def worker(self) -> str:
+    async def worker_pid(self) -> str:
         """Returns the PID of the worker that serves the Runtime API, or ""."""
         try:
             response = await self.command("show info")
@@ -125,14 +125,14 @@ class HaproxyProcess:
             return ""
         return next((line.removeprefix("Pid: ") for line in response.splitlines() if line.startswith("Pid: ")), "")
 
-    async def _run(self, mode: str) -> subprocess.Popen[bytes]:
+    async def _spawn(self, mode: str) -> subprocess.Popen[bytes]:
         """Starts haproxy.
 
         Its output goes to a log file, since each reload logs five lines. Validation truncates the file.
         """
-        master = ["-S", f"{self.folder / MASTER_SOCKET},mode,600"] if mode == "-W" else []
-        command = ["haproxy", mode, *master, "-f", str(self.folder / CONFIG)]
-        log = self.folder / LOG
+        master_args = ["-S", f"{self.directory / MASTER_SOCKET},mode,600"] if mode == "-W" else []
+        command = ["haproxy", mode, *master_args, "-f", str(self.directory / CONFIG_FILE)]
+        log = self.directory / LOG_FILE
         if mode == "-c":
             log.write_bytes(b"")
         try:
@@ -147,22 +147,22 @@ class HaproxyProcess:
                     cwd="/",
                     # HAProxy allocates and frees a buffer per request. This keeps glibc from returning them to the
                     # kernel.
-                    env={**os.environ, "MALLOC_TRIM_THRESHOLD_": str(KEPT_BYTES)},
+                    env={**os.environ, "MALLOC_TRIM_THRESHOLD_": str(MALLOC_TRIM_BYTES)},
                 )
         except OSError as error:
             raise ProxyError(f"haproxy cannot be run: {error.strerror}; install it on this node") from error
 
-    async def tell(self, commands: Sequence[str]) -> None:
+    async def send_commands(self, commands: Sequence[str]) -> None:
         """Sends Runtime API commands in batches. Raises ProxyError if a command is rejected."""
         for start in range(0, len(commands), MAX_COMMANDS):
             for line in (await self.command("; ".join(commands[start : start + MAX_COMMANDS]))).splitlines():
                 if line.startswith(("No such", "Unknown", "Invalid", "Require", "entry not", "Can't find")):
                     raise ProxyError(f"haproxy rejected a runtime update: {line}")
 
-    async def command(self, line: str, socket: str = SOCKET) -> str:
+    async def command(self, line: str, socket: str = ADMIN_SOCKET) -> str:
         """Sends a line to HAProxy's Runtime API and returns the response. Raises ProxyError."""
         try:
-            reader, writer = await asyncio.open_unix_connection(str(self.folder / socket))
+            reader, writer = await asyncio.open_unix_connection(str(self.directory / socket))
             with contextlib.closing(writer):
                 writer.write(f"{line}\n".encode())
                 writer.write_eof()
@@ -171,7 +171,7 @@ class HaproxyProcess:
         except (OSError, TimeoutError) as error:
             raise ProxyError(f"haproxy is not responding: {error}") from error
 
-    async def ended(self) -> None:
+    async def wait_for_exit(self) -> None:
         """Waits until the running process exits."""
         if pid := self.pid:
             await wait_for_pid(pid)
@@ -183,7 +183,7 @@ class HaproxyProcess:
         if pid := self.pid:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGTERM)
-            await self.ended()
+            await self.wait_for_exit()
         self._pid_file.unlink(missing_ok=True)
 
 
@@ -191,8 +191,8 @@ def worker_identity() -> tuple[str, str]:
     """Returns the workers' user and group, which Debian's package creates, or ("", "") if it cannot switch to them."""
     if os.geteuid() != 0:
         return "", ""
-    for name in USERS:
+    for name in WORKER_USERS:
         with contextlib.suppress(KeyError):
-            found = pwd.getpwnam(name)
-            return name, grp.getgrgid(found.pw_gid).gr_name
+            entry = pwd.getpwnam(name)
+            return name, grp.getgrgid(entry.pw_gid).gr_name
     return "", ""

@@ -16,22 +16,22 @@ from pathlib import Path
 import msgspec
 
 from component_base.clock import Clock
-from component_base.hosts import authority
+from component_base.hosts import join_host_port
 from component_base.pki import CertificateAuthority, Usage
 from component_base.tasks import spawn, wait_at_most
 from kube_proxy.http import haproxy
-from kube_proxy.http.haproxy import CONFIG, DEFAULT, HaproxyConfig, HaproxySetup
+from kube_proxy.http.haproxy import CONFIG_FILE, DEFAULT_CERT_FILE, HaproxyConfig, HaproxySetup
 from kube_proxy.http.process import HaproxyProcess, InvalidConfigError, PortsInUseError, ProxyError, worker_identity
 from kube_proxy.http.tls import BackendTlsProxy
-from kube_proxy.rules.service_map import endpoints_by_port, usable
+from kube_proxy.rules.service_map import endpoints_by_port, usable_endpoints
 from kube_proxy.views import EndpointSlice, service_of
-from kubeclient.contracts.routes import NAMESPACE, TYPE, RouteBackend, RoutesDocument, unpack
+from kubeclient.contracts.routes import NAMESPACE, SECRET_TYPE, RouteBackend, RoutesDocument, unpack
 from kubeclient.informer import Informer, InformerFactory, ListerWatcher
 from kubeclient.views import Meta
 
 log = logging.getLogger(__name__)
 #: Changes within this time are applied together.
-PAUSE_SECONDS = 0.02
+DEBOUNCE_SECONDS = 0.02
 RETRY_SECONDS = 10.0
 
 
@@ -42,7 +42,9 @@ class Secret(msgspec.Struct, frozen=True):
 
 def route_secrets_informer(client: ListerWatcher, clock: Clock) -> Informer[Secret]:
     """Returns an informer for the Secrets that contain routes; nodes may read no others."""
-    return Informer(client, f"/api/v1/namespaces/{NAMESPACE}/secrets", Secret, clock, {"fieldSelector": f"type={TYPE}"})
+    return Informer(
+        client, f"/api/v1/namespaces/{NAMESPACE}/secrets", Secret, clock, {"fieldSelector": f"type={SECRET_TYPE}"}
+    )
 
 
 class HttpProxy:
@@ -53,35 +55,35 @@ class HttpProxy:
         routes: Informer[Secret],
         informers: InformerFactory,
         process: HaproxyProcess,
-        place: HaproxySetup,
+        setup: HaproxySetup,
         clock: Clock,
     ) -> None:
         self._secrets = routes
-        self._slices = informers.of("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice)
+        self._slices = informers.informer_for("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice)
         self._process = process
-        self._place = place
+        self._setup = setup
         self._clock = clock
-        self._checked_tls = BackendTlsProxy(place, self._endpoints)
+        self._tls_proxy = BackendTlsProxy(setup, self._endpoints)
         self._dirty = asyncio.Event()
         #: The configuration of the running process; None if it needs a reload.
         self._applied: HaproxyConfig | None = None
         self._is_needed = False
         #: Parsed documents by Secret key; None if the document is invalid.
-        self._known: dict[str, tuple[Secret, RoutesDocument | None]] = {}
+        self._parsed: dict[str, tuple[Secret, RoutesDocument | None]] = {}
         #: Documents that HAProxy cannot use.
-        self._refused: set[RoutesDocument] = set()
+        self._rejected: set[RoutesDocument] = set()
         self._has_new_routes = True
         #: The names of the backends that lead to a Service, by its `namespace/name`.
         self._backends: dict[str, list[str]] = {}
         #: The names of backends whose endpoints have changed.
-        self._moved: set[str] = set()
+        self._changed_backends: set[str] = set()
         self._slices.add_index("service", service_of)
         self._slices.add_key_handler(self._on_endpoints, service_of)
         self._secrets.add_handler(self._on_secret)
 
     def _on_endpoints(self, service: str) -> None:
         if names := self._backends.get(service):
-            self._moved.update(names)
+            self._changed_backends.update(names)
             self._dirty.set()
 
     def _on_secret(self, old: Secret | None, new: Secret | None) -> None:
@@ -94,10 +96,10 @@ class HttpProxy:
             group.create_task(self._secrets.run())
             await informers.synced()
             await self._secrets.synced.wait()
-            await self._follow()
+            await self._sync_loop()
 
-    async def _follow(self) -> None:
-        watching: asyncio.Task[None] | None = None
+    async def _sync_loop(self) -> None:
+        monitor: asyncio.Task[None] | None = None
         self._dirty.set()
         while True:
             await self._dirty.wait()
@@ -105,21 +107,21 @@ class HttpProxy:
             try:
                 await self.sync()
             except Exception as error:  # the Service proxy in this process must keep running
-                is_known = isinstance(error, ProxyError | OSError)
-                text = "failed to sync ingress routes to haproxy: %s"
-                log.error(text, error, exc_info=not is_known)
+                is_expected = isinstance(error, ProxyError | OSError)
+                message = "failed to sync ingress routes to haproxy: %s"
+                log.error(message, error, exc_info=not is_expected)
                 self._applied = None
                 await wait_at_most(RETRY_SECONDS, self._dirty, self._clock)
                 self._dirty.set()
                 continue
-            if self._is_needed and (watching is None or watching.done()):
-                watching = spawn(self._watch(), "monitor haproxy")
-            await self._clock.sleep(PAUSE_SECONDS)
+            if self._is_needed and (monitor is None or monitor.done()):
+                monitor = spawn(self._restart_on_exit(), "monitor haproxy")
+            await self._clock.sleep(DEBOUNCE_SECONDS)
 
-    async def _watch(self) -> None:
-        await self._process.ended()
+    async def _restart_on_exit(self) -> None:
+        await self._process.wait_for_exit()
         if self._is_needed:
-            log.warning("haproxy exited; restarting it: %s", self._process.complaint())
+            log.warning("haproxy exited; restarting it: %s", self._process.recent_alerts())
             self._applied = None
             await self._clock.sleep(1.0)
             self._dirty.set()
@@ -130,148 +132,173 @@ class HttpProxy:
         The cost of changed endpoints does not depend on the number of routes.
         """
         if self._applied is not None and not self._has_new_routes:
-            moved, self._moved = self._moved, set()
-            desired = self._applied.moved(moved, self._targets)
-            if (commands := haproxy.commands(self._applied, desired, moved)) is None:
-                self._moved |= moved  # also sent to the current worker during the reload
+            changed, self._changed_backends = self._changed_backends, set()
+            desired = self._applied.with_endpoints(changed, self._direct_endpoints)
+            if (commands := haproxy.runtime_commands(self._applied, desired, changed)) is None:
+                self._changed_backends |= changed  # also sent to the current worker during the reload
             await self._apply(desired, commands)
             return
         self._has_new_routes = False
         documents = self._documents()
         self._is_needed = bool(documents)
         if not documents:
-            self._applied, self._backends = None, {}
+            self._applied = None
+            self._backends = {}
             await self._process.stop()
-            await self._checked_tls.serve(())
-            await asyncio.to_thread(self._process.forget, set())
+            await self._tls_proxy.serve(())
+            await asyncio.to_thread(self._process.remove_unused_files, set())
             return
         try:
-            await self._take(documents)
+            await self._apply_documents(documents)
         except InvalidConfigError as error:
-            refused = await self._refused_of(documents)
-            if not refused:
+            rejected = await self._find_rejected(documents)
+            if not rejected:
                 raise
-            log.error("skipping %d route documents that HAProxy rejects: %s", len(refused), error)
+            log.error("skipping %d route documents that HAProxy rejects: %s", len(rejected), error)
             # The current worker got endpoint updates during the failed reload, so only a reload restores a known state.
             self._applied = None
-            await self._take([one for one in documents if one not in refused])
-            self._refused |= refused  # only now is it certain that these were the cause
+            await self._apply_documents([document for document in documents if document not in rejected])
+            self._rejected |= rejected  # only now is it certain that these were the cause
 
-    async def _take(self, documents: Sequence[RoutesDocument], taken: frozenset[int] = frozenset()) -> None:
+    async def _apply_documents(
+        self, documents: Sequence[RoutesDocument], ports_in_use: frozenset[int] = frozenset()
+    ) -> None:
         """Applies route documents. Listeners on `ports_in_use` are skipped until the next route change."""
-        desired = haproxy.files(
-            documents, self._targets, replace(self._place, taken=taken), self._applied or HaproxyConfig()
+        desired = haproxy.build_config(
+            documents,
+            self._direct_endpoints,
+            replace(self._setup, ports_in_use=ports_in_use),
+            self._applied or HaproxyConfig(),
         )
         self._backends = {}
-        for name, way in {**(self._applied or desired).ways, **desired.ways}.items():
-            self._backends.setdefault(f"{way.backend.namespace}/{way.backend.service}", []).append(name)
+        for name, section in {**(self._applied or desired).backends, **desired.backends}.items():
+            self._backends.setdefault(f"{section.backend.namespace}/{section.backend.service}", []).append(name)
         # After a failed attempt with other ports, the current worker may have got endpoint updates.
-        commands = haproxy.commands(self._applied, desired, sure=not taken) if self._applied is not None else None
+        commands = (
+            haproxy.runtime_commands(self._applied, desired, in_sync=not ports_in_use)
+            if self._applied is not None
+            else None
+        )
         try:
             await self._apply(desired, commands)
-            await self._checked_tls.serve(desired.ways.values())
-            if self._moved:
+            await self._tls_proxy.serve(desired.backends.values())
+            if self._changed_backends:
                 self._dirty.set()  # more server slots are needed
         except PortsInUseError as error:
-            if error.ports <= taken:
+            if error.ports <= ports_in_use:
                 raise
             log.error("skipping some listeners until the next route change: %s", error)
-            await self._take(documents, taken | error.ports)
+            await self._apply_documents(documents, ports_in_use | error.ports)
 
-    async def _refused_of(self, documents: Sequence[RoutesDocument]) -> set[RoutesDocument]:
+    async def _find_rejected(self, documents: Sequence[RoutesDocument]) -> set[RoutesDocument]:
         """Returns the documents that HAProxy rejects, found by bisection in a scratch directory."""
-        trial = HaproxyProcess(self._process.folder / "trial")
-        files = haproxy.files(documents, lambda backend: (), replace(self._place, folder=str(trial.folder)))
+        trial = HaproxyProcess(self._process.directory / "trial")
+        config = haproxy.build_config(
+            documents, lambda backend: (), replace(self._setup, directory=str(trial.directory))
+        )
         try:
-            trial.write({**files.texts, CONFIG: files.config(), **self._default_certificate(trial.folder)})
-            await trial.check()
+            trial.write_files(
+                {**config.files, CONFIG_FILE: config.render(), **self._default_certificate(trial.directory)}
+            )
+            await trial.validate_config()
             return set()
         except InvalidConfigError:
             middle = len(documents) // 2
             if not middle:
                 return set(documents)
-            return await self._refused_of(documents[:middle]) | await self._refused_of(documents[middle:])
+            return await self._find_rejected(documents[:middle]) | await self._find_rejected(documents[middle:])
         finally:
-            shutil.rmtree(trial.folder, ignore_errors=True)
+            shutil.rmtree(trial.directory, ignore_errors=True)
 
-    async def _apply(self, wanted: HaproxyConfig, told: list[str] | None) -> None:
+    async def _apply(self, desired: HaproxyConfig, commands: list[str] | None) -> None:
         """Applies a configuration with Runtime API `commands`, or with a reload if they are None."""
-        texts: dict[str, str] = {}
-        if told is None:
-            texts = {**wanted.texts, CONFIG: wanted.config()}
-            await asyncio.to_thread(self._process.write, {**texts, **self._default_certificate(self._process.folder)})
-            begun = await self._begin(wanted)
-            wanted = begun.moved(self._moved, self._targets)
+        files: dict[str, str] = {}
+        if commands is None:
+            files = {**desired.files, CONFIG_FILE: desired.render()}
+            await asyncio.to_thread(
+                self._process.write_files, {**files, **self._default_certificate(self._process.directory)}
+            )
+            loaded = await self._reload(desired)
+            desired = loaded.with_endpoints(self._changed_backends, self._direct_endpoints)
             # It may have got commands that were meant for the worker before it.
-            if (told := haproxy.commands(begun, wanted, self._moved, sure=False)) is None:
-                wanted = begun  # more server slots are needed, so another reload follows
-        await self._process.tell(told or [])
-        self._applied = wanted
-        if texts:
-            await asyncio.to_thread(self._process.forget, {*texts, DEFAULT})
+            if (commands := haproxy.runtime_commands(loaded, desired, self._changed_backends, in_sync=False)) is None:
+                desired = loaded  # more server slots are needed, so another reload follows
+        await self._process.send_commands(commands or [])
+        self._applied = desired
+        if files:
+            await asyncio.to_thread(self._process.remove_unused_files, {*files, DEFAULT_CERT_FILE})
 
-    async def _begin(self, wanted: HaproxyConfig) -> HaproxyConfig:
+    async def _reload(self, desired: HaproxyConfig) -> HaproxyConfig:
         """Reloads HAProxy. That can take seconds, during which the current worker still gets endpoint updates."""
 
         async def load() -> HaproxyConfig:
-            await self._process.check()
+            await self._process.validate_config()
             # A quick roll-out can replace all endpoints while the files are read.
-            newest = wanted.moved(self._moved, self._targets)
-            await asyncio.to_thread(self._process.write, {CONFIG: newest.config()})
-            await self._process.load()
+            newest = desired.with_endpoints(self._changed_backends, self._direct_endpoints)
+            await asyncio.to_thread(self._process.write_files, {CONFIG_FILE: newest.render()})
+            await self._process.start_or_reload()
             return newest
 
-        present, pid = self._applied, await self._process.worker()
+        current, pid = self._applied, await self._process.worker_pid()
         loading = asyncio.ensure_future(load())
-        while present is not None and not (await asyncio.wait({loading}, timeout=PAUSE_SECONDS))[0]:
-            after = present.moved(self._moved, self._targets, grows=False)
+        while current is not None and not (await asyncio.wait({loading}, timeout=DEBOUNCE_SECONDS))[0]:
+            after = current.with_endpoints(self._changed_backends, self._direct_endpoints, can_grow=False)
             with suppress(ProxyError):  # it may end at this moment
-                if await self._process.worker() == pid:
-                    await self._process.tell(haproxy.commands(present, after, self._moved) or [])
-                    present = after
+                if await self._process.worker_pid() == pid:
+                    await self._process.send_commands(
+                        haproxy.runtime_commands(current, after, self._changed_backends) or []
+                    )
+                    current = after
         return await loading
 
     def _documents(self) -> list[RoutesDocument]:
-        known, self._known = self._known, {}
-        oldest = sorted(self._secrets.items(), key=lambda one: (one[1].metadata.creationTimestamp or "", one[0]))
-        for key, secret in oldest:
-            document = known[key][1] if key in known and known[key][0] is secret else self._read(key, secret)
-            self._known[key] = secret, document
-        found = [document for _, document in self._known.values() if document is not None]
-        self._refused.intersection_update(found)
-        return [document for document in found if document not in self._refused]
+        previous = self._parsed
+        self._parsed = {}
+        by_age = sorted(self._secrets.items(), key=lambda item: (item[1].metadata.creationTimestamp or "", item[0]))
+        for key, secret in by_age:
+            document = (
+                previous[key][1] if key in previous and previous[key][0] is secret else self._parse_secret(key, secret)
+            )
+            self._parsed[key] = secret, document
+        valid = [document for _, document in self._parsed.values() if document is not None]
+        self._rejected.intersection_update(valid)
+        return [document for document in valid if document not in self._rejected]
 
-    def _read(self, key: str, secret: Secret) -> RoutesDocument | None:
+    def _parse_secret(self, key: str, secret: Secret) -> RoutesDocument | None:
         """Returns a Secret's route document, or None if it is invalid, so that the others are still served."""
         try:
             document = unpack(secret.data)
-            haproxy.check(document)
+            haproxy.validate_document(document)
         except ValueError as error:
             log.error("skipping invalid route Secret %s: %s", key, error)
             return None
         return document
 
-    def _targets(self, backend: RouteBackend) -> list[str]:
+    def _direct_endpoints(self, backend: RouteBackend) -> list[str]:
         return [] if backend.tls is not None and backend.tls.names else self._endpoints(backend)
 
     def _endpoints(self, backend: RouteBackend) -> list[str]:
-        slices = self._slices.indexed("service", f"{backend.namespace}/{backend.service}")
-        chosen = usable(endpoints_by_port(slices, "").get((backend.port, "TCP"), ()))
+        slices = self._slices.by_index("service", f"{backend.namespace}/{backend.service}")
+        chosen = usable_endpoints(endpoints_by_port(slices, "").get((backend.port, "TCP"), ()))
         # Dual-stack pods must not count twice.
-        return [authority(one.ip, one.port) for one in chosen if (":" in one.ip) == (":" in chosen[0].ip)]
+        return [
+            join_host_port(endpoint.ip, endpoint.port)
+            for endpoint in chosen
+            if (":" in endpoint.ip) == (":" in chosen[0].ip)
+        ]
 
-    def _default_certificate(self, folder: Path) -> dict[str, str]:
+    def _default_certificate(self, directory: Path) -> dict[str, str]:
         """Generates the self-signed certificate for hosts without one, unless it exists. Returns the files to write."""
-        if (folder / DEFAULT).exists():
+        if (directory / DEFAULT_CERT_FILE).exists():
             return {}
         pair = CertificateAuthority.create("skiff ingress").issue("ingress.invalid", usages=Usage.SERVER)
-        return {DEFAULT: (pair.certificate + pair.key).decode()}
+        return {DEFAULT_CERT_FILE: (pair.certificate + pair.key).decode()}
 
 
 def create_http_proxy(
-    folder: Path, client: ListerWatcher, informers: InformerFactory, clock: Clock, v6: bool = False
+    directory: Path, client: ListerWatcher, informers: InformerFactory, clock: Clock, v6: bool = False
 ) -> HttpProxy:
     """Creates this node's ingress proxy. Call it before the informers run."""
     user, group = worker_identity()
-    place = HaproxySetup(str(folder), os.cpu_count() or 1, user, group, v6=v6)
-    return HttpProxy(route_secrets_informer(client, clock), informers, HaproxyProcess(folder), place, clock)
+    setup = HaproxySetup(str(directory), os.cpu_count() or 1, user, group, v6=v6)
+    return HttpProxy(route_secrets_informer(client, clock), informers, HaproxyProcess(directory), setup, clock)

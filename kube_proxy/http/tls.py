@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from component_base.error_isolation import ErrorIsolator
-from kube_proxy.http.haproxy import BACKEND_CIPHERS, ROOT, HaproxySetup, Targets
+from kube_proxy.http.haproxy import BACKEND_CIPHERS, CHROOT_DIR, EndpointsGetter, HaproxySetup
 from kube_proxy.http.tables import BackendSection, digest
 from kube_proxy.policies.announcements import bind_private_socket
 from kubeclient.contracts.routes import BackendTls, RouteBackend
@@ -29,57 +29,57 @@ CONNECT_SECONDS = 5.0
 
 
 class BackendTlsProxy:
-    def __init__(self, place: HaproxySetup, endpoints: Targets) -> None:
-        self._place = place
-        self._endpoints = endpoints
+    def __init__(self, setup: HaproxySetup, get_endpoints: EndpointsGetter) -> None:
+        self._setup = setup
+        self._get_endpoints = get_endpoints
         self._servers: dict[str, asyncio.Server] = {}
-        self._troubles = ErrorIsolator("backend TLS")
+        self._errors = ErrorIsolator("backend TLS")
 
-    async def serve(self, ways: Iterable[BackendSection]) -> None:
+    async def serve(self, sections: Iterable[BackendSection]) -> None:
         """Opens and closes Unix listeners to match these backends. HAProxy's files must already be written."""
-        wanted = {way.socket: (way.backend, tls) for way in ways if (tls := way.backend.tls) is not None and tls.names}
-        for name in self._servers.keys() - wanted.keys():
+        desired = {s.socket: (s.backend, tls) for s in sections if (tls := s.backend.tls) is not None and tls.names}
+        for name in self._servers.keys() - desired.keys():
             self._servers.pop(name).close()
-        for name in wanted.keys() - self._servers.keys():
-            backend, tls = wanted[name]
-            with self._troubles.of(f"Service {backend.namespace}/{backend.service}"):
+        for name in desired.keys() - self._servers.keys():
+            backend, tls = desired[name]
+            with self._errors.isolate(f"Service {backend.namespace}/{backend.service}"):
                 context = ssl.create_default_context(cadata=tls.authorities or None)
                 context.set_ciphers(BACKEND_CIPHERS)
                 context.check_hostname = False
                 context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # HAProxy is not strict either
                 if tls.client:
-                    context.load_cert_chain(Path(self._place.folder, f"{digest(tls.client)}.pem"))
+                    context.load_cert_chain(Path(self._setup.directory, f"{digest(tls.client)}.pem"))
                 if backend.protocol != "tcp":
                     context.set_alpn_protocols(["h2" if backend.protocol == "h2c" else "http/1.1"])
-                path = Path(self._place.folder, ROOT, f"{name}.sock")
+                path = Path(self._setup.directory, CHROOT_DIR, f"{name}.sock")
                 listener = bind_private_socket(path)
-                if self._place.user:
-                    shutil.chown(path, self._place.user)
-                lead = partial(self._lead, backend, tls, context, count())
-                self._servers[name] = await asyncio.start_unix_server(lead, sock=listener)
+                if self._setup.user:
+                    shutil.chown(path, self._setup.user)
+                handler = partial(self._relay, backend, tls, context, count())
+                self._servers[name] = await asyncio.start_unix_server(handler, sock=listener)
 
-    async def _lead(
-        self, backend: RouteBackend, tls: BackendTls, context: ssl.SSLContext, turns: count[int], *near: Any
+    async def _relay(
+        self, backend: RouteBackend, tls: BackendTls, context: ssl.SSLContext, round_robin: count[int], *downstream: Any
     ) -> None:
-        if endpoints := self._endpoints(backend):
-            host, _, port = endpoints[next(turns) % len(endpoints)].rpartition(":")
+        if endpoints := self._get_endpoints(backend):
+            host, _, port = endpoints[next(round_robin) % len(endpoints)].rpartition(":")
             try:
                 async with asyncio.timeout(CONNECT_SECONDS):
-                    far = await dial(host.strip("[]"), int(port), context, tls.host)
-                if matches_san(tls.names, far.peer_certificate().get("subjectAltName", ())):
-                    return await splice(ClientStream(near), far)  # HAProxy parses HTTP; this only adds TLS
-                far.close()
+                    upstream = await dial(host.strip("[]"), int(port), context, tls.host)
+                if matches_san(tls.names, upstream.peer_certificate().get("subjectAltName", ())):
+                    return await splice(ClientStream(downstream), upstream)  # HAProxy parses HTTP; this only adds TLS
+                upstream.close()
                 log.debug("the certificate of %s:%s has none of the names %s", host, port, ", ".join(tls.names))
             except OSError as error:
                 log.debug("connection to backend %s:%s failed: %r", host, port, error)
-        near[1].close()
+        downstream[1].close()
 
 
-def matches_san(names: Iterable[str], certified: Iterable[tuple[str, str]]) -> bool:
+def matches_san(names: Iterable[str], sans: Iterable[tuple[str, str]]) -> bool:
     """Returns whether any of `names` matches a certificate's SANs, given as (type, value). A wildcard such as
     `*.example.com` matches one label.
     """
-    found = {(kind, value.lower() if kind == "DNS" else value) for kind, value in certified}
-    right = {("URI", one) for one in names if ":" in one}
-    right |= {("DNS", form) for one in names for form in (one, f"*.{one.partition('.')[2]}") if ":" not in one}
-    return not right.isdisjoint(found)
+    presented = {(kind, value.lower() if kind == "DNS" else value) for kind, value in sans}
+    accepted = {("URI", name) for name in names if ":" in name}
+    accepted |= {("DNS", form) for name in names for form in (name, f"*.{name.partition('.')[2]}") if ":" not in name}
+    return not accepted.isdisjoint(presented)

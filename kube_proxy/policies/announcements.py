@@ -16,31 +16,31 @@ import msgspec
 from kube_proxy.policies.views import PodAddress
 
 #: A pod's labels may take most of an object.
-LINE_BYTES = 4 << 20
+MAX_LINE_BYTES = 4 << 20
 
 
 async def serve(path: Path, announce: Callable[[PodAddress], Awaitable[bool]]) -> None:
     """Accepts the kubelet's new-pod notifications on a Unix socket until cancelled. Raises OSError if binding fails."""
 
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError, ValueError):  # ValueError: the line is too long
             try:
                 pod = msgspec.json.decode(await reader.readline(), type=PodAddress)
-                reply: dict[str, object] = {"policies": await announce(pod)}
+                response: dict[str, object] = {"policies": await announce(pod)}
             except msgspec.DecodeError as error:
-                reply = {"error": str(error)}
-            writer.write(msgspec.json.encode(reply) + b"\n")
+                response = {"error": str(error)}
+            writer.write(msgspec.json.encode(response) + b"\n")
             await writer.drain()
         writer.close()
 
-    async with await asyncio.start_unix_server(answer, sock=bind_private_socket(path), limit=LINE_BYTES) as server:
+    async with await asyncio.start_unix_server(handle, sock=bind_private_socket(path), limit=MAX_LINE_BYTES) as server:
         await server.serve_forever()
 
 
 def bind_private_socket(path: Path) -> socket.socket:
     """Returns a bound Unix socket with mode 0600. Nobody can connect until a server listens."""
     path.unlink(missing_ok=True)
-    found = socket.socket(socket.AF_UNIX)
-    found.bind(str(path))
+    sock = socket.socket(socket.AF_UNIX)
+    sock.bind(str(path))
     path.chmod(0o600)
-    return found
+    return sock

@@ -3,48 +3,53 @@
 import ipaddress
 from collections.abc import Callable, Iterable, Sequence
 
-from kube_proxy.intervals import Span, joined, span, without
+from kube_proxy.intervals import Span, cidr_span, merge_intervals, subtract_intervals
 from kube_proxy.policies.views import IPBlock, Port
 
 PROTOCOLS = ("TCP", "UDP", "SCTP")
 
 
-def ports(wanted: Sequence[Port], family: str, named: Callable[[str, str], str]) -> list[str]:
+def port_matches(policy_ports: Sequence[Port], family: str, named_port_set: Callable[[str, str], str]) -> list[str]:
     """One match per protocol, and one per named port; [""] for all traffic.
 
     `named_port_set` returns the set with the pods' addresses and numbers for a port's name and protocol.
     """
-    if not wanted:
+    if not policy_ports:
         return [""]
-    found: list[str] = []
+    matches: list[str] = []
     for protocol in PROTOCOLS:
-        own, match = [port for port in wanted if port.protocol == protocol], f"meta l4proto {protocol.lower()}"
-        if any(port.port is None for port in own):
-            found.append(match)
+        of_protocol = [port for port in policy_ports if port.protocol == protocol]
+        match = f"meta l4proto {protocol.lower()}"
+        if any(port.port is None for port in of_protocol):
+            matches.append(match)
             continue
-        spans = joined((port.port, port.endPort or port.port) for port in own if isinstance(port.port, int))
+        spans = merge_intervals(
+            (port.port, port.endPort or port.port) for port in of_protocol if isinstance(port.port, int)
+        )
         if spans:
             numbers = ", ".join(str(a) if a == b else f"{a}-{b}" for a, b in spans)
-            found.append(f"{match} th dport {{ {numbers} }}")
-        for name in sorted({port.port for port in own if isinstance(port.port, str)}):
-            found.append(f"{match} {family} daddr . th dport @{named(name, protocol)}")
-    return found
+            matches.append(f"{match} th dport {{ {numbers} }}")
+        for name in sorted({port.port for port in of_protocol if isinstance(port.port, str)}):
+            matches.append(f"{match} {family} daddr . th dport @{named_port_set(name, protocol)}")
+    return matches
 
 
-def blocks(wanted: Iterable[IPBlock], field: str, v6: bool) -> list[str]:
+def ip_block_matches(ip_blocks: Iterable[IPBlock], field: str, v6: bool) -> list[str]:
     """One match for all blocks of this address family, without their exceptions; [] if none of them contains an
     address.
 
     `field` is the address that is compared, such as `ip saddr`.
     """
     spans: list[Span] = []
-    for block in wanted:
-        whole = span(block.cidr, v6)
-        if whole is not None:
-            spans += without(whole, [found for one in block.exceptions if (found := span(one, v6)) is not None])
-    spans = joined(spans)
-    make = ipaddress.IPv6Address if v6 else ipaddress.IPv4Address
+    for block in ip_blocks:
+        cidr_range = cidr_span(block.cidr, v6)
+        if cidr_range is not None:
+            spans += subtract_intervals(
+                cidr_range, [excluded for cidr in block.exceptions if (excluded := cidr_span(cidr, v6)) is not None]
+            )
+    spans = merge_intervals(spans)
+    address_class = ipaddress.IPv6Address if v6 else ipaddress.IPv4Address
     if spans == [(0, 2 ** (128 if v6 else 32) - 1)]:
         return [""]
-    texts = [str(make(a)) if a == b else f"{make(a)}-{make(b)}" for a, b in spans]
-    return [f"{field} {{ {', '.join(texts)} }}"] if texts else []
+    ranges = [str(address_class(a)) if a == b else f"{address_class(a)}-{address_class(b)}" for a, b in spans]
+    return [f"{field} {{ {', '.join(ranges)} }}"] if ranges else []

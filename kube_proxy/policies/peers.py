@@ -23,12 +23,12 @@ class PeerPods:
     """The pods that one peer selects."""
 
     name: str
-    pods: LabelSelector
+    pod_selector: LabelSelector
     #: None if the group belongs to one namespace.
-    namespaces: LabelSelector | None
+    namespace_selector: LabelSelector | None
     #: The namespaces with its pods, at present.
     scope: set[str] = field(default_factory=set)
-    users: int = 0
+    ref_count: int = 0
 
 
 @dataclass(slots=True, eq=False)
@@ -36,151 +36,153 @@ class NamedPort:
     """An nftables set of the pod IPs and port numbers for a named port."""
 
     name: str
-    users: int = 0
+    ref_count: int = 0
 
 
 class PeerSets:
     def __init__(
-        self, draft: DesiredTable, network: NetworkConfig, pods: Mapping[str, Mapping[str, PodAddress]]
+        self, desired: DesiredTable, network: NetworkConfig, pods: Mapping[str, Mapping[str, PodAddress]]
     ) -> None:
         """`pods` are all pods with addresses, by namespace and name; their owner keeps them up to date."""
-        self._draft = draft
+        self._desired = desired
         self._network = network
         self._pods = pods
-        self._labels: dict[str, Labels] = {}
+        self._namespace_labels: dict[str, Labels] = {}
         self._groups: dict[bytes, PeerPods] = {}
         #: The groups that select namespaces.
-        self._wide: dict[str, PeerPods] = {}
+        self._cross_namespace: dict[str, PeerPods] = {}
         #: All groups whose scope has a namespace, by its name.
-        self._around = SelectorIndex[PeerPods]()
+        self._group_index = SelectorIndex[PeerPods]()
         self._ports: dict[tuple[str, str], NamedPort] = {}
         #: All pods with a label, by namespace, key and value of the label, and the pod's name.
-        self._labelled: defaultdict[tuple[str, str, str], dict[str, PodAddress]] = defaultdict(dict)
+        self._pods_by_label: defaultdict[tuple[str, str, str], dict[str, PodAddress]] = defaultdict(dict)
         #: The set elements for all pods' named ports, by (protocol, name).
-        self._offers: defaultdict[tuple[str, str], dict[str, None]] = defaultdict(dict)
-        self._made = 0
+        self._port_elements: defaultdict[tuple[str, str], dict[str, None]] = defaultdict(dict)
+        self._set_counter = 0
 
-    def group(self, peer: Peer, namespace: str) -> bytes:
+    def acquire_peer(self, peer: Peer, namespace: str) -> bytes:
         """Acquires a reference to the IP set of a NetworkPolicy peer and returns its key. `namespace` is
         the policy's.
         """
-        own = peer.namespaceSelector is None
-        parts = (namespace if own else None, peer.namespaceSelector, peer.podSelector)
+        same_namespace = peer.namespaceSelector is None
+        parts = (namespace if same_namespace else None, peer.namespaceSelector, peer.podSelector)
         key = msgspec.json.encode(parts, order="sorted")
-        found = self._groups.get(key)
-        if found is None:
-            self._made += 1
-            name = f"pods-{self._made}-{namespace if own else 'of-namespaces'}"
-            found = self._groups[key] = PeerPods(name, peer.podSelector or LabelSelector(), peer.namespaceSelector)
-            self._draft.put_set(name, f"set {name} {{ type {self._network.address_type} ; }}")
-            if found.namespaces is None:
-                self._widen(found, namespace)
+        entry = self._groups.get(key)
+        if entry is None:
+            self._set_counter += 1
+            name = f"pods-{self._set_counter}-{namespace if same_namespace else 'of-namespaces'}"
+            entry = self._groups[key] = PeerPods(name, peer.podSelector or LabelSelector(), peer.namespaceSelector)
+            self._desired.put_set(name, f"set {name} {{ type {self._network.address_type} ; }}")
+            if entry.namespace_selector is None:
+                self._add_namespace(entry, namespace)
             else:
-                self._wide[name] = found
-                for one, labels in self._labels.items():
-                    if found.namespaces.matches(labels):
-                        self._widen(found, one)
-        found.users += 1
+                self._cross_namespace[name] = entry
+                for other, labels in self._namespace_labels.items():
+                    if entry.namespace_selector.matches(labels):
+                        self._add_namespace(entry, other)
+        entry.ref_count += 1
         return key
 
-    def name(self, key: bytes) -> str:
+    def set_name(self, key: bytes) -> str:
         return self._groups[key].name
 
-    def leave(self, key: bytes) -> None:
+    def release_peer(self, key: bytes) -> None:
         """Releases a reference to a peer's IP set. The last release deletes the set, so no rule may still use it."""
-        found = self._groups[key]
-        found.users -= 1
-        if found.users:
+        entry = self._groups[key]
+        entry.ref_count -= 1
+        if entry.ref_count:
             return
         del self._groups[key]
-        self._wide.pop(found.name, None)
-        for namespace in found.scope:
-            self._around.remove(namespace, found)
-        self._draft.drop_set(found.name)
+        self._cross_namespace.pop(entry.name, None)
+        for namespace in entry.scope:
+            self._group_index.remove(namespace, entry)
+        self._desired.drop_set(entry.name)
 
-    def named_port(self, name: str, protocol: str) -> str:
+    def acquire_named_port(self, name: str, protocol: str) -> str:
         """Acquires a reference to the set for a named port and returns the set's name."""
-        found = self._ports.get((protocol, name))
-        if found is None:
-            self._made += 1
-            found = self._ports[protocol, name] = NamedPort(f"port-{self._made}-{protocol.lower()}-{name}")
-            kind = self._network.address_type
-            self._draft.put_set(found.name, f"set {found.name} {{ type {kind} . inet_service ; }}")
-            for element in self._offers.get((protocol, name), ()):
-                self._draft.put(found.name, element)
-        found.users += 1
-        return found.name
+        entry = self._ports.get((protocol, name))
+        if entry is None:
+            self._set_counter += 1
+            entry = self._ports[protocol, name] = NamedPort(f"port-{self._set_counter}-{protocol.lower()}-{name}")
+            address_type = self._network.address_type
+            self._desired.put_set(entry.name, f"set {entry.name} {{ type {address_type} . inet_service ; }}")
+            for element in self._port_elements.get((protocol, name), ()):
+                self._desired.put_element(entry.name, element)
+        entry.ref_count += 1
+        return entry.name
 
-    def leave_port(self, name: str, protocol: str) -> None:
-        found = self._ports[protocol, name]
-        found.users -= 1
-        if not found.users:
+    def release_named_port(self, name: str, protocol: str) -> None:
+        entry = self._ports[protocol, name]
+        entry.ref_count -= 1
+        if not entry.ref_count:
             del self._ports[protocol, name]
-            self._draft.drop_set(found.name)
+            self._desired.drop_set(entry.name)
 
-    def _widen(self, group: PeerPods, namespace: str) -> None:
+    def _add_namespace(self, group: PeerPods, namespace: str) -> None:
         group.scope.add(namespace)
-        self._around.put(namespace, group, group.pods.matchLabels.items(), group.pods.matches)
-        for pod in self._candidates(namespace, group.pods):
-            if group.pods.matches(pod.metadata.labels):
+        self._group_index.put(namespace, group, group.pod_selector.matchLabels.items(), group.pod_selector.matches)
+        for pod in self._candidates(namespace, group.pod_selector):
+            if group.pod_selector.matches(pod.metadata.labels):
                 for address in pod.addresses:
-                    self._draft.put(group.name, address)
+                    self._desired.put_element(group.name, address)
 
     def _candidates(self, namespace: str, selector: LabelSelector) -> Iterable[PodAddress]:
         """Returns the smallest indexed superset of the selected pods, so that policies need not scan all pods."""
-        labelled = (self._labelled.get((namespace, *label), {}) for label in selector.matchLabels.items())
+        labelled = (self._pods_by_label.get((namespace, *label), {}) for label in selector.matchLabels.items())
         return min((self._pods.get(namespace, {}), *labelled), key=len).values()
 
-    def label(self, namespace: str, labels: Labels | None) -> None:
+    def set_namespace_labels(self, namespace: str, labels: Labels | None) -> None:
         """Updates the sets after a namespace's labels changed. None means the namespace was deleted."""
         if labels is None:
-            self._labels.pop(namespace, None)
+            self._namespace_labels.pop(namespace, None)
         else:
-            self._labels[namespace] = labels
-        for group in self._wide.values():
-            selects = labels is not None and group.namespaces is not None and group.namespaces.matches(labels)
+            self._namespace_labels[namespace] = labels
+        for group in self._cross_namespace.values():
+            selects = (
+                labels is not None and group.namespace_selector is not None and group.namespace_selector.matches(labels)
+            )
             if selects and namespace not in group.scope:
-                self._widen(group, namespace)
+                self._add_namespace(group, namespace)
             elif not selects and namespace in group.scope:
                 group.scope.remove(namespace)
-                self._around.remove(namespace, group)
-                for pod in self._candidates(namespace, group.pods):
+                self._group_index.remove(namespace, group)
+                for pod in self._candidates(namespace, group.pod_selector):
                     for address in pod.addresses:
-                        self._draft.drop(group.name, address)
+                        self._desired.drop_element(group.name, address)
 
-    def join(self, pod: PodAddress) -> None:
+    def add_pod(self, pod: PodAddress) -> None:
         for label in pod.metadata.labels.items():
-            self._labelled[pod.metadata.namespace, *label][pod.metadata.name] = pod
+            self._pods_by_label[pod.metadata.namespace, *label][pod.metadata.name] = pod
         for group in self._groups_of(pod):
             for address in pod.addresses:
-                self._draft.put(group.name, address)
-        for key, element in _offers(pod):
-            self._offers[key][element] = None
+                self._desired.put_element(group.name, address)
+        for key, element in _named_port_elements(pod):
+            self._port_elements[key][element] = None
             if key in self._ports:
-                self._draft.put(self._ports[key].name, element)
+                self._desired.put_element(self._ports[key].name, element)
 
-    def remove(self, pod: PodAddress) -> None:
+    def remove_pod(self, pod: PodAddress) -> None:
         """Removes a pod's IPs from all sets. `pod` must equal the value passed to `add_pod`."""
         for label in pod.metadata.labels.items():
-            alike = self._labelled[pod.metadata.namespace, *label]
-            del alike[pod.metadata.name]
-            if not alike:
-                del self._labelled[pod.metadata.namespace, *label]
+            with_label = self._pods_by_label[pod.metadata.namespace, *label]
+            del with_label[pod.metadata.name]
+            if not with_label:
+                del self._pods_by_label[pod.metadata.namespace, *label]
         for group in self._groups_of(pod):
             for address in pod.addresses:
-                self._draft.drop(group.name, address)
-        for key, element in _offers(pod):
-            self._offers[key].pop(element, None)
-            if not self._offers[key]:
-                del self._offers[key]
+                self._desired.drop_element(group.name, address)
+        for key, element in _named_port_elements(pod):
+            self._port_elements[key].pop(element, None)
+            if not self._port_elements[key]:
+                del self._port_elements[key]
             if key in self._ports:
-                self._draft.drop(self._ports[key].name, element)
+                self._desired.drop_element(self._ports[key].name, element)
 
     def _groups_of(self, pod: PodAddress) -> list[PeerPods]:
-        return self._around.matching(pod.metadata.namespace, pod.metadata.labels)
+        return self._group_index.matching(pod.metadata.namespace, pod.metadata.labels)
 
 
-def _offers(pod: PodAddress) -> Iterator[tuple[tuple[str, str], str]]:
+def _named_port_elements(pod: PodAddress) -> Iterator[tuple[tuple[str, str], str]]:
     """The pod's named ports: protocol and name, and the element with address and number."""
     for port in pod.ports:
         for address in pod.addresses:

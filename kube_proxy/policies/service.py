@@ -13,7 +13,7 @@ import msgspec
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
-from component_base.processes import text_of
+from component_base.processes import read_text_or_empty
 from component_base.tasks import wait_at_most
 from kube_proxy.nft import Nft, NftError, TableWriter
 from kube_proxy.policies import table
@@ -28,10 +28,10 @@ from kubeclient.views import Namespace
 log = logging.getLogger(__name__)
 
 POLICIES = "/apis/networking.k8s.io/v1/networkpolicies"
-PODS = "/apis/networking.skiff.dev/v1/podaddresses"
+POD_ADDRESSES = "/apis/networking.skiff.dev/v1/podaddresses"
 NAMESPACES = "/api/v1/namespaces"
 #: Changes within this time share a transaction.
-PAUSE_SECONDS = 0.02
+DEBOUNCE_SECONDS = 0.02
 RETRY_SECONDS = 5.0
 #: A new cluster creates this node's RBAC permissions while the proxy starts. Pods wait meanwhile, or they would start
 #: unprotected.
@@ -45,13 +45,13 @@ class NetworkPolicyController:
     def __init__(
         self,
         client: ListerWatcher,
-        kernel: Nft,
+        nft: Nft,
         network: NetworkConfig,
         clock: Clock,
     ) -> None:
         self._client = client
-        self._troubles = ErrorIsolator("NetworkPolicies")
-        self._writer = TableWriter(kernel, network, table.TABLE)
+        self._errors = ErrorIsolator("NetworkPolicies")
+        self._writer = TableWriter(nft, network, table.TABLE)
         self._network = network
         self._clock = clock
         self._policies = Informer(client, POLICIES, NetworkPolicy, clock)
@@ -63,8 +63,8 @@ class NetworkPolicyController:
         #: The pods that the kubelet has announced, until the apiserver shows the same addresses; by namespace/name.
         self._announced: dict[str, PodAddress] = {}
         #: Callers that wait until the kernel has the present rules.
-        self._waiting: list[asyncio.Event] = []
-        self._pods: PodIPTracker | None = None
+        self._waiters: list[asyncio.Event] = []
+        self._tracker: PodIPTracker | None = None
 
     async def announce(self, pod: PodAddress) -> bool:
         """Returns when the kernel has the rules for a new pod of this node, and whether there are any policies."""
@@ -75,9 +75,9 @@ class NetworkPolicyController:
         await self._started.wait()
         if not len(self._policies):
             return False
-        if self._pods is not None:
-            self._pods.put(pod)
-        self._waiting.append(done := asyncio.Event())
+        if self._tracker is not None:
+            self._tracker.put(pod)
+        self._waiters.append(done := asyncio.Event())
         self._changed.set()
         await done.wait()
         return True
@@ -89,7 +89,7 @@ class NetworkPolicyController:
 
     async def run(self) -> None:
         """Enforces NetworkPolicies until cancelled."""
-        await self._permitted()
+        await self._wait_for_access()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._policies.run())
             await self._policies.synced.wait()
@@ -98,24 +98,24 @@ class NetworkPolicyController:
                 if len(self._policies):
                     await self._enforce()
                 is_removed = await self._remove_table()
-                self._release(len(self._waiting))
+                self._wake_waiters(len(self._waiters))
                 if not len(self._policies):
                     await wait_at_most(None if is_removed else RETRY_SECONDS, self._changed, self._clock)
                     self._changed.clear()
 
-    async def _permitted(self) -> None:
+    async def _wait_for_access(self) -> None:
         """Returns when this node may read policies and pods' addresses; older apiservers and upstream's lack these."""
-        refusals = 0
+        denials = 0
         while True:
             try:
-                for path in (POLICIES, PODS):
+                for path in (POLICIES, POD_ADDRESSES):
                     await self._client.get_bytes(path, {"limit": "1"}, "application/json")
                 if self._started.is_set():
                     log.warning("NetworkPolicies are enforced from now on")
                     self._started.clear()
                 return
             except StatusError as error:
-                if error.code == 403 and (refusals := refusals + 1) <= STARTUP_DENIALS:
+                if error.code == 403 and (denials := denials + 1) <= STARTUP_DENIALS:
                     await self._clock.sleep(EARLY_RETRY_SECONDS)
                     continue
                 if error.code in (403, 404) and not self._started.is_set():
@@ -128,58 +128,58 @@ class NetworkPolicyController:
     async def _enforce(self) -> None:
         """Watches pods and namespaces and syncs the table, until no policy is left."""
         namespaces = Informer(self._client, NAMESPACES, Namespace, self._clock)
-        pods = Informer(self._client, PODS, PodAddress, self._clock)
+        pods = Informer(self._client, POD_ADDRESSES, PodAddress, self._clock)
         try:
             async with asyncio.TaskGroup() as group:
-                watches = [group.create_task(one.run()) for one in (namespaces, pods)]
+                watches = [group.create_task(informer.run()) for informer in (namespaces, pods)]
                 await wait_synced([namespaces, pods])
-                draft = self._prepare(namespaces, pods)
-                if text_of(BRIDGE_SYSCTL) != "1":
+                desired = self._build_table(namespaces, pods)
+                if read_text_or_empty(BRIDGE_SYSCTL) != "1":
                     log.error("NetworkPolicies are not enforced between pods on this node: %s is not 1", BRIDGE_SYSCTL)
-                await self._keep(draft)
+                await self._sync_loop(desired)
                 for watch in watches:
                     watch.cancel()
         finally:
-            self._pods = None
+            self._tracker = None
 
-    def _prepare(self, namespaces: Informer[Namespace], pods: Informer[PodAddress]) -> DesiredTable:
+    def _build_table(self, namespaces: Informer[Namespace], pods: Informer[PodAddress]) -> DesiredTable:
         """A table for all pods and policies known now. From then on, it follows their changes."""
-        self._writer.is_there = False
-        draft = table.prepare(self._network)
-        self._pods = current = PodIPTracker(draft, self._network)
+        self._writer.is_synced = False
+        desired = table.base_table(self._network)
+        self._tracker = tracker = PodIPTracker(desired, self._network)
         namespaces.add_key_handler(lambda name: self._on_namespace(name, namespaces.get(name)))
         announced = list(self._announced.items())
         pods.add_index("address", lambda pod: pod.addresses)
         pods.add_handler(partial(self._on_pod, pods))
         for key, pod in announced:  # last, since pods that wait for a new address still show their old one
-            if (shown := pods.get(key)) is None:
-                current.put(pod)
+            if (observed := pods.get(key)) is None:
+                tracker.put(pod)
             else:
-                self._on_pod(pods, None, shown)
+                self._on_pod(pods, None, observed)
         for key, policy in self._policies.items():
-            with self._troubles.of(key):
-                current.isolation.put_policy(policy)
-        return draft
+            with self._errors.isolate(key):
+                tracker.isolation.put_policy(policy)
+        return desired
 
-    async def _keep(self, draft: DesiredTable) -> None:
-        next_look = self._clock.monotonic() + RESYNC_SECONDS
+    async def _sync_loop(self, desired: DesiredTable) -> None:
+        next_check = self._clock.monotonic() + RESYNC_SECONDS
         while len(self._policies):
             self._changed.clear()
-            served = len(self._waiting)  # those that come meanwhile need the next transaction
+            waiter_count = len(self._waiters)  # those that come meanwhile need the next transaction
             try:
-                if self._verify.is_set() or self._clock.monotonic() >= next_look:
+                if self._verify.is_set() or self._clock.monotonic() >= next_check:
                     self._verify.clear()
-                    next_look = self._clock.monotonic() + RESYNC_SECONDS
-                    if self._writer.is_there and not await self._writer.look():
+                    next_check = self._clock.monotonic() + RESYNC_SECONDS
+                    if self._writer.is_synced and not await self._writer.check_exists():
                         log.warning("nftables table %s was deleted externally; recreating it", table.TABLE)
-                await self._writer.write(self._writer.take(draft))
+                await self._writer.write(self._writer.take_pending(desired))
             except NftError as error:
                 log.error("failed to sync NetworkPolicy rules; retrying with a full sync: %s", error)
                 await wait_at_most(RETRY_SECONDS, self._verify, self._clock)
                 continue
-            self._release(served)
-            await self._clock.sleep(PAUSE_SECONDS)
-            await wait_at_most(next_look - self._clock.monotonic(), self._changed, self._clock)
+            self._wake_waiters(waiter_count)
+            await self._clock.sleep(DEBOUNCE_SECONDS)
+            await wait_at_most(next_check - self._clock.monotonic(), self._changed, self._clock)
 
     async def _remove_table(self) -> bool:
         """Deletes the table, even if an earlier process created it. Returns whether it is gone."""
@@ -190,40 +190,41 @@ class NetworkPolicyController:
             return False
         return True
 
-    def _release(self, count: int) -> None:
+    def _wake_waiters(self, count: int) -> None:
         for _ in range(count):
-            self._waiting.pop(0).set()
+            self._waiters.pop(0).set()
 
     def _on_policy(self, old: NetworkPolicy | None, new: NetworkPolicy | None) -> None:
-        if self._pods is not None and new is not None:
-            self._pods.isolation.put_policy(new)
-        elif self._pods is not None and old is not None:
-            self._pods.isolation.remove_policy(old.metadata.namespace, old.metadata.name)
+        if self._tracker is not None and new is not None:
+            self._tracker.isolation.put_policy(new)
+        elif self._tracker is not None and old is not None:
+            self._tracker.isolation.remove_policy(old.metadata.namespace, old.metadata.name)
         self._changed.set()
 
-    def _on_namespace(self, name: str, found: Namespace | None) -> None:
-        assert self._pods is not None
-        self._pods.peers.label(name, found.metadata.labels if found is not None else None)
+    def _on_namespace(self, name: str, namespace: Namespace | None) -> None:
+        assert self._tracker is not None
+        self._tracker.peers.set_namespace_labels(name, namespace.metadata.labels if namespace is not None else None)
         self._changed.set()
 
     def _on_pod(self, pods: Informer[PodAddress], old: PodAddress | None, new: PodAddress | None) -> None:
-        assert self._pods is not None
-        shown = new or old
-        assert shown is not None
-        meta, announced = shown.metadata, self._announced.get(shown.metadata.key)
+        assert self._tracker is not None
+        observed = new or old
+        assert observed is not None
+        meta = observed.metadata
+        announced = self._announced.get(observed.metadata.key)
         if announced is not None and announced.metadata.uid != meta.uid and (new is None or meta.deletionTimestamp):
-            self._pods.put(announced)  # an earlier pod of this name is terminating, as in a StatefulSet
+            self._tracker.put(announced)  # an earlier pod of this name is terminating, as in a StatefulSet
         elif new is None:
             self._announced.pop(meta.key, None)
-            self._pods.remove(meta.namespace, meta.name)
+            self._tracker.remove(meta.namespace, meta.name)
         elif new != old:
             if announced is not None and new.nodeName == announced.nodeName and new.addresses != announced.addresses:
                 new = msgspec.structs.replace(new, addresses=announced.addresses)
             else:
                 self._announced.pop(meta.key, None)
-            self._pods.put(new)
+            self._tracker.put(new)
         # The pod's stale IP may have blocked the pod that really has it.
-        for address in filter(self._pods.is_free, old.addresses if old is not None else ()):
-            for other in pods.indexed("address", address):
+        for address in filter(self._tracker.is_free, old.addresses if old is not None else ()):
+            for other in pods.by_index("address", address):
                 self._on_pod(pods, None, other)
         self._changed.set()

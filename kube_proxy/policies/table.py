@@ -16,18 +16,23 @@ from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.desired_table import DesiredTable
 
 TABLE = "network-policies"
-INGRESS, EGRESS = "isolated-ingress", "isolated-egress"
+INGRESS_MAP, EGRESS_MAP = "isolated-ingress", "isolated-egress"
 #: Pairs of each isolated address with itself, which are accepted: no policy keeps a pod from its own address.
-ITSELF = "itself"
+SELF_TRAFFIC_SET = "itself"
 
 
-def prepare(network: NetworkConfig) -> DesiredTable:
-    draft = DesiredTable()
-    ip, kind = network.family, network.address_type
-    for name in (INGRESS, EGRESS):
-        draft.put_set(name, f"map {name} {{ type {kind} : verdict ; }}")
-    draft.put_set(ITSELF, f"set {ITSELF} {{ type {kind} . {kind} ; }}")
-    known = ("ct state { established, related } accept", f"{ip} saddr . {ip} daddr @{ITSELF} accept")
-    draft.put_chain("ingress", ("{ type filter hook forward priority -90 ; }", *known, f"{ip} daddr vmap @{INGRESS}"))
-    draft.put_chain("egress", ("{ type filter hook forward priority -89 ; }", *known, f"{ip} saddr vmap @{EGRESS}"))
-    return draft
+def base_table(network: NetworkConfig) -> DesiredTable:
+    desired = DesiredTable()
+    ip = network.family
+    address_type = network.address_type
+    for name in (INGRESS_MAP, EGRESS_MAP):
+        desired.put_set(name, f"map {name} {{ type {address_type} : verdict ; }}")
+    desired.put_set(SELF_TRAFFIC_SET, f"set {SELF_TRAFFIC_SET} {{ type {address_type} . {address_type} ; }}")
+    always_allowed = ("ct state { established, related } accept", f"{ip} saddr . {ip} daddr @{SELF_TRAFFIC_SET} accept")
+    desired.put_chain(
+        "ingress", ("{ type filter hook forward priority -90 ; }", *always_allowed, f"{ip} daddr vmap @{INGRESS_MAP}")
+    )
+    desired.put_chain(
+        "egress", ("{ type filter hook forward priority -89 ; }", *always_allowed, f"{ip} saddr vmap @{EGRESS_MAP}")
+    )
+    return desired

@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from kubeclient.contracts.packet_marks import FORWARD_MARK
 
 TABLE = "kube-proxy"
-MARK = "0x4000"  # upstream's masquerade bit (14)
+MASQUERADE_MARK = "0x4000"  # upstream's masquerade bit (14)
 
 CHAIN_SERVICES = "services"
 CHAIN_MARK = "mark-for-masquerade"
@@ -40,7 +40,7 @@ HAIRPIN = "hairpin"
 PROTOCOLS = ("tcp", "udp", "sctp")
 #: Name prefixes, followed by a protocol, of the maps from (address, port, index) to an endpoint: for cluster IPs, for
 #: external and load balancer IPs, and for NodePorts.
-ENDPOINTS, OUTSIDE, NODE_PORT = "endpoints-", "outside-", "node-port-"
+CLUSTER_IP_MAP_PREFIX, EXTERNAL_MAP_PREFIX, NODE_PORT_MAP_PREFIX = "endpoints-", "outside-", "node-port-"
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,10 +67,11 @@ class NetworkConfig:
         return "ipv6_addr" if self.v6 else "ipv4_addr"
 
 
-def map_types(network: NetworkConfig) -> dict[str, str]:
+def set_declarations(network: NetworkConfig) -> dict[str, str]:
     """Declarations of the maps and sets that contain one element per Service."""
     by_address = f"type {network.address_type} . inet_proto . inet_service : verdict ;"
-    by_port, ip = "type inet_proto . inet_service : verdict ;", network.family
+    by_port = "type inet_proto . inet_service : verdict ;"
+    ip = network.family
     return {
         SERVICE_IPS: f"map {SERVICE_IPS} {{ {by_address} }}",
         EXTERNAL_IPS: f"map {EXTERNAL_IPS} {{ {by_address} }}",
@@ -92,37 +93,43 @@ def map_types(network: NetworkConfig) -> dict[str, str]:
 def endpoint_keys(protocol: str, network: NetworkConfig) -> dict[str, str]:
     """Returns the nft expression that starts the key of each endpoint map, by map name."""
     port = f"{protocol} dport"
-    end = f"{network.family} daddr . {port}"
-    return {ENDPOINTS + protocol: end, OUTSIDE + protocol: end, NODE_PORT + protocol: port}
+    destination = f"{network.family} daddr . {port}"
+    return {
+        CLUSTER_IP_MAP_PREFIX + protocol: destination,
+        EXTERNAL_MAP_PREFIX + protocol: destination,
+        NODE_PORT_MAP_PREFIX + protocol: port,
+    }
 
 
-def chains(network: NetworkConfig) -> dict[str, tuple[str, ...]]:
+def base_chains(network: NetworkConfig) -> dict[str, tuple[str, ...]]:
     """All fixed chains with their rules; a first line in braces declares a hook."""
     ip = network.family
     by_address = f"{ip} daddr . meta l4proto . th dport vmap"
-    chosen = [network.node_ip if one == "primary" else one for one in network.node_port_addresses]
-    only = f" {ip} daddr {{ {', '.join(chosen)} }}" if all(chosen) and chosen else ""
+    node_port_cidrs = [network.node_ip if cidr == "primary" else cidr for cidr in network.node_port_addresses]
+    cidr_match = f" {ip} daddr {{ {', '.join(node_port_cidrs)} }}" if all(node_port_cidrs) and node_port_cidrs else ""
     # Only this node's addresses: pods may connect to the same port on other hosts in these CIDRs.
-    own = f"fib daddr type local {ip} daddr != {'::1' if network.v6 else '127.0.0.0/8'}{only}"
-    node_ports = f"{own} meta l4proto . th dport vmap"
+    local_match = f"fib daddr type local {ip} daddr != {'::1' if network.v6 else '127.0.0.0/8'}{cidr_match}"
+    node_ports = f"{local_match} meta l4proto . th dport vmap"
     # Pods and neighbours must not reach processes that listen on 127.0.0.1. The kernel ensures that unless
     # `route_localnet` is set, which the portmap CNI plugin does on the pod bridge with the first hostPort. Upstream's
     # kubelet has the same rule (CVE-2020-8558). Packets to ::1 from elsewhere are always dropped.
-    inside = 'iifname != "lo" ip daddr 127.0.0.0/8 ct state != { established, related } ct status & dnat != dnat drop'
+    block_localnet = (
+        'iifname != "lo" ip daddr 127.0.0.0/8 ct state != { established, related } ct status & dnat != dnat drop'
+    )
     new = "ct state new"
     return {
-        CHAIN_MARK: (f"meta mark set meta mark or {MARK}",),
+        CHAIN_MARK: (f"meta mark set meta mark or {MASQUERADE_MARK}",),
         CHAIN_REJECT: ("reject",),
         CHAIN_SERVICES: (f"{by_address} @{SERVICE_IPS}", f"{node_ports} @{SERVICE_NODE_PORTS}"),
         "firewall-check": (f"{by_address} @{FIREWALL_IPS}",),
         "service-endpoints-check": (f"{by_address} @{NO_ENDPOINT_IPS}",),
         "nodeport-endpoints-check": (f"{node_ports} @{NO_ENDPOINT_NODE_PORTS}",),
         "cluster-ips-check": cluster_ips_check(network),
-        "masquerading": masquerading(network),
+        "masquerading": postrouting_rules(network),
         "filter-prerouting": ("{ type filter hook prerouting priority -110 ; }", f"{new} jump firewall-check"),
         "filter-input": (
             "{ type filter hook input priority -110 ; }",
-            *([] if network.v6 else [inside]),
+            *([] if network.v6 else [block_localnet]),
             f"{new} jump nodeport-endpoints-check",
             f"{new} jump service-endpoints-check",
         ),
@@ -151,7 +158,8 @@ def mark_for_forwarding(network: NetworkConfig) -> tuple[str, ...]:
 
     Connections from outside the cluster to a pod IP or cluster IP are not marked: the firewall decides about them.
     """
-    ip, pods = network.family, network.cluster_cidr or network.pod_cidr
+    ip = network.family
+    pods = network.cluster_cidr or network.pod_cidr
     if not pods:
         return ()
     sources = f"{ip} saddr @{NODE_IPS}", f"ct status dnat ct original {ip} daddr != @{CLUSTER_IPS}"
@@ -162,21 +170,21 @@ def mark_for_forwarding(network: NetworkConfig) -> tuple[str, ...]:
 
 def cluster_ips_check(network: NetworkConfig) -> tuple[str, ...]:
     """Returns the post-DNAT rules that reject packets whose destination is still a cluster IP."""
-    used = f"{network.family} daddr @{CLUSTER_IPS} reject"
+    reject_rule = f"{network.family} daddr @{CLUSTER_IPS} reject"
     if not network.service_cidrs:
-        return (used,)
+        return (reject_rule,)
     # Without this rule the packet would use the default route, and another host might answer.
-    return used, f"{network.family} daddr {{ {', '.join(network.service_cidrs)} }} drop"
+    return reject_rule, f"{network.family} daddr {{ {', '.join(network.service_cidrs)} }} drop"
 
 
-def masquerading(network: NetworkConfig) -> tuple[str, ...]:
+def postrouting_rules(network: NetworkConfig) -> tuple[str, ...]:
     rules = [
-        f"meta mark & {MARK} != 0 meta mark set meta mark xor {MARK}",
+        f"meta mark & {MASQUERADE_MARK} != 0 meta mark set meta mark xor {MASQUERADE_MARK}",
         f"ct status dnat {network.family} saddr . {network.family} daddr @{HAIRPIN}",
     ]
     if network.pod_cidr:
         multicast = "ff00::/8" if network.v6 else "224.0.0.0/4"
-        inside = f"{network.cluster_cidr or network.pod_cidr}, {multicast}"
-        outward = f'{network.family} daddr != {{ {inside} }} oifname != "{network.pod_bridge}"'
-        rules.append(f"{network.family} saddr {network.pod_cidr} {outward}")
+        internal = f"{network.cluster_cidr or network.pod_cidr}, {multicast}"
+        leaves_cluster = f'{network.family} daddr != {{ {internal} }} oifname != "{network.pod_bridge}"'
+        rules.append(f"{network.family} saddr {network.pod_cidr} {leaves_cluster}")
     return tuple(f"{rule} masquerade fully-random" for rule in rules)

@@ -29,26 +29,26 @@ class TableChange:
     #: New chains, and those with other rules than before.
     chains: Mapping[str, tuple[str, ...]]
     #: The names in `chains` that the kernel already has, with other rules.
-    refilled: tuple[str, ...]
+    flushed_chains: tuple[str, ...]
     elements: tuple[ElementChange, ...]
-    old_chains: tuple[str, ...]
-    old_sets: tuple[str, ...]
+    deleted_chains: tuple[str, ...]
+    deleted_sets: tuple[str, ...]
 
     def __bool__(self) -> bool:
-        return bool(self.new_sets or self.chains or self.elements or self.old_chains or self.old_sets)
+        return bool(self.new_sets or self.chains or self.elements or self.deleted_chains or self.deleted_sets)
 
 
-def difference(old: Ruleset, new: Ruleset) -> TableChange:
+def diff_rulesets(old: Ruleset, new: Ruleset) -> TableChange:
     chains = {name: rules for name, rules in new.chains.items() if old.chains.get(name) != rules}
     elements = (
-        element_change(name, new.sets[name], old.elements.get(name, {}), wanted)
-        for name, wanted in new.elements.items()
+        element_change(name, new.sets[name], old.elements.get(name, {}), desired)
+        for name, desired in new.elements.items()
     )
     return TableChange(
-        {name: words for name, words in new.sets.items() if name not in old.sets},
+        {name: declaration for name, declaration in new.sets.items() if name not in old.sets},
         chains,
         tuple(name for name in chains if name in old.chains),
-        tuple(one for one in elements if one.removed or one.added),
+        tuple(change for change in elements if change.removed or change.added),
         tuple(name for name in old.chains if name not in new.chains),
         tuple(name for name in old.sets if name not in new.sets),
     )
@@ -60,7 +60,7 @@ def element_change(name: str, declaration: str, old: Mapping[str, str], new: Map
     return ElementChange(name, declaration, removed, added)
 
 
-def _sides(before: Mapping[str, Any], current: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+def _old_and_new(before: Mapping[str, Any], current: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     """Returns the kernel's and the desired values for the names in `before`."""
     old = {name: content for name, content in before.items() if content is not None}
     return old, {name: current[name] for name in before if name in current}
@@ -70,60 +70,66 @@ class DesiredTable:
     def __init__(self) -> None:
         self._rules = Ruleset()
         #: Called before the rules are read, to do work that many changes need only once.
-        self.settle: Callable[[], None] = lambda: None
+        self.before_read: Callable[[], None] = lambda: None
         #: For each change, what the kernel still has; None if it has nothing of that name.
-        self._chains: dict[str, tuple[str, ...] | None] = {}
-        self._sets: dict[str, str | None] = {}
-        self._elements: dict[str, dict[str, str | None]] = {}
+        self._old_chains: dict[str, tuple[str, ...] | None] = {}
+        self._old_sets: dict[str, str | None] = {}
+        self._old_elements: dict[str, dict[str, str | None]] = {}
 
     @property
     def rules(self) -> Ruleset:
-        self.settle()
+        self.before_read()
         return self._rules
 
     def put_chain(self, name: str, rules: tuple[str, ...]) -> None:
         old = self._rules.chains.get(name)
         if old != rules:
-            self._chains.setdefault(name, old)
+            self._old_chains.setdefault(name, old)
             self._rules.chains[name] = rules
 
     def drop_chain(self, name: str) -> None:
-        self._chains.setdefault(name, self._rules.chains.pop(name))
+        self._old_chains.setdefault(name, self._rules.chains.pop(name))
 
     def put_set(self, name: str, declaration: str) -> None:
         """Adds an empty set or map. A name is never reused for another declaration."""
-        self._sets.setdefault(name, None)
+        self._old_sets.setdefault(name, None)
         self._rules.sets[name] = declaration
         self._rules.elements[name] = {}
 
     def drop_set(self, name: str) -> None:
-        self._sets.setdefault(name, self._rules.sets.pop(name))
+        self._old_sets.setdefault(name, self._rules.sets.pop(name))
         del self._rules.elements[name]
-        self._elements.pop(name, None)
+        self._old_elements.pop(name, None)
 
-    def put(self, where: str, key: str, verdict: str = "") -> None:
-        elements = self._rules.elements[where]
+    def put_element(self, set_name: str, key: str, verdict: str = "") -> None:
+        elements = self._rules.elements[set_name]
         old = elements.get(key)
         if old != verdict:
-            self._elements.setdefault(where, {}).setdefault(key, old)
+            self._old_elements.setdefault(set_name, {}).setdefault(key, old)
             elements[key] = verdict
 
-    def drop(self, where: str, key: str) -> None:
+    def drop_element(self, set_name: str, key: str) -> None:
         """Removes an element from a set or map, if present."""
-        old = self._rules.elements[where].pop(key, None)
+        old = self._rules.elements[set_name].pop(key, None)
         if old is not None:
-            self._elements.setdefault(where, {}).setdefault(key, old)
+            self._old_elements.setdefault(set_name, {}).setdefault(key, old)
 
     def changes(self) -> TableChange:
         """Returns the changes since `mark_synced`."""
-        rules, old, new = self.rules, Ruleset(), Ruleset()
-        old.chains, new.chains = _sides(self._chains, rules.chains)
-        old.sets, new.sets = _sides({**{name: rules.sets[name] for name in self._elements}, **self._sets}, rules.sets)
-        for name, before in self._elements.items():
-            old.elements[name], new.elements[name] = _sides(before, rules.elements[name])
-        return difference(old, new)
+        rules = self.rules
+        old = Ruleset()
+        new = Ruleset()
+        old.chains, new.chains = _old_and_new(self._old_chains, rules.chains)
+        old.sets, new.sets = _old_and_new(
+            {**{name: rules.sets[name] for name in self._old_elements}, **self._old_sets}, rules.sets
+        )
+        for name, before in self._old_elements.items():
+            old.elements[name], new.elements[name] = _old_and_new(before, rules.elements[name])
+        return diff_rulesets(old, new)
 
-    def sent(self) -> None:
+    def mark_synced(self) -> None:
         """Marks the current state as written to the kernel."""
-        self.settle()
-        self._chains, self._sets, self._elements = {}, {}, {}
+        self.before_read()
+        self._old_chains = {}
+        self._old_sets = {}
+        self._old_elements = {}

@@ -9,14 +9,14 @@ from base64 import b32encode
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 
-from component_base.hosts import authority
+from component_base.hosts import join_host_port
 from kube_proxy.rules import base
 from kube_proxy.rules.base import NetworkConfig
-from kube_proxy.rules.service_map import Endpoint, ServicePort, categorize_endpoints, usable
+from kube_proxy.rules.service_map import Endpoint, ServicePort, categorize_endpoints, usable_endpoints
 
-NAME_LIMIT = 120
+MAX_NAME_LENGTH = 120
 #: Name prefix of the chains that Services share.
-BALANCE = "balance-"
+SHARED_CHAIN_PREFIX = "balance-"
 
 
 @dataclass(slots=True)
@@ -29,11 +29,11 @@ class Ruleset:
     sets: dict[str, str] = field(default_factory=dict)
     elements: dict[str, dict[str, str]] = field(default_factory=dict)
 
-    def add(self, where: str, key: str, verdict: str = "") -> None:
+    def add(self, map_name: str, key: str, verdict: str = "") -> None:
         """Adds an element. The first verdict for a key wins, since two Services may claim the same external IP and
         port.
         """
-        self.elements[where].setdefault(key, verdict)
+        self.elements[map_name].setdefault(key, verdict)
 
 
 def add_service(rules: Ruleset, service: ServicePort, network: NetworkConfig) -> None:
@@ -41,14 +41,14 @@ def add_service(rules: Ruleset, service: ServicePort, network: NetworkConfig) ->
     rules.add(base.CLUSTER_IPS, service.cluster_ip)
     if service.source_ranges and service.load_balancer_ips:
         add_firewall(rules, service, network)
-    if service.is_plain and cluster:
-        add_plain(rules, service, cluster, network)
+    if service.uses_shared_chains and cluster:
+        add_map_based_service(rules, service, cluster, network)
         return
     for endpoint in sorted({*cluster, *local}):
         add_endpoint(rules, service, endpoint, network)
     for kind, endpoints in (("service", cluster), ("local", local)):
         if endpoints:
-            rules.chains[chain_name(kind, service.key)] = balance(service, endpoints, network)
+            rules.chains[chain_name(kind, service.key)] = load_balancing_rules(service, endpoints, network)
     key = address_key(service.cluster_ip, service)
     if local if service.internal_local else cluster:
         entry = chain_name("cluster-ip", service.key)
@@ -56,38 +56,45 @@ def add_service(rules: Ruleset, service: ServicePort, network: NetworkConfig) ->
         rules.chains[entry] = (*masquerade_rules(network), f"goto {target}")
         rules.add(base.SERVICE_IPS, key, f"goto {entry}")
     else:  # drop if only other nodes have endpoints, else reject
-        rules.add(base.NO_ENDPOINT_IPS, key, "drop" if usable(service.endpoints) else f"goto {base.CHAIN_REJECT}")
+        rules.add(
+            base.NO_ENDPOINT_IPS, key, "drop" if usable_endpoints(service.endpoints) else f"goto {base.CHAIN_REJECT}"
+        )
     if service.is_externally_accessible:
         add_external(rules, service, bool(cluster), bool(local), network)
 
 
-def add_plain(rules: Ruleset, service: ServicePort, endpoints: tuple[Endpoint, ...], network: NetworkConfig) -> None:
+def add_map_based_service(
+    rules: Ruleset, service: ServicePort, endpoints: tuple[Endpoint, ...], network: NetworkConfig
+) -> None:
     """Adds a Service port as map elements, using chains shared by all Services with the same endpoint count."""
-    protocol, port = service.protocol, service.port
-    chain = add_shared(rules, base.ENDPOINTS + protocol, service, len(endpoints), network)
+    protocol = service.protocol
+    port = service.port
+    chain = add_shared_chain(rules, base.CLUSTER_IP_MAP_PREFIX + protocol, service, len(endpoints), network)
     rules.add(base.SERVICE_IPS, address_key(service.cluster_ip, service), f"goto {chain}")
-    spread(rules, base.ENDPOINTS + protocol, f"{service.cluster_ip} . {port}", endpoints)
+    add_endpoint_elements(rules, base.CLUSTER_IP_MAP_PREFIX + protocol, f"{service.cluster_ip} . {port}", endpoints)
     for endpoint in endpoints:
         if endpoint.may_be_local:
             rules.add(base.HAIRPIN, f"{endpoint.ip} . {endpoint.ip}")
     if addresses := external_ip_maps(service):
-        chain = add_shared(rules, base.OUTSIDE + protocol, service, len(endpoints), network)
-        for address, where in addresses.items():
-            rules.add(where, address_key(address, service), f"goto {chain}")
-            spread(rules, base.OUTSIDE + protocol, f"{address} . {port}", endpoints)
+        chain = add_shared_chain(rules, base.EXTERNAL_MAP_PREFIX + protocol, service, len(endpoints), network)
+        for address, map_name in addresses.items():
+            rules.add(map_name, address_key(address, service), f"goto {chain}")
+            add_endpoint_elements(rules, base.EXTERNAL_MAP_PREFIX + protocol, f"{address} . {port}", endpoints)
     if service.node_port:
-        chain = add_shared(rules, base.NODE_PORT + protocol, service, len(endpoints), network)
+        chain = add_shared_chain(rules, base.NODE_PORT_MAP_PREFIX + protocol, service, len(endpoints), network)
         rules.add(base.SERVICE_NODE_PORTS, port_key(service), f"goto {chain}")
-        spread(rules, base.NODE_PORT + protocol, str(service.node_port), endpoints)
+        add_endpoint_elements(rules, base.NODE_PORT_MAP_PREFIX + protocol, str(service.node_port), endpoints)
 
 
-def add_shared(rules: Ruleset, where: str, service: ServicePort, count: int, network: NetworkConfig) -> str:
+def add_shared_chain(rules: Ruleset, map_name: str, service: ServicePort, count: int, network: NetworkConfig) -> str:
     """Adds the shared chain that DNATs to one of `count` endpoints in a map, and returns its name."""
     protocol = service.protocol
-    chain = f"{BALANCE}{where}-{count}{'-by-client' if service.by_client else ''}"
-    key = f"{base.endpoint_keys(protocol, network)[where]} . {endpoint_index_expression(count, service, network)}"
-    marks = masquerade_rules(network) if where == base.ENDPOINTS + protocol else (f"jump {base.CHAIN_MARK}",)
-    rules.chains[chain] = (*marks, f"meta l4proto {protocol} dnat {network.family} to {key} map @{where}")
+    chain = f"{SHARED_CHAIN_PREFIX}{map_name}-{count}{'-by-client' if service.hash_by_client else ''}"
+    key = f"{base.endpoint_keys(protocol, network)[map_name]} . {endpoint_index_expression(count, service, network)}"
+    marks = (
+        masquerade_rules(network) if map_name == base.CLUSTER_IP_MAP_PREFIX + protocol else (f"jump {base.CHAIN_MARK}",)
+    )
+    rules.chains[chain] = (*marks, f"meta l4proto {protocol} dnat {network.family} to {key} map @{map_name}")
     return chain
 
 
@@ -95,12 +102,14 @@ def endpoint_index_expression(count: int, service: ServicePort, network: Network
     """Returns the nft expression that picks an endpoint index: random, or a source IP hash that is the same on all
     nodes.
     """
-    return f"jhash {network.family} saddr mod {count} seed 0x1" if service.by_client else f"numgen random mod {count}"
+    return (
+        f"jhash {network.family} saddr mod {count} seed 0x1" if service.hash_by_client else f"numgen random mod {count}"
+    )
 
 
-def spread(rules: Ruleset, where: str, key: str, endpoints: tuple[Endpoint, ...]) -> None:
-    for number, endpoint in enumerate(endpoints):
-        rules.add(where, f"{key} . {number}", f"{endpoint.ip} . {endpoint.port}")
+def add_endpoint_elements(rules: Ruleset, map_name: str, key: str, endpoints: tuple[Endpoint, ...]) -> None:
+    for index, endpoint in enumerate(endpoints):
+        rules.add(map_name, f"{key} . {index}", f"{endpoint.ip} . {endpoint.port}")
 
 
 def masquerade_rules(network: NetworkConfig) -> tuple[str, ...]:
@@ -115,43 +124,46 @@ def masquerade_rules(network: NetworkConfig) -> tuple[str, ...]:
 
 
 def add_external(
-    rules: Ruleset, service: ServicePort, is_served: bool, is_served_here: bool, network: NetworkConfig
+    rules: Ruleset, service: ServicePort, has_endpoints: bool, has_local_endpoints: bool, network: NetworkConfig
 ) -> None:
-    entry = chain_name("external", service.key) if is_served else base.CHAIN_REJECT
-    if is_served:
-        rules.chains[entry] = external_rules(service, is_served_here, network)
-    for address, where in external_ip_maps(service).items():
-        rules.add(where if is_served else base.NO_ENDPOINT_IPS, address_key(address, service), f"goto {entry}")
+    entry = chain_name("external", service.key) if has_endpoints else base.CHAIN_REJECT
+    if has_endpoints:
+        rules.chains[entry] = external_rules(service, has_local_endpoints, network)
+    for address, map_name in external_ip_maps(service).items():
+        rules.add(map_name if has_endpoints else base.NO_ENDPOINT_IPS, address_key(address, service), f"goto {entry}")
     if service.node_port:
-        where = base.SERVICE_NODE_PORTS if is_served else base.NO_ENDPOINT_NODE_PORTS
-        rules.add(where, port_key(service), f"goto {entry}")
+        map_name = base.SERVICE_NODE_PORTS if has_endpoints else base.NO_ENDPOINT_NODE_PORTS
+        rules.add(map_name, port_key(service), f"goto {entry}")
 
 
 def add_firewall(rules: Ruleset, service: ServicePort, network: NetworkConfig) -> None:
     firewall = chain_name("firewall", service.key)
     drop = f"{network.family} saddr != {{ {', '.join(sorted(set(service.source_ranges)))} }} drop"
     # If the node holds the Service's address, its own connections have that as their source.
-    ranges = [ip_network(one, strict=False) for one in service.source_ranges]
-    may_ask = network.node_ip and any(ip_address(network.node_ip) in one for one in ranges)
-    rules.chains[firewall] = ("fib saddr type local accept", drop) if may_ask else (drop,)
+    ranges = [ip_network(cidr, strict=False) for cidr in service.source_ranges]
+    node_is_allowed = network.node_ip and any(ip_address(network.node_ip) in cidr for cidr in ranges)
+    rules.chains[firewall] = ("fib saddr type local accept", drop) if node_is_allowed else (drop,)
     for address in service.load_balancer_ips:
         rules.add(base.FIREWALL_IPS, address_key(address, service), f"goto {firewall}")
 
 
-def external_rules(service: ServicePort, is_served_here: bool, network: NetworkConfig) -> tuple[str, ...]:
-    mark, to_cluster = f"jump {base.CHAIN_MARK}", f"goto {chain_name('service', service.key)}"
+def external_rules(service: ServicePort, has_local_endpoints: bool, network: NetworkConfig) -> tuple[str, ...]:
+    mark = f"jump {base.CHAIN_MARK}"
+    to_cluster = f"goto {chain_name('service', service.key)}"
     if not service.external_local:
         return mark, to_cluster
     # Clients inside the cluster do not need their source address preserved, so any endpoint may serve them.
-    pods = [f"{network.family} saddr {network.cluster_cidr} {to_cluster}"] if network.cluster_cidr else []
-    others = f"goto {chain_name('local', service.key)}" if is_served_here else "drop"
-    return *pods, f"fib saddr type local {mark}", f"fib saddr type local {to_cluster}", others
+    from_pods = [f"{network.family} saddr {network.cluster_cidr} {to_cluster}"] if network.cluster_cidr else []
+    from_outside = f"goto {chain_name('local', service.key)}" if has_local_endpoints else "drop"
+    return *from_pods, f"fib saddr type local {mark}", f"fib saddr type local {to_cluster}", from_outside
 
 
-def balance(service: ServicePort, endpoints: tuple[Endpoint, ...], network: NetworkConfig) -> tuple[str, ...]:
+def load_balancing_rules(
+    service: ServicePort, endpoints: tuple[Endpoint, ...], network: NetworkConfig
+) -> tuple[str, ...]:
     """Returns a Service port's load-balancing rules: session affinity first, then a uniformly random endpoint."""
-    kept = endpoints if service.affinity_seconds else ()
-    rules = [f"{network.family} saddr @{affinity_set(service, e)} goto {endpoint_chain(service, e)}" for e in kept]
+    sticky = endpoints if service.affinity_seconds else ()
+    rules = [f"{network.family} saddr @{affinity_set(service, e)} goto {endpoint_chain(service, e)}" for e in sticky]
     if len(endpoints) == 1:
         rules.append(f"goto {endpoint_chain(service, endpoints[0])}")
     else:
@@ -164,22 +176,22 @@ def add_endpoint(rules: Ruleset, service: ServicePort, endpoint: Endpoint, netwo
     # Hairpin: if a pod reaches itself through its Service, the reply must come from the Service's address.
     chain = [f"{network.family} saddr {endpoint.ip} jump {base.CHAIN_MARK}"]
     if service.affinity_seconds:
-        seen = affinity_set(service, endpoint)
-        kind = f"type {network.address_type} ; flags dynamic,timeout ; timeout {service.affinity_seconds}s ;"
-        rules.sets[seen] = f"set {seen} {{ {kind} }}"
-        rules.elements.setdefault(seen, {})
-        chain.append(f"update @{seen} {{ {network.family} saddr }}")
-    chain.append(f"meta l4proto {service.protocol} dnat to {authority(endpoint.ip, endpoint.port)}")
+        set_name = affinity_set(service, endpoint)
+        set_type = f"type {network.address_type} ; flags dynamic,timeout ; timeout {service.affinity_seconds}s ;"
+        rules.sets[set_name] = f"set {set_name} {{ {set_type} }}"
+        rules.elements.setdefault(set_name, {})
+        chain.append(f"update @{set_name} {{ {network.family} saddr }}")
+    chain.append(f"meta l4proto {service.protocol} dnat to {join_host_port(endpoint.ip, endpoint.port)}")
     rules.chains[endpoint_chain(service, endpoint)] = tuple(chain)
 
 
 def chain_name(kind: str, key: str) -> str:
     digest = b32encode(hashlib.sha256(key.encode()).digest()).decode()[:8]
-    return f"{kind}-{digest}-{key.rstrip('/')}"[:NAME_LIMIT]
+    return f"{kind}-{digest}-{key.rstrip('/')}"[:MAX_NAME_LENGTH]
 
 
-def endpoint_chain(service: ServicePort, endpoint: Endpoint, kind: str = "endpoint", end: str = "") -> str:
-    return chain_name(kind, f"{service.key}__{endpoint.ip.replace(':', '.')}/{endpoint.port}{end}")
+def endpoint_chain(service: ServicePort, endpoint: Endpoint, kind: str = "endpoint", suffix: str = "") -> str:
+    return chain_name(kind, f"{service.key}__{endpoint.ip.replace(':', '.')}/{endpoint.port}{suffix}")
 
 
 def affinity_set(service: ServicePort, endpoint: Endpoint) -> str:
@@ -191,8 +203,8 @@ def affinity_set(service: ServicePort, endpoint: Endpoint) -> str:
 
 def external_ip_maps(service: ServicePort) -> dict[str, str]:
     """Returns the name of the nftables map for each external IP and load balancer IP."""
-    chosen = dict.fromkeys(service.external_ips, base.EXTERNAL_IPS)
-    return chosen | dict.fromkeys(service.load_balancer_ips, base.SERVICE_IPS)
+    external = dict.fromkeys(service.external_ips, base.EXTERNAL_IPS)
+    return external | dict.fromkeys(service.load_balancer_ips, base.SERVICE_IPS)
 
 
 def address_key(address: str, service: ServicePort) -> str:

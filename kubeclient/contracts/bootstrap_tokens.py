@@ -12,8 +12,8 @@ from apimachinery import timestamps
 
 SECRET_TYPE = "bootstrap.kubernetes.io/token"
 NAMESPACE, PREFIX = "kube-system", "bootstrap-token-"
-TOKEN = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})")
-USAGE = "usage-bootstrap-"
+TOKEN_PATTERN = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})")
+USAGE_PREFIX = "usage-bootstrap-"
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,27 +27,34 @@ class BootstrapToken:
     groups: tuple[str, ...]
     description: str = ""
 
-    def is_over(self, now: float) -> bool:
+    def is_expired(self, now: float) -> bool:
         return self.expires is not None and self.expires <= now
 
 
-def read(data: Mapping[str, str] | None) -> BootstrapToken:
+def parse_token(data: Mapping[str, str] | None) -> BootstrapToken:
     """Parses a bootstrap token from Secret data. Missing or non-UTF-8 values are empty; an invalid expiration counts as
     expired.
     """
-    values = {key: _text(value) for key, value in (data or {}).items()}
-    expiration, groups = values.get("expiration", ""), values.get("auth-extra-groups", "").split(",")
+    values = {key: _decode_base64(value) for key, value in (data or {}).items()}
+    expiration = values.get("expiration", "")
+    groups = values.get("auth-extra-groups", "").split(",")
     return BootstrapToken(
         values.get("token-id", ""),
         values.get("token-secret", ""),
         timestamps.parse_or(expiration, 0.0) if expiration else None,
-        tuple(sorted(key.removeprefix(USAGE) for key in values if key.startswith(USAGE) and values[key] == "true")),
+        tuple(
+            sorted(
+                key.removeprefix(USAGE_PREFIX)
+                for key in values
+                if key.startswith(USAGE_PREFIX) and values[key] == "true"
+            )
+        ),
         tuple(name.strip() for name in groups if name.strip()),
         values.get("description", ""),
     )
 
 
-def _text(value: str) -> str:
+def _decode_base64(value: str) -> str:
     try:
         return base64.b64decode(value, validate=True).decode()
     except ValueError:

@@ -22,11 +22,11 @@ DeviceId = tuple[str, str, str]
 #: Keeps a claim while devices are allocated to it.
 FINALIZER = "resource.kubernetes.io/delete-protection"
 #: On a claim that was created for a pod: which of the pod's claims it is.
-POD_CLAIM = "resource.kubernetes.io/pod-claim-name"
+POD_CLAIM_ANNOTATION = "resource.kubernetes.io/pod-claim-name"
 #: On a claim that the scheduler made for a pod's extended resources.
-EXTENDED = "resource.kubernetes.io/extended-resource-claim"
+EXTENDED_RESOURCE_ANNOTATION = "resource.kubernetes.io/extended-resource-claim"
 #: The prefix of a DeviceClass's implicit extended resource, which exists in addition to `extendedResourceName`.
-CLASS_RESOURCE = "deviceclass.resource.kubernetes.io/"
+CLASS_RESOURCE_PREFIX = "deviceclass.resource.kubernetes.io/"
 #: So many consumers may share a claim.
 MAX_CONSUMERS = 256
 
@@ -48,13 +48,13 @@ class ClaimNotCreatedError(Exception):
     """The controller has not created a claim yet."""
 
 
-def claim_name(wanted: PodClaim, statuses: Iterable[PodClaimStatus]) -> str | None:
+def claim_name(pod_claim: PodClaim, statuses: Iterable[PodClaimStatus]) -> str | None:
     """The ResourceClaim's name; None if the pod needs none for this entry. Raises ClaimNotCreatedError."""
-    if wanted.resourceClaimName is not None:
-        return wanted.resourceClaimName
-    for known in statuses:
-        if known.name == wanted.name:
-            return known.resourceClaimName
+    if pod_claim.resourceClaimName is not None:
+        return pod_claim.resourceClaimName
+    for status in statuses:
+        if status.name == pod_claim.name:
+            return status.resourceClaimName
     raise ClaimNotCreatedError("ResourceClaim not created yet")
 
 
@@ -172,7 +172,7 @@ class ResourceClaim(Struct, frozen=True):
     def path(self) -> str:
         return self.metadata.path(CLAIMS)
 
-    def has_users_besides(self, uid: str) -> bool:
+    def has_other_consumers(self, uid: str) -> bool:
         return any(consumer.uid != uid for consumer in self.status.reservedFor)
 
     def is_reserved_for(self, uid: str) -> bool:
@@ -186,14 +186,22 @@ class ResourceClaim(Struct, frozen=True):
         """
         if self.status.allocation is None:
             return False
-        told = {(one.driver, one.pool, one.device): one.conditions or () for one in self.status.devices}
+        conditions_by_device = {
+            (device.driver, device.pool, device.device): device.conditions or () for device in self.status.devices
+        }
         usable = True
         for result in self.status.allocation.devices.results:
-            true = {one.type: one for one in told.get(result.id, ()) if one.status == "True"}
-            if failed := [true[name] for name in result.bindingFailureConditions if name in true]:
-                why = f"claim={self.metadata.name}, reason={failed[0].reason}, message={json.dumps(failed[0].message)}"
-                raise ValueError(f"device binding failed: {why}")
-            usable = usable and all(name in true for name in result.bindingConditions)
+            true_conditions = {
+                condition.type: condition
+                for condition in conditions_by_device.get(result.id, ())
+                if condition.status == "True"
+            }
+            if failed := [true_conditions[name] for name in result.bindingFailureConditions if name in true_conditions]:
+                detail = (
+                    f"claim={self.metadata.name}, reason={failed[0].reason}, message={json.dumps(failed[0].message)}"
+                )
+                raise ValueError(f"device binding failed: {detail}")
+            usable = usable and all(name in true_conditions for name in result.bindingConditions)
         return usable
 
     @property
@@ -230,10 +238,10 @@ class DeviceTaint(Struct, frozen=True):
     effect: str = ""
     timeAdded: str | None = None
 
-    def is_tolerated(self, by: Toleration) -> bool:
-        if by.effect not in ("", self.effect) or by.key not in ("", self.key):
+    def is_tolerated(self, toleration: Toleration) -> bool:
+        if toleration.effect not in ("", self.effect) or toleration.key not in ("", self.key):
             return False
-        return by.operator == "Exists" or by.value == self.value
+        return toleration.operator == "Exists" or toleration.value == self.value
 
 
 class DeviceTaintSelector(Struct, frozen=True):
@@ -247,10 +255,13 @@ class DeviceTaintRuleSpec(Struct, frozen=True):
     deviceSelector: DeviceTaintSelector | None = None
 
     def selects(self, device: DeviceId) -> bool:
-        wanted = self.deviceSelector
-        if wanted is None:
+        selector = self.deviceSelector
+        if selector is None:
             return False
-        return all(w in (None, has) for w, has in zip((wanted.driver, wanted.pool, wanted.device), device, strict=True))
+        return all(
+            expected in (None, actual)
+            for expected, actual in zip((selector.driver, selector.pool, selector.device), device, strict=True)
+        )
 
 
 class DeviceTaintRule(Struct, frozen=True):
@@ -261,7 +272,7 @@ class DeviceTaintRule(Struct, frozen=True):
     status: Obj = {}
 
 
-class CounterUse(Struct, frozen=True):
+class DeviceCounterConsumption(Struct, frozen=True):
     """The amounts that a device consumes from a shared counter set, by counter name."""
 
     counterSet: str = ""
@@ -282,7 +293,7 @@ class Device(Struct, frozen=True):
     nodeName: str = ""
     nodeSelector: NodeSelector | None = None
     allNodes: bool = False
-    consumesCounters: list[CounterUse] = []
+    consumesCounters: list[DeviceCounterConsumption] = []
     #: Several claims may have shares of its capacity.
     allowMultipleAllocations: bool = False
     bindsToNode: bool = False
@@ -291,9 +302,9 @@ class Device(Struct, frozen=True):
 
     def attribute(self, driver: str, name: str) -> tuple[str, object] | None:
         """Returns the type and value of an attribute by its qualified name. Devices may omit their driver's domain."""
-        domain, _, own = name.rpartition("/")
-        found = self.attributes.get(name) or (self.attributes.get(own) if domain == driver else None)
-        return next(iter(found.items())) if found else None
+        domain, _, short_name = name.rpartition("/")
+        value = self.attributes.get(name) or (self.attributes.get(short_name) if domain == driver else None)
+        return next(iter(value.items())) if value else None
 
 
 class Pool(Struct, frozen=True):

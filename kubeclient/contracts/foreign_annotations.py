@@ -7,12 +7,14 @@ keyword, since controllers keep adding annotations and a missed one would publis
 import re
 
 #: Prefixes of annotations that configure an ingress controller.
-_CONTROLLER = re.compile(
+_CONTROLLER_PREFIX = re.compile(
     r"ingress|traefik|haproxy|nginx|konghq|apisix|contour|pomerium|higress|ambassador|ngrok|bunkerweb|caddy|citrix"
     r"|netscaler|voyager|f5\.com|tyk\.io|^zalando\.org$|\.gke\.io$"
 )
 #: Names that restrict access, whatever their prefix is.
-_ALWAYS = re.compile(r"(white|allow|black|block|deny)-?list-source|^auth-(type|url|tls-secret)$|(basic|forward)-auth")
+_ALWAYS_RESTRICTS = re.compile(
+    r"(white|allow|black|block|deny)-?list-source|^auth-(type|url|tls-secret)$|(basic|forward)-auth"
+)
 #: Names that restrict access if the prefix is a controller's. Middlewares, plugins and policies refer to objects that
 #: skiff cannot read, so they count even if they only redirect or compress.
 _RESTRICTS = re.compile(
@@ -21,13 +23,13 @@ _RESTRICTS = re.compile(
     r"|policies|^(traffic-)?policy$|^allowed-(users|groups|domains|idp)|http-(allow|block)-methods|\bacl\b"
 )
 #: Names with one of those keywords that only tune another annotation.
-_TUNES = re.compile(
+_TUNING_ONLY = re.compile(
     r"^auth-(cache|keepalive|realm|snippet|proxy-set-headers|always-set-cookie|request-redirect|signin|response-headers)"
     r"|^auth-tls-(verify-depth|error-page|pass-certificate)|limit-(white|allow)list|unauthenticated"
 )
 _RAW_CONFIGURATION = re.compile(r"snippet|^config-")
 #: Directives of nginx and HAProxy that deny requests.
-_DENIES = re.compile(
+_DENY_DIRECTIVES = re.compile(
     r"(^|[;{}])[ \t]*(deny|auth_\w+|return\s+4\d\d|access_by_lua\w*|limit_except|internal|ssl_verify_client"
     r"|(http-request|tcp-request[ \t]+\w+)[ \t]+(deny|auth|reject|tarpit|silent-drop|return|lua))\b",
     re.MULTILINE,
@@ -39,7 +41,9 @@ _EVERY_ADDRESS = {"0.0.0.0/0", "::/0"}
 def is_for_controller(key: str) -> bool:
     """Returns whether the annotation `key` configures an ingress controller."""
     prefix = key.rpartition("/")[0]
-    return bool(_CONTROLLER.search(prefix)) or key.startswith("traefik.")  # Traefik 1 used names without a prefix
+    return bool(_CONTROLLER_PREFIX.search(prefix)) or key.startswith(
+        "traefik."
+    )  # Traefik 1 used names without a prefix
 
 
 def restricts_access(key: str, value: str) -> bool:
@@ -50,7 +54,7 @@ def restricts_access(key: str, value: str) -> bool:
     if set(value.replace(",", " ").split()) <= _EVERY_ADDRESS and not re.search("black|block|deny", name):
         return False  # as on cert-manager's HTTP-01 solver
     if not is_for_controller(key):
-        return bool(_ALWAYS.search(name))
+        return bool(_ALWAYS_RESTRICTS.search(name))
     if _RAW_CONFIGURATION.search(name):
-        return bool(_DENIES.search(value))
-    return bool(_RESTRICTS.search(name)) and not _TUNES.search(name)
+        return bool(_DENY_DIRECTIVES.search(value))
+    return bool(_RESTRICTS.search(name)) and not _TUNING_ONLY.search(name)

@@ -34,12 +34,12 @@ class HostClaim(Struct, frozen=True, omit_defaults=True):
     parents: tuple[str, ...] = ()
 
 
-def pattern(host: str, one_label: bool) -> str:
+def host_pattern(host: str, one_label: bool) -> str:
     """Returns the pattern for a host as Ingresses (`one_label`) or Gateways write it."""
     return f"?{host[1:]}" if one_label and host.startswith("*") else host
 
 
-def overlapping(host: str) -> Iterator[str]:
+def overlapping_patterns(host: str) -> Iterator[str]:
     """Yields the pattern `host` itself, then the wildcards for its domain and the domains above that."""
     yield host
     labels = host.split(".")
@@ -66,10 +66,10 @@ def trusted_namespaces(claims: Iterable[HostClaim]) -> dict[str, set[str]]:
         if claim.order == ADOPTED:
             adopted.setdefault(claim.host, set()).add(claim.namespace)
     trusted = {}
-    for host, users in by_host.items():
-        first = min(claim.order for claim in users)
-        trusted[host] = {name for claim in users for name in (claim.namespace, *claim.parents)}
-        trusted[host].update(name for claim in users if claim.order == first for name in claim.shared_with)
-        if first == ADOPTED:
-            trusted[host].update(name for other in (*overlapping(host), "") for name in adopted.get(other, ()))
+    for host, host_claims in by_host.items():
+        owner_order = min(claim.order for claim in host_claims)
+        trusted[host] = {name for claim in host_claims for name in (claim.namespace, *claim.parents)}
+        trusted[host].update(name for claim in host_claims if claim.order == owner_order for name in claim.shared_with)
+        if owner_order == ADOPTED:
+            trusted[host].update(name for other in (*overlapping_patterns(host), "") for name in adopted.get(other, ()))
     return trusted

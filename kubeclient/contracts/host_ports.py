@@ -19,25 +19,25 @@ Port = tuple[str, int]
 _NAME = re.compile(r"(tcp|udp|sctp)-([1-9][0-9]{0,4})")
 
 
-def annotation(port: Port) -> str:
+def annotation_key(port: Port) -> str:
     return f"{PREFIX}{port[0]}-{port[1]}"
 
 
-def notes(annotations: Mapping[str, str]) -> dict[Port, str]:
+def parse_annotations(annotations: Mapping[str, str]) -> dict[Port, str]:
     """Returns the port check requests and responses among a Node's annotations, by port."""
-    found = {}
+    by_port = {}
     for key, text in annotations.items():
-        if key.startswith(PREFIX) and (name := _NAME.fullmatch(key.removeprefix(PREFIX))):
-            found[name[1], int(name[2])] = text
-    return found
+        if key.startswith(PREFIX) and (match := _NAME.fullmatch(key.removeprefix(PREFIX))):
+            by_port[match[1], int(match[2])] = text
+    return by_port
 
 
-def answer(holder: str) -> str:
+def format_response(holder: str) -> str:
     """Formats the kubelet's response to a port check. `holder` is the process using the port, or "" if it is free."""
     text = _USED + holder
     return (text if len(text) <= MAX_RESPONSE_LENGTH else f"{text[: MAX_RESPONSE_LENGTH - 1]}…") if holder else FREE
 
 
-def holder(note: str) -> str:
+def parse_holder(value: str) -> str:
     """Returns the process named in a port check annotation; "" if the port is free or the check is pending."""
-    return note.removeprefix(_USED) if note.startswith(_USED) else ""
+    return value.removeprefix(_USED) if value.startswith(_USED) else ""

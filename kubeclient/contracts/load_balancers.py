@@ -17,7 +17,7 @@ class LoadBalancerIPPool:
 
     def __init__(self, parts: Sequence[str]) -> None:
         """Each part is an address, a range FIRST-LAST or a CIDR. Raises ValueError with a sentence."""
-        self._ranges = [_range(part.strip()) for part in parts]
+        self._ranges = [_parse_range(part.strip()) for part in parts]
         #: The number of addresses by family.
         self.sizes: Counter[str] = Counter()
         for first, last in self._ranges:
@@ -25,29 +25,29 @@ class LoadBalancerIPPool:
         if (size := self.sizes.total()) > MAX_ADDRESSES:
             raise ValueError(f"the pool has {size} addresses; the maximum is {MAX_ADDRESSES}")
 
-    def of_family(self, family: str) -> Iterator[str]:
+    def addresses_in_family(self, family: str) -> Iterator[str]:
         """The addresses of `IPv4` or `IPv6`."""
         for first, last in self._ranges:
             if family == f"IPv{first.version}":
-                yield from (str(first + more) for more in range(int(last) - int(first) + 1))
+                yield from (str(first + offset) for offset in range(int(last) - int(first) + 1))
 
     def find(self, address: str) -> str:
         """Returns an IP in canonical form if it is in the pool, otherwise ""."""
         try:
-            found = ip_address(address)
+            ip = ip_address(address)
         except ValueError:
             return ""
-        numbers = ((int(first), int(last)) for first, last in self._ranges if first.version == found.version)
-        return str(found) if any(first <= int(found) <= last for first, last in numbers) else ""
+        ranges = ((int(first), int(last)) for first, last in self._ranges if first.version == ip.version)
+        return str(ip) if any(first <= int(ip) <= last for first, last in ranges) else ""
 
 
-def _range(part: str) -> tuple[Address, Address]:
+def _parse_range(part: str) -> tuple[Address, Address]:
     try:
         if "/" in part:
             network = ip_network(part)
             # The first and last address of an IPv4 network belong to no host, the first one of IPv6 to all routers.
-            spare = network.num_addresses > 2
-            return network[int(spare)], network[-1 - int(spare and network.version == 4)]
+            has_reserved = network.num_addresses > 2
+            return network[int(has_reserved)], network[-1 - int(has_reserved and network.version == 4)]
         start, _, end = part.partition("-")
         first, last = ip_address(start.strip()), ip_address((end or start).strip())
         if first.version != last.version:

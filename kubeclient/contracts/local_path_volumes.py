@@ -24,7 +24,7 @@ MAKE = "make"
 REMOVE = "remove"
 #: No pod has used the directory: remove it only if it is empty.
 DISCARD = "discard"
-ORDERS = frozenset({MAKE, REMOVE, DISCARD})
+REQUESTS = frozenset({MAKE, REMOVE, DISCARD})
 
 GONE = "gone"
 _MADE = "made "
@@ -34,29 +34,29 @@ _FAILED = "failed "
 VOLUME_NAME = re.compile(r"pvc-[0-9a-z]([-0-9a-z]{0,57}[0-9a-z])?")
 
 
-def notes(annotations: Mapping[str, str]) -> dict[str, str]:
+def parse_annotations(annotations: Mapping[str, str]) -> dict[str, str]:
     """Returns the provisioning requests and responses among a Node's annotations, by volume name. Ignores names that
     the provisioner never generates.
     """
-    found = {key.removeprefix(PREFIX): text for key, text in annotations.items() if key.startswith(PREFIX)}
-    return {name: text for name, text in found.items() if VOLUME_NAME.fullmatch(name)}
+    by_volume = {key.removeprefix(PREFIX): text for key, text in annotations.items() if key.startswith(PREFIX)}
+    return {name: text for name, text in by_volume.items() if VOLUME_NAME.fullmatch(name)}
 
 
-def made(path: str) -> str:
+def format_created(path: str) -> str:
     return _MADE + path
 
 
-def failed(reason: str) -> str:
+def format_failure(reason: str) -> str:
     return _FAILED + reason
 
 
-def place(note: str) -> str:
+def parse_path(value: str) -> str:
     """Returns the volume directory in a kubelet's response; "" for any other annotation value or an unsafe path."""
-    path = note.removeprefix(_MADE)
-    fine = note.startswith(_MADE) and path.startswith("/") and ".." not in PurePosixPath(path).parts
-    return path if fine else ""
+    path = value.removeprefix(_MADE)
+    is_valid = value.startswith(_MADE) and path.startswith("/") and ".." not in PurePosixPath(path).parts
+    return path if is_valid else ""
 
 
-def failure(note: str) -> str:
+def parse_failure(value: str) -> str:
     """Returns the provisioning error in a kubelet's response, or ""."""
-    return note.removeprefix(_FAILED) if note.startswith(_FAILED) else ""
+    return value.removeprefix(_FAILED) if value.startswith(_FAILED) else ""

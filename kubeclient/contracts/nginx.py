@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from kubeclient.contracts.foreign_annotations import is_for_controller, restricts_access
 from kubeclient.contracts.routes import (
-    ABSENT,
+    MISSING_BACKEND,
     AuthRequest,
     BasicAuthUsers,
     Cors,
@@ -34,14 +34,14 @@ PREFIX = "nginx.ingress.kubernetes.io/"
 Data = Mapping[str, str]
 INVALID, IGNORED = "InvalidAnnotation", "AnnotationIgnored"
 UNENFORCEABLE = "UnsupportedAccessControl"
-CLOSED = "until this is changed, all requests get status 503"
+FAIL_CLOSED_HINT = "until this is changed, all requests get status 503"
 MAX_ENTRIES = 500
 #: The spellings of Go's strconv.ParseBool, in lower case.
 _BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
 MAX_USERS = 1000
 _PROTOCOLS = {"HTTP": "http", "HTTPS": "https", "GRPC": "h2c", "GRPCS": "https"}
 _UNITS = {"": 0, "k": 10, "m": 20, "g": 30}
-_METHODS = "GET,PUT,POST,DELETE,PATCH,OPTIONS"
+_DEFAULT_CORS_METHODS = "GET,PUT,POST,DELETE,PATCH,OPTIONS"
 _HEADERS = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization"
 _SECONDS, _NUMBER, _NAME = r"[1-9]\d{0,5}", r"\d{1,8}", r"[\w-]{1,64}"
 _HOST, _PATH = r"[\w-]+(\.[\w-]+)*", r"/[\w./~!&'()*+,;=:@-]*"
@@ -49,11 +49,11 @@ _ALIAS = rf"(\*\.)?{_HOST}"
 _ALIASES = rf"{_ALIAS}(\s*,\s*{_ALIAS}){{0,19}}"
 #: Variables that `routes.lua` knows; others would stay in the address.
 _VARIABLE = r"\$(http_host|host|scheme|pass_access_scheme|request_uri|escaped_request_uri)\b"
-_ASKED = rf"https?://({_HOST}|\$(http_)?host)(:\d{{1,5}})?(/([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})*)?"
+_AUTH_URL = rf"https?://({_HOST}|\$(http_)?host)(:\d{{1,5}})?(/([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})*)?"
 _SIGNIN = rf"(https?|\$scheme)://([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})+"
-_ADDRESS = rf"https?://{_HOST}(:[1-5]?\d{{1,4}})?({_PATH}(\?[\w./~!&'()*+,;=:@?%-]*)?|\$request_uri)?"
+_REDIRECT_URL = rf"https?://{_HOST}(:[1-5]?\d{{1,4}})?({_PATH}(\?[\w./~!&'()*+,;=:@?%-]*)?|\$request_uri)?"
 #: `NAME:HASH`, with a hash that takes little time: a proxy computes one for each request.
-_USER = re.compile(
+_HTPASSWD_LINE = re.compile(
     r"[\w.@+-]{1,128}:(\$2[aby]\$(0[4-9]|10)\$[\w./]{53}|\$([156]|apr1)\$[\w./]{1,16}\$[\w./]{22,86}|[\w./]{13})",
     re.ASCII,
 )
@@ -67,21 +67,21 @@ class Canary:
     weight: int
     total: int
 
-    def beside(self, new: RouteRule, present: Iterable[RouteRule]) -> Iterator[RouteRule]:
+    def apply_to_rules(self, canary_rule: RouteRule, rules: Iterable[RouteRule]) -> Iterator[RouteRule]:
         """Yields a host's rules, splitting the traffic of rules on the canary's path with the canary backend."""
-        for main in present:
-            if (main.path, main.kind, main.headers) == (new.path, new.kind, ()) and main.shares:
-                for match, is_new in self.conditions:
-                    yield replace(main, headers=(match,), shares=new.shares if is_new else main.shares)
-                new_share = replace(new.shares[0], weight=min(self.weight, self.total))
-                share = replace(main.shares[0], weight=self.total - new_share.weight)
-                main = replace(main, shares=(share, new_share))
+        for main in rules:
+            if (main.path, main.kind, main.headers) == (canary_rule.path, canary_rule.kind, ()) and main.shares:
+                for match, to_canary in self.conditions:
+                    yield replace(main, headers=(match,), shares=canary_rule.shares if to_canary else main.shares)
+                canary_share = replace(canary_rule.shares[0], weight=min(self.weight, self.total))
+                share = replace(main.shares[0], weight=self.total - canary_share.weight)
+                main = replace(main, shares=(share, canary_share))
             yield main
 
 
-def server_aliases(given: Data) -> list[str]:
+def server_aliases(annotations: Data) -> list[str]:
     """Returns the hosts in the annotation `server-alias`; none if it is invalid."""
-    text = given.get(f"{PREFIX}server-alias", "").strip()
+    text = annotations.get(f"{PREFIX}server-alias", "").strip()
     return text.lower().replace(",", " ").split() if re.fullmatch(_ALIASES, text, re.ASCII) else []
 
 
@@ -92,48 +92,54 @@ class NginxAnnotations:
     `hosts` are the hostnames of all Ingresses.
     """
 
-    def __init__(self, key: str, given: Data, is_nginx: bool, secret: Callable[[str], Data], hosts: set[str]) -> None:
-        self._key, self._given, self._secret = key, given, secret
+    def __init__(
+        self, key: str, annotations: Data, is_nginx: bool, secret: Callable[[str], Data], hosts: set[str]
+    ) -> None:
+        self._key = key
+        self._annotations = annotations
+        self._secret = secret
         #: No request may be served.
         self.is_closed = False
-        self._known: set[str] = set()
+        self._handled: set[str] = set()
         #: (reason, message) of events.
-        self.complaints: list[tuple[str, str]] = []
+        self.warnings: list[tuple[str, str]] = []
         #: The names of annotations without an effect.
-        self.refused: set[str] = set()
+        self.rejected: set[str] = set()
         read = self._read
         self._filters = RouteFilters(
-            redirect=self._redirect(),
-            admission=self._admission(),
+            redirect=self._parse_redirect(),
+            admission=self._parse_access_policy(),
             host=read("upstream-vhost", rf"{_HOST}(:\d+)?"),
-            cors=self._cors(),
+            cors=self._parse_cors(),
         )
-        self._plain = RouteRule(
-            backend_timeout=max(int(read(one, _SECONDS, "0")) for one in ("proxy-read-timeout", "proxy-send-timeout")),
+        self._base_rule = RouteRule(
+            backend_timeout=max(
+                int(read(annotation, _SECONDS, "0")) for annotation in ("proxy-read-timeout", "proxy-send-timeout")
+            ),
             connect_timeout=int(read("proxy-connect-timeout", _SECONDS, "0")),
             cookie=read("session-cookie-name", _NAME, "INGRESSCOOKIE") if read("affinity", "cookie") else "",
         )
-        self._has_expressions = self._boolean("use-regex")
+        self._use_regex = self._read_boolean("use-regex")
         self._rewrite = re.sub(r"\$(\d)", r"\\\1", read("rewrite-target", r"/([\w./~!&'()*+,;=:@-]|\$\d)*"))
-        self._always_to_https = self._boolean("force-ssl-redirect", if_invalid=True)
-        self._to_https = self._boolean("ssl-redirect", is_nginx, if_invalid=is_nginx)
+        self._force_ssl_redirect = self._read_boolean("force-ssl-redirect", if_invalid=True)
+        self._ssl_redirect = self._read_boolean("ssl-redirect", is_nginx, if_invalid=is_nginx)
         #: As in `RouteBackend`; if empty, the Service decides.
         self.protocol = _PROTOCOLS.get(read("backend-protocol", "|".join(_PROTOCOLS)), "")
         self.app_root = read("app-root", _PATH)
-        aliases = server_aliases(given) if read("server-alias", _ALIASES) else []
-        self.aliases = [one for one in aliases if one not in hosts]
+        aliases = server_aliases(annotations) if read("server-alias", _ALIASES) else []
+        self.aliases = [alias for alias in aliases if alias not in hosts]
         if taken := hosts.intersection(aliases):
-            self._refuse("server-alias", f"an Ingress has the host {', '.join(sorted(taken))}")
-        self.canary = self._canary()
+            self._reject("server-alias", f"an Ingress has the host {', '.join(sorted(taken))}")
+        self.canary = self._parse_canary()
         #: The status codes with custom error pages, and the Service that serves them.
-        self.errors = tuple(map(int, self._words("custom-http-errors", r"[345]\d\d")))
-        self.pages = read("default-backend", _HOST)
-        if bool(self.errors) != bool(self.pages):
-            self._refuse("custom-http-errors", "it has an effect only together with the annotation default-backend")
-        for name in sorted(given.keys() - self._known):
+        self.error_codes = tuple(map(int, self._read_list("custom-http-errors", r"[345]\d\d")))
+        self.error_backend = read("default-backend", _HOST)
+        if bool(self.error_codes) != bool(self.error_backend):
+            self._reject("custom-http-errors", "it has an effect only together with the annotation default-backend")
+        for name in sorted(annotations.keys() - self._handled):
             self._report_unknown(name)
-        if self.is_protected and self.refused & {f"{PREFIX}use-regex", f"{PREFIX}rewrite-target"}:
-            self._has_expressions = True  # taken literally, the paths would match nothing, and so protect nothing
+        if self.is_protected and self.rejected & {f"{PREFIX}use-regex", f"{PREFIX}rewrite-target"}:
+            self._use_regex = True  # taken literally, the paths would match nothing, and so protect nothing
 
     @property
     def users(self) -> BasicAuthUsers | None:
@@ -145,65 +151,67 @@ class NginxAnnotations:
         admission = self._filters.admission
         return self.is_closed or (admission is not None and admission.restricts_clients)
 
-    def reject_users(self, why: str) -> None:
+    def reject_users(self, reason: str) -> None:
         """Closes the routes, and keeps their password hashes away from the proxies."""
-        self._refuse("auth-secret", why, guards=True)
+        self._reject("auth-secret", reason, fail_closed=True)
         self._filters = replace(self._filters, admission=None)
 
     def _report_unknown(self, name: str) -> None:
-        value = self._given[name]
+        value = self._annotations[name]
         # Charts often repeat an annotation for several controllers.
         equivalent = PREFIX + name.rpartition("/")[2]
-        is_enforced = equivalent in self._known and self._given.get(equivalent) == value
+        is_enforced = equivalent in self._handled and self._annotations.get(equivalent) == value
         if restricts_access(name, value) and not (is_enforced and self.is_protected):
             self.is_closed = True
             text = f"annotation {name} may restrict access in a way that skiff cannot enforce; remove it, or use "
-            text += f"{PREFIX}auth-type, auth-url or allowlist-source-range instead; {CLOSED}"
-            self.complaints.append((INVALID if name.startswith(PREFIX) else UNENFORCEABLE, text))
-            self.refused.add(name)
+            text += f"{PREFIX}auth-type, auth-url or allowlist-source-range instead; {FAIL_CLOSED_HINT}"
+            self.warnings.append((INVALID if name.startswith(PREFIX) else UNENFORCEABLE, text))
+            self.rejected.add(name)
         elif is_for_controller(name):
-            self.complaints.append((IGNORED, f"annotation {name} is for another controller and has no effect"))
-            self.refused.add(name)
+            self.warnings.append((IGNORED, f"annotation {name} is for another controller and has no effect"))
+            self.rejected.add(name)
 
-    def is_expression(self, path: str) -> bool:
-        return self._has_expressions or self._rewrite not in ("", path)
+    def is_regex_path(self, path: str) -> bool:
+        return self._use_regex or self._rewrite not in ("", path)
 
-    def moves(self, has_tls: bool) -> bool:
+    def redirects_to_https(self, has_tls: bool) -> bool:
         """Whether clients without TLS are redirected to https."""
-        return self._always_to_https or (has_tls and self._to_https)
+        return self._force_ssl_redirect or (has_tls and self._ssl_redirect)
 
-    def rule(self, path: str, kind: str, backend: RouteBackend, has_tls: bool) -> RouteRule:
+    def build_rule(self, path: str, kind: str, backend: RouteBackend, has_tls: bool) -> RouteRule:
         filters = self._filters
-        if filters.redirect is None and self.moves(has_tls):
+        if filters.redirect is None and self.redirects_to_https(has_tls):
             filters = replace(filters, redirect=Redirect(308, "https", only_plain=True))
         if kind == "start" and self._rewrite not in ("", path):
             filters = replace(filters, path=PathRewrite("regex", self._rewrite))
-        if self.protocol and backend != ABSENT:
+        if self.protocol and backend != MISSING_BACKEND:
             backend = replace(backend, protocol=self.protocol)
-        shares = (WeightedBackend(ABSENT if self.is_closed else backend),)
-        given = filters if filters != RouteFilters() else None
-        return replace(self._plain, path=path, kind=kind, filters=given, shares=shares)
+        shares = (WeightedBackend(MISSING_BACKEND if self.is_closed else backend),)
+        rule_filters = filters if filters != RouteFilters() else None
+        return replace(self._base_rule, path=path, kind=kind, filters=rule_filters, shares=shares)
 
-    def _read(self, name: str, pattern: str, default: str = "", guards: bool = False) -> str:
+    def _read(self, name: str, pattern: str, default: str = "", fail_closed: bool = False) -> str:
         """Returns an annotation's value if it matches `pattern`, else `default`.
 
         With `fail_closed`, an invalid value closes the routes.
         """
-        self._known.add(PREFIX + name)
-        text = self._given.get(PREFIX + name, "").strip()
+        self._handled.add(PREFIX + name)
+        text = self._annotations.get(PREFIX + name, "").strip()
         if text and not re.fullmatch(pattern, text, re.ASCII):
-            self._refuse(name, f"{text[:80]!r} is invalid; expected {pattern or 'nothing'}", guards)
+            self._reject(name, f"{text[:80]!r} is invalid; expected {pattern or 'nothing'}", fail_closed)
             return default
         return text or default
 
-    def _words(self, name: str, word: str, default: str = "", guards: bool = False) -> tuple[str, ...]:
-        text = self._read(name, rf"[\s,]*({word})(\s*,[\s,]*({word})){{0,499}}[\s,]*", default, guards)
+    def _read_list(self, name: str, item_pattern: str, default: str = "", fail_closed: bool = False) -> tuple[str, ...]:
+        text = self._read(
+            name, rf"[\s,]*({item_pattern})(\s*,[\s,]*({item_pattern})){{0,499}}[\s,]*", default, fail_closed
+        )
         return tuple(text.replace(",", " ").split())
 
-    def _boolean(self, name: str, default: bool = False, if_invalid: bool = False) -> bool:
+    def _read_boolean(self, name: str, default: bool = False, if_invalid: bool = False) -> bool:
         text = self._read(name, "(?s).*").lower()
         if text and text not in _BOOLEANS:
-            self._refuse(name, f"{text[:80]!r} is neither true nor false")
+            self._reject(name, f"{text[:80]!r} is neither true nor false")
         return _BOOLEANS.get(text, if_invalid) if text else default
 
     def _valid_entries(self, name: str, pattern: str, default: str = "") -> tuple[str, ...]:
@@ -211,108 +219,113 @@ class NginxAnnotations:
         entries = [entry.strip() for entry in self._read(name, "(?s).*", default).split(",")[:MAX_ENTRIES]]
         valid = tuple(entry for entry in entries if re.fullmatch(pattern, entry, re.ASCII))
         if invalid := [entry for entry in entries if entry and entry not in valid]:
-            self._refuse(name, f"dropped {', '.join(invalid)[:200]!r}; entries must match {pattern}")
+            self._reject(name, f"dropped {', '.join(invalid)[:200]!r}; entries must match {pattern}")
         return valid
 
-    def _refuse(self, name: str, why: str, guards: bool = False) -> None:
-        end = f"; {CLOSED}" if guards else ""
-        self.complaints.append((INVALID, f"annotation {PREFIX}{name}: {why}{end}"))
-        self.refused.add(PREFIX + name)
-        self.is_closed |= guards
+    def _reject(self, name: str, reason: str, fail_closed: bool = False) -> None:
+        hint = f"; {FAIL_CLOSED_HINT}" if fail_closed else ""
+        self.warnings.append((INVALID, f"annotation {PREFIX}{name}: {reason}{hint}"))
+        self.rejected.add(PREFIX + name)
+        self.is_closed |= fail_closed
 
-    def _redirect(self) -> Redirect | None:
+    def _parse_redirect(self) -> Redirect | None:
         """Parses the redirect annotations. The only nginx variable supported is `$request_uri`, after the host."""
         code = int(self._read("permanent-redirect-code", "30[12378]", "301"))
-        lasting = self._read("permanent-redirect", _ADDRESS)
-        passing = self._read("temporal-redirect", _ADDRESS)
-        address, code = (passing, 302) if passing else (lasting, code)
+        permanent = self._read("permanent-redirect", _REDIRECT_URL)
+        temporary = self._read("temporal-redirect", _REDIRECT_URL)
+        address, code = (temporary, 302) if temporary else (permanent, code)
         if not address.endswith("$request_uri"):
             return Redirect(code, location=address) if address else None
         parts = urlsplit(address.removesuffix("$request_uri"))
         return Redirect(code, parts.scheme, parts.hostname or "", parts.port or 0)
 
-    def _cors(self) -> Cors | None:
+    def _parse_cors(self) -> Cors | None:
         origins = self._valid_entries("cors-allow-origin", rf"\*|https?://(\*\.)?{_HOST}(:\d+)?", "*")
-        methods = self._valid_entries("cors-allow-methods", "[A-Z]+", _METHODS)
+        methods = self._valid_entries("cors-allow-methods", "[A-Z]+", _DEFAULT_CORS_METHODS)
         headers = self._valid_entries("cors-allow-headers", r"\*|[\w-]+", _HEADERS)
         exposed = self._valid_entries("cors-expose-headers", r"\*|[\w-]+")
         # With nginx, browsers send no cookies if all origins are allowed. Our responses echo the origin, so they would.
-        trusts = self._boolean("cors-allow-credentials", default=True) and "*" not in origins
-        age = int(self._read("cors-max-age", _NUMBER, "1728000"))
-        is_wanted = self._boolean("enable-cors")
-        return Cors(origins, methods, headers, exposed, trusts, age) if is_wanted else None
+        allow_credentials = self._read_boolean("cors-allow-credentials", default=True) and "*" not in origins
+        max_age = int(self._read("cors-max-age", _NUMBER, "1728000"))
+        is_enabled = self._read_boolean("enable-cors")
+        return Cors(origins, methods, headers, exposed, allow_credentials, max_age) if is_enabled else None
 
-    def _admission(self) -> RouteAccessPolicy | None:
+    def _parse_access_policy(self) -> RouteAccessPolicy | None:
         ranges: dict[str, tuple[str, ...]] = {}
         for name in ("whitelist", "allowlist", "denylist"):
-            given = self._words(f"{name}-source-range", r"[\da-fA-F:.]+(/\d+)?", guards=True)
+            cidrs = self._read_list(f"{name}-source-range", r"[\da-fA-F:.]+(/\d+)?", fail_closed=True)
             try:
-                ranges[name] = tuple(str(ip_network(one, strict=False)) for one in given)
+                ranges[name] = tuple(str(ip_network(cidr, strict=False)) for cidr in cidrs)
             except ValueError as error:
-                self._refuse(f"{name}-source-range", str(error), guards=True)
-        self._read("auth-tls-secret", "", guards=True)
+                self._reject(f"{name}-source-range", str(error), fail_closed=True)
+        self._read("auth-tls-secret", "", fail_closed=True)
         size = self._read("proxy-body-size", r"\d{1,9}[kmgKMG]?", "0").lower()
-        if self._given.get(f"{PREFIX}backend-protocol", "").strip().startswith("GRPC"):
+        if self._annotations.get(f"{PREFIX}backend-protocol", "").strip().startswith("GRPC"):
             size = "0"  # gRPC streams have no known length
         rate = int(self._read("limit-rps", _NUMBER, "0"))
         allowed = ranges.get("whitelist", ()) + ranges.get("allowlist", ())
-        made = RouteAccessPolicy(
+        policy = RouteAccessPolicy(
             () if {"0.0.0.0/0", "::/0"} <= set(allowed) else allowed,
             ranges.get("denylist", ()),
-            self._users(),
+            self._parse_basic_auth(),
             self._read("auth-realm", r"[\w .,:!-]*"),
-            self._auth(),
+            self._parse_external_auth(),
             int(size.rstrip("kmg")) << _UNITS[size.lstrip("0123456789")],
             rate,
             self._key if rate else "",
         )
-        return made if made != RouteAccessPolicy() else None
+        return policy if policy != RouteAccessPolicy() else None
 
-    def _auth(self) -> AuthRequest | None:
+    def _parse_external_auth(self) -> AuthRequest | None:
         """Parses `auth-url` and related annotations. The caller resolves `host` to a backend."""
-        scheme, _, address = self._read("auth-url", _ASKED, guards=True).partition("://")
+        scheme, _, address = self._read("auth-url", _AUTH_URL, fail_closed=True).partition("://")
         host, _, path = address.partition("/")
         method = self._read("auth-method", "GET|HEAD|POST|PUT|DELETE", "GET")
         # Only the listed headers are removed from requests. Without the list, a client could state its own identity.
-        headers = self._words("auth-response-headers", r"[\w-]+", guards=bool(address))
+        headers = self._read_list("auth-response-headers", r"[\w-]+", fail_closed=bool(address))
         signin = self._read("auth-signin", _SIGNIN)
         parameter = self._read("auth-signin-redirect-param", _NAME, "rd")
         if signin and not re.search(rf"[?&]{re.escape(parameter)}=", signin):
             signin += f"{'&' if '?' in signin else '?'}{parameter}=$scheme://$http_host$escaped_request_uri"
         host += f":{443 if scheme == 'https' else 80}" if ":" not in host else ""
-        lower = tuple(one.lower() for one in headers)
-        return AuthRequest(host, f"/{path}", ABSENT, method, lower, signin) if address else None
+        lower_headers = tuple(header.lower() for header in headers)
+        return AuthRequest(host, f"/{path}", MISSING_BACKEND, method, lower_headers, signin) if address else None
 
-    def _users(self) -> BasicAuthUsers | None:
+    def _parse_basic_auth(self) -> BasicAuthUsers | None:
         """Reads basic auth users from a Secret: a map of names to hashes, or an htpasswd file under the key `auth`."""
         namespace = self._key.partition("/")[0]
-        name = self._read("auth-secret", rf"({namespace}/)?{_HOST}", guards=True).rpartition("/")[2]
+        name = self._read("auth-secret", rf"({namespace}/)?{_HOST}", fail_closed=True).rpartition("/")[2]
         is_map = self._read("auth-secret-type", "auth-file|auth-map") == "auth-map"
-        if not self._read("auth-type", "basic", guards=True):
+        if not self._read("auth-type", "basic", fail_closed=True):
             return None
         data = self._secret(f"{namespace}/{name}")
-        plain = {key: base64.b64decode(value).decode(errors="replace").strip() for key, value in data.items()}
-        lines = [f"{user}:{value}" for user, value in plain.items()] if is_map else plain.get("auth", "").split()
-        users = tuple(line for line in lines[:MAX_USERS] if _USER.fullmatch(line))
-        if others := [line.partition(":")[0][:80] for line in lines if line not in users]:
-            text = f"the name or hash of {', '.join(others[:5])} cannot be used; make it with `htpasswd -B`"
-            self._refuse("auth-secret", text)
+        decoded = {key: base64.b64decode(value).decode(errors="replace").strip() for key, value in data.items()}
+        lines = [f"{user}:{value}" for user, value in decoded.items()] if is_map else decoded.get("auth", "").split()
+        users = tuple(line for line in lines[:MAX_USERS] if _HTPASSWD_LINE.fullmatch(line))
+        if invalid_users := [line.partition(":")[0][:80] for line in lines if line not in users]:
+            text = f"the name or hash of {', '.join(invalid_users[:5])} cannot be used; make it with `htpasswd -B`"
+            self._reject("auth-secret", text)
         if not users:
-            self._refuse("auth-secret", f'secret "{name}" has no users', guards=True)
+            self._reject("auth-secret", f'secret "{name}" has no users', fail_closed=True)
         first_by_name: dict[str, str] = {}
         for line in users:
             first_by_name.setdefault(line.partition(":")[0], line)
         return BasicAuthUsers(tuple(first_by_name.values()), namespace) if users else None
 
-    def _canary(self) -> Canary | None:
+    def _parse_canary(self) -> Canary | None:
         total = int(self._read("canary-weight-total", _SECONDS, "100"))
         weight = int(self._read("canary-weight", _NUMBER, "0"))
-        header, cookie = self._read("canary-by-header", _NAME).lower(), self._read("canary-by-cookie", _NAME)
+        header = self._read("canary-by-header", _NAME).lower()
+        cookie = self._read("canary-by-cookie", _NAME)
         value = self._read("canary-by-header-value", ".*")
-        words = (("always", True), ("never", False))
-        found = [(ValueMatch(header, value or word), is_new) for word, is_new in words[: 1 if value else 2] if header]
-        for word, is_new in words if cookie else ():
+        keywords = (("always", True), ("never", False))
+        conditions = [
+            (ValueMatch(header, value or keyword), to_canary)
+            for keyword, to_canary in keywords[: 1 if value else 2]
+            if header
+        ]
+        for keyword, to_canary in keywords if cookie else ():
             # Each cookie matches in one way only, or a dozen of them would exceed the proxy's limit of steps.
-            one = rf"(?:[^;]*;)*? ?{re.escape(cookie)}={word}(?:;.*)?"
-            found.append((ValueMatch("cookie", one, is_regex=True), is_new))
-        return Canary(tuple(found), weight, total) if self._boolean("canary") else None
+            cookie_regex = rf"(?:[^;]*;)*? ?{re.escape(cookie)}={keyword}(?:;.*)?"
+            conditions.append((ValueMatch("cookie", cookie_regex, is_regex=True), to_canary))
+        return Canary(tuple(conditions), weight, total) if self._read_boolean("canary") else None

@@ -90,7 +90,7 @@ class RevocationList:
         """Returns whether the credential with which `user` authenticated is revoked."""
         for credential in user.extra.get(_CREDENTIAL_ID, ()):
             if credential.startswith(CERTIFICATE_PREFIX):
-                generations = [int(found[1]) for found in map(_GENERATION.fullmatch, user.groups) if found]
+                generations = [int(match[1]) for match in map(_GENERATION.fullmatch, user.groups) if match]
                 fingerprint = credential.removeprefix(CERTIFICATE_PREFIX)
                 return self.revokes_certificate(user.name, max(generations, default=0), fingerprint)
         return any(("node-uid", uid) in self._entries for uid in user.extra.get(_NODE_UID, ()))

@@ -23,14 +23,14 @@ GATEWAY_CONTROLLER = "skiff.dev/gateway"
 NAMESPACE = "skiff-ingress"
 #: The Service through which requests for Ingresses reach the nodes' proxies.
 SERVICE = "ingress"
-TYPE = "skiff.dev/routes"
+SECRET_TYPE = "skiff.dev/routes"
 #: The node's ports of the proxy for ports 80 and 443.
 HTTP_PORT, HTTPS_PORT = 10280, 10281
 #: Those for other ports of Gateways, and for all ports of a Gateway that has an address of its own.
 OTHER_PORTS = range(10282, 10800)
 #: An annotation of EndpointSlices for UDP: the weight of each endpoint, up to `MAX_WEIGHT`.
-SHARES = "skiff.dev/shares"
-ALL_SHARES = 1000
+WEIGHT_ANNOTATION = "skiff.dev/shares"
+MAX_WEIGHT = 1000
 #: The largest document in JSON: a Secret can hold no more data.
 MAX_BYTES = 1024 * 1024
 #: Hashes of Apache's own kind, which crypt(3) does not know.
@@ -65,7 +65,7 @@ class RouteBackend(Struct, frozen=True, omit_defaults=True, order=True):
 #: For an invalid backend reference: requests get status 500.
 INVALID_BACKEND = RouteBackend("", "")
 #: For Ingress paths whose Service does not exist: requests get status 503, as for a Service without endpoints.
-ABSENT = RouteBackend("", "", "absent")
+MISSING_BACKEND = RouteBackend("", "", "absent")
 
 
 class ValueMatch(Struct, frozen=True, omit_defaults=True):
@@ -149,7 +149,7 @@ class AuthRequest(Struct, frozen=True, omit_defaults=True):
     #: The host and path (with query) of the subrequest.
     host: str
     path: str
-    backend: RouteBackend = ABSENT
+    backend: RouteBackend = MISSING_BACKEND
     method: str = "GET"
     #: Auth response headers to copy to the request; the client's own values are removed.
     headers: tuple[str, ...] = ()
@@ -303,7 +303,7 @@ class RoutesDocument(Struct, frozen=True, omit_defaults=True):
     has_own_address: bool = False
 
 
-def size(part: RoutesDocument | RouteRule | SiteCertificate) -> int:
+def encoded_size(part: RoutesDocument | RouteRule | SiteCertificate) -> int:
     """Returns the size of the JSON encoding in bytes."""
     return len(msgspec.json.encode(part))
 

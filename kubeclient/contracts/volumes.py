@@ -32,15 +32,15 @@ SELECTED_NODE = "volume.kubernetes.io/selected-node"
 DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 BETA_DEFAULT_CLASS = "storageclass.beta.kubernetes.io/is-default-class"
 
-Amounts = dict[str, str | int | float]
+ResourceList = dict[str, str | int | float]
 
 
-def storage(amounts: Amounts) -> int:
-    return Quantity.parse(str(amounts.get("storage", "0"))).value()
+def storage_bytes(resources: ResourceList) -> int:
+    return Quantity.parse(str(resources.get("storage", "0"))).value()
 
 
 class ClaimResources(Struct, frozen=True):
-    requests: Amounts = {}
+    requests: ResourceList = {}
 
 
 class ClaimSpec(Struct, frozen=True):
@@ -62,7 +62,7 @@ class ModifyVolumeStatus(Struct, frozen=True):
 class ClaimStatus(Struct, frozen=True):
     phase: str = ""
     accessModes: list[str] = []
-    capacity: Amounts = {}
+    capacity: ResourceList = {}
     currentVolumeAttributesClassName: str | None = None
     modifyVolumeStatus: ModifyVolumeStatus | None = None
     conditions: list[Condition] = []
@@ -108,7 +108,7 @@ class ClaimRef(Struct, frozen=True):
     def key(self) -> str:
         return f"{self.namespace}/{self.name}"
 
-    def names(self, claim: PersistentVolumeClaim) -> bool:
+    def refers_to(self, claim: PersistentVolumeClaim) -> bool:
         """Whether the volume is reserved for this claim. Without a uid, any claim of that name may have it."""
         return self.key == claim.metadata.key and self.uid in ("", claim.metadata.uid)
 
@@ -129,11 +129,11 @@ class CsiVolume(Struct, frozen=True):
         return f"kubernetes.io/csi/{self.driver}^{self.volumeHandle}"
 
     @classmethod
-    def named(cls, unique_name: str) -> "CsiVolume":
+    def from_unique_name(cls, unique_name: str) -> "CsiVolume":
         driver, _, handle = unique_name.removeprefix("kubernetes.io/csi/").partition("^")
         return cls(driver, handle)
 
-    def attachment(self, node: str) -> str:
+    def attachment_name(self, node: str) -> str:
         """Returns the name of the volume's VolumeAttachment for a node, as upstream computes it."""
         return f"csi-{hashlib.sha256(f'{self.volumeHandle}{self.driver}{node}'.encode()).hexdigest()}"
 
@@ -143,7 +143,7 @@ class HostPath(Struct, frozen=True):
 
 
 class VolumeSpec(Struct, frozen=True):
-    capacity: Amounts = {}
+    capacity: ResourceList = {}
     accessModes: list[str] = []
     claimRef: ClaimRef | None = None
     storageClassName: str = ""
@@ -197,8 +197,8 @@ class StorageClass(Struct, frozen=True):
 
     @property
     def is_default(self) -> bool:
-        notes = self.metadata.annotations
-        return "true" in (notes.get(DEFAULT_CLASS), notes.get(BETA_DEFAULT_CLASS))
+        annotations = self.metadata.annotations
+        return "true" in (annotations.get(DEFAULT_CLASS), annotations.get(BETA_DEFAULT_CLASS))
 
 
 class CsiDriverSpec(Struct, frozen=True):
@@ -228,13 +228,13 @@ class StorageCapacity(Struct, frozen=True):
     @property
     def free(self) -> int:
         """The available capacity in bytes."""
-        return storage({"storage": self.capacity or 0})
+        return storage_bytes({"storage": self.capacity or 0})
 
     @property
     def largest_volume(self) -> int:
         """The maximum volume size in bytes, or -1 if unknown."""
         limit = self.maximumVolumeSize if self.maximumVolumeSize is not None else self.capacity
-        return storage({"storage": limit}) if limit is not None else -1
+        return storage_bytes({"storage": limit}) if limit is not None else -1
 
 
 class AttachmentSource(Struct, frozen=True):
@@ -284,8 +284,8 @@ class CsiNode(Struct, frozen=True):
     @property
     def limits(self) -> dict[str, int]:
         """By driver: how many of its volumes the node can have attached."""
-        found = {one.name: one.allocatable.count for one in self.spec.drivers or () if one.allocatable}
-        return {name: count for name, count in found.items() if count is not None}
+        counts = {driver.name: driver.allocatable.count for driver in self.spec.drivers or () if driver.allocatable}
+        return {name: count for name, count in counts.items() if count is not None}
 
 
 class AttributesClass(Struct, frozen=True):
@@ -294,14 +294,14 @@ class AttributesClass(Struct, frozen=True):
     metadata: Meta
 
 
-def mismatch(volume: PersistentVolume, claim: PersistentVolumeClaim, *, is_reserved: bool = False) -> str:
+def mismatch_reason(volume: PersistentVolume, claim: PersistentVolumeClaim, *, is_reserved: bool = False) -> str:
     """Returns upstream's message for why the PV cannot satisfy the PVC, or an empty string if it can.
 
     `is_reserved` means that the PV is pre-bound to this PVC, so their classes may differ.
     """
     if volume.metadata.deletionTimestamp is not None:
         return f'the volume is marked for deletion "{volume.metadata.name}"'
-    if storage(volume.spec.capacity) < storage(claim.spec.resources.requests):
+    if storage_bytes(volume.spec.capacity) < storage_bytes(claim.spec.resources.requests):
         return "requested PV is too small"
     if volume.class_name != claim.class_name and not is_reserved:
         return "storageClassName does not match"
@@ -314,20 +314,21 @@ def mismatch(volume: PersistentVolume, claim: PersistentVolumeClaim, *, is_reser
     return ""
 
 
-def can_serve(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
+def can_bind(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
     """Whether the volume fits the claim, and is free or reserved for it."""
     if (reference := volume.spec.claimRef) is not None:
-        return reference.names(claim) and not mismatch(volume, claim, is_reserved=True)
+        return reference.refers_to(claim) and not mismatch_reason(volume, claim, is_reserved=True)
     is_selected = claim.spec.selector is None or claim.spec.selector.matches(volume.metadata.labels)
-    return is_selected and volume.status.phase == "Available" and not mismatch(volume, claim)
+    return is_selected and volume.status.phase == "Available" and not mismatch_reason(volume, claim)
 
 
-def preference(volume: PersistentVolume, fewest_modes: bool = False) -> tuple[int, int, str]:
+def binding_sort_key(volume: PersistentVolume, fewest_modes: bool = False) -> tuple[int, int, str]:
     """The order in which volumes are chosen. The name comes last, so that the choice is always the same.
 
     `fewest_modes`: access modes count before the size. Upstream's binder chooses so, its scheduler does not.
     """
-    size, modes = storage(volume.spec.capacity), len(volume.spec.accessModes)
+    size = storage_bytes(volume.spec.capacity)
+    modes = len(volume.spec.accessModes)
     return (modes, size, volume.metadata.name) if fewest_modes else (size, modes, volume.metadata.name)
 
 

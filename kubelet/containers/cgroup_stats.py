@@ -4,12 +4,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from kubelet.containers.cgroups import CgroupManager, read_lines, read_number, read_pairs
+from kubelet.containers.cgroups import CgroupManager, read_key_values, read_lines, read_number
 
 #: The kernel writes a number near 2^63 where there is no limit.
 UNLIMITED = 1 << 62
 #: Interfaces that only connect a host with its own pods, or with itself.
-_INNER = ("lo", "veth", "docker", "nerdctl")
+_IGNORED_INTERFACE_PREFIXES = ("lo", "veth", "docker", "nerdctl")
 
 
 @dataclass(slots=True)
@@ -31,7 +31,7 @@ class InterfaceStats:
 
 
 #: (received, transmitted) counters by interface name.
-Links = Mapping[str, tuple[InterfaceStats, InterfaceStats]]
+NetworkStats = Mapping[str, tuple[InterfaceStats, InterfaceStats]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,15 +55,16 @@ class CgroupStats:
     disks: Mapping[str, DiskIoStats] = field(default_factory=dict)
 
 
-def read_counters(cgroups: CgroupManager, path: str, sys: Path = Path("/sys")) -> CgroupStats:
+def read_cgroup_stats(cgroups: CgroupManager, path: str, sysfs: Path = Path("/sys")) -> CgroupStats:
     """Reads the statistics of the cgroup at `path`, as returned by `pod_cgroup_path`."""
-    return _read_v2(cgroups, path, sys) if cgroups.version == 2 else _read_v1(cgroups, path, sys)
+    return _read_v2(cgroups, path, sysfs) if cgroups.version == 2 else _read_v1(cgroups, path, sysfs)
 
 
-def _read_v1(cgroups: CgroupManager, path: str, sys: Path) -> CgroupStats:
+def _read_v1(cgroups: CgroupManager, path: str, sysfs: Path) -> CgroupStats:
     """Reads cgroup v1 statistics."""
-    cpu, memory, blkio = (cgroups.folder(name, path) for name in ("cpu", "memory", "blkio"))
-    times, used = read_pairs(cpu / "cpu.stat"), read_pairs(memory / "memory.stat")
+    cpu, memory, blkio = (cgroups.directory(name, path) for name in ("cpu", "memory", "blkio"))
+    cpu_stat = read_key_values(cpu / "cpu.stat")
+    memory_stat = read_key_values(memory / "memory.stat")
     limit = read_number(memory / "memory.limit_in_bytes")
     disks: dict[str, DiskIoStats] = {}
     for file, fields in (("io_serviced", ("reads", "writes")), ("io_service_bytes", ("read_bytes", "written_bytes"))):
@@ -73,70 +74,71 @@ def _read_v1(cgroups: CgroupManager, path: str, sys: Path) -> CgroupStats:
             if operation in ("Read", "Write"):
                 setattr(disks.setdefault(device, DiskIoStats()), fields[operation == "Write"], int(count))
     return CgroupStats(
-        periods=times.get("nr_periods", 0),
-        throttled_periods=times.get("nr_throttled", 0),
-        throttled_seconds=times.get("throttled_time", 0) / 1e9,
+        periods=cpu_stat.get("nr_periods", 0),
+        throttled_periods=cpu_stat.get("nr_throttled", 0),
+        throttled_seconds=cpu_stat.get("throttled_time", 0) / 1e9,
         period=read_number(cpu / "cpu.cfs_period_us"),
         quota=read_number(cpu / "cpu.cfs_quota_us"),
         shares=cgroups.shares(path),
         memory_limit=limit if limit < UNLIMITED else 0,
-        cache=used.get("total_cache", 0),
-        swap=used.get("total_swap", 0),
-        out_of_memory=read_pairs(memory / "memory.oom_control").get("oom_kill", 0),
-        disks=_named(disks, sys),
+        cache=memory_stat.get("total_cache", 0),
+        swap=memory_stat.get("total_swap", 0),
+        out_of_memory=read_key_values(memory / "memory.oom_control").get("oom_kill", 0),
+        disks=_key_by_device_path(disks, sysfs),
     )
 
 
-def _read_v2(cgroups: CgroupManager, path: str, sys: Path) -> CgroupStats:
+def _read_v2(cgroups: CgroupManager, path: str, sysfs: Path) -> CgroupStats:
     """Reads cgroup v2 statistics."""
-    directory = cgroups.folder("", path)
-    times, used = read_pairs(directory / "cpu.stat"), read_pairs(directory / "memory.stat")
+    directory = cgroups.directory("", path)
+    cpu_stat = read_key_values(directory / "cpu.stat")
+    memory_stat = read_key_values(directory / "memory.stat")
     quota, _, period = next(iter(read_lines(directory / "cpu.max")), "max 100000").partition(" ")
     disks = {}
     for line in read_lines(directory / "io.stat"):
-        words = [word.partition("=") for word in line.split()]
-        numbers = [name for name, sign, _ in words if not sign]
-        counts = {name: count for name, sign, count in words if sign}
+        tokens = [token.partition("=") for token in line.split()]
+        device_numbers = [name for name, separator, _ in tokens if not separator]
+        counts = {name: count for name, separator, count in tokens if separator}
         if counts:  # Linux 5.15 puts the disks without counts in front of the next one, on the same line
-            found = (int(counts.get(name, 0)) for name in ("rios", "rbytes", "wios", "wbytes"))
-            disks[numbers[-1]] = DiskIoStats(*found)
+            io_counters = (int(counts.get(name, 0)) for name in ("rios", "rbytes", "wios", "wbytes"))
+            disks[device_numbers[-1]] = DiskIoStats(*io_counters)
     return CgroupStats(
-        periods=times.get("nr_periods", 0),
-        throttled_periods=times.get("nr_throttled", 0),
-        throttled_seconds=times.get("throttled_usec", 0) / 1e6,
+        periods=cpu_stat.get("nr_periods", 0),
+        throttled_periods=cpu_stat.get("nr_throttled", 0),
+        throttled_seconds=cpu_stat.get("throttled_usec", 0) / 1e6,
         period=int(period),
         quota=int(quota) if quota.isdigit() else 0,
         shares=cgroups.shares(path),
         memory_limit=read_number(directory / "memory.max"),
-        cache=used.get("file", 0),
+        cache=memory_stat.get("file", 0),
         swap=read_number(directory / "memory.swap.current"),
-        out_of_memory=read_pairs(directory / "memory.events").get("oom_kill", 0),
-        disks=_named(disks, sys),
+        out_of_memory=read_key_values(directory / "memory.events").get("oom_kill", 0),
+        disks=_key_by_device_path(disks, sysfs),
     )
 
 
-def read_network_stats(process: int, proc: Path = Path("/proc")) -> Links:
+def read_network_stats(pid: int, proc: Path = Path("/proc")) -> NetworkStats:
     """Returns (received, transmitted) counters by interface in a PID's network namespace; empty if it has exited."""
-    found = {}
-    for line in read_lines(proc / str(process) / "net" / "dev")[2:]:
+    stats = {}
+    for line in read_lines(proc / str(pid) / "net" / "dev")[2:]:
         name, _, rest = line.partition(":")
-        if not name.strip().startswith(_INNER):
-            numbers = [int(number) for number in rest.split()]
-            found[name.strip()] = InterfaceStats(*numbers[:4]), InterfaceStats(*numbers[8:12])
-    return found
+        if not name.strip().startswith(_IGNORED_INTERFACE_PREFIXES):
+            counters = [int(number) for number in rest.split()]
+            stats[name.strip()] = InterfaceStats(*counters[:4]), InterfaceStats(*counters[8:12])
+    return stats
 
 
-def first_process(cgroups: CgroupManager, path: str) -> int:
+def first_pid(cgroups: CgroupManager, path: str) -> int:
     """Returns the PID of a process in the cgroup; 0 if there is none."""
-    return int(next(iter(read_lines(cgroups.folder("memory", path) / "cgroup.procs")), "0"))
+    return int(next(iter(read_lines(cgroups.directory("memory", path) / "cgroup.procs")), "0"))
 
 
-def _named(disks: Mapping[str, DiskIoStats], sys: Path) -> dict[str, DiskIoStats]:
+def _key_by_device_path(disks: Mapping[str, DiskIoStats], sysfs: Path) -> dict[str, DiskIoStats]:
     """Replaces major:minor device numbers (8:0) with device paths."""
-    found = {}
-    for number, counts in disks.items():
-        facts = dict(
-            line.split("=", 1) for line in read_lines(sys / "dev" / "block" / number / "uevent") if "=" in line
+    by_path = {}
+    for device_number, counts in disks.items():
+        uevent = dict(
+            line.split("=", 1) for line in read_lines(sysfs / "dev" / "block" / device_number / "uevent") if "=" in line
         )
-        found[f"/dev/{facts['DEVNAME']}" if "DEVNAME" in facts else number] = counts
-    return found
+        by_path[f"/dev/{uevent['DEVNAME']}" if "DEVNAME" in uevent else device_number] = counts
+    return by_path

@@ -13,8 +13,8 @@ import threading
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from component_base.processes import text_of
-from kubelet.containers.resources import MAX_SHARES, MIN_SHARES, PERIOD, PodCgroup, qos_class
+from component_base.processes import read_text_or_empty
+from kubelet.containers.resources import CFS_PERIOD, MAX_SHARES, MIN_SHARES, PodCgroup, qos_class
 from kubelet.pod import Pod
 
 log = logging.getLogger(__name__)
@@ -28,8 +28,8 @@ V1_CONTROLLERS = (
 
 def pod_cgroup_path(pod: Pod, root: str = "kubepods") -> str:
     qos = qos_class(pod)
-    middle = "" if qos == "Guaranteed" else f"/{qos.lower()}"
-    return f"/{root}{middle}/pod{pod.uid}"
+    qos_segment = "" if qos == "Guaranteed" else f"/{qos.lower()}"
+    return f"/{root}{qos_segment}/pod{pod.uid}"
 
 
 def cgroup_writes(version: int, limits: PodCgroup) -> list[tuple[str, str, str]]:
@@ -37,7 +37,7 @@ def cgroup_writes(version: int, limits: PodCgroup) -> list[tuple[str, str, str]]
     if version == 1:
         writes: list[tuple[str, str, object]] = [
             ("cpu", "cpu.shares", limits.shares),
-            ("cpu", "cpu.cfs_period_us", None if limits.quota is None else PERIOD),
+            ("cpu", "cpu.cfs_period_us", None if limits.quota is None else CFS_PERIOD),
             ("cpu", "cpu.cfs_quota_us", limits.quota),
             ("memory", "memory.limit_in_bytes", limits.memory),
             ("pids", "pids.max", limits.pids),
@@ -45,7 +45,7 @@ def cgroup_writes(version: int, limits: PodCgroup) -> list[tuple[str, str, str]]
     else:
         writes = [
             ("", "cpu.weight", 1 + (limits.shares - 2) * 9999 // 262142),
-            ("", "cpu.max", None if limits.quota is None else f"{limits.quota} {PERIOD}"),
+            ("", "cpu.max", None if limits.quota is None else f"{limits.quota} {CFS_PERIOD}"),
             ("", "memory.max", limits.memory),
             ("", "pids.max", limits.pids),
         ]
@@ -58,22 +58,22 @@ class CgroupManager:
 
     mount: Path = Path("/sys/fs/cgroup")
     #: The CPU shares of Burstable pods, by cgroup path.
-    requested: dict[str, int] = field(default_factory=dict, repr=False)
-    _weighing: threading.Lock = field(default_factory=threading.Lock, repr=False, compare=False)
+    burstable_shares: dict[str, int] = field(default_factory=dict, repr=False)
+    _shares_lock: threading.Lock = field(default_factory=threading.Lock, repr=False, compare=False)
 
     @property
     def version(self) -> int:
         return 2 if (self.mount / "cgroup.controllers").exists() else 1
 
-    def folder(self, controller: str, path: str) -> Path:
+    def directory(self, controller: str, path: str) -> Path:
         """Returns a cgroup's directory for a controller. In cgroup v2, all controllers share one."""
         return self.mount / ("" if self.version == 2 else controller) / path.strip("/")
 
     def shares(self, path: str) -> int:
         """Returns a cgroup's CPU weight as v1 cpu.shares; 0 if the cgroup is gone."""
         if self.version == 1:
-            return read_number(self.folder("cpu", path) / "cpu.shares")
-        weight = read_number(self.folder("cpu", path) / "cpu.weight")
+            return read_number(self.directory("cpu", path) / "cpu.shares")
+        weight = read_number(self.directory("cpu", path) / "cpu.weight")
         return MIN_SHARES + (weight - 1) * 262142 // 9999 if weight else 0
 
     def _directories(self, path: str) -> list[tuple[str, Path]]:
@@ -92,9 +92,9 @@ class CgroupManager:
             log.warning("not resizing cgroup %s: memory usage %d exceeds the new limit %d", path, used, limits.memory)
             return
         for controller, directory in self._directories(path):
-            self._make(controller, directory)
-            for owner, name, value in cgroup_writes(self.version, limits):
-                if owner == controller:
+            self._create_directory(controller, directory)
+            for file_controller, name, value in cgroup_writes(self.version, limits):
+                if file_controller == controller:
                     self._write(directory / name, value)
         self._update_qos_shares(path, limits.shares)
 
@@ -108,26 +108,26 @@ class CgroupManager:
         if not parent.endswith(("/burstable", "/besteffort")):
             return
         version = self.version
-        with self._weighing:
+        with self._shares_lock:
             if parent.endswith("/burstable"):
-                self.requested[path] = shares
+                self.burstable_shares[path] = shares
                 if not shares:
-                    del self.requested[path]
-                shares = sum(self.requested.values())
+                    del self.burstable_shares[path]
+                shares = sum(self.burstable_shares.values())
             weight = PodCgroup(max(MIN_SHARES, min(MAX_SHARES, shares)))
             for controller, name, value in cgroup_writes(version, weight):
                 self._write(self.mount / controller / parent.strip("/") / name, value)
 
-    def recall(self, root: str) -> None:
+    def restore_burstable_shares(self, root: str) -> None:
         """Loads the CPU shares of existing Burstable pods after a kubelet restart.
 
         Otherwise their QoS cgroup would get the shares of just one pod.
         """
-        for path in self.pods(root).values():
+        for path in self.list_pod_cgroups(root).values():
             if "/burstable/" in path and (shares := self.shares(path)):
-                self.requested[path] = shares
+                self.burstable_shares[path] = shares
 
-    def _make(self, controller: str, directory: Path) -> None:
+    def _create_directory(self, controller: str, directory: Path) -> None:
         missing = [d for d in (directory, *directory.parents) if not d.exists()]
         for cgroup_dir in reversed(missing):
             try:
@@ -163,56 +163,57 @@ class CgroupManager:
                 with contextlib.suppress(OSError):
                     os.rmdir(cgroup_dir)
                 with contextlib.suppress(OSError):
-                    listed = Path(cgroup_dir, "cgroup.procs").read_text().split() if kill else ()
-                    for pid in filter(None, map(int, listed)):  # 0: a process in another PID namespace
+                    pids = Path(cgroup_dir, "cgroup.procs").read_text().split() if kill else ()
+                    for pid in filter(None, map(int, pids)):  # 0: a process in another PID namespace
                         os.kill(pid, signal.SIGKILL)
-        if path in self.requested:
+        if path in self.burstable_shares:
             self._update_qos_shares(path)
 
-    def pods(self, root: str = "kubepods") -> dict[str, str]:
+    def list_pod_cgroups(self, root: str = "kubepods") -> dict[str, str]:
         """Returns the paths of all existing pod cgroups by pod UID, for cleanup after a restart."""
-        found: dict[str, str] = {}
-        for middle in ("", "/burstable", "/besteffort"):
-            for _, directory in self._directories(f"/{root}{middle}"):
-                found |= {entry.name[3:]: f"/{root}{middle}/{entry.name}" for entry in directory.glob("pod*")}
-        return found
+        paths: dict[str, str] = {}
+        for qos_segment in ("", "/burstable", "/besteffort"):
+            for _, directory in self._directories(f"/{root}{qos_segment}"):
+                paths |= {entry.name[3:]: f"/{root}{qos_segment}/{entry.name}" for entry in directory.glob("pod*")}
+        return paths
 
     def cpu_seconds(self, path: str) -> float:
         """Returns the CPU time used by a cgroup and those below it."""
         if self.version == 2:
-            return read_pairs(self.folder("cpu", path) / "cpu.stat").get("usage_usec", 0) / 1e6
-        return read_number(self.folder("cpuacct", path) / "cpuacct.usage") / 1e9
+            return read_key_values(self.directory("cpu", path) / "cpu.stat").get("usage_usec", 0) / 1e6
+        return read_number(self.directory("cpuacct", path) / "cpuacct.usage") / 1e9
 
     def memory_bytes(self, path: str) -> int:
         name = "memory.current" if self.version == 2 else "memory.usage_in_bytes"
-        return read_number(self.folder("memory", path) / name)
+        return read_number(self.directory("memory", path) / name)
 
     def working_set(self, path: str) -> int | None:
         """Returns the working set in bytes (usage minus inactive page cache); None if the cgroup is gone."""
         name = "inactive_file" if self.version == 2 else "total_inactive_file"
-        used, fields = self.memory_bytes(path), read_pairs(self.folder("memory", path) / "memory.stat")
+        used = self.memory_bytes(path)
+        fields = read_key_values(self.directory("memory", path) / "memory.stat")
         return max(0, used - fields.get(name, 0)) if fields else None
 
-    def limits_swap(self, path: str) -> bool:
+    def supports_swap_limit(self, path: str) -> bool:
         """Returns whether swap can be limited, which needs cgroup v2 and swap accounting."""
         return (self.mount / path.strip("/") / "memory.swap.max").exists()
 
-    def processes(self, path: str) -> int:
+    def process_count(self, path: str) -> int:
         """Returns the number of processes and threads in a cgroup and those below it."""
-        return read_number(self.folder("pids", path) / "pids.current")
+        return read_number(self.directory("pids", path) / "pids.current")
 
 
 def read_lines(file: Path) -> list[str]:
     """Returns the lines of a cgroup or /proc file; empty if the file is gone."""
-    return text_of(file).splitlines()
+    return read_text_or_empty(file).splitlines()
 
 
-def read_pairs(file: Path) -> dict[str, int]:
+def read_key_values(file: Path) -> dict[str, int]:
     pairs = (line.partition(" ") for line in read_lines(file))
     return {name: int(value) for name, _, value in pairs if value.isdigit()}
 
 
 def read_number(file: Path) -> int:
     """Returns the integer in a cgroup file; 0 if the file is gone or means unlimited (`max` or -1)."""
-    text = text_of(file)
+    text = read_text_or_empty(file)
     return int(text) if text.isdigit() else 0

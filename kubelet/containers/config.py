@@ -13,9 +13,9 @@ import msgspec
 from kubelet.containers.config_inputs import NodeProperties
 from kubelet.containers.dns import ResolvConf
 from kubelet.containers.env import expand
-from kubelet.containers.resources import container_resources, resources_text, shared_limits
+from kubelet.containers.resources import container_resources, pod_level_limits, serialize_resources
 from kubelet.containers.security import container_security, sandbox_security
-from kubelet.containers.sysctls import normalized
+from kubelet.containers.sysctls import normalize_sysctl_name
 from kubelet.pod import Container, Metadata, Pod, Spec
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -23,9 +23,9 @@ POD_NAME = "io.kubernetes.pod.name"
 POD_NAMESPACE = "io.kubernetes.pod.namespace"
 POD_UID = "io.kubernetes.pod.uid"
 CONTAINER_NAME = "io.kubernetes.container.name"
-HASH = "io.kubernetes.container.hash"
-RESOURCES = "skiff.container.resources"
-SHARED_LIMITS = "skiff.pod.limits"
+HASH_ANNOTATION = "io.kubernetes.container.hash"
+RESOURCES_ANNOTATION = "skiff.container.resources"
+POD_LIMITS_ANNOTATION = "skiff.pod.limits"
 #: The container's image volumes as JSON: volume name -> image ID (a digest).
 VOLUME_IMAGES = "skiff.container.volumeImages"
 DECIDED_AT = "skiff.container.decidedAt"
@@ -33,13 +33,13 @@ RESTART_COUNT = "io.kubernetes.container.restartCount"
 MESSAGE_PATH = "io.kubernetes.container.terminationMessagePath"
 MESSAGE_POLICY = "io.kubernetes.container.terminationMessagePolicy"
 MESSAGE_HOST_PATH = "skiff.container.terminationMessageHostPath"
-POD_GRACE = "io.kubernetes.pod.terminationGracePeriod"
+GRACE_PERIOD_ANNOTATION = "io.kubernetes.pod.terminationGracePeriod"
 #: The pod spec fields, as JSON, needed to stop a pod that is no longer in the API.
-TERMINATION = "skiff.pod.termination"
-PORTS = "io.kubernetes.container.ports"
+TERMINATION_ANNOTATION = "skiff.pod.termination"
+PORTS_ANNOTATION = "io.kubernetes.container.ports"
 
 #: The number of trailing components of a log path (pod, container, attempt) that must not be symlinks.
-OWN_PARTS = 3
+LOG_PATH_DEPTH = 3
 
 
 def log_directory(root: str, pod: Pod) -> str:
@@ -52,7 +52,7 @@ def sandbox_config(
     meta = pod.metadata
     linux = cri.LinuxPodSandboxConfig(cgroup_parent=cgroup_parent, security_context=sandbox_security(pod))
     for sysctl in pod.spec.securityContext.sysctls or ():
-        linux.sysctls[normalized(sysctl.name)] = sysctl.value
+        linux.sysctls[normalize_sysctl_name(sysctl.name)] = sysctl.value
     config = cri.PodSandboxConfig(
         metadata=cri.PodSandboxMetadata(name=meta.name, namespace=meta.namespace, uid=meta.uid, attempt=attempt),
         hostname="" if pod.spec.hostNetwork else hostname,
@@ -63,10 +63,13 @@ def sandbox_config(
         linux=linux,
     )
     if not pod.spec.hostNetwork:
-        for container in pod.members:
-            for one in container.ports or ():
+        for container in pod.init_and_app_containers:
+            for port in container.ports or ():
                 config.port_mappings.add(
-                    protocol=one.protocol, container_port=one.containerPort, host_port=one.hostPort, host_ip=one.hostIP
+                    protocol=port.protocol,
+                    container_port=port.containerPort,
+                    host_port=port.hostPort,
+                    host_ip=port.hostIP,
                 )
     return config
 
@@ -80,7 +83,7 @@ def container_config(
     environment: Mapping[str, str],
     mounts: Sequence[cri.Mount],
     devices: Sequence[cri.Device] = (),
-    named_devices: Sequence[str] = (),
+    cdi_devices: Sequence[str] = (),
     annotations: Mapping[str, str] | None = None,
     node: NodeProperties,
     message_host_path: str = "",
@@ -91,25 +94,25 @@ def container_config(
     config = cri.ContainerConfig(
         metadata=cri.ContainerMetadata(name=container.name, attempt=attempt),
         image=cri.ImageSpec(image=image.id, user_specified_image=container.image),
-        command=[expand(word, environment) for word in container.command or ()],
-        args=[expand(word, environment) for word in container.args or ()],
+        command=[expand(arg, environment) for arg in container.command or ()],
+        args=[expand(arg, environment) for arg in container.args or ()],
         working_dir=container.workingDir,
         envs=[cri.KeyValue(key=key, value=value.encode()) for key, value in environment.items()],
         labels={POD_NAME: meta.name, POD_NAMESPACE: meta.namespace, POD_UID: meta.uid, CONTAINER_NAME: container.name},
         annotations={
             **(annotations or {}),
-            HASH: container_hash(container),
-            RESOURCES: resources_text(container),
-            SHARED_LIMITS: json.dumps(shared_limits(pod)),
+            HASH_ANNOTATION: container_hash(container),
+            RESOURCES_ANNOTATION: serialize_resources(container),
+            POD_LIMITS_ANNOTATION: json.dumps(pod_level_limits(pod)),
             RESTART_COUNT: str(attempt),
             MESSAGE_PATH: container.terminationMessagePath,
             MESSAGE_POLICY: container.terminationMessagePolicy,
             MESSAGE_HOST_PATH: message_host_path,
-            POD_GRACE: str(pod.spec.terminationGracePeriodSeconds),
+            GRACE_PERIOD_ANNOTATION: str(pod.spec.terminationGracePeriodSeconds),
         },
         mounts=mounts,
         devices=devices,
-        CDI_devices=[cri.CDIDevice(name=name) for name in named_devices],
+        CDI_devices=[cri.CDIDevice(name=name) for name in cdi_devices],
         log_path=f"{container.name}/{attempt}.log",
         stdin=container.stdin,
         stdin_once=container.stdinOnce,
@@ -120,12 +123,15 @@ def container_config(
         ),
     )
     if termination := _termination_spec(pod):
-        config.annotations[TERMINATION] = termination
+        config.annotations[TERMINATION_ANNOTATION] = termination
     if decided_at:
         config.annotations[DECIDED_AT] = str(decided_at)
     if container.ports:
-        listed = [{"containerPort": p.containerPort, "protocol": p.protocol, "name": p.name} for p in container.ports]
-        config.annotations[PORTS] = json.dumps(listed)
+        ports = [
+            {"containerPort": port.containerPort, "protocol": port.protocol, "name": port.name}
+            for port in container.ports
+        ]
+        config.annotations[PORTS_ANNOTATION] = json.dumps(ports)
     if container.lifecycle is not None and container.lifecycle.stopSignal:
         config.stop_signal = getattr(cri, container.lifecycle.stopSignal)
     return config
@@ -134,30 +140,32 @@ def container_config(
 def _termination_spec(pod: Pod) -> str:
     """Returns the value of TERMINATION_ANNOTATION; "" if the grace period is enough to stop the pod."""
     spec = pod.spec
-    is_plain = not any(container.lifecycle or container.restartPolicy for container in pod.members)
-    if is_plain and not spec.priority and spec.restartPolicy == "Always":
+    has_default_lifecycle = not any(
+        container.lifecycle or container.restartPolicy for container in pod.init_and_app_containers
+    )
+    if has_default_lifecycle and not spec.priority and spec.restartPolicy == "Always":
         return ""
 
-    def reduced(container: Container) -> dict[str, object]:
+    def termination_fields(container: Container) -> dict[str, object]:
         fields = ("name", "lifecycle", "ports", "restartPolicy")
         return {field: value for field in fields if (value := getattr(container, field))}
 
-    needed = {
-        "containers": [reduced(container) for container in spec.containers],
-        "initContainers": [reduced(container) for container in spec.initContainers or ()],
+    partial_spec = {
+        "containers": [termination_fields(container) for container in spec.containers],
+        "initContainers": [termination_fields(container) for container in spec.initContainers or ()],
         "priority": spec.priority,
         "restartPolicy": spec.restartPolicy,
     }
-    return msgspec.json.encode(needed).decode()
+    return msgspec.json.encode(partial_spec).decode()
 
 
 def recover_pod(labels: Mapping[str, str], annotations: Mapping[str, str]) -> Pod:
     """Rebuilds enough of a pod to stop it from one of its containers. Upstream: restoreSpecsFromContainerLabels."""
     try:
-        spec = msgspec.json.decode(annotations.get(TERMINATION, "{}"), type=Spec)
+        spec = msgspec.json.decode(annotations.get(TERMINATION_ANNOTATION, "{}"), type=Spec)
     except msgspec.MsgspecError:
         spec = Spec()
-    grace = annotations.get(POD_GRACE, "")
+    grace = annotations.get(GRACE_PERIOD_ANNOTATION, "")
     spec = msgspec.structs.replace(spec, terminationGracePeriodSeconds=int(grace) if grace.isdigit() else 30)
     meta = Metadata(name=labels.get(POD_NAME, ""), namespace=labels.get(POD_NAMESPACE, ""), uid=labels.get(POD_UID, ""))
     return Pod(metadata=meta, spec=spec)

@@ -49,17 +49,17 @@ class ConfigObjects:
 
 def is_recursive_read_only(mount: Mount, supported: bool) -> bool:
     """Resolves a mount's recursiveReadOnly mode. Raises ConfigError if it is required but not possible."""
-    wanted = mount.recursiveReadOnly or "Disabled"
-    if wanted == "Disabled":
+    mode = mount.recursiveReadOnly or "Disabled"
+    if mode == "Disabled":
         return False
-    text = (
+    error_prefix = (
         f'failed to resolve recursive read-only mode: volume "{mount.name}" requested recursive read-only mode, '
         "but it is"
     )
     if not mount.readOnly:
-        raise ConfigError(f"{text} not read-only")
+        raise ConfigError(f"{error_prefix} not read-only")
     if mount.mountPropagation not in (None, "None"):
-        raise ConfigError(f'{text} not compatible with propagation "{mount.mountPropagation}"')
-    if wanted == "Enabled" and not supported:
-        raise ConfigError(f"{text} not supported by the runtime")
+        raise ConfigError(f'{error_prefix} not compatible with propagation "{mount.mountPropagation}"')
+    if mode == "Enabled" and not supported:
+        raise ConfigError(f"{error_prefix} not supported by the runtime")
     return supported

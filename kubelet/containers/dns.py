@@ -10,7 +10,7 @@ MAX_NAMESERVERS = 3
 MAX_SEARCHES = 32
 MAX_SEARCH_CHARACTERS = 2048
 MAX_HOSTNAME = 63
-MAX_FULL_NAME = 64
+MAX_FQDN_LENGTH = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,18 +21,18 @@ class ResolvConf:
 
 
 def parse_resolv_conf(text: str) -> ResolvConf:
-    found: dict[str, list[str]] = {"nameserver": [], "search": [], "options": []}
+    directives: dict[str, list[str]] = {"nameserver": [], "search": [], "options": []}
     for line in text.splitlines():
-        words = line.split("#")[0].split(";")[0].split()
-        if len(words) > 1 and words[0] in found:
-            kept = [] if words[0] == "search" else found[words[0]]
-            found[words[0]] = kept + (words[1:2] if words[0] == "nameserver" else words[1:])
+        fields = line.split("#")[0].split(";")[0].split()
+        if len(fields) > 1 and fields[0] in directives:
+            previous = [] if fields[0] == "search" else directives[fields[0]]
+            directives[fields[0]] = previous + (fields[1:2] if fields[0] == "nameserver" else fields[1:])
     # systemd-resolved writes the root domain if there is no other; musl finds no names with it.
-    found["search"] = [one.removesuffix(".") for one in found["search"] if one != "."]
-    return ResolvConf(*map(tuple, found.values()))
+    directives["search"] = [domain.removesuffix(".") for domain in directives["search"] if domain != "."]
+    return ResolvConf(*map(tuple, directives.values()))
 
 
-def pod_resolver(pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: ResolvConf) -> ResolvConf:
+def pod_dns_config(pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: ResolvConf) -> ResolvConf:
     """Returns a pod's DNS configuration according to its dnsPolicy and dnsConfig.
 
     `cluster_dns` and `domain` are the cluster's nameservers and domain; `host` is the node's own configuration.
@@ -48,12 +48,19 @@ def pod_resolver(pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: Reso
     else:
         # A pod cannot reach resolvers on the host's loopback, such as systemd-resolved. The cluster's server queries
         # them.
-        is_reachable = pod.spec.hostNetwork or any(not one.startswith("127.") and one != "::1" for one in host.servers)
+        is_reachable = pod.spec.hostNetwork or any(
+            not server.startswith("127.") and server != "::1" for server in host.servers
+        )
         base = host if is_reachable or not cluster_dns else replace(host, servers=cluster_dns)
     config = pod.spec.dnsConfig
     if config is not None:
-        extra = [f"{one.name}:{one.value}" if one.value else one.name for one in config.options or ()]
-        options = {option.partition(":")[0]: option for option in (*base.options, *extra)}  # the pod's take precedence
+        pod_options = [
+            f"{pod_option.name}:{pod_option.value}" if pod_option.value else pod_option.name
+            for pod_option in config.options or ()
+        ]
+        options = {
+            option.partition(":")[0]: option for option in (*base.options, *pod_options)
+        }  # the pod's take precedence
         base = ResolvConf(
             _unique((*base.servers, *(config.nameservers or ()))),
             _unique((*base.searches, *(config.searches or ()))),
@@ -78,10 +85,10 @@ def host_name_and_domain(pod: Pod, cluster_domain: str) -> tuple[str, str]:
     domain = f"{spec.subdomain}.{pod.metadata.namespace}.svc.{cluster_domain}" if spec.subdomain else ""
     if spec.setHostnameAsFQDN and domain:
         name = f"{name}.{domain}"
-        if len(name) > MAX_FULL_NAME:
-            counts = f"{MAX_FULL_NAME} characters is the max, {len(name)} characters requested"
-            why = "failed to construct FQDN from pod hostname and cluster domain"
-            raise ConfigError(f"{why}, FQDN {name} is too long ({counts})")
+        if len(name) > MAX_FQDN_LENGTH:
+            length_detail = f"{MAX_FQDN_LENGTH} characters is the max, {len(name)} characters requested"
+            error_prefix = "failed to construct FQDN from pod hostname and cluster domain"
+            raise ConfigError(f"{error_prefix}, FQDN {name} is too long ({length_detail})")
     return name, domain
 
 

@@ -10,27 +10,28 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 from apimachinery.quantity import Quantity
-from component_base.hosts import authority
+from component_base.hosts import join_host_port
 from kubeclient.views import BriefMeta, ServiceSpec
 from kubelet.containers.config_inputs import ConfigError, ConfigObjects, NodeProperties, ObjectKey
-from kubelet.containers.quantities import millis, of, whole
+from kubelet.containers.quantities import get_quantity, int_value, milli_value
 from kubelet.pod import Amount, Container, EnvSource, FieldRef, FileKeyRef, KeyRef, Pod, ResourceFieldRef
 
 _SUBSCRIPT = re.compile(r"^(metadata\.(?:annotations|labels))\['(.+)'\]$")
 
 
-def field_value(pod: Pod, ref: FieldRef, node: NodeProperties, pod_ips: tuple[str, ...]) -> str:
+def resolve_field_ref(pod: Pod, ref: FieldRef, node: NodeProperties, pod_ips: tuple[str, ...]) -> str:
     """Resolves a downward API fieldRef. Raises ConfigError."""
-    path, meta = ref.fieldPath, pod.metadata
-    tables = {"metadata.labels": meta.labels or {}, "metadata.annotations": meta.annotations or {}}
+    path = ref.fieldPath
+    meta = pod.metadata
+    map_fields = {"metadata.labels": meta.labels or {}, "metadata.annotations": meta.annotations or {}}
     if subscript := _SUBSCRIPT.match(path):
-        return tables[subscript[1]].get(subscript[2], "")
-    if path in tables:
+        return map_fields[subscript[1]].get(subscript[2], "")
+    if path in map_fields:
         # Quoted like Go's %q.
-        pairs = sorted(tables[path].items())
+        pairs = sorted(map_fields[path].items())
         return "\n".join(f"{key}={json.dumps(value, ensure_ascii=False)}" for key, value in pairs)
     ips = node.ips if pod.spec.hostNetwork else pod_ips
-    simple = {
+    scalar_fields = {
         "metadata.name": meta.name,
         "metadata.namespace": meta.namespace,
         "metadata.uid": meta.uid,
@@ -41,16 +42,16 @@ def field_value(pod: Pod, ref: FieldRef, node: NodeProperties, pod_ips: tuple[st
         "status.podIP": ips[0] if ips else "",
         "status.podIPs": ",".join(ips),
     }
-    if path not in simple:
+    if path not in scalar_fields:
         raise ConfigError(f"unsupported fieldPath: {path}")
-    return simple[path]
+    return scalar_fields[path]
 
 
 def _default_limit(pod: Pod, resource: str, node: NodeProperties) -> Amount | None:
     """Returns the effective limit of a container that sets none: the pod-level limit, or node allocatable."""
-    shared = of(pod.spec.resources.limits, resource) if pod.spec.resources is not None else None
-    if shared is not None and Quantity.parse(shared):
-        return shared
+    pod_limit = get_quantity(pod.spec.resources.limits, resource) if pod.spec.resources is not None else None
+    if pod_limit is not None and Quantity.parse(pod_limit):
+        return pod_limit
     node_amounts: dict[str, Amount] = {
         "cpu": f"{node.cpu_millis}m",
         "memory": node.memory_bytes,
@@ -59,28 +60,29 @@ def _default_limit(pod: Pod, resource: str, node: NodeProperties) -> Amount | No
     return node.allocatable.get(resource, node_amounts[resource]) if resource in node_amounts else None
 
 
-def resource_value(pod: Pod, container: Container, ref: ResourceFieldRef, node: NodeProperties) -> str:
+def resolve_resource_field_ref(pod: Pod, container: Container, ref: ResourceFieldRef, node: NodeProperties) -> str:
     """Resolves a downward API resourceFieldRef. Raises ConfigError."""
     target = pod.container(ref.containerName) if ref.containerName else container
     if target is None:
         raise ConfigError(f"container {ref.containerName} not found")
     kind, _, resource = ref.resource.partition(".")
-    limits, requests = target.resources.limits, target.resources.requests
-    amount = of(limits if kind == "limits" else requests, resource)
+    limits = target.resources.limits
+    requests = target.resources.requests
+    amount = get_quantity(limits if kind == "limits" else requests, resource)
     if kind == "limits" and (amount is None or not Quantity.parse(amount)):
         amount = _default_limit(pod, resource, node)
-    number = millis if resource == "cpu" else whole
+    to_int = milli_value if resource == "cpu" else int_value
     divisor = ref.divisor if str(ref.divisor) not in ("", "0") else 1
-    return str(-(-number(amount or 0) // number(divisor)))
+    return str(-(-to_int(amount or 0) // to_int(divisor)))
 
 
 #: The size limit of an env file (`fileKeyRef`, KEP-3721). No environment can hold more.
-MAX_BYTES = 1 << 20
+MAX_ENV_FILE_BYTES = 1 << 20
 
 # Possessive quantifiers prevent catastrophic backtracking.
-_NOTHING = re.compile(r"[ \t]*+(?:#[^\n]*+)?(?:\n|\Z)")
+_BLANK_OR_COMMENT = re.compile(r"[ \t]*+(?:#[^\n]*+)?(?:\n|\Z)")
 _ASSIGNMENT = re.compile(r"[ \t]*+([^=\n]++)(?<![ \t])='([^']*+)'[ \t]*+(?:#[^\n]*+)?(?:\n|\Z)")
-_EMPTY = re.compile(r"[ \t]*+([^=\n]++)(?<![ \t])=[ \t][^\n]*+(?:\n|\Z)")
+_EMPTY_ASSIGNMENT = re.compile(r"[ \t]*+([^=\n]++)(?<![ \t])=[ \t][^\n]*+(?:\n|\Z)")
 _REFERENCE = re.compile(r"\$\$|\$\(([^)]*)\)")
 
 
@@ -105,7 +107,7 @@ class EnvFileError(ValueError):
     """An env file has a syntax error. The message names the first invalid line."""
 
 
-def read_variable(text: str, name: str) -> str:
+def read_env_file_variable(text: str, name: str) -> str:
     """Returns the value of variable `name` in an env file; "" if it is not set.
 
     Lines have the form NAME='value'. A value is taken literally and may have several lines. With a blank after the
@@ -114,13 +116,17 @@ def read_variable(text: str, name: str) -> str:
     text = text.replace("\r\n", "\n")
     position = 0
     while position < len(text):
-        found = _NOTHING.match(text, position) or _ASSIGNMENT.match(text, position) or _EMPTY.match(text, position)
-        if found is None:
+        match = (
+            _BLANK_OR_COMMENT.match(text, position)
+            or _ASSIGNMENT.match(text, position)
+            or _EMPTY_ASSIGNMENT.match(text, position)
+        )
+        if match is None:
             line = text.count("\n", 0, position) + 1
             raise EnvFileError(f"line {line} does not match NAME='value'")
-        if found.re is not _NOTHING and found[1] == name:
-            return found[2] if found.re is _ASSIGNMENT else ""
-        position = found.end()
+        if match.re is not _BLANK_OR_COMMENT and match[1] == name:
+            return match[2] if match.re is _ASSIGNMENT else ""
+        position = match.end()
     return ""
 
 
@@ -133,32 +139,32 @@ def make_environment(
     node: NodeProperties,
     pod_ips: tuple[str, ...] = (),
 ) -> dict[str, str]:
-    service_values = service_environment(services, pod.metadata.namespace, pod.spec.enableServiceLinks)
-    result: dict[str, str] = {}
+    service_env = service_environment(services, pod.metadata.namespace, pod.spec.enableServiceLinks)
+    env: dict[str, str] = {}
     for source in container.envFrom or ():
-        for kind, ref, table in (
+        for kind, ref, objects_by_name in (
             ("configmap", source.configMapRef, objects.config_maps),
             ("secret", source.secretRef, objects.secrets),
         ):
             if ref is None:
                 continue
-            data = table.get(ref.name)
+            data = objects_by_name.get(ref.name)
             if data is None and not ref.optional:
                 raise ConfigError(f'{kind} "{ref.name}" not found')
             for key, content in (data or {}).items():
-                result[source.prefix + key] = content.decode(errors="replace")
-    known = service_values | result
+                env[source.prefix + key] = content.decode(errors="replace")
+    expansion_values = service_env | env
     for variable in container.env or ():
         if variable.valueFrom is None:
-            value: str | None = expand(variable.value, known)
+            value: str | None = expand(variable.value, expansion_values)
         else:
-            value = _from_source(pod, container, variable.valueFrom, objects, node, pod_ips)
+            value = _resolve_value_from(pod, container, variable.valueFrom, objects, node, pod_ips)
         if value is not None:
-            result[variable.name] = known[variable.name] = value
-    return result | {name: text for name, text in service_values.items() if name not in result}
+            env[variable.name] = expansion_values[variable.name] = value
+    return env | {name: text for name, text in service_env.items() if name not in env}
 
 
-def _from_source(
+def _resolve_value_from(
     pod: Pod,
     container: Container,
     source: EnvSource,
@@ -167,18 +173,20 @@ def _from_source(
     pod_ips: tuple[str, ...],
 ) -> str | None:
     if source.fieldRef is not None:
-        return field_value(pod, source.fieldRef, node, pod_ips)
+        return resolve_field_ref(pod, source.fieldRef, node, pod_ips)
     if source.resourceFieldRef is not None:
-        return resource_value(pod, container, source.resourceFieldRef, node)
+        return resolve_resource_field_ref(pod, container, source.resourceFieldRef, node)
     if source.configMapKeyRef is not None:
-        return _key(pod, "ConfigMap", source.configMapKeyRef, objects.config_maps)
+        return _resolve_key_ref(pod, "ConfigMap", source.configMapKeyRef, objects.config_maps)
     if source.secretKeyRef is not None:
-        return _key(pod, "Secret", source.secretKeyRef, objects.secrets)
-    return _from_file(source.fileKeyRef, objects) if source.fileKeyRef is not None else ""
+        return _resolve_key_ref(pod, "Secret", source.secretKeyRef, objects.secrets)
+    return _resolve_file_key_ref(source.fileKeyRef, objects) if source.fileKeyRef is not None else ""
 
 
-def _key(pod: Pod, kind: str, ref: KeyRef, table: Mapping[str, Mapping[str, bytes] | None]) -> str | None:
-    data = table.get(ref.name)
+def _resolve_key_ref(
+    pod: Pod, kind: str, ref: KeyRef, objects_by_name: Mapping[str, Mapping[str, bytes] | None]
+) -> str | None:
+    data = objects_by_name.get(ref.name)
     if data is not None and ref.key in data:
         return data[ref.key].decode(errors="replace")
     if ref.optional:
@@ -188,11 +196,11 @@ def _key(pod: Pod, kind: str, ref: KeyRef, table: Mapping[str, Mapping[str, byte
     raise ConfigError(f"couldn't find key {ref.key} in {kind} {pod.metadata.namespace}/{ref.name}")
 
 
-def _from_file(ref: FileKeyRef, objects: ConfigObjects) -> str | None:
+def _resolve_file_key_ref(ref: FileKeyRef, objects: ConfigObjects) -> str | None:
     """Resolves a fileKeyRef; None if it is optional and missing. An empty value counts as missing, as upstream."""
     content = objects.files.get((ref.volumeName, ref.path))
     try:
-        value = read_variable(content.decode(errors="replace"), ref.key) if content is not None else ""
+        value = read_env_file_variable(content.decode(errors="replace"), ref.key) if content is not None else ""
     except EnvFileError as error:
         raise ConfigError(f"couldn't parse env file {ref.path!r} of volume {ref.volumeName!r}: {error}") from error
     if value or ref.optional:
@@ -207,41 +215,55 @@ def service_environment(services: Sequence[Service], namespace: str, links: bool
 
     default/kubernetes is always included; the namespace's Services only if `links` (enableServiceLinks) is set.
     """
-    chosen: dict[str, Service] = {}
+    by_name: dict[str, Service] = {}
     for service in services:
         meta = service.metadata
         if service.spec.clusterIP in ("", "None"):
             continue
         if meta.namespace == namespace and links:
-            chosen[meta.name] = service
+            by_name[meta.name] = service
         elif (meta.namespace, meta.name) == ("default", "kubernetes"):
-            chosen.setdefault(meta.name, service)
-    return {name: text for _, service in sorted(chosen.items()) for name, text in _one_service(service).items()}
+            by_name.setdefault(meta.name, service)
+    return {
+        name: value for _, service in sorted(by_name.items()) for name, value in _service_variables(service).items()
+    }
 
 
-def _one_service(service: Service) -> dict[str, str]:
+def _service_variables(service: Service) -> dict[str, str]:
     prefix = service.metadata.name.upper().replace("-", "_")
-    host, ports = service.spec.clusterIP, service.spec.ports
-    out = {f"{prefix}_SERVICE_HOST": host}
+    host = service.spec.clusterIP
+    ports = service.spec.ports
+    env = {f"{prefix}_SERVICE_HOST": host}
     if ports:
-        out[f"{prefix}_SERVICE_PORT"] = str(ports[0].port)
+        env[f"{prefix}_SERVICE_PORT"] = str(ports[0].port)
     for port in ports:
         if port.name:
-            out[f"{prefix}_SERVICE_PORT_{port.name.upper().replace('-', '_')}"] = str(port.port)
+            env[f"{prefix}_SERVICE_PORT_{port.name.upper().replace('-', '_')}"] = str(port.port)
     for port in ports:
         protocol = port.protocol.lower() or "tcp"
-        url = f"{protocol}://{authority(host, port.port)}"
-        out.setdefault(f"{prefix}_PORT", url)  # the first port wins
-        stem = f"{prefix}_PORT_{port.port}_{protocol.upper()}"
-        out |= {stem: url, f"{stem}_PROTO": protocol, f"{stem}_PORT": str(port.port), f"{stem}_ADDR": host}
-    return out
+        url = f"{protocol}://{join_host_port(host, port.port)}"
+        env.setdefault(f"{prefix}_PORT", url)  # the first port wins
+        port_prefix = f"{prefix}_PORT_{port.port}_{protocol.upper()}"
+        env |= {
+            port_prefix: url,
+            f"{port_prefix}_PROTO": protocol,
+            f"{port_prefix}_PORT": str(port.port),
+            f"{port_prefix}_ADDR": host,
+        }
+    return env
 
 
-def named_objects(pod: Pod, container: Container) -> set[ObjectKey]:
+def env_object_refs(pod: Pod, container: Container) -> set[ObjectKey]:
     """Returns the ConfigMaps and Secrets that the container's environment refers to."""
-    origins = [variable.valueFrom for variable in container.env or () if variable.valueFrom is not None]
-    maps = [*(source.configMapRef for source in container.envFrom or ()), *(one.configMapKeyRef for one in origins)]
-    secrets = [*(source.secretRef for source in container.envFrom or ()), *(one.secretKeyRef for one in origins)]
+    value_sources = [variable.valueFrom for variable in container.env or () if variable.valueFrom is not None]
+    config_map_refs = [
+        *(source.configMapRef for source in container.envFrom or ()),
+        *(value_from.configMapKeyRef for value_from in value_sources),
+    ]
+    secret_refs = [
+        *(source.secretRef for source in container.envFrom or ()),
+        *(value_from.secretKeyRef for value_from in value_sources),
+    ]
     namespace = pod.metadata.namespace
-    found = {("configmaps", namespace, one.name) for one in maps if one is not None}
-    return found | {("secrets", namespace, one.name) for one in secrets if one is not None}
+    config_map_keys = {("configmaps", namespace, ref.name) for ref in config_map_refs if ref is not None}
+    return config_map_keys | {("secrets", namespace, ref.name) for ref in secret_refs if ref is not None}

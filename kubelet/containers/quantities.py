@@ -8,14 +8,14 @@ from kubelet.pod import Amount
 MAX_INT64 = 2**63 - 1
 
 
-def millis(amount: Amount) -> int:
+def milli_value(amount: Amount) -> int:
     return min(Quantity.parse(amount).milli_value(), MAX_INT64)
 
 
-def whole(amount: Amount) -> int:
+def int_value(amount: Amount) -> int:
     """Returns a quantity as an integer, rounded up and capped at int64."""
     return min(Quantity.parse(amount).value(), MAX_INT64)
 
 
-def of(table: Mapping[str, Amount] | None, resource: str) -> Amount | None:
-    return None if table is None else table.get(resource)
+def get_quantity(resource_list: Mapping[str, Amount] | None, resource: str) -> Amount | None:
+    return None if resource_list is None else resource_list.get(resource)

@@ -13,18 +13,18 @@ MASKED_PATHS = (
 )
 READONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
 #: Followed by the container's name. The value is runtime/default, unconfined or localhost/NAME.
-APPARMOR = "container.apparmor.security.beta.kubernetes.io/"
+APPARMOR_ANNOTATION_PREFIX = "container.apparmor.security.beta.kubernetes.io/"
 _APPARMOR_TYPES = {"runtime": "RuntimeDefault", "unconfined": "Unconfined", "localhost": "Localhost"}
 
 
 def run_as_user(pod: Pod, container: Container) -> int | None:
-    own = container.securityContext.runAsUser if container.securityContext else None
-    return own if own is not None else pod.spec.securityContext.runAsUser
+    container_value = container.securityContext.runAsUser if container.securityContext else None
+    return container_value if container_value is not None else pod.spec.securityContext.runAsUser
 
 
 def run_as_non_root(pod: Pod, container: Container) -> bool:
-    own = container.securityContext.runAsNonRoot if container.securityContext else None
-    return bool(own if own is not None else pod.spec.securityContext.runAsNonRoot)
+    container_value = container.securityContext.runAsNonRoot if container.securityContext else None
+    return bool(container_value if container_value is not None else pod.spec.securityContext.runAsNonRoot)
 
 
 def namespace_options(pod: Pod, target_id: str = "") -> cri.NamespaceOption:
@@ -42,7 +42,7 @@ def namespace_options(pod: Pod, target_id: str = "") -> cri.NamespaceOption:
     return options
 
 
-def seccomp(profile: Profile | None, node: NodeProperties) -> cri.SecurityProfile:
+def to_cri_seccomp(profile: Profile | None, node: NodeProperties) -> cri.SecurityProfile:
     """Converts a seccomp profile to CRI. Raises ConfigError if a localhost profile has no name."""
     if profile is None:
         return cri.SecurityProfile(profile_type="RuntimeDefault" if node.seccomp_default else "Unconfined")
@@ -55,7 +55,7 @@ def seccomp(profile: Profile | None, node: NodeProperties) -> cri.SecurityProfil
     )
 
 
-def _selinux(options: SELinuxOptions | None) -> cri.SELinuxOption | None:
+def _to_cri_selinux(options: SELinuxOptions | None) -> cri.SELinuxOption | None:
     return cri.SELinuxOption(**asdict(options)) if options is not None else None
 
 
@@ -68,63 +68,68 @@ def supplemental_groups(pod: Pod) -> list[int]:
 def container_security(
     pod: Pod, container: Container, image: cri.Image, node: NodeProperties, target_id: str = ""
 ) -> cri.LinuxContainerSecurityContext:
-    own = container.securityContext or SecurityContext()
-    shared, groups = pod.spec.securityContext, cri.SupplementalGroupsPolicy
-    out = cri.LinuxContainerSecurityContext(
-        privileged=bool(own.privileged),
-        readonly_rootfs=bool(own.readOnlyRootFilesystem),
-        no_new_privs=own.allowPrivilegeEscalation is False,
+    container_context = container.securityContext or SecurityContext()
+    pod_context = pod.spec.securityContext
+    groups_policy = cri.SupplementalGroupsPolicy
+    cri_context = cri.LinuxContainerSecurityContext(
+        privileged=bool(container_context.privileged),
+        readonly_rootfs=bool(container_context.readOnlyRootFilesystem),
+        no_new_privs=container_context.allowPrivilegeEscalation is False,
         namespace_options=namespace_options(pod, target_id),
         supplemental_groups=supplemental_groups(pod),
-        supplemental_groups_policy=groups.Strict if shared.supplementalGroupsPolicy == "Strict" else groups.Merge,
-        seccomp=seccomp(own.seccompProfile or shared.seccompProfile, node),
-        selinux_options=_selinux(own.seLinuxOptions or shared.seLinuxOptions),
+        supplemental_groups_policy=groups_policy.Strict
+        if pod_context.supplementalGroupsPolicy == "Strict"
+        else groups_policy.Merge,
+        seccomp=to_cri_seccomp(container_context.seccompProfile or pod_context.seccompProfile, node),
+        selinux_options=_to_cri_selinux(container_context.seLinuxOptions or pod_context.seLinuxOptions),
     )
     user = run_as_user(pod, container)
     if user is not None:
-        out.run_as_user.value = user
+        cri_context.run_as_user.value = user
     elif image.HasField("uid") or not image.username:
-        out.run_as_user.value = image.uid.value
+        cri_context.run_as_user.value = image.uid.value
     else:
-        out.run_as_username = image.username
-    group = own.runAsGroup if own.runAsGroup is not None else shared.runAsGroup
+        cri_context.run_as_username = image.username
+    group = container_context.runAsGroup if container_context.runAsGroup is not None else pod_context.runAsGroup
     if group is not None:
-        out.run_as_group.value = group
-    if own.capabilities is not None:
-        out.capabilities.add_capabilities.extend(own.capabilities.add or ())
-        out.capabilities.drop_capabilities.extend(own.capabilities.drop or ())
+        cri_context.run_as_group.value = group
+    if container_context.capabilities is not None:
+        cri_context.capabilities.add_capabilities.extend(container_context.capabilities.add or ())
+        cri_context.capabilities.drop_capabilities.extend(container_context.capabilities.drop or ())
     if (profile := _apparmor_profile(pod, container)) is not None:
-        out.apparmor.CopyFrom(cri.SecurityProfile(profile_type=profile.type, localhost_ref=profile.localhostProfile))
-    if not own.privileged and own.procMount != "Unmasked":
-        out.masked_paths.extend(MASKED_PATHS)
-        out.readonly_paths.extend(READONLY_PATHS)
-    return out
+        cri_context.apparmor.CopyFrom(
+            cri.SecurityProfile(profile_type=profile.type, localhost_ref=profile.localhostProfile)
+        )
+    if not container_context.privileged and container_context.procMount != "Unmasked":
+        cri_context.masked_paths.extend(MASKED_PATHS)
+        cri_context.readonly_paths.extend(READONLY_PATHS)
+    return cri_context
 
 
 def sandbox_security(pod: Pod) -> cri.LinuxSandboxSecurityContext:
-    shared = pod.spec.securityContext
+    pod_context = pod.spec.securityContext
     privileged = any(c.securityContext and c.securityContext.privileged for c in pod.all_containers())
-    out = cri.LinuxSandboxSecurityContext(
+    cri_context = cri.LinuxSandboxSecurityContext(
         privileged=privileged,
         namespace_options=namespace_options(pod),
         supplemental_groups=supplemental_groups(pod),
         seccomp=cri.SecurityProfile(profile_type=cri.SecurityProfile.RuntimeDefault),
-        selinux_options=_selinux(shared.seLinuxOptions),
+        selinux_options=_to_cri_selinux(pod_context.seLinuxOptions),
     )
-    if shared.runAsUser is not None:
-        out.run_as_user.value = shared.runAsUser
-    if shared.runAsGroup is not None and shared.runAsUser is not None:
-        out.run_as_group.value = shared.runAsGroup
-    return out
+    if pod_context.runAsUser is not None:
+        cri_context.run_as_user.value = pod_context.runAsUser
+    if pod_context.runAsGroup is not None and pod_context.runAsUser is not None:
+        cri_context.run_as_group.value = pod_context.runAsGroup
+    return cri_context
 
 
 def _apparmor_profile(pod: Pod, container: Container) -> Profile | None:
-    own = container.securityContext.appArmorProfile if container.securityContext is not None else None
+    container_profile = container.securityContext.appArmorProfile if container.securityContext is not None else None
     # The apiserver converts the annotation to the field, but static pods bypass the apiserver.
-    kind, _, name = (pod.metadata.annotations or {}).get(APPARMOR + container.name, "").partition("/")
-    if own is None and kind in _APPARMOR_TYPES:
-        own = Profile(type=_APPARMOR_TYPES[kind], localhostProfile=name if kind == "localhost" else None)
-    return own or pod.spec.securityContext.appArmorProfile
+    kind, _, name = (pod.metadata.annotations or {}).get(APPARMOR_ANNOTATION_PREFIX + container.name, "").partition("/")
+    if container_profile is None and kind in _APPARMOR_TYPES:
+        container_profile = Profile(type=_APPARMOR_TYPES[kind], localhostProfile=name if kind == "localhost" else None)
+    return container_profile or pod.spec.securityContext.appArmorProfile
 
 
 def validate_apparmor(pod: Pod, enabled: bool) -> str:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from kubelet.pod import Pod
 
 #: Safe parameters, with the first kernel version in which each network namespace has its own value.
-_SAFE: dict[str, tuple[int, int]] = {
+_SAFE_SYSCTLS: dict[str, tuple[int, int]] = {
     "kernel.shm_rmid_forced": (0, 0),
     "net.ipv4.ip_local_port_range": (0, 0),
     "net.ipv4.tcp_syncookies": (0, 0),
@@ -50,18 +50,20 @@ class AllowedSysctls:
     """Allowed names and prefixes of names, each with its namespace: Net or IPC."""
 
     names: Mapping[str, str]
-    beginnings: Mapping[str, str] = field(default_factory=dict)
+    prefixes: Mapping[str, str] = field(default_factory=dict)
 
-    def complaint(self, pod: Pod) -> str:
+    def validate(self, pod: Pod) -> str:
         """Returns the error message for the pod's first forbidden sysctl; "" if all are allowed."""
-        shared = {"Net": pod.spec.hostNetwork, "IPC": pod.spec.hostIPC}
+        uses_host_namespace = {"Net": pod.spec.hostNetwork, "IPC": pod.spec.hostIPC}
         for sysctl in pod.spec.securityContext.sysctls or ():
-            name = normalized(sysctl.name)
-            by_beginning = (space for beginning, space in self.beginnings.items() if name.startswith(beginning))
-            namespace = self.names.get(name) or next(by_beginning, "")
+            name = normalize_sysctl_name(sysctl.name)
+            prefix_matches = (
+                prefix_namespace for prefix, prefix_namespace in self.prefixes.items() if name.startswith(prefix)
+            )
+            namespace = self.names.get(name) or next(prefix_matches, "")
             if not namespace:
                 return f'"{name}" not allowlisted'
-            if shared[namespace]:
+            if uses_host_namespace[namespace]:
                 return f'"{name}" not allowed with host {namespace} enabled'
         return ""
 
@@ -71,24 +73,26 @@ def allowed_sysctls(kernel: str, unsafe: Sequence[str] = ()) -> AllowedSysctls:
 
     `unsafe` holds additional names, or prefixes ending in `*`. Raises ValueError that names the flag.
     """
-    found = re.match(r"(\d+)\.(\d+)", kernel)
-    version = (int(found[1]), int(found[2])) if found else (0, 0)
-    names = {name: _namespace(name) for name, since in _SAFE.items() if version >= since}
+    match = re.match(r"(\d+)\.(\d+)", kernel)
+    version = (int(match[1]), int(match[2])) if match else (0, 0)
+    names = {name: _namespace(name) for name, min_version in _SAFE_SYSCTLS.items() if version >= min_version}
     prefixes: dict[str, str] = {}
     for pattern in unsafe:
         if len(pattern) > _MAX_LENGTH or not _PATTERN.fullmatch(pattern):
             raise ValueError(f"--allowed-unsafe-sysctls: {pattern!r} is not a valid sysctl name or pattern")
-        name, star, _ = normalized(pattern).partition("*")
+        name, star, _ = normalize_sysctl_name(pattern).partition("*")
         if not _namespace(name):
             raise ValueError(f"--allowed-unsafe-sysctls: {pattern!r} is not known to be namespaced")
         (prefixes if star else names)[name] = _namespace(name)
     return AllowedSysctls(names, prefixes)
 
 
-def normalized(name: str) -> str:
+def normalize_sysctl_name(name: str) -> str:
     """Converts to dots between the parts: `net/ipv4/conf/eth0.1/rp_filter` becomes `net.ipv4.conf.eth0/1.rp_filter`."""
-    first = re.search("[./]", name)
-    return name.translate(str.maketrans("./", "/.")) if first is not None and first[0] == "/" else name
+    first_separator = re.search("[./]", name)
+    return (
+        name.translate(str.maketrans("./", "/.")) if first_separator is not None and first_separator[0] == "/" else name
+    )
 
 
 def _namespace(name: str) -> str:

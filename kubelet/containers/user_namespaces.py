@@ -9,36 +9,38 @@ from pathlib import Path
 from kubelet.containers.config_inputs import ConfigError
 from skiff_pb.cri import runtime_pb2 as cri
 
-LENGTH = 65536
+IDS_PER_POD = 65536
 #: (first ID, count): all IDs except the host's range and the last range, which the kernel rejects. Entries for user
 #: `kubelet` in /etc/subuid and /etc/subgid override it.
-DEFAULT = (LENGTH, 2**32 - 2 * LENGTH)
+DEFAULT_ID_RANGE = (IDS_PER_POD, 2**32 - 2 * IDS_PER_POD)
 
 
-def allocate_user_namespace(pods: Path, uid: str, etc: Path = Path("/etc")) -> cri.UserNamespace:
+def allocate_user_namespace(pods_dir: Path, uid: str, etc: Path = Path("/etc")) -> cri.UserNamespace:
     """Returns the pod's exclusive ID mapping, allocating it on first use.
 
     It is persisted in the pod's directory under `pods_dir`. Raises ConfigError.
     """
     # After a power cut, a file may be empty; its pod has no containers then.
-    taken = {file.parent.name: int(text) for file in pods.glob("*/userns") if (text := file.read_text()).isdecimal()}
-    if uid not in taken:
+    allocated = {
+        file.parent.name: int(text) for file in pods_dir.glob("*/userns") if (text := file.read_text()).isdecimal()
+    }
+    if uid not in allocated:
         first, count = _subordinate_range(etc / "subuid")
-        if (first, count) != _subordinate_range(etc / "subgid") or first % LENGTH or not first:
+        if (first, count) != _subordinate_range(etc / "subgid") or first % IDS_PER_POD or not first:
             raise ConfigError(
-                f"{etc}/subuid and subgid must give `kubelet` the same range, from a multiple of {LENGTH}"
+                f"{etc}/subuid and subgid must give `kubelet` the same range, from a multiple of {IDS_PER_POD}"
             )
-        free = tuple(set(range(first, first + count - LENGTH + 1, LENGTH)).difference(taken.values()))
+        free = tuple(set(range(first, first + count - IDS_PER_POD + 1, IDS_PER_POD)).difference(allocated.values()))
         if not free:
             raise ConfigError("could not find an empty slot to allocate a user namespace")
-        taken[uid] = secrets.choice(free)  # random, so reuse on this or another node is unlikely
-        (pods / uid).mkdir(parents=True, exist_ok=True)
-        (pods / uid / "userns").write_text(str(taken[uid]))
-    ids = [cri.IDMapping(container_id=0, host_id=taken[uid], length=LENGTH)]
+        allocated[uid] = secrets.choice(free)  # random, so reuse on this or another node is unlikely
+        (pods_dir / uid).mkdir(parents=True, exist_ok=True)
+        (pods_dir / uid / "userns").write_text(str(allocated[uid]))
+    ids = [cri.IDMapping(container_id=0, host_id=allocated[uid], length=IDS_PER_POD)]
     return cri.UserNamespace(mode=cri.POD, uids=ids, gids=ids)
 
 
 def _subordinate_range(file: Path) -> tuple[int, int]:
     lines = file.read_text().splitlines() if file.exists() else []
-    found = (line.split(":") for line in lines if line.count(":") == 2)
-    return next(((int(first), int(count)) for name, first, count in found if name == "kubelet"), DEFAULT)
+    entries = (line.split(":") for line in lines if line.count(":") == 2)
+    return next(((int(first), int(count)) for name, first, count in entries if name == "kubelet"), DEFAULT_ID_RANGE)

@@ -25,69 +25,78 @@ log = logging.getLogger(__name__)
 CLIENT_RETRY, SERVER_RETRY = 5.0, 30.0
 
 
-async def ensure_identity(settings: KubeletSettings, clock: Clock) -> KubeConfig:
+async def load_or_bootstrap_kubeconfig(settings: KubeletSettings, clock: Clock) -> KubeConfig:
     """Returns the kubelet's kubeconfig, after TLS bootstrapping if it is missing or expired.
 
     Raises KubeConfigError.
     """
-    pem = settings.cert_dir / certificate_files.CLIENT
+    pem_path = settings.cert_dir / certificate_files.CLIENT_CERT_FILE
     if settings.bootstrap_kubeconfig is None:
         return KubeConfig.load(settings.kubeconfig)
     if settings.kubeconfig.exists() and (
-        str(pem) not in settings.kubeconfig.read_text() or certificate_files.read(pem, clock.now()) is not None
+        str(pem_path) not in settings.kubeconfig.read_text()
+        or certificate_files.read(pem_path, clock.now()) is not None
     ):
         return KubeConfig.load(settings.kubeconfig)
     bootstrap = KubeConfig.load(settings.bootstrap_kubeconfig)
-    pair = await _until_obtained(lambda: _with_token(settings, clock), clock, "client", CLIENT_RETRY)
-    await asyncio.to_thread(certificate_files.write, pem, pair)
-    own = settings.kubeconfig, bootstrap, pem, settings.cert_dir
-    await asyncio.to_thread(certificate_files.write_kubeconfig, *own)
+    key_pair = await _request_with_retry(
+        lambda: _request_with_bootstrap_token(settings, clock), clock, "client", CLIENT_RETRY
+    )
+    await asyncio.to_thread(certificate_files.write, pem_path, key_pair)
+    write_args = settings.kubeconfig, bootstrap, pem_path, settings.cert_dir
+    await asyncio.to_thread(certificate_files.write_kubeconfig, *write_args)
     return KubeConfig.load(settings.kubeconfig)
 
 
-async def _with_token(settings: KubeletSettings, clock: Clock) -> KeyPair:
+async def _request_with_bootstrap_token(settings: KubeletSettings, clock: Clock) -> KeyPair:
     """Requests a client certificate. Reloads the bootstrap kubeconfig each time, as its token may be replaced."""
     assert settings.bootstrap_kubeconfig is not None
     async with RestClient(KubeConfig.load(settings.bootstrap_kubeconfig), "kubelet", clock) as client:
         return await request_certificate(client, clock, client_subject(settings.hostname))
 
 
-async def _until_obtained(ask: Callable[[], Awaitable[KeyPair]], clock: Clock, kind: str, retry: float) -> KeyPair:
+async def _request_with_retry(
+    request: Callable[[], Awaitable[KeyPair]], clock: Clock, kind: str, retry_interval: float
+) -> KeyPair:
     while True:
         try:
-            return await ask()
+            return await request()
         except failures(CertificateRequestError, KubeConfigError) as error:
             metrics.RENEWAL_ERRORS[kind].add()
-            log.warning("failed to get a %s certificate, retrying in %.0f s: %s", kind, retry, error)
-            await clock.sleep(retry)
+            log.warning("failed to get a %s certificate, retrying in %.0f s: %s", kind, retry_interval, error)
+            await clock.sleep(retry_interval)
 
 
-async def _until(moment: float, clock: Clock) -> None:
-    while (left := moment - clock.now()) > 0:
-        await clock.sleep(min(left, 60.0))  # the clock may jump, or the host may suspend
+async def _sleep_until(deadline: float, clock: Clock) -> None:
+    while (remaining := deadline - clock.now()) > 0:
+        await clock.sleep(min(remaining, 60.0))  # the clock may jump, or the host may suspend
 
 
-async def rotate_client(
-    settings: KubeletSettings, api: CSRClient, clock: Clock, rng: Rng, renewed: Callable[[KubeConfig], Awaitable[None]]
+async def rotate_client_certificate(
+    settings: KubeletSettings,
+    api: CSRClient,
+    clock: Clock,
+    rng: Rng,
+    on_renewed: Callable[[KubeConfig], Awaitable[None]],
 ) -> None:
     """Rotates a bootstrapped client certificate before it expires, until cancelled."""
-    pem = settings.cert_dir / certificate_files.CLIENT
+    pem_path = settings.cert_dir / certificate_files.CLIENT_CERT_FILE
 
-    async def ask() -> KeyPair:
-        if await asyncio.to_thread(certificate_files.read, pem, clock.now()) is None:  # already expired
-            return await _with_token(settings, clock)
+    async def request_renewal() -> KeyPair:
+        if await asyncio.to_thread(certificate_files.read, pem_path, clock.now()) is None:  # already expired
+            return await _request_with_bootstrap_token(settings, clock)
         return await request_certificate(api, clock, client_subject(settings.hostname))
 
     while True:
-        if (pair := await asyncio.to_thread(certificate_files.read, pem, clock.now())) is None:
+        if (key_pair := await asyncio.to_thread(certificate_files.read, pem_path, clock.now())) is None:
             await clock.sleep(SERVER_RETRY)  # the clock may be ahead and get corrected
-            pair = await asyncio.to_thread(certificate_files.read, pem, clock.now())
-        if pair is not None:
-            await _until(certificate_files.renewal_time(pair, rng), clock)
-        fresh = await _until_obtained(ask, clock, "client", CLIENT_RETRY)
-        await asyncio.to_thread(certificate_files.write, pem, fresh)
+            key_pair = await asyncio.to_thread(certificate_files.read, pem_path, clock.now())
+        if key_pair is not None:
+            await _sleep_until(certificate_files.renewal_time(key_pair, rng), clock)
+        new_key_pair = await _request_with_retry(request_renewal, clock, "client", CLIENT_RETRY)
+        await asyncio.to_thread(certificate_files.write, pem_path, new_key_pair)
         try:
-            await renewed(KubeConfig.load(settings.kubeconfig))
+            await on_renewed(KubeConfig.load(settings.kubeconfig))
         except KubeConfigError as error:
             log.error("the renewed certificate cannot be used: %s", error)
 
@@ -96,7 +105,8 @@ class ServingCertificate:
     """The kubelet's serving certificate: from the flags, else signed by the cluster, else self-signed."""
 
     def __init__(self, settings: KubeletSettings, clock: Clock) -> None:
-        self._settings, self._clock = settings, clock
+        self._settings = settings
+        self._clock = clock
         self.certificate = settings.tls_cert_file or settings.cert_dir / "kubelet.crt"
         self.key = settings.tls_private_key_file or settings.cert_dir / "kubelet.key"
 
@@ -104,24 +114,32 @@ class ServingCertificate:
         """Ensures that a serving certificate exists. Blocking: run it in a thread."""
         if self._settings.tls_cert_file is not None:
             return
-        kept = certificate_files.read(self._settings.cert_dir / certificate_files.SERVER, self._clock.now())
-        if self._settings.rotate_server_certificates and kept is not None and certificate_files.serves(kept, ips):
-            kept.write(self.certificate, self.key)
+        stored = certificate_files.read(self._settings.cert_dir / certificate_files.SERVER_CERT_FILE, self._clock.now())
+        if (
+            self._settings.rotate_server_certificates
+            and stored is not None
+            and certificate_files.covers_ips(stored, ips)
+        ):
+            stored.write(self.certificate, self.key)
             return
         if self._settings.rotate_server_certificates or not (self.certificate.exists() and self.key.exists()):
-            certificate_files.self_signed(self._settings.hostname, ips, self._clock).write(self.certificate, self.key)
+            certificate_files.generate_self_signed(self._settings.hostname, ips, self._clock).write(
+                self.certificate, self.key
+            )
 
     async def rotate(self, api: CSRClient, rng: Rng, ips: Callable[[], Sequence[str]]) -> None:
         """Rotates a cluster-signed serving certificate until cancelled. The server reloads the files by itself."""
         if not self._settings.rotate_server_certificates or self._settings.tls_cert_file is not None:
             return
-        path, node, clock = self._settings.cert_dir / certificate_files.SERVER, self._settings.hostname, self._clock
+        path = self._settings.cert_dir / certificate_files.SERVER_CERT_FILE
+        node = self._settings.hostname
+        clock = self._clock
         while True:
-            kept = await asyncio.to_thread(certificate_files.read, path, clock.now())
-            if kept is not None and certificate_files.serves(kept, ips()):
-                await _until(certificate_files.renewal_time(kept, rng), clock)
-            pair = await _until_obtained(
+            stored = await asyncio.to_thread(certificate_files.read, path, clock.now())
+            if stored is not None and certificate_files.covers_ips(stored, ips()):
+                await _sleep_until(certificate_files.renewal_time(stored, rng), clock)
+            key_pair = await _request_with_retry(
                 lambda: request_certificate(api, clock, serving_subject(node, ips())), clock, "server", SERVER_RETRY
             )
-            await asyncio.to_thread(pair.write, self.certificate, self.key)
-            await asyncio.to_thread(certificate_files.write, path, pair)  # last: this file marks completion
+            await asyncio.to_thread(key_pair.write, self.certificate, self.key)
+            await asyncio.to_thread(certificate_files.write, path, key_pair)  # last: this file marks completion

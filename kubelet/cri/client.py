@@ -15,7 +15,7 @@ from skiff_pb.images import shared_pb2 as shared
 
 _RUNTIME = cri.DESCRIPTOR.services_by_name["RuntimeService"]
 _IMAGE = cri.DESCRIPTOR.services_by_name["ImageService"]
-_SHARED = shared.DESCRIPTOR.services_by_name["SharedImages"]
+_SHARED_IMAGES = shared.DESCRIPTOR.services_by_name["SharedImages"]
 
 #: Time limit in seconds for calls that should respond at once (upstream's runtimeRequestTimeout).
 REQUEST_TIMEOUT = 120.0
@@ -27,7 +27,7 @@ class CriError(RpcError):
     """A CRI call failed. The message is shown to users."""
 
     def __str__(self) -> str:
-        return self.told
+        return self.go_message
 
 
 class CriClient:
@@ -40,8 +40,9 @@ class CriClient:
     async def _call(self, method: str, request: Any, timeout: float = REQUEST_TIMEOUT) -> Any:
         is_image = method in _IMAGE.methods_by_name
         channel, service = (self._image, _IMAGE) if is_image else (self._runtime, _RUNTIME)
-        name, now = _OPERATIONS.get(method) or handler_name(method), asyncio.get_running_loop().time
-        began = now()
+        name = _OPERATION_LABELS.get(method) or handler_name(method)
+        now = asyncio.get_running_loop().time
+        start = now()
         metrics.OPERATIONS.add(name)
         try:
             return await channel.unary(service, method, request, timeout=timeout)
@@ -49,7 +50,7 @@ class CriClient:
             metrics.OPERATION_ERRORS.add(name)
             raise CriError(error.code, error.message) from error
         finally:
-            metrics.OPERATION_SECONDS.observe(now() - began, name)
+            metrics.OPERATION_SECONDS.observe(now() - start, name)
 
     async def version(self) -> cri.VersionResponse:
         return await self._call("Version", cri.VersionRequest(version="0.1.0"), timeout=10)
@@ -65,14 +66,14 @@ class CriClient:
     async def run_sandbox(self, config: cri.PodSandboxConfig, handler: str = "") -> str:
         request = cri.RunPodSandboxRequest(config=config, runtime_handler=handler)
         now = asyncio.get_running_loop().time
-        began = now()
+        start = now()
         try:
             return str((await self._call("RunPodSandbox", request, timeout=SANDBOX_TIMEOUT)).pod_sandbox_id)
         except CriError:
             metrics.SANDBOX_ERRORS.add(handler)
             raise
         finally:
-            metrics.SANDBOX_SECONDS.observe(now() - began, handler)
+            metrics.SANDBOX_SECONDS.observe(now() - start, handler)
 
     async def stop_sandbox(self, sandbox_id: str) -> None:
         request = cri.PodSandboxId(pod_sandbox_id=sandbox_id)
@@ -83,8 +84,8 @@ class CriClient:
         await ignore_missing(self._call("RemovePodSandbox", request, SANDBOX_TIMEOUT))
 
     async def list_sandboxes(self, uid: str = "") -> list[cri.PodSandbox]:
-        chosen = cri.PodSandboxFilter(label_selector={POD_UID: uid} if uid else {})
-        return list((await self._call("ListPodSandbox", cri.ListPodSandboxRequest(filter=chosen))).items)
+        sandbox_filter = cri.PodSandboxFilter(label_selector={POD_UID: uid} if uid else {})
+        return list((await self._call("ListPodSandbox", cri.ListPodSandboxRequest(filter=sandbox_filter))).items)
 
     async def sandbox_status(self, sandbox_id: str) -> cri.PodSandboxStatusResponse:
         """Calls PodSandboxStatus.
@@ -116,8 +117,8 @@ class CriClient:
         await ignore_missing(self._call("RemoveContainer", request, REQUEST_TIMEOUT))
 
     async def list_containers(self, uid: str = "") -> list[cri.Container]:
-        chosen = cri.ContainerFilter(label_selector={POD_UID: uid} if uid else {})
-        return list((await self._call("ListContainers", cri.ListContainersRequest(filter=chosen))).containers)
+        container_filter = cri.ContainerFilter(label_selector={POD_UID: uid} if uid else {})
+        return list((await self._call("ListContainers", cri.ListContainersRequest(filter=container_filter))).containers)
 
     async def container_status(self, container_id: str) -> cri.ContainerStatus:
         response = await self._call("ContainerStatus", cri.ContainerStatusRequest(container_id=container_id))
@@ -125,8 +126,8 @@ class CriClient:
 
     async def exec_sync(self, container_id: str, command: Sequence[str], timeout: float) -> cri.ExecSyncResponse:
         request = cri.ExecSyncRequest(container_id=container_id, cmd=command, timeout=max(0, round(timeout)))
-        seconds = timeout + REQUEST_TIMEOUT if timeout else PULL_TIMEOUT
-        return await self._call("ExecSync", request, timeout=seconds)
+        rpc_timeout = timeout + REQUEST_TIMEOUT if timeout else PULL_TIMEOUT
+        return await self._call("ExecSync", request, timeout=rpc_timeout)
 
     async def reopen_log(self, container_id: str) -> None:
         await self._call("ReopenContainerLog", cri.ContainerId(container_id=container_id))
@@ -150,7 +151,7 @@ class CriClient:
     def read_image(self, image: str, digest: str, offset: int) -> AsyncGenerator[shared.ReadResponse, None]:
         """Streams a blob of an image that was loaded on this node; see `proto/images/shared.proto`."""
         request = shared.ReadRequest(image=image, digest=digest, offset=offset)
-        return self._stream(self._image, _SHARED, "Read", request)
+        return self._stream(self._image, _SHARED_IMAGES, "Read", request)
 
     async def _stream(
         self, channel: Http2Channel, service: ServiceDescriptor, method: str, request: Any
@@ -176,7 +177,7 @@ class CriClient:
     async def remove_image(self, image: str) -> None:
         await self._call("RemoveImage", cri.ImageRequest(image=cri.ImageSpec(image=image)))
 
-    async def filesystem(self) -> list[cri.FilesystemUsage]:
+    async def image_fs_info(self) -> list[cri.FilesystemUsage]:
         return list((await self._call("ImageFsInfo", cri.Empty())).image_filesystems)
 
     async def close(self) -> None:
@@ -186,7 +187,7 @@ class CriClient:
 
 
 #: Upstream's metric labels for methods where the label is not the method name in snake case.
-_OPERATIONS = {
+_OPERATION_LABELS = {
     "RunPodSandbox": "run_podsandbox",
     "StopPodSandbox": "stop_podsandbox",
     "RemovePodSandbox": "remove_podsandbox",

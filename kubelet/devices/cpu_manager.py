@@ -12,12 +12,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
-from kubelet.containers.quantities import millis, of
+from kubelet.containers.quantities import get_quantity, milli_value
 from kubelet.containers.resources import qos_class
 from kubelet.devices.plugins import DeviceError
 from kubelet.pod import Container, Pod
 
-CPUS = Path("/sys/devices/system/cpu")
+SYSFS_CPU_DIR = Path("/sys/devices/system/cpu")
 
 
 class CpuLocation(NamedTuple):
@@ -31,37 +31,37 @@ class CpuLocation(NamedTuple):
 class CpuTopology:
     """The machine's CPUs, as configured by the `--cpu-manager-…` flags. Empty under policy `none`."""
 
-    by_number: Mapping[int, CpuLocation]
+    locations: Mapping[int, CpuLocation]
     #: CPUs that are never allocated exclusively.
     reserved: frozenset[int] = frozenset()
 
     @cached_property
-    def places(self) -> dict[str, int]:
+    def numa_masks(self) -> dict[str, int]:
         """Returns the NUMA node bitmask of each CPU, in the same form as for devices."""
-        return {str(cpu): 1 << place.node for cpu, place in self.by_number.items()}
+        return {str(cpu): 1 << location.node for cpu, location in self.locations.items()}
 
     @cached_property
     def healthy(self) -> set[str]:
-        return {str(cpu) for cpu in self.by_number if cpu not in self.reserved}
+        return {str(cpu) for cpu in self.locations if cpu not in self.reserved}
 
-    def wanted(self, pod: Pod, container: Container) -> int:
+    def exclusive_cpu_count(self, pod: Pod, container: Container) -> int:
         """Returns the number of exclusive CPUs that a container gets."""
-        request = millis(of(container.resources.requests, "cpu") or 0)
-        is_alone = self.by_number and request % 1000 == 0 and pod.spec.resources is None
-        return request // 1000 if is_alone and qos_class(pod) == "Guaranteed" else 0
+        request = milli_value(get_quantity(container.resources.requests, "cpu") or 0)
+        is_eligible = self.locations and request % 1000 == 0 and pod.spec.resources is None
+        return request // 1000 if is_eligible and qos_class(pod) == "Guaranteed" else 0
 
-    def choose(self, names: Collection[str], count: int, near: int | None) -> set[str]:
+    def select_cpus(self, cpu_ids: Collection[str], count: int, affinity: int | None) -> set[str]:
         """Selects `count` of the free `cpu_ids`, preferring the NUMA nodes in bitmask `affinity`.
 
         Raises DeviceError.
         """
-        free = {int(name) for name in names}
+        free = {int(cpu_id) for cpu_id in cpu_ids}
         if count > len(free):
-            text = f"not enough cpus available to satisfy request: requested={count}, available={len(free)}"
-            raise DeviceError(text)
-        close = free if near is None else {cpu for cpu in free if near >> self.by_number[cpu].node & 1}
-        taken = take_by_topology(self.by_number, close, min(count, len(close)))
-        return {str(cpu) for cpu in taken | take_by_topology(self.by_number, free - taken, count - len(taken))}
+            message = f"not enough cpus available to satisfy request: requested={count}, available={len(free)}"
+            raise DeviceError(message)
+        aligned = free if affinity is None else {cpu for cpu in free if affinity >> self.locations[cpu].node & 1}
+        taken = take_by_topology(self.locations, aligned, min(count, len(aligned)))
+        return {str(cpu) for cpu in taken | take_by_topology(self.locations, free - taken, count - len(taken))}
 
 
 def take_by_topology(cpus: Mapping[int, CpuLocation], free: Collection[int], count: int) -> set[int]:
@@ -69,49 +69,52 @@ def take_by_topology(cpus: Mapping[int, CpuLocation], free: Collection[int], cou
 
     At each level, the unit with the fewest free CPUs comes first.
     """
-    nodes, sockets = (len({place[level] for place in cpus.values()}) for level in (0, 1))
+    nodes, sockets = (len({location[level] for location in cpus.values()}) for level in (0, 1))
     #: Each CPU's position in the topology, from the largest unit down.
     paths = {
-        cpu: (one.node, one.socket, one.core, cpu) if sockets >= nodes else (one.socket, one.node, one.core, cpu)
-        for cpu, one in cpus.items()
+        cpu: (location.node, location.socket, location.core, cpu)
+        if sockets >= nodes
+        else (location.socket, location.node, location.core, cpu)
+        for cpu, location in cpus.items()
     }
     taken: set[int] = set()
     for depth in range(1, 5):
-        rest = [paths[cpu] for cpu in free if cpu not in taken]
-        left = Counter(path[:level] for path in rest for level in range(1, depth + 1))
-        whole = Counter(path[:depth] for path in paths.values())
-        parts = {path[:depth] for path in rest}
-        for part in sorted(
-            parts, key=lambda one: [(left[one[:level]], one[level - 1]) for level in range(1, depth + 1)]
+        free_paths = [paths[cpu] for cpu in free if cpu not in taken]
+        free_counts = Counter(path[:level] for path in free_paths for level in range(1, depth + 1))
+        total_counts = Counter(path[:depth] for path in paths.values())
+        units = {path[:depth] for path in free_paths}
+        for unit in sorted(
+            units,
+            key=lambda prefix: [(free_counts[prefix[:level]], prefix[level - 1]) for level in range(1, depth + 1)],
         ):
-            if left[part] == whole[part] <= count - len(taken):
-                taken.update(path[-1] for path in rest if path[:depth] == part)
+            if free_counts[unit] == total_counts[unit] <= count - len(taken):
+                taken.update(path[-1] for path in free_paths if path[:depth] == unit)
     return taken
 
 
 def parse_cpuset(text: str) -> list[int]:
     """Parses a CPU list such as `0-3,8`. Raises ValueError."""
-    ends = [part.partition("-") for part in text.strip().split(",") if part]
-    return [one for first, _, last in ends for one in range(int(first), int(last or first) + 1)]
+    ranges = [part.partition("-") for part in text.strip().split(",") if part]
+    return [cpu for first, _, last in ranges for cpu in range(int(first), int(last or first) + 1)]
 
 
-def from_flags(policy: str, reserved: Collection[int], amount: str, folder: Path = CPUS) -> CpuTopology:
+def from_flags(policy: str, reserved: Collection[int], amount: str, directory: Path = SYSFS_CPU_DIR) -> CpuTopology:
     """Discovers the CPU topology and reserves `amount` of CPU. Raises ValueError that names the flag."""
     if policy == "none":
         return CpuTopology({})
-    if not millis(amount):
+    if not milli_value(amount):
         raise ValueError(
             "--cpu-manager-policy: static requires reserved CPUs: set --reserved-cpus, or cpu in --system-reserved"
         )
-    places = {cpu: _place(folder / f"cpu{cpu}") for cpu in sorted(os.sched_getaffinity(0))}
-    chosen = set(reserved) or take_by_topology(places, places, math.ceil(millis(amount) / 1000))
-    if not chosen <= places.keys():
-        raise ValueError(f"--reserved-cpus: this machine only has {','.join(map(str, places))}")
-    return CpuTopology(places, frozenset(chosen))
+    locations = {cpu: _read_cpu_location(directory / f"cpu{cpu}") for cpu in sorted(os.sched_getaffinity(0))}
+    reserved_cpus = set(reserved) or take_by_topology(locations, locations, math.ceil(milli_value(amount) / 1000))
+    if not reserved_cpus <= locations.keys():
+        raise ValueError(f"--reserved-cpus: this machine only has {','.join(map(str, locations))}")
+    return CpuTopology(locations, frozenset(reserved_cpus))
 
 
-def _place(folder: Path) -> CpuLocation:
-    node = next((int(link.name.removeprefix("node")) for link in folder.glob("node[0-9]*")), 0)
-    socket = int((folder / "topology/physical_package_id").read_text())
-    core = min(parse_cpuset((folder / "topology/thread_siblings_list").read_text()))
+def _read_cpu_location(directory: Path) -> CpuLocation:
+    node = next((int(link.name.removeprefix("node")) for link in directory.glob("node[0-9]*")), 0)
+    socket = int((directory / "topology/physical_package_id").read_text())
+    core = min(parse_cpuset((directory / "topology/thread_siblings_list").read_text()))
     return CpuLocation(node, socket, core)

@@ -15,18 +15,18 @@ from component_base.clock import Clock
 from component_base.pki import write_private
 from component_base.tasks import to_thread_shielded
 from kinds.podspec.resources import aggregate_containers
-from kubelet.containers.quantities import whole
+from kubelet.containers.quantities import int_value
 from kubelet.devices.cpu_manager import CpuTopology
 from kubelet.devices.plugins import NO_NUMA_NODE, DeviceError, DevicePlugins, TopologyError
-from kubelet.devices.topology import TopologyManager, hints_for
+from kubelet.devices.topology import TopologyManager, generate_hints
 from kubelet.pod import Container, Pod
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.deviceplugin import v1beta1_pb2 as api
 
 log = logging.getLogger(__name__)
 #: Uses upstream's format, which some monitoring agents read.
-FILE = "kubelet_internal_checkpoint"
-CPU_FILE = "cpu_manager_state"
+CHECKPOINT_FILE = "kubelet_internal_checkpoint"
+CPU_STATE_FILE = "cpu_manager_state"
 CPU = "cpu"
 
 
@@ -43,7 +43,7 @@ class DeviceAllocation(msgspec.Struct, frozen=True):
 
     @property
     def ids(self) -> list[str]:
-        return list(dict.fromkeys(name for names in self.devices.values() for name in names))
+        return list(dict.fromkeys(device_id for device_ids in self.devices.values() for device_id in device_ids))
 
 
 class _CheckpointData(msgspec.Struct):
@@ -62,7 +62,7 @@ class DeviceManager:
         self,
         root: Path,
         clock: Clock,
-        changed: Callable[[set[str] | None], None],
+        on_change: Callable[[set[str] | None], None],
         topology: TopologyManager,
         cpus: CpuTopology,
     ) -> None:
@@ -72,41 +72,44 @@ class DeviceManager:
         with None if the shared CPU pool has changed.
         """
         directory = root / "device-plugins"
-        self._file, self._cpu_file = directory / FILE, root / CPU_FILE
-        self._changed, self._topology, self.cpus = changed, topology, cpus
+        self._file = directory / CHECKPOINT_FILE
+        self._cpu_file = root / CPU_STATE_FILE
+        self._on_change = on_change
+        self._topology = topology
+        self.cpus = cpus
         try:
-            kept = msgspec.json.decode(self._file.read_bytes(), type=_Checkpoint).data
+            checkpoint = msgspec.json.decode(self._file.read_bytes(), type=_Checkpoint).data
         except FileNotFoundError:
-            kept = _CheckpointData()
+            checkpoint = _CheckpointData()
         except msgspec.MsgspecError as error:  # it must not keep other pods from running
             log.error("checkpoint %s is corrupt, devices may be allocated twice: %s", self._file, error)
-            kept = _CheckpointData()
-        there = self.cpus.places.keys()
+            checkpoint = _CheckpointData()
+        present_cpus = self.cpus.numa_masks.keys()
         #: Keyed by (pod UID, container name, resource).
         self._allocated = {
-            (one.pod, one.container, one.resource): one
-            for one in kept.entries or ()
-            if one.resource != CPU or there >= set(one.ids)
+            (allocation.pod, allocation.container, allocation.resource): allocation
+            for allocation in checkpoint.entries or ()
+            if allocation.resource != CPU or present_cpus >= set(allocation.ids)
         }
         #: Also true after a restart that disabled the static policy, so that cpusets are reset to all CPUs.
-        self._pins = bool(there) or self._cpu_file.exists()
-        self.plugins = DevicePlugins(directory, kept.registered or (), clock, self._plugin_changed)
-        self._turns: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._saving = asyncio.Lock()
+        self._manages_cpusets = bool(present_cpus) or self._cpu_file.exists()
+        self.plugins = DevicePlugins(directory, checkpoint.registered or (), clock, self._plugin_changed)
+        self._resource_locks: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._checkpoint_lock = asyncio.Lock()
 
     async def _plugin_changed(self, resource: str) -> None:
         try:
-            await self.save()
+            await self.write_checkpoint()
         except OSError as error:  # the next change saves it, too; the plugin's devices stay usable
             log.warning("cannot write %s: %s", self._file, error)
-        self._changed({one.pod for one in self._allocated.values() if one.resource == resource})
+        self._on_change({allocation.pod for allocation in self._allocated.values() if allocation.resource == resource})
 
-    async def save(self) -> None:
-        async with self._saving:
-            healthy = {name: sorted(one.healthy) for name, one in self.plugins.by_resource.items()}
-            text = msgspec.json.encode(_Checkpoint(_CheckpointData(list(self._allocated.values()), healthy)))
-            await to_thread_shielded(write_private, self._file, text)  # a pod sync may be cancelled
-            if self.cpus.places:
+    async def write_checkpoint(self) -> None:
+        async with self._checkpoint_lock:
+            healthy = {name: sorted(plugin.healthy) for name, plugin in self.plugins.by_resource.items()}
+            encoded = msgspec.json.encode(_Checkpoint(_CheckpointData(list(self._allocated.values()), healthy)))
+            await to_thread_shielded(write_private, self._file, encoded)  # a pod sync may be cancelled
+            if self.cpus.numa_masks:
                 await to_thread_shielded(write_private, self._cpu_file, msgspec.json.encode(self._cpu_state()))
             else:
                 self._cpu_file.unlink(missing_ok=True)
@@ -116,152 +119,193 @@ class DeviceManager:
         entries: dict[str, dict[str, str]] = defaultdict(dict)
         for pod, container, resource in self._allocated:
             if resource == CPU:
-                entries[pod][container] = _listed(self.cpus_of(pod, container))
-        return {"policyName": "static", "defaultCpuSet": _listed(self._shared()), "entries": entries, "checksum": 0}
+                entries[pod][container] = _format_cpuset(self.exclusive_cpus(pod, container))
+        return {
+            "policyName": "static",
+            "defaultCpuSet": _format_cpuset(self._shared_cpus()),
+            "entries": entries,
+            "checksum": 0,
+        }
 
-    def of(self, pod: str, container: str) -> list[DeviceAllocation]:
+    def container_devices(self, pod_uid: str, container: str) -> list[DeviceAllocation]:
         """Returns a container's device allocations, excluding CPUs."""
-        held = (one for one in self._allocated.values() if one.resource != CPU)
-        return [one for one in held if (one.pod, one.container) == (pod, container)]
+        allocations = (allocation for allocation in self._allocated.values() if allocation.resource != CPU)
+        return [
+            allocation for allocation in allocations if (allocation.pod, allocation.container) == (pod_uid, container)
+        ]
 
-    def cpus_of(self, pod: str, container: str) -> list[str]:
+    def exclusive_cpus(self, pod_uid: str, container: str) -> list[str]:
         """Returns the IDs of a container's exclusive CPUs."""
-        held = self._allocated.get((pod, container, CPU))
-        return held.ids if held is not None else []
+        allocation = self._allocated.get((pod_uid, container, CPU))
+        return allocation.ids if allocation is not None else []
 
-    def _shared(self) -> set[str]:
-        everybody = set(self.cpus.places) or set(map(str, os.sched_getaffinity(0)))
-        return everybody.difference(*(one.ids for one in self._allocated.values() if one.resource == CPU))
+    def _shared_cpus(self) -> set[str]:
+        all_cpus = set(self.cpus.numa_masks) or set(map(str, os.sched_getaffinity(0)))
+        return all_cpus.difference(
+            *(allocation.ids for allocation in self._allocated.values() if allocation.resource == CPU)
+        )
 
     def cpuset(self, pod: Pod, container: Container) -> str:
         """Returns a container's cpuset; "" means all CPUs."""
-        return _listed(self.cpus_of(pod.uid, container.name) or self._shared()) if self._pins else ""
+        return (
+            _format_cpuset(self.exclusive_cpus(pod.uid, container.name) or self._shared_cpus())
+            if self._manages_cpusets
+            else ""
+        )
 
-    def pin(self, pod: Pod, container: Container, limits: cri.LinuxContainerResources) -> None:
+    def apply_cpuset(self, pod: Pod, container: Container, limits: cri.LinuxContainerResources) -> None:
         limits.cpuset_cpus = self.cpuset(pod, container)
-        if self.cpus_of(pod.uid, container.name):
+        if self.exclusive_cpus(pod.uid, container.name):
             limits.cpu_quota = -1  # exclusive CPUs need no CFS quota
 
     async def allocate(self, pod: Pod) -> None:
         """Allocates devices to all containers of a pod. Rolls back and raises DeviceError on failure."""
-        async with nullcontext() if self._topology.policy == "none" else self._turns[""]:  # keeps topology hints valid
+        async with (
+            nullcontext() if self._topology.policy == "none" else self._resource_locks[""]
+        ):  # keeps topology hints valid
             await self._allocate_all(pod)
 
     async def _allocate_all(self, pod: Pod) -> None:
         #: Devices of init containers by resource, which later containers can reuse.
-        free_again: dict[str, set[str]] = defaultdict(set)
-        before = set(self._allocated)
-        wanted = {one.name: dict(self._wanted(pod, one)) for one in pod.members}
+        reusable: dict[str, set[str]] = defaultdict(set)
+        existing_keys = set(self._allocated)
+        requests = {member.name: dict(self._requested_resources(pod, member)) for member in pod.init_and_app_containers}
         try:
-            if self._topology.by_pod:
-                steps = [(wanted[one.name], one.is_sidecar) for one in pod.spec.initContainers or ()]
-                near = self._near(
-                    pod, wanted, aggregate_containers([wanted[one.name] for one in pod.spec.containers], steps), {}
+            if self._topology.is_pod_scope:
+                init_requests = [(requests[member.name], member.is_sidecar) for member in pod.spec.initContainers or ()]
+                affinity = self._numa_affinity(
+                    pod,
+                    requests,
+                    aggregate_containers([requests[member.name] for member in pod.spec.containers], init_requests),
+                    {},
                 )
-            for container in pod.members:
-                ends = container not in pod.lasting
-                if not self._topology.by_pod:
-                    near = self._near(pod, [container.name], wanted[container.name], free_again)
-                for resource, count in wanted[container.name].items():
-                    async with self._turns[resource]:
-                        given = await self._allocate(pod, container, resource, count, free_again[resource], near)
-                    free_again[resource] = free_again[resource] | given if ends else free_again[resource] - given
+            for container in pod.init_and_app_containers:
+                is_init = container not in pod.long_running_containers
+                if not self._topology.is_pod_scope:
+                    affinity = self._numa_affinity(pod, [container.name], requests[container.name], reusable)
+                for resource, count in requests[container.name].items():
+                    async with self._resource_locks[resource]:
+                        allocated = await self._allocate(pod, container, resource, count, reusable[resource], affinity)
+                    reusable[resource] = reusable[resource] | allocated if is_init else reusable[resource] - allocated
         except DeviceError:
-            await self._forget([key for key in self._allocated.keys() - before if key[0] == pod.uid])
+            await self._remove_allocations([key for key in self._allocated.keys() - existing_keys if key[0] == pod.uid])
             raise
 
-    def _near(
-        self, pod: Pod, containers: Collection[str], wanted: Mapping[str, int], free_again: Mapping[str, set[str]]
+    def _numa_affinity(
+        self, pod: Pod, containers: Collection[str], requests: Mapping[str, int], reusable: Mapping[str, set[str]]
     ) -> int | None:
         """Returns the NUMA bitmask to align these containers' devices to; None for any. Raises TopologyError."""
         if self._topology.policy == "none":
             return None
         hints = []
-        for resource, count in wanted.items():
+        for resource, count in requests.items():
             plugin = self.cpus if resource == CPU else self.plugins.by_resource[resource]
-            given = [one for one in self._allocated.values() if one.resource == resource]
-            own = {name for one in given if one.pod == pod.uid and one.container in containers for name in one.ids}
-            free = plugin.healthy - {name for one in given for name in one.ids}
-            again = free_again.get(resource, set()) if not own else set()
-            if not own:
+            allocations = [allocation for allocation in self._allocated.values() if allocation.resource == resource]
+            already_allocated = {
+                device_id
+                for allocation in allocations
+                if allocation.pod == pod.uid and allocation.container in containers
+                for device_id in allocation.ids
+            }
+            free = plugin.healthy - {device_id for allocation in allocations for device_id in allocation.ids}
+            reusable_ids = reusable.get(resource, set()) if not already_allocated else set()
+            if not already_allocated:
                 available = free
             else:
-                available = own if len(own) == count else set()
-            found = hints_for(plugin.places, available, again, count, self._topology.nodes)
-            if found is not None:
-                hints.append(found)
-        near, preferred = self._topology.merge(hints)
+                available = already_allocated if len(already_allocated) == count else set()
+            resource_hints = generate_hints(plugin.numa_masks, available, reusable_ids, count, self._topology.nodes)
+            if resource_hints is not None:
+                hints.append(resource_hints)
+        affinity, preferred = self._topology.merge(hints)
         if not preferred and self._topology.policy != "best-effort":
             raise TopologyError("Resources cannot be allocated with Topology locality")
-        return near
+        return affinity
 
-    def _wanted(self, pod: Pod, container: Container) -> Iterator[tuple[str, int]]:
+    def _requested_resources(self, pod: Pod, container: Container) -> Iterator[tuple[str, int]]:
         """Yields (resource, count) for exclusive CPUs and device plugin resources that no ResourceClaim provides."""
         for resource, amount in (container.resources.limits or {}).items():
-            is_own = resource in self.plugins.by_resource and (container.name, resource) not in pod.claimed
-            if is_own and (count := whole(amount)):
+            is_plugin_resource = (
+                resource in self.plugins.by_resource and (container.name, resource) not in pod.dra_extended_resources
+            )
+            if is_plugin_resource and (count := int_value(amount)):
                 yield resource, count
-        if count := self.cpus.wanted(pod, container):
+        if count := self.cpus.exclusive_cpu_count(pod, container):
             yield CPU, count
 
     async def _allocate(
-        self, pod: Pod, container: Container, resource: str, count: int, free_again: set[str], near: int | None
+        self, pod: Pod, container: Container, resource: str, count: int, reusable: set[str], affinity: int | None
     ) -> set[str]:
         key = (pod.uid, container.name, resource)
         if key in self._allocated:
             return set(self._allocated[key].ids)
         if resource == CPU:
-            own = self.cpus.choose((self.cpus.healthy & self._shared()) | free_again, count, near)
-            self._allocated[key] = DeviceAllocation(pod.uid, container.name, CPU, {NO_NUMA_NODE: sorted(own)}, b"")
-            self._changed(None)
-            await self.save()
-            return own
+            cpu_ids = self.cpus.select_cpus((self.cpus.healthy & self._shared_cpus()) | reusable, count, affinity)
+            self._allocated[key] = DeviceAllocation(pod.uid, container.name, CPU, {NO_NUMA_NODE: sorted(cpu_ids)}, b"")
+            self._on_change(None)
+            await self.write_checkpoint()
+            return cpu_ids
         plugin = self.plugins.by_resource[resource]
         if not plugin.healthy:
             raise DeviceError(f"no healthy devices present; cannot allocate unhealthy devices {resource}")
-        others = [one for one in self._allocated.values() if one.resource == resource]
-        taken = {name for one in others for name in one.ids}
-        lasting = {(pod.uid, one.name) for one in pod.lasting}  # they may already have reused some
-        in_use = {name for one in others if (one.pod, one.container) in lasting for name in one.ids}
-        chosen = sorted((free_again - in_use) & plugin.healthy)[:count]
+        allocations = [allocation for allocation in self._allocated.values() if allocation.resource == resource]
+        taken = {device_id for allocation in allocations for device_id in allocation.ids}
+        long_running = {
+            (pod.uid, member.name) for member in pod.long_running_containers
+        }  # they may already have reused some
+        in_use = {
+            device_id
+            for allocation in allocations
+            if (allocation.pod, allocation.container) in long_running
+            for device_id in allocation.ids
+        }
+        selected = sorted((reusable - in_use) & plugin.healthy)[:count]
         free = sorted(plugin.healthy - taken)
-        if (missing := count - len(chosen)) > len(free):
-            numbers = f"Requested: {missing}, Available: {len(free)}"
-            raise DeviceError(f"requested number of devices unavailable for {resource}. {numbers}")
-        if near is not None:
-            aligned = [name for name in free if plugin.places[name] & near]
+        if (missing := count - len(selected)) > len(free):
+            detail = f"Requested: {missing}, Available: {len(free)}"
+            raise DeviceError(f"requested number of devices unavailable for {resource}. {detail}")
+        if affinity is not None:
+            aligned = [device_id for device_id in free if plugin.numa_masks[device_id] & affinity]
             if missing >= len(aligned):  # take all aligned devices, and fill up with unaligned ones
-                chosen, missing, free = chosen + aligned, missing - len(aligned), sorted({*free}.difference(aligned))
+                selected, missing, free = (
+                    selected + aligned,
+                    missing - len(aligned),
+                    sorted({*free}.difference(aligned)),
+                )
             else:
                 free = aligned
         if missing and plugin.options.get_preferred_allocation_available:
             preference = api.ContainerPreferredAllocationRequest(
-                available_deviceIDs=[*free, *chosen], must_include_deviceIDs=chosen, allocation_size=count
+                available_deviceIDs=[*free, *selected], must_include_deviceIDs=selected, allocation_size=count
             )
             response = await plugin.call(
                 "GetPreferredAllocation", api.PreferredAllocationRequest(container_requests=[preference])
             )
-            preferred = [name for one in response.container_responses[:1] for name in one.deviceIDs if name in free]
+            preferred = [
+                device_id
+                for container_response in response.container_responses[:1]
+                for device_id in container_response.deviceIDs
+                if device_id in free
+            ]
             free = list(dict.fromkeys([*preferred, *free]))
-        chosen += free[:missing]
-        places: dict[str, list[str]] = defaultdict(list)
-        for name in chosen:
-            for node in plugin.nodes(name):
-                places[node].append(name)
-        request = api.AllocateRequest(container_requests=[api.Devices(devices_ids=chosen)])
+        selected += free[:missing]
+        by_numa_node: dict[str, list[str]] = defaultdict(list)
+        for device_id in selected:
+            for node in plugin.numa_nodes(device_id):
+                by_numa_node[node].append(device_id)
+        request = api.AllocateRequest(container_requests=[api.Devices(devices_ids=selected)])
         response = await plugin.call("Allocate", request)
         if not response.container_responses:
             raise DeviceError(f"the device plugin of {resource} returned no container responses")
-        found = response.container_responses[0].SerializeToString()
-        self._allocated[key] = DeviceAllocation(pod.uid, container.name, resource, places, found)
-        await self.save()
-        return set(chosen)
+        serialized = response.container_responses[0].SerializeToString()
+        self._allocated[key] = DeviceAllocation(pod.uid, container.name, resource, by_numa_node, serialized)
+        await self.write_checkpoint()
+        return set(selected)
 
     async def prepare(self, pod: Pod, container: Container) -> api.ContainerAllocateResponse:
         """Returns the plugins' merged Allocate responses. Call it before each container start. Raises DeviceError."""
-        needs = api.ContainerAllocateResponse()
-        for resource, _ in self._wanted(pod, container):
-            await self.save()  # may have failed at admission; a restart would then reallocate the devices
+        merged = api.ContainerAllocateResponse()
+        for resource, _ in self._requested_resources(pod, container):
+            await self.write_checkpoint()  # may have failed at admission; a restart would then reallocate the devices
             if resource == CPU:
                 await self.allocate(pod)  # if the pod is older than the policy
                 continue
@@ -270,41 +314,44 @@ class DeviceManager:
                 raise DeviceError(f"waiting for the device plugin of {resource}")
             key = pod.uid, container.name, resource
             if key in self._allocated and not set(self._allocated[key].ids) <= plugin.devices.keys():
-                await self._forget([key])  # it was unplugged, and may be back under another name
+                await self._remove_allocations([key])  # it was unplugged, and may be back under another name
             if key not in self._allocated:  # also if the pod is older than the plugin
                 await self.allocate(pod)
-            one = self._allocated[key]
+            allocation = self._allocated[key]
             if plugin.options.pre_start_required:
-                await plugin.call("PreStartContainer", api.Devices(devices_ids=one.ids))
-            needs.MergeFromString(one.answer)
-        return needs
+                await plugin.call("PreStartContainer", api.Devices(devices_ids=allocation.ids))
+            merged.MergeFromString(allocation.answer)
+        return merged
 
     def health(self, pod: Pod) -> dict[str, list[Obj]]:
         """Returns the `allocatedResourcesStatus` of each container that has devices."""
-        found: dict[str, list[Obj]] = defaultdict(list)
-        for one in self._allocated.values():
-            if one.pod == pod.uid and one.resource != CPU:
-                plugin = self.plugins.by_resource[one.resource]
-                bad = "Unhealthy" if plugin.left_at is None else "Unknown"
-                states = [{"resourceID": i, "health": "Healthy" if i in plugin.healthy else bad} for i in one.ids]
-                found[one.container].append({"name": one.resource, "resources": states})
-        return found
+        statuses: dict[str, list[Obj]] = defaultdict(list)
+        for allocation in self._allocated.values():
+            if allocation.pod == pod.uid and allocation.resource != CPU:
+                plugin = self.plugins.by_resource[allocation.resource]
+                fallback_health = "Unhealthy" if plugin.disconnected_at is None else "Unknown"
+                states = [
+                    {"resourceID": device_id, "health": "Healthy" if device_id in plugin.healthy else fallback_health}
+                    for device_id in allocation.ids
+                ]
+                statuses[allocation.container].append({"name": allocation.resource, "resources": states})
+        return statuses
 
-    async def release(self, *pods: str) -> None:
-        await self._forget([key for key in self._allocated if key[0] in pods])
+    async def release(self, *pod_uids: str) -> None:
+        await self._remove_allocations([key for key in self._allocated if key[0] in pod_uids])
 
-    async def _forget(self, keys: Collection[tuple[str, str, str]]) -> None:
+    async def _remove_allocations(self, keys: Collection[tuple[str, str, str]]) -> None:
         for key in keys:
             self._allocated.pop(key, None)
         if any(resource == CPU for _, _, resource in keys):
-            self._changed(None)
+            self._on_change(None)
         if keys:
-            await self.save()
+            await self.write_checkpoint()
 
-    async def release_unknown(self, pods: Collection[str]) -> None:
+    async def release_orphaned(self, pods: Collection[str]) -> None:
         """Releases the devices of all pods whose UID is not in `pods`."""
         await self.release(*{pod for pod, _, _ in self._allocated} - set(pods))
 
 
-def _listed(cpus: Collection[str]) -> str:
+def _format_cpuset(cpus: Collection[str]) -> str:
     return ",".join(sorted(cpus, key=int))

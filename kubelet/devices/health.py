@@ -8,7 +8,7 @@ from typing import Any
 from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.http2.channel import Http2Channel
-from component_base.rpc import RpcError, renamed
+from component_base.rpc import RpcError, service_in_package
 from component_base.tasks import spawn
 from skiff_pb.dra import health_pb2 as api
 
@@ -16,7 +16,7 @@ log = logging.getLogger(__name__)
 
 _SERVICE = api.DESCRIPTOR.services_by_name["DRAResourceHealth"]
 #: gRPC services by the version name that drivers register, in order of preference.
-SERVICES = {"v1.DRAResourceHealth": _SERVICE, "v1alpha1.DRAResourceHealth": renamed(_SERVICE, "v1alpha1")}
+SERVICES = {"v1.DRAResourceHealth": _SERVICE, "v1alpha1.DRAResourceHealth": service_in_package(_SERVICE, "v1alpha1")}
 #: Seconds for which a health report is valid, unless the driver sets a timeout.
 HEALTH_TIMEOUT = 30.0
 #: The delay before reconnecting to a driver.
@@ -28,20 +28,23 @@ MAX_MESSAGE_LENGTH = 1024
 class DeviceHealth:
     """Caches the device health reports that DRA drivers stream."""
 
-    def __init__(self, clock: Clock, changed: Callable[[], None]) -> None:
-        self._clock, self._changed = clock, changed
+    def __init__(self, clock: Clock, on_change: Callable[[], None]) -> None:
+        self._clock = clock
+        self._on_change = on_change
         #: Per socket: (time received, reports by (driver, pool, device)). During an update, a driver has two sockets.
-        self._told: dict[str, tuple[float, dict[tuple[str, str, str], api.DeviceHealth]]] = {}
+        self._reports: dict[str, tuple[float, dict[tuple[str, str, str], api.DeviceHealth]]] = {}
         #: By the driver's socket.
         self._watches: dict[str, asyncio.Task[None]] = {}
 
-    def follow(self, driver: str, socket: str, offered: Iterable[str]) -> None:
+    def start_watch(self, driver: str, socket: str, offered: Iterable[str]) -> None:
         """Starts watching a driver's device health, if the optional health service is among those `offered`."""
-        self.leave(socket)
-        if known := [service for name, service in SERVICES.items() if name in offered]:
-            self._watches[socket] = spawn(self._watch(driver, socket, known[0]), f"health of the devices of {driver}")
+        self.stop_watch(socket)
+        if supported := [service for name, service in SERVICES.items() if name in offered]:
+            self._watches[socket] = spawn(
+                self._watch(driver, socket, supported[0]), f"health of the devices of {driver}"
+            )
 
-    def leave(self, socket: str) -> None:
+    def stop_watch(self, socket: str) -> None:
         if (watch := self._watches.pop(socket, None)) is not None:
             watch.cancel()
 
@@ -51,31 +54,36 @@ class DeviceHealth:
             channel = Http2Channel(f"unix://{socket}")
             try:
                 async for response in channel.stream(service, "NodeWatchResources", api.NodeWatchResourcesRequest()):
-                    self._note(driver, socket, response.devices)
+                    self._record_reports(driver, socket, response.devices)
             except RpcError as error:
                 log.debug("device health stream of driver %s failed: %s", driver, error)
             finally:
-                self._note(driver, socket, ())
+                self._record_reports(driver, socket, ())
                 await channel.close()
             await self._clock.sleep(RETRY_SECONDS)
 
-    def _note(self, driver: str, socket: str, devices: Iterable[api.DeviceHealth]) -> None:
-        _, before = self._told.pop(socket, (0.0, {}))
-        if reports := {(driver, one.device.pool_name, one.device.device_name): one for one in devices}:
-            self._told[socket] = self._clock.monotonic(), reports  # the newest is last
-        if reports != before:
-            self._changed()
+    def _record_reports(self, driver: str, socket: str, devices: Iterable[api.DeviceHealth]) -> None:
+        _, previous = self._reports.pop(socket, (0.0, {}))
+        if reports := {(driver, report.device.pool_name, report.device.device_name): report for report in devices}:
+            self._reports[socket] = self._clock.monotonic(), reports  # the newest is last
+        if reports != previous:
+            self._on_change()
 
-    def of(self, driver: str, pool: str, device: str) -> Obj:
+    def device_status(self, driver: str, pool: str, device: str) -> Obj:
         """Returns a device's health as shown in a pod's status; Unknown if the report is missing or stale."""
-        key, reports = (driver, pool, device), reversed(self._told.values())
-        at, report = next(((at, devices[key]) for at, devices in reports if key in devices), (0.0, None))
+        key = (driver, pool, device)
+        reports = reversed(self._reports.values())
+        received_at, report = next(
+            ((received_at, devices[key]) for received_at, devices in reports if key in devices), (0.0, None)
+        )
         if (
             report is None
-            or at + (max(report.health_check_timeout_seconds, 0) or HEALTH_TIMEOUT) < self._clock.monotonic()
+            or received_at + (max(report.health_check_timeout_seconds, 0) or HEALTH_TIMEOUT) < self._clock.monotonic()
         ):
             return {"health": "Unknown"}
-        shown: Obj = {"health": api.HealthStatus.Name(report.health).capitalize()}
-        if text := report.message:
-            shown["message"] = text if len(text) <= MAX_MESSAGE_LENGTH else f"{text[: MAX_MESSAGE_LENGTH - 3]}..."
-        return shown
+        status: Obj = {"health": api.HealthStatus.Name(report.health).capitalize()}
+        if message := report.message:
+            status["message"] = (
+                message if len(message) <= MAX_MESSAGE_LENGTH else f"{message[: MAX_MESSAGE_LENGTH - 3]}..."
+            )
+        return status

@@ -9,7 +9,7 @@ from typing import Any
 
 from component_base.clock import Clock
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import GrpcServer
+from component_base.http2.server import GrpcServer
 from component_base.rpc import CallContext, Code, RpcError, RpcService
 from component_base.tasks import spawn
 from kinds.parts.resource_validation import is_extended
@@ -27,22 +27,24 @@ PLUGIN_GRACE_SECONDS = 300.0
 NO_NUMA_NODE = "-1"
 
 
-def _clear(folder: Path) -> None:
-    folder.mkdir(mode=0o750, parents=True, exist_ok=True)
-    for entry in filter(Path.is_socket, folder.iterdir()):
+def _remove_sockets(directory: Path) -> None:
+    directory.mkdir(mode=0o750, parents=True, exist_ok=True)
+    for entry in filter(Path.is_socket, directory.iterdir()):
         entry.unlink(missing_ok=True)  # an exiting plugin removes its own socket
 
 
-async def serve(folder: Path, *services: RpcService) -> None:
+async def serve(directory: Path, *services: RpcService) -> None:
     """Serves gRPC on `kubelet.sock` in a directory until cancelled, after removing all sockets there."""
-    _clear(folder)  # not in a thread, which would go on after a cancellation and remove the sockets of the next start
-    host = GrpcServer(services)
-    host.add_listener(f"unix://{folder / 'kubelet.sock'}")
-    await host.start()
+    _remove_sockets(
+        directory
+    )  # not in a thread, which would go on after a cancellation and remove the sockets of the next start
+    server = GrpcServer(services)
+    server.add_listener(f"unix://{directory / 'kubelet.sock'}")
+    await server.start()
     try:
         await asyncio.Event().wait()
     finally:
-        await host.stop(0)
+        await server.stop(0)
 
 
 class DeviceError(Exception):
@@ -58,7 +60,7 @@ class TopologyError(DeviceError):
 
 
 @dataclass(slots=True)
-class Plugin:
+class DevicePlugin:
     resource: str
     #: None for a plugin that the kubelet has not seen since its own start.
     channel: Http2Channel | None = None
@@ -66,98 +68,116 @@ class Plugin:
     #: By id, as last reported.
     devices: dict[str, api.Device] = field(default_factory=dict)
     #: When the plugin disconnected; None while it is connected.
-    left_at: float | None = 0.0
+    disconnected_at: float | None = 0.0
     task: asyncio.Task[None] | None = None
 
     @property
     def healthy(self) -> set[str]:
-        return {name for name, one in self.devices.items() if one.health == "Healthy" and self.left_at is None}
+        return {
+            device_id
+            for device_id, device in self.devices.items()
+            if device.health == "Healthy" and self.disconnected_at is None
+        }
 
-    def nodes(self, device: str) -> list[str]:
+    def numa_nodes(self, device: str) -> list[str]:
         """Returns the NUMA nodes that the device has affinity to."""
         return [str(node.ID) for node in self.devices.get(device, api.Device()).topology.nodes] or [NO_NUMA_NODE]
 
     @property
-    def places(self) -> dict[str, int]:
+    def numa_masks(self) -> dict[str, int]:
         """Returns the NUMA node bitmask of each device."""
-        return {name: sum(1 << int(one) for one in {*self.nodes(name)} if -1 < int(one) < 999) for name in self.devices}
+        return {
+            device_id: sum(1 << int(node) for node in {*self.numa_nodes(device_id)} if -1 < int(node) < 999)
+            for device_id in self.devices
+        }
 
     async def call(self, method: str, request: Any) -> Any:
         """Calls a gRPC method of the device plugin. Raises DeviceError."""
-        if self.channel is None or self.left_at is not None:
+        if self.channel is None or self.disconnected_at is not None:
             raise DeviceError(f"the device plugin of {self.resource} is not running")
         try:
             return await self.channel.unary(SERVICE, method, request, timeout=TIMEOUT)
         except RpcError as error:
-            raise DeviceError(error.told) from error
+            raise DeviceError(error.go_message) from error
 
 
 class DevicePlugins:
     """Registers device plugins and tracks their devices through ListAndWatch."""
 
     def __init__(
-        self, folder: Path, known: Collection[str], clock: Clock, changed: Callable[[str], Awaitable[None]]
+        self,
+        directory: Path,
+        checkpointed_resources: Collection[str],
+        clock: Clock,
+        on_change: Callable[[str], Awaitable[None]],
     ) -> None:
         """`on_change` is called with the name of a resource whose devices have changed."""
-        self._folder, self._clock, self._changed = folder, clock, changed
-        self.by_resource = {resource: Plugin(resource) for resource in known}
+        self._directory = directory
+        self._clock = clock
+        self._on_change = on_change
+        self.by_resource = {resource: DevicePlugin(resource) for resource in checkpointed_resources}
 
-    def counts(self) -> tuple[dict[str, int], dict[str, int]]:
+    def capacity_and_allocatable(self) -> tuple[dict[str, int], dict[str, int]]:
         """Returns (capacity, allocatable) by resource name. The resource of a removed plugin remains, with 0."""
-        since = self._clock.monotonic() - PLUGIN_GRACE_SECONDS
-        there = {name: one for name, one in self.by_resource.items() if one.left_at is None or one.left_at > since}
-        capacity = {name: len(there[name].devices) if name in there else 0 for name in self.by_resource}
-        return capacity, {name: len(one.healthy) for name, one in self.by_resource.items()}
+        cutoff = self._clock.monotonic() - PLUGIN_GRACE_SECONDS
+        present = {
+            name: plugin
+            for name, plugin in self.by_resource.items()
+            if plugin.disconnected_at is None or plugin.disconnected_at > cutoff
+        }
+        capacity = {name: len(present[name].devices) if name in present else 0 for name in self.by_resource}
+        return capacity, {name: len(plugin.healthy) for name, plugin in self.by_resource.items()}
 
     async def run(self) -> None:
         """Serves device plugin registration until cancelled. Running plugins re-register when they see the
         new socket.
         """
         try:
-            await serve(self._folder, RpcService(_REGISTRATION, self))
+            await serve(self._directory, RpcService(_REGISTRATION, self))
         finally:
-            for task in [one.task for one in self.by_resource.values() if one.task is not None]:
+            for task in [plugin.task for plugin in self.by_resource.values() if plugin.task is not None]:
                 task.cancel()
 
     async def register(self, request: api.RegisterRequest, _: CallContext) -> api.Empty:
-        socket = str(self._folder / request.endpoint.lstrip("/"))
-        if error_message := await self.arrived(request.resource_name, [request.version], socket):
+        socket = str(self._directory / request.endpoint.lstrip("/"))
+        if error_message := await self.register_plugin(request.resource_name, [request.version], socket):
             raise RpcError(Code.UNKNOWN, error_message)
         return api.Empty()
 
-    async def arrived(self, name: str, versions: Collection[str], socket: str) -> str:
+    async def register_plugin(self, name: str, versions: Collection[str], socket: str) -> str:
         """Registers a device plugin. Returns a validation error, or "" on success. Raises RpcError."""
         if VERSION not in versions:
             return f"requested API version {', '.join(versions)!r} is not supported, only {VERSION}"
         if not is_extended(name):
             return f"the ResourceName {name!r} is invalid: it has to be like example.com/gpu"
         channel = Http2Channel(f"unix://{socket}")
-        plugin = Plugin(name, channel, left_at=self._clock.monotonic())
+        plugin = DevicePlugin(name, channel, disconnected_at=self._clock.monotonic())
         try:
             plugin.options = await channel.unary(SERVICE, "GetDevicePluginOptions", api.Empty(), timeout=TIMEOUT)
         except RpcError as error:
             await channel.close()
-            raise RpcError(Code.UNKNOWN, f"failed to get device plugin options: {error.told}") from error
-        before = self.by_resource.get(name, plugin)  # it may have registered twice meanwhile
-        plugin.devices = before.devices
-        if before.task is not None:
-            before.task.cancel()
+            raise RpcError(Code.UNKNOWN, f"failed to get device plugin options: {error.go_message}") from error
+        previous = self.by_resource.get(name, plugin)  # it may have registered twice meanwhile
+        plugin.devices = previous.devices
+        if previous.task is not None:
+            previous.task.cancel()
         self.by_resource[name] = plugin
-        plugin.task = spawn(self._follow(plugin, channel), f"devices of {name}")
+        plugin.task = spawn(self._list_and_watch(plugin, channel), f"devices of {name}")
         return ""
 
-    async def _follow(self, plugin: Plugin, channel: Http2Channel) -> None:
+    async def _list_and_watch(self, plugin: DevicePlugin, channel: Http2Channel) -> None:
         """Tracks a plugin's devices until it disconnects or registers again."""
         log.info("the device plugin of %s is registered", plugin.resource)
         try:
             async for response in channel.stream(SERVICE, "ListAndWatch", api.Empty()):
-                devices = {one.ID: one for one in response.devices}
-                if plugin.left_at is not None or devices != plugin.devices:
-                    plugin.devices, plugin.left_at = devices, None
-                    await self._changed(plugin.resource)
+                devices = {device.ID: device for device in response.devices}
+                if plugin.disconnected_at is not None or devices != plugin.devices:
+                    plugin.devices = devices
+                    plugin.disconnected_at = None
+                    await self._on_change(plugin.resource)
         except RpcError as error:
             log.info("the device plugin of %s disconnected: %s", plugin.resource, error)
         finally:
-            plugin.left_at = self._clock.monotonic()
+            plugin.disconnected_at = self._clock.monotonic()
             await channel.close()
-        await self._changed(plugin.resource)
+        await self._on_change(plugin.resource)

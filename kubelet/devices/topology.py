@@ -11,9 +11,9 @@ from operator import or_
 from pathlib import Path
 from typing import NamedTuple
 
-NODES = Path("/sys/devices/system/node")
+SYSFS_NUMA_DIR = Path("/sys/devices/system/node")
 POLICIES = ("none", "best-effort", "restricted", "single-numa-node")
-CLOSEST, MAX_NODES_OPTION = "prefer-closest-numa-nodes", "max-allowable-numa-nodes"
+CLOSEST_OPTION, MAX_NODES_OPTION = "prefer-closest-numa-nodes", "max-allowable-numa-nodes"
 
 
 class TopologyHint(NamedTuple):
@@ -29,7 +29,7 @@ class TopologyManager:
 
     policy: str = "none"
     #: Whether all containers of a pod are aligned to the same NUMA nodes (scope `pod`).
-    by_pod: bool = False
+    is_pod_scope: bool = False
     nodes: int = 1
     #: The NUMA distance matrix; None without prefer-closest-numa-nodes.
     distances: Mapping[int, Mapping[int, int]] | None = None
@@ -38,75 +38,94 @@ class TopologyManager:
         """Merges the hints of all resources into the best one. If it is not preferred, only `best-effort` admits the
         pod.
         """
-        given = [hints or [TopologyHint(None, False)] for hints in resources]
-        single = self.policy == "single-numa-node"
-        if single:
-            given = [[one for one in hints if one.preferred and (one.nodes or 1).bit_count() == 1] for hints in given]
-        found = {self.nodes, *(one.nodes for hints in given for one in hints if one.nodes and one.preferred)}
-        found = {
-            one
-            for one in found
-            if all(TopologyHint(one, True) in hints or TopologyHint(None, True) in hints for hints in given)
+        all_hints = [hints or [TopologyHint(None, False)] for hints in resources]
+        is_single_numa = self.policy == "single-numa-node"
+        if is_single_numa:
+            all_hints = [
+                [hint for hint in hints if hint.preferred and (hint.nodes or 1).bit_count() == 1] for hints in all_hints
+            ]
+        candidates = {
+            self.nodes,
+            *(hint.nodes for hints in all_hints for hint in hints if hint.nodes and hint.preferred),
         }
-        preferred, most = bool(found), 0
+        candidates = {
+            mask
+            for mask in candidates
+            if all(TopologyHint(mask, True) in hints or TopologyHint(None, True) in hints for hints in all_hints)
+        }
+        preferred = bool(candidates)
+        target_width = 0
         if not preferred:  # intersect the hints, aiming for as many nodes as the most demanding resource needs
-            found = {self.nodes}
-            for hints in given:
-                found = {nodes & (self.nodes if one.nodes is None else one.nodes) for nodes in found for one in hints}
-                most = max(most, min((one.nodes.bit_count() for one in hints if one.nodes is not None), default=0))
+            candidates = {self.nodes}
+            for hints in all_hints:
+                candidates = {
+                    nodes & (self.nodes if hint.nodes is None else hint.nodes) for nodes in candidates for hint in hints
+                }
+                target_width = max(
+                    target_width, min((hint.nodes.bit_count() for hint in hints if hint.nodes is not None), default=0)
+                )
 
         def rank(nodes: int) -> tuple[bool, int, float, int]:
-            more = nodes.bit_count() - most
-            near = [number for number in self.distances or () if not single and nodes >> number & 1]
-            far = sum(self.distances[one][other] for one in near for other in near) if self.distances else 0
-            return more > 0, abs(more), far, nodes  # for equal widths, the sum orders like the average
+            excess = nodes.bit_count() - target_width
+            node_ids = [node_id for node_id in self.distances or () if not is_single_numa and nodes >> node_id & 1]
+            total_distance = (
+                sum(self.distances[source][other] for source in node_ids for other in node_ids) if self.distances else 0
+            )
+            return excess > 0, abs(excess), total_distance, nodes  # for equal widths, the sum orders like the average
 
-        best = min(found - {0}, key=rank, default=self.nodes)
-        return TopologyHint(None if single and best == self.nodes else best, preferred)
+        best = min(candidates - {0}, key=rank, default=self.nodes)
+        return TopologyHint(None if is_single_numa and best == self.nodes else best, preferred)
 
 
-def hints_for(
-    places: Mapping[str, int], available: Collection[str], again: Collection[str], count: int, nodes: int
+def generate_hints(
+    numa_masks: Mapping[str, int], available: Collection[str], reusable: Collection[str], count: int, nodes: int
 ) -> list[TopologyHint] | None:
     """Returns the topology hints for `count` devices of one resource; None if they have no NUMA affinity.
 
     `numa_masks` maps devices to NUMA bitmasks. Devices in `reusable` come from the pod's init containers and are used
     first.
     """
-    if not any(places.values()):
+    if not any(numa_masks.values()):
         return None
-    having = reduce(or_, places.values()) & nodes or nodes
-    sets = [having]
-    while left := (sets[-1] - 1) & having:
-        sets.append(left)
-    enough = (one.bit_count() for one in sets if sum(bool(place & one) for place in places.values()) >= count)
-    fewest = min(enough, default=having.bit_count())
-    own = [place for name in again if (place := places.get(name))]
+    populated_nodes = reduce(or_, numa_masks.values()) & nodes or nodes
+    masks = [populated_nodes]
+    while submask := (masks[-1] - 1) & populated_nodes:
+        masks.append(submask)
+    sufficient_widths = (
+        mask.bit_count()
+        for mask in masks
+        if sum(bool(device_mask & mask) for device_mask in numa_masks.values()) >= count
+    )
+    min_width = min(sufficient_widths, default=populated_nodes.bit_count())
+    reused_masks = [device_mask for name in reusable if (device_mask := numa_masks.get(name))]
     return [
-        TopologyHint(one, one.bit_count() == fewest)
-        for one in sets
-        if all(place & one for place in own)
-        and len(own) + sum(bool(places.get(name, 0) & one) for name in available) >= count
+        TopologyHint(mask, mask.bit_count() == min_width)
+        for mask in masks
+        if all(device_mask & mask for device_mask in reused_masks)
+        and len(reused_masks) + sum(bool(numa_masks.get(name, 0) & mask) for name in available) >= count
     ]
 
 
-def from_flags(policy: str, scope: str, options: Mapping[str, str], folder: Path = NODES) -> TopologyManager:
+def from_flags(
+    policy: str, scope: str, options: Mapping[str, str], directory: Path = SYSFS_NUMA_DIR
+) -> TopologyManager:
     """Builds the topology manager for this machine's NUMA nodes. Raises ValueError that names the flag."""
-    numbers = sorted(int(one.name.removeprefix("node")) for one in folder.glob("node[0-9]*")) or [0]
-    closest, most = options.get(CLOSEST, "false"), options.get(MAX_NODES_OPTION, "8")
+    node_ids = sorted(int(path.name.removeprefix("node")) for path in directory.glob("node[0-9]*")) or [0]
+    closest = options.get(CLOSEST_OPTION, "false")
+    max_nodes = options.get(MAX_NODES_OPTION, "8")
     if (
-        options.keys() - {CLOSEST, MAX_NODES_OPTION}
+        options.keys() - {CLOSEST_OPTION, MAX_NODES_OPTION}
         or closest not in ("true", "false")
-        or not most.isdigit()
-        or int(most) < 8
+        or not max_nodes.isdigit()
+        or int(max_nodes) < 8
     ):
         raise ValueError(
-            f"--topology-manager-policy-options: supports {CLOSEST}=true and {MAX_NODES_OPTION}=N, at least 8"
+            f"--topology-manager-policy-options: supports {CLOSEST_OPTION}=true and {MAX_NODES_OPTION}=N, at least 8"
         )
-    if policy != "none" and len(numbers) > int(most):  # each additional node doubles the number of hints
-        raise ValueError(f"--topology-manager-policy: this machine has more than {most} NUMA nodes")
+    if policy != "none" and len(node_ids) > int(max_nodes):  # each additional node doubles the number of hints
+        raise ValueError(f"--topology-manager-policy: this machine has more than {max_nodes} NUMA nodes")
     distances = None
     if closest == "true":
-        lines = {one: (folder / f"node{one}" / "distance").read_text().split() for one in numbers}
-        distances = {one: dict(zip(numbers, map(int, line), strict=True)) for one, line in lines.items()}
-    return TopologyManager(policy, scope == "pod", sum(1 << one for one in numbers), distances)
+        lines = {node_id: (directory / f"node{node_id}" / "distance").read_text().split() for node_id in node_ids}
+        distances = {node_id: dict(zip(node_ids, map(int, line), strict=True)) for node_id, line in lines.items()}
+    return TopologyManager(policy, scope == "pod", sum(1 << node_id for node_id in node_ids), distances)

@@ -17,23 +17,23 @@ from msgspec import Meta
 from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.durations import parse_duration
-from component_base.locks import Locks
-from component_base.subprocesses import run_program
+from component_base.locks import KeyedLocks
+from component_base.subprocesses import run_subprocess
 from kubeclient.failures import failures
 from kubelet.api import Api
 from kubelet.images.credentials import (
     Credential,
+    CredentialSource,
     DockerAuthEntry,
     DockerConfig,
-    Logins,
-    Source,
-    full_name,
+    RegistryAuths,
+    match_registry_auths,
     matches_image,
-    matching_logins,
+    split_registry,
 )
 from kubelet.images.pull_records import ServiceAccountRef, repository
 from kubelet.pod import Pod
-from kubelet.volumes.projected_credentials import new_token
+from kubelet.volumes.projected_credentials import request_token
 from serving.config_file import StrictConfig, decode
 
 log = logging.getLogger(__name__)
@@ -58,7 +58,8 @@ class TokenAttributes(StrictConfig, frozen=True):
     optionalServiceAccountAnnotationKeys: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
-        required, optional = self.requiredServiceAccountAnnotationKeys, self.optionalServiceAccountAnnotationKeys
+        required = self.requiredServiceAccountAnnotationKeys
+        optional = self.optionalServiceAccountAnnotationKeys
         if required and not self.requireServiceAccount:
             raise ValueError("requiredServiceAccountAnnotationKeys need requireServiceAccount: true")
         if len({*required, *optional}) < len(required) + len(optional):
@@ -76,11 +77,11 @@ class Provider(StrictConfig, frozen=True):
     tokenAttributes: TokenAttributes | None = None
 
     def __post_init__(self) -> None:
-        known = [f"{GROUP}/{version}" for version in VERSIONS]
-        if self.apiVersion not in known:
-            raise ValueError(f"apiVersion must be one of {', '.join(known)}")
-        if self.tokenAttributes is not None and self.apiVersion != known[0]:
-            raise ValueError(f"tokenAttributes need apiVersion {known[0]}")
+        supported = [f"{GROUP}/{version}" for version in VERSIONS]
+        if self.apiVersion not in supported:
+            raise ValueError(f"apiVersion must be one of {', '.join(supported)}")
+        if self.tokenAttributes is not None and self.apiVersion != supported[0]:
+            raise ValueError(f"tokenAttributes need apiVersion {supported[0]}")
         if parse_duration(self.defaultCacheDuration) < 0:
             raise ValueError("defaultCacheDuration must not be negative")
 
@@ -102,42 +103,43 @@ class CredentialProviderResponse(msgspec.Struct, frozen=True):
     auth: dict[str, DockerAuthEntry | None] | None = None
 
 
-def from_flags(config: str, folder: str) -> dict[Path, Provider]:
+def from_flags(config: str, bin_dir: str) -> dict[Path, Provider]:
     """Loads the CredentialProviderConfig, and returns the providers by the path of their executable in `bin_dir`.
 
     `config` is a file or a directory of files. Raises ValueError that names the flag.
     """
-    place = Path(config)
-    found: dict[Path, Provider] = {}
-    if not config and not folder:
-        return found
-    if not config or not folder:
+    path = Path(config)
+    providers: dict[Path, Provider] = {}
+    if not config and not bin_dir:
+        return providers
+    if not config or not bin_dir:
         flags = "--image-credential-provider-config and --image-credential-provider-bin-dir"
         raise ValueError(f"{flags} must be set together")
     try:
-        files = [place]
-        if place.is_dir():
-            files = [one for one in sorted(place.iterdir()) if one.suffix in (".json", ".yaml", ".yml")]
-        for place in files:
-            data, kind = place.read_bytes(), "CredentialProviderConfig"
-            for one in decode(data, kind, VERSIONS, CredentialProviderConfig, "kubelet.config.k8s.io").providers:
-                program = Path(folder, one.name).absolute()
-                if program in found:
-                    raise ValueError(f"provider {one.name} is duplicated")
-                if not program.is_file() or not os.access(program, os.X_OK):
-                    raise ValueError(f"plugin executable not found: {program}")
-                found[program] = one
-        if not found:
+        files = [path]
+        if path.is_dir():
+            files = [entry for entry in sorted(path.iterdir()) if entry.suffix in (".json", ".yaml", ".yml")]
+        for path in files:
+            data = path.read_bytes()
+            kind = "CredentialProviderConfig"
+            for provider in decode(data, kind, VERSIONS, CredentialProviderConfig, "kubelet.config.k8s.io").providers:
+                executable = Path(bin_dir, provider.name).absolute()
+                if executable in providers:
+                    raise ValueError(f"provider {provider.name} is duplicated")
+                if not executable.is_file() or not os.access(executable, os.X_OK):
+                    raise ValueError(f"plugin executable not found: {executable}")
+                providers[executable] = provider
+        if not providers:
             raise ValueError("no configuration files found in the directory")
     except (OSError, ValueError) as error:
-        why = getattr(error, "strerror", None) or error
-        raise ValueError(f"--image-credential-provider-config: {place}: {why}") from None
-    return found
+        reason = getattr(error, "strerror", None) or error
+        raise ValueError(f"--image-credential-provider-config: {path}: {reason}") from None
+    return providers
 
 
 class _CacheEntry(NamedTuple):
-    logins: Logins
-    until: float
+    auths: RegistryAuths
+    expires_at: float
 
 
 class NodeCredentials:
@@ -148,94 +150,111 @@ class NodeCredentials:
         login`.
         """
         self._files = [directory / "config.json" for directory in (root, Path.home() / ".docker", Path("/.docker"))]
-        self._providers, self._api, self._clock = providers, api, clock
+        self._providers = providers
+        self._api = api
+        self._clock = clock
         #: By the response's cache key, the provider, the account and its annotations.
-        self._kept: dict[tuple[object, ...], _CacheEntry] = {}
+        self._cache: dict[tuple[object, ...], _CacheEntry] = {}
         #: One lock per (executable, image).
-        self._turns = Locks()
+        self._locks = KeyedLocks()
 
-    async def matching(self, image: str, pod: Pod) -> list[Credential]:
+    async def lookup(self, image: str, pod: Pod) -> list[Credential]:
         """Returns the node's credentials for an image. Errors are only logged, as the image may need none."""
-        known: list[tuple[Logins, Source]] = [(await asyncio.to_thread(self._file), None)]
-        providers = [
-            item for item in self._providers.items() if any(matches_image(one, image) for one in item[1].matchImages)
+        file_auths: list[tuple[RegistryAuths, CredentialSource]] = [
+            (await asyncio.to_thread(self._read_docker_config), None)
         ]
-        responses = await asyncio.gather(*(self._answer(*item, image, pod) for item in providers))
-        return matching_logins(image, known) + matching_logins(image, filter(None, responses))
+        providers = [
+            item
+            for item in self._providers.items()
+            if any(matches_image(pattern, image) for pattern in item[1].matchImages)
+        ]
+        responses = await asyncio.gather(*(self._try_provider(*item, image, pod) for item in providers))
+        return match_registry_auths(image, file_auths) + match_registry_auths(image, filter(None, responses))
 
-    def _file(self) -> Logins:
+    def _read_docker_config(self) -> RegistryAuths:
         for file in self._files:
             try:
-                found = msgspec.json.decode(file.read_bytes(), type=DockerConfig).auths or {}
+                auths = msgspec.json.decode(file.read_bytes(), type=DockerConfig).auths or {}
                 # `docker login` leaves empty entries if a credential helper keeps the passwords.
-                return {server: login for server, login in found.items() if login not in (None, DockerAuthEntry())}
+                return {
+                    server: auth_entry
+                    for server, auth_entry in auths.items()
+                    if auth_entry not in (None, DockerAuthEntry())
+                }
             except FileNotFoundError:
                 continue
             except (OSError, ValueError) as error:
                 log.warning("cannot read registry credentials from %s: %s", file, error)
         return {}
 
-    async def _answer(self, program: Path, about: Provider, image: str, pod: Pod) -> tuple[Logins, Source] | None:
-        image = repository("/".join(full_name(image)))
+    async def _try_provider(
+        self, executable: Path, provider: Provider, image: str, pod: Pod
+    ) -> tuple[RegistryAuths, CredentialSource] | None:
+        image = repository("/".join(split_registry(image)))
         try:
-            async with self._turns.of((program, image)):  # waiters find the response cached
-                return await self._ask(program, about, image, pod)
+            async with self._locks.for_key((executable, image)):  # waiters find the response cached
+                return await self._query_provider(executable, provider, image, pod)
         except failures(ValueError) as error:
-            why = str(error) or f"timed out after {EXEC_TIMEOUT:.0f} s"
-            log.error("credential provider %s, image %s of pod %s: %s", about.name, image, pod.full_name, why)
+            reason = str(error) or f"timed out after {EXEC_TIMEOUT:.0f} s"
+            log.error("credential provider %s, image %s of pod %s: %s", provider.name, image, pod.full_name, reason)
             return None
 
-    async def _ask(self, program: Path, about: Provider, image: str, pod: Pod) -> tuple[Logins, Source] | None:
+    async def _query_provider(
+        self, executable: Path, provider: Provider, image: str, pod: Pod
+    ) -> tuple[RegistryAuths, CredentialSource] | None:
         """Returns a provider's credentials, from the cache if possible; None if it does not apply to this pod."""
-        request: Obj = {"kind": "CredentialProviderRequest", "apiVersion": about.apiVersion, "image": image}
-        account, annotations, token_attributes = None, {}, about.tokenAttributes
+        request: Obj = {"kind": "CredentialProviderRequest", "apiVersion": provider.apiVersion, "image": image}
+        account = None
+        annotations = {}
+        token_attributes = provider.tokenAttributes
         if token_attributes is not None and (name := pod.spec.serviceAccountName):
             namespace = pod.metadata.namespace
-            found = (await self._api.get(f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}"))["metadata"]
+            metadata = (await self._api.get(f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}"))["metadata"]
             required = set(token_attributes.requiredServiceAccountAnnotationKeys)
             keys = required.union(token_attributes.optionalServiceAccountAnnotationKeys)
-            annotations = {key: text for key, text in (found.get("annotations") or {}).items() if key in keys}
+            annotations = {key: value for key, value in (metadata.get("annotations") or {}).items() if key in keys}
             if not annotations.keys() >= required:
                 return None
-            account = ServiceAccountRef(uid=found["uid"], namespace=namespace, name=name)
+            account = ServiceAccountRef(uid=metadata["uid"], namespace=namespace, name=name)
         elif token_attributes is not None and token_attributes.requireServiceAccount:
             return None
-        now, registry = self._clock.now(), image.partition("/")[0]
-        self._kept = {key: kept for key, kept in self._kept.items() if kept.until > now}
-        who = program, account, *sorted(annotations.items())
+        now = self._clock.now()
+        registry = image.partition("/")[0]
+        self._cache = {key: cached for key, cached in self._cache.items() if cached.expires_at > now}
+        identity = executable, account, *sorted(annotations.items())
         for cache_key in (image, registry, ""):
-            if (kept := self._kept.get((cache_key, *who))) is not None:
-                return kept.logins, account
+            if (cached := self._cache.get((cache_key, *identity))) is not None:
+                return cached.auths, account
         token = None
         if token_attributes is not None and account is not None:
-            token = (await new_token(self._api, pod, token_attributes.serviceAccountTokenAudience, 3600))["token"]
+            token = (await request_token(self._api, pod, token_attributes.serviceAccountTokenAudience, 3600))["token"]
             request |= {"serviceAccountToken": token, "serviceAccountAnnotations": annotations}
-        response = await _run(program, about, request)
-        logins = response.auth or {}
+        response = await _exec_plugin(executable, provider, request)
+        auths = response.auth or {}
         if token is not None and token_attributes is not None and token_attributes.cacheType == "Token":
-            return logins, account  # each pull uses a new token, so a cache entry would never be hit
-        if any(login is not None and login.password == token for login in logins.values()):
+            return auths, account  # each pull uses a new token, so a cache entry would never be hit
+        if any(auth_entry is not None and auth_entry.password == token for auth_entry in auths.values()):
             raise ValueError("plugin returned the ServiceAccount token as password, which needs cacheType: Token")
-        duration = about.defaultCacheDuration if response.cacheDuration is None else response.cacheDuration
+        duration = provider.defaultCacheDuration if response.cacheDuration is None else response.cacheDuration
         cache_key = {"Image": image, "Registry": registry, "Global": ""}[response.cacheKeyType]
-        self._kept[(cache_key, *who)] = _CacheEntry(logins, now + parse_duration(duration))
-        return logins, account
+        self._cache[(cache_key, *identity)] = _CacheEntry(auths, now + parse_duration(duration))
+        return auths, account
 
 
-async def _run(program: Path, about: Provider, request: Obj) -> CredentialProviderResponse:
+async def _exec_plugin(executable: Path, provider: Provider, request: Obj) -> CredentialProviderResponse:
     """Runs a credential provider plugin and decodes its response.
 
     Raises OSError, TimeoutError or ValueError. Errors never include stdout, which may contain passwords.
     """
-    environment = {**os.environ, **{one.name: one.value for one in about.env}}
-    command = [str(program), *about.args]
-    ended = await run_program(command, msgspec.json.encode(request), environment=environment, seconds=EXEC_TIMEOUT)
-    if ended.code != 0:
-        raise ValueError(f"plugin exited with {ended.code}: {ended.errors[-1000:].decode(errors='replace').strip()}")
+    environment = {**os.environ, **{variable.name: variable.value for variable in provider.env}}
+    command = [str(executable), *provider.args]
+    result = await run_subprocess(command, msgspec.json.encode(request), environment=environment, timeout=EXEC_TIMEOUT)
+    if result.code != 0:
+        raise ValueError(f"plugin exited with {result.code}: {result.stderr[-1000:].decode(errors='replace').strip()}")
     try:
-        response = msgspec.json.decode(ended.output, type=CredentialProviderResponse)
+        response = msgspec.json.decode(result.stdout, type=CredentialProviderResponse)
     except ValueError:
         raise ValueError("plugin did not return a CredentialProviderResponse") from None
-    if response.apiVersion != about.apiVersion:
-        raise ValueError(f"plugin returned apiVersion {response.apiVersion}, not {about.apiVersion}")
+    if response.apiVersion != provider.apiVersion:
+        raise ValueError(f"plugin returned apiVersion {response.apiVersion}, not {provider.apiVersion}")
     return response

@@ -33,7 +33,7 @@ class DockerAuthEntry(msgspec.Struct, frozen=True):
 
 
 #: Keyed by registry, such as `registry.example.com/team`.
-Logins = Mapping[str, DockerAuthEntry | None]
+RegistryAuths = Mapping[str, DockerAuthEntry | None]
 
 
 class DockerConfig(msgspec.Struct, frozen=True):
@@ -43,35 +43,39 @@ class DockerConfig(msgspec.Struct, frozen=True):
 
 
 #: Where credentials come from; None means node-level credentials, valid for all pods.
-Source = PullSecretRef | ServiceAccountRef | None
+CredentialSource = PullSecretRef | ServiceAccountRef | None
 
 
 @dataclass(frozen=True, slots=True)
 class Credential:
     auth: cri.AuthConfig
     #: For a Secret, this includes a hash of the credentials.
-    source: Source
+    source: CredentialSource
 
 
 def matching_credentials(image: str, secrets: Iterable[FetchedSecret]) -> list[Credential]:
-    return matching_logins(image, ((_logins(one), PullSecretRef(one.uid, one.namespace, one.name)) for one in secrets))
+    return match_registry_auths(
+        image,
+        ((_parse_pull_secret(secret), PullSecretRef(secret.uid, secret.namespace, secret.name)) for secret in secrets),
+    )
 
 
-def matching_logins(image: str, known: Iterable[tuple[Logins, Source]]) -> list[Credential]:
+def match_registry_auths(image: str, keyring: Iterable[tuple[RegistryAuths, CredentialSource]]) -> list[Credential]:
     """Returns the credentials for the image's registry: the most specific server first, then in the given order."""
-    found: list[tuple[str, Credential]] = []
-    for logins, source in known:
-        for server, login in logins.items():
-            if login is not None and matches_image(server, image):
-                auth, place = _auth(login), source
-                if isinstance(place, PullSecretRef):
-                    place = structs.replace(place, credentialHash=_hash(auth, login))
-                found.append(("/".join(_server(server)), Credential(auth, place)))
-    found.sort(key=itemgetter(0), reverse=True)
-    return [credential for _, credential in found]
+    matches: list[tuple[str, Credential]] = []
+    for auths, source in keyring:
+        for server, auth_entry in auths.items():
+            if auth_entry is not None and matches_image(server, image):
+                auth = _to_auth_config(auth_entry)
+                hashed_source = source
+                if isinstance(hashed_source, PullSecretRef):
+                    hashed_source = structs.replace(hashed_source, credentialHash=_credential_hash(auth, auth_entry))
+                matches.append(("/".join(_parse_registry(server)), Credential(auth, hashed_source)))
+    matches.sort(key=itemgetter(0), reverse=True)
+    return [credential for _, credential in matches]
 
 
-def full_name(image: str) -> tuple[str, str]:
+def split_registry(image: str) -> tuple[str, str]:
     """Returns the registry's host, with its port, and the rest of an image's name."""
     host, _, path = image.partition("/")
     if path and ("." in host or ":" in host or host == "localhost"):
@@ -84,14 +88,17 @@ def matches_image(server: str, image: str) -> bool:
 
     The host may contain globs, such as `*.example.com`; the path must be a prefix of the image's.
     """
-    (ours, prefix), (theirs, path) = _server(server), full_name(image)
-    (ours, _, our_port), (theirs, _, port) = ours.partition(":"), theirs.partition(":")
-    parts, patterns = theirs.split("."), ours.split(".")
-    is_same = port == our_port and len(parts) == len(patterns) and all(map(fnmatch.fnmatchcase, parts, patterns))
-    return is_same and path.startswith(prefix)
+    (pattern_host, prefix), (image_host, path) = _parse_registry(server), split_registry(image)
+    (pattern_host, _, pattern_port), (image_host, _, port) = pattern_host.partition(":"), image_host.partition(":")
+    parts = image_host.split(".")
+    patterns = pattern_host.split(".")
+    host_matches = (
+        port == pattern_port and len(parts) == len(patterns) and all(map(fnmatch.fnmatchcase, parts, patterns))
+    )
+    return host_matches and path.startswith(prefix)
 
 
-def _server(name: str) -> tuple[str, str]:
+def _parse_registry(name: str) -> tuple[str, str]:
     """Returns (host, path) of a registry key, without the scheme and an API version prefix."""
     host, _, path = name.removeprefix("https://").removeprefix("http://").partition("/")
     if host in ("index.docker.io", "registry-1.docker.io"):
@@ -99,12 +106,12 @@ def _server(name: str) -> tuple[str, str]:
     return host, "" if path in ("v1", "v2") else path.removeprefix("v1/").removeprefix("v2/")
 
 
-def _hash(auth: cri.AuthConfig, login: DockerAuthEntry) -> str:
+def _credential_hash(auth: cri.AuthConfig, auth_entry: DockerAuthEntry) -> str:
     """The same hash as upstream's kubelet computes, so that both can read each other's records."""
     fields = {
         "username": auth.username,
         "password": auth.password,
-        "email": login.email,
+        "email": auth_entry.email,
         "identitytoken": auth.identity_token,
         "registrytoken": auth.registry_token,
     }
@@ -116,7 +123,7 @@ def _hash(auth: cri.AuthConfig, login: DockerAuthEntry) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def _logins(secret: FetchedSecret) -> Logins:
+def _parse_pull_secret(secret: FetchedSecret) -> RegistryAuths:
     """Returns the registry credentials in a pull Secret; empty if its content does not match its type."""
     with contextlib.suppress(ValueError):
         if secret.kind == DOCKER_CONFIG:
@@ -126,17 +133,21 @@ def _logins(secret: FetchedSecret) -> Logins:
     return {}
 
 
-def _auth(login: DockerAuthEntry) -> cri.AuthConfig:
+def _to_auth_config(auth_entry: DockerAuthEntry) -> cri.AuthConfig:
     """Converts a Docker config entry to CRI.
 
     The server address is omitted: containerd parses it as a URL and rejects one with a port but no scheme.
     """
-    username, password = login.username, login.password
-    if login.auth and not username:
+    username = auth_entry.username
+    password = auth_entry.password
+    if auth_entry.auth and not username:
         try:
-            username, _, password = base64.b64decode(login.auth + "==").decode().partition(":")
+            username, _, password = base64.b64decode(auth_entry.auth + "==").decode().partition(":")
         except (binascii.Error, UnicodeDecodeError):
             username = password = ""
     return cri.AuthConfig(
-        username=username, password=password, identity_token=login.identitytoken, registry_token=login.registrytoken
+        username=username,
+        password=password,
+        identity_token=auth_entry.identitytoken,
+        registry_token=auth_entry.registrytoken,
     )

@@ -19,10 +19,10 @@ from kubelet.pod import Container, Pod
 from skiff_pb.cri import runtime_pb2 as cri
 
 #: The sandbox configuration of the pod for which an image is pulled.
-Sandbox = cri.PodSandboxConfig | None
+SandboxConfig = cri.PodSandboxConfig | None
 #: Images with such names were made on the node, for all pods. No registry has them, so a pull only finds the local
 #: image. It is not recorded, or the image would count as pulled with somebody's credentials under its other names.
-LOCAL_IMAGES = "skiff.local/"
+LOCAL_IMAGE_PREFIX = "skiff.local/"
 
 
 class LaunchError(Exception):
@@ -32,7 +32,9 @@ class LaunchError(Exception):
 
     def __init__(self, reason: str, message: str, retry_at: float = 0.0) -> None:
         super().__init__(message)
-        self.reason, self.message, self.retry_at = reason, message, retry_at
+        self.reason = reason
+        self.message = message
+        self.retry_at = retry_at
 
 
 class ImagePuller:
@@ -40,21 +42,28 @@ class ImagePuller:
 
     def __init__(
         self,
-        images: CriClient,
-        access: ImagePullManager,
+        runtime: CriClient,
+        pull_manager: ImagePullManager,
         events: Events,
         clock: Clock,
-        own: NodeCredentials,
-        parallel: int,
+        node_credentials: NodeCredentials,
+        max_parallel_pulls: int,
     ) -> None:
-        self._images, self._access, self._events, self._clock = images, access, events, clock
-        self._own = own
-        self._slots = asyncio.Semaphore(parallel)
+        self._runtime = runtime
+        self._pull_manager = pull_manager
+        self._events = events
+        self._clock = clock
+        self._node_credentials = node_credentials
+        self._semaphore = asyncio.Semaphore(max_parallel_pulls)
         self._backoff = Backoff()
-        self._failed_at: dict[str, tuple[float, str]] = {}
+        self._last_failures: dict[str, tuple[float, str]] = {}
 
-    async def ensure(
-        self, pod: Pod, container: Container, secrets: Callable[[], Awaitable[list[FetchedSecret]]], sandbox: Sandbox
+    async def ensure_image(
+        self,
+        pod: Pod,
+        container: Container,
+        get_pull_secrets: Callable[[], Awaitable[list[FetchedSecret]]],
+        sandbox: SandboxConfig,
     ) -> cri.Image:
         """Returns a container's image, pulling it if necessary. Raises LaunchError."""
         image = container.image
@@ -63,113 +72,126 @@ class ImagePuller:
         reference = pod_reference(pod, container)
         policy = container.imagePullPolicy or ("Always" if image.endswith(":latest") else "IfNotPresent")
         try:
-            present = await self._images.image_status(image)
+            image_status = await self._runtime.image_status(image)
         except CriError as failure:
-            reason, message = "ImageInspectError", f'Failed to inspect image "{image}": {failure}'
+            reason = "ImageInspectError"
+            message = f'Failed to inspect image "{image}": {failure}'
             if failure.code is Code.INVALID_ARGUMENT:
-                reason, message = "InvalidImageName", f'couldn\'t parse image name "{image}": {failure.message}'
+                reason = "InvalidImageName"
+                message = f'couldn\'t parse image name "{image}": {failure.message}'
             self._events.event(reference, WARNING, "InspectFailed", message)
             raise LaunchError(reason, message, self._clock.now() + 10) from failure
 
-        known: list[Credential] | None = None
+        cached: list[Credential] | None = None
 
-        async def credentials() -> Sequence[Credential]:
-            nonlocal known
-            if known is None:
-                known = matching_credentials(image, await secrets())
-                known += await self._own.matching(image, pod)
-            return known
+        async def get_credentials() -> Sequence[Credential]:
+            nonlocal cached
+            if cached is None:
+                cached = matching_credentials(image, await get_pull_secrets())
+                cached += await self._node_credentials.lookup(image, pod)
+            return cached
 
-        here = present if policy != "Always" else None
-        if here is not None and (
-            image.startswith(LOCAL_IMAGES) or await self._access.is_open(container.image, here.id, credentials)
+        local_image = image_status if policy != "Always" else None
+        if local_image is not None and (
+            image.startswith(LOCAL_IMAGE_PREFIX)
+            or await self._pull_manager.is_accessible(container.image, local_image.id, get_credentials)
         ):
-            text = f'Container image "{container.image}" already present on machine and can be accessed by the pod'
-            self._events.event(reference, NORMAL, "Pulled", text)
-            return here
+            event_message = (
+                f'Container image "{container.image}" already present on machine and can be accessed by the pod'
+            )
+            self._events.event(reference, NORMAL, "Pulled", event_message)
+            return local_image
         # A pod that may not use the image gets the same response as for an absent one, and does not learn of it.
         if policy == "Never":
             message = f'Container image "{container.image}" is not present with pull policy of Never'
             self._events.event(reference, WARNING, "ErrImageNeverPull", message)
             raise LaunchError("ErrImageNeverPull", message, self._clock.now() + 10)
         key = f"{pod.uid}_{container.image}"
-        failed_at, why = self._failed_at.get(key, (0.0, ""))
+        failed_at, pull_error = self._last_failures.get(key, (0.0, ""))
         now = self._clock.now()
-        until = self._backoff.until(key, failed_at, now)
-        if why and until > now:
+        retry_at = self._backoff.expires_at(key, failed_at, now)
+        if pull_error and retry_at > now:
             message = f'Back-off pulling image "{container.image}"'
             self._events.event(reference, NORMAL, "BackOff", message)
-            raise LaunchError("ImagePullBackOff", f"{message}: {why}", until)
-        return await self._pull(pod, container, image, await credentials(), sandbox)
+            raise LaunchError("ImagePullBackOff", f"{message}: {pull_error}", retry_at)
+        return await self._pull(pod, container, image, await get_credentials(), sandbox)
 
     async def _pull(
-        self, pod: Pod, container: Container, image: str, credentials: Sequence[Credential], sandbox: Sandbox
+        self, pod: Pod, container: Container, image: str, credentials: Sequence[Credential], sandbox: SandboxConfig
     ) -> cri.Image:
         key = f"{pod.uid}_{container.image}"
         reference = pod_reference(pod, container)
         self._events.event(reference, NORMAL, "Pulling", f'Pulling image "{container.image}"')
         queued_at = self._clock.monotonic()
-        async with self._slots:
-            began = self._clock.monotonic()
+        async with self._semaphore:
+            started_at = self._clock.monotonic()
             try:
-                present = await self._fetch(container.image, image, credentials, sandbox)
+                image_status = await self._pull_and_record(container.image, image, credentials, sandbox)
             except (CriError, OSError) as failure:
                 now = self._clock.now()
                 self._backoff.next(key, now, now)
-                why = str(failure).removeprefix("rpc error: code = Unknown desc = ")
-                self._failed_at[key] = (now, f"ErrImagePull: {why}")
-                self._events.event(reference, WARNING, "Failed", f'Failed to pull image "{container.image}": {why}')
-                raise LaunchError("ErrImagePull", why, self._backoff.until(key, now, now)) from failure
-        ended = self._clock.monotonic()
-        size = next((label for above, label in metrics.IMAGE_SIZES if present.size > above), "N/A")
-        metrics.PULL_SECONDS.observe(ended - began, size)
-        self._backoff.forget(key)
-        self._failed_at.pop(key, None)
-        took, waited = (format_duration(round(ended - start, 3)) for start in (began, queued_at))
-        text = (
-            f'Successfully pulled image "{container.image}" in {took} '
-            f"({waited} including waiting). Image size: {present.size} bytes."
+                pull_error = str(failure).removeprefix("rpc error: code = Unknown desc = ")
+                self._last_failures[key] = (now, f"ErrImagePull: {pull_error}")
+                self._events.event(
+                    reference, WARNING, "Failed", f'Failed to pull image "{container.image}": {pull_error}'
+                )
+                raise LaunchError("ErrImagePull", pull_error, self._backoff.expires_at(key, now, now)) from failure
+        finished_at = self._clock.monotonic()
+        size_bucket = next(
+            (label for lower_bound, label in metrics.IMAGE_SIZES if image_status.size > lower_bound), "N/A"
         )
-        self._events.event(reference, NORMAL, "Pulled", text)
-        return present
+        metrics.PULL_SECONDS.observe(finished_at - started_at, size_bucket)
+        self._backoff.forget(key)
+        self._last_failures.pop(key, None)
+        pull_duration, total_duration = (
+            format_duration(round(finished_at - start, 3)) for start in (started_at, queued_at)
+        )
+        event_message = (
+            f'Successfully pulled image "{container.image}" in {pull_duration} '
+            f"({total_duration} including waiting). Image size: {image_status.size} bytes."
+        )
+        self._events.event(reference, NORMAL, "Pulled", event_message)
+        return image_status
 
-    async def _fetch(self, name: str, image: str, credentials: Sequence[Credential], sandbox: Sandbox) -> cri.Image:
+    async def _pull_and_record(
+        self, name: str, image: str, credentials: Sequence[Credential], sandbox: SandboxConfig
+    ) -> cri.Image:
         """Pulls an image and records the credentials under `name`, the image's name in the pod spec."""
-        if image.startswith(LOCAL_IMAGES):
-            await self._images.pull(image, None, sandbox)
-            return await self._present(image)
-        await self._access.begin_pull(name)
+        if image.startswith(LOCAL_IMAGE_PREFIX):
+            await self._runtime.pull(image, None, sandbox)
+            return await self._require_image(image)
+        await self._pull_manager.begin_pull(name)
         try:
-            used = await self._try_credentials(image, credentials, sandbox)
-            present = await self._present(image)
+            used_credential = await self._try_credentials(image, credentials, sandbox)
+            image_status = await self._require_image(image)
         except asyncio.CancelledError:
-            self._access.interrupt_pull(name)
+            self._pull_manager.interrupt_pull(name)
             raise
         except CriError:
-            await self._access.abandon_pull(name)
+            await self._pull_manager.abandon_pull(name)
             raise
-        await self._access.end_pull(name, present.id, used)
-        return present
+        await self._pull_manager.end_pull(name, image_status.id, used_credential)
+        return image_status
 
-    async def _present(self, image: str) -> cri.Image:
-        present = await self._images.image_status(image)
-        if present is None:
+    async def _require_image(self, image: str) -> cri.Image:
+        image_status = await self._runtime.image_status(image)
+        if image_status is None:
             raise CriError(Code.UNKNOWN, f"image {image} is missing right after its pull")
-        return present
+        return image_status
 
     async def _try_credentials(
-        self, image: str, credentials: Sequence[Credential], sandbox: Sandbox
+        self, image: str, credentials: Sequence[Credential], sandbox: SandboxConfig
     ) -> Credential | None:
         """Pulls with each credential in turn and returns the first that works; None for an anonymous pull."""
         for credential in credentials[:-1]:
             with contextlib.suppress(CriError):
-                await self._images.pull(image, credential.auth, sandbox)
+                await self._runtime.pull(image, credential.auth, sandbox)
                 return credential
         last = credentials[-1] if credentials else None
-        await self._images.pull(image, last.auth if last else None, sandbox)
+        await self._runtime.pull(image, last.auth if last else None, sandbox)
         return last
 
     def forget(self, uid: str) -> None:
-        for key in [k for k in self._failed_at if k.startswith(f"{uid}_")]:
-            del self._failed_at[key]
+        for key in [k for k in self._last_failures if k.startswith(f"{uid}_")]:
+            del self._last_failures[key]
             self._backoff.forget(key)

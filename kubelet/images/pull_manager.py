@@ -31,60 +31,62 @@ class ImagePullManager:
     """Tracks which credentials pulled each image, to decide which pods may reuse it (KEP-2535)."""
 
     def __init__(self, records: PullRecords, verification: VerificationPolicy, clock: Clock) -> None:
-        self._records, self._verification, self._clock = records, verification, clock
+        self._records = records
+        self._verification = verification
+        self._clock = clock
         #: Held while a record is read, changed and written.
         self._lock = asyncio.Lock()
         #: The number of running pulls for each image.
         self._pulls: Counter[str] = Counter()
 
-    async def is_open(
+    async def is_accessible(
         self, image: str, image_ref: str, credentials: Callable[[], Awaitable[Sequence[Credential]]]
     ) -> bool:
         """Returns whether the pod may use the image `image_ref` without a pull. `credentials` is only
         called if needed.
         """
         try:
-            record, pulled_by_us = await asyncio.to_thread(self._look_up, image, image_ref)
+            record, pulled_by_us = await asyncio.to_thread(self._read_record, image, image_ref)
         except (OSError, ValueError) as error:
             log.warning("the record of image %s cannot be read, so it is pulled again: %s", image, error)
             return False
-        if not self._verification.is_needed(image, pulled_by_us):
+        if not self._verification.requires_verification(image, pulled_by_us):
             return True
         access = record.credentialMapping.get(repository(image)) if record is not None else None
         if access is None or access.nodePodsAccessible:
             return access is not None
         if not access.kubernetesSecrets and not access.kubernetesServiceAccounts:
             return False
-        shown = [credential.source for credential in await credentials()]
-        if not set(access.kubernetesServiceAccounts).isdisjoint(shown):
+        sources = [credential.source for credential in await credentials()]
+        if not set(access.kubernetesServiceAccounts).isdisjoint(sources):
             return True
-        found = matching_secret(access, [source for source in shown if isinstance(source, PullSecretRef)])
-        if found is None:
+        matched_secret = matching_secret(access, [source for source in sources if isinstance(source, PullSecretRef)])
+        if matched_secret is None:
             return False
-        if found not in access.kubernetesSecrets and len(access.kubernetesSecrets) < MAX_SECRETS:
-            await self._remember(image, image_ref, ImagePullCredentials(kubernetesSecrets=(found,)))
+        if matched_secret not in access.kubernetesSecrets and len(access.kubernetesSecrets) < MAX_SECRETS:
+            await self._record_access(image, image_ref, ImagePullCredentials(kubernetesSecrets=(matched_secret,)))
         return True
 
-    def _look_up(self, image: str, image_ref: str) -> tuple[PulledRecord | None, bool]:
+    def _read_record(self, image: str, image_ref: str) -> tuple[PulledRecord | None, bool]:
         record = self._records.pulled.get(image_ref)
-        return record, record is not None or self._records.intended.get(image) is not None
+        return record, record is not None or self._records.intents.get(image) is not None
 
     async def begin_pull(self, image: str) -> None:
         """Records the intent to pull an image. Raises OSError, in which case the pull must not start."""
         async with self._lock:
-            await asyncio.to_thread(self._records.intended.put, image, PullIntent(image=image, apiVersion=VERSION))
+            await asyncio.to_thread(self._records.intents.put, image, PullIntent(image=image, apiVersion=VERSION))
             self._pulls[image] += 1
 
-    async def end_pull(self, image: str, image_ref: str, used: Credential | None) -> None:
+    async def end_pull(self, image: str, image_ref: str, credential: Credential | None) -> None:
         """Records a successful pull and its credentials; `credential` is None for an anonymous pull."""
-        match used.source if used is not None else None:
+        match credential.source if credential is not None else None:
             case PullSecretRef() as secret:
                 access = ImagePullCredentials(kubernetesSecrets=(secret,))
             case ServiceAccountRef() as account:
                 access = ImagePullCredentials(kubernetesServiceAccounts=(account,))
             case None:
                 access = ImagePullCredentials(nodePodsAccessible=True)
-        if await self._remember(image, image_ref, access):
+        if await self._record_access(image, image_ref, access):
             await self.abandon_pull(image)
 
     async def abandon_pull(self, image: str) -> None:
@@ -92,7 +94,7 @@ class ImagePullManager:
         async with self._lock:
             self.interrupt_pull(image)
             if image not in self._pulls:
-                await asyncio.to_thread(self._records.intended.forget, image)
+                await asyncio.to_thread(self._records.intents.delete, image)
 
     def interrupt_pull(self, image: str) -> None:
         """Records a cancelled pull. The pull intent stays, since the runtime may still finish it."""
@@ -100,31 +102,31 @@ class ImagePullManager:
         if self._pulls[image] <= 0:
             del self._pulls[image]
 
-    async def _remember(self, image: str, image_ref: str, access: ImagePullCredentials) -> bool:
+    async def _record_access(self, image: str, image_ref: str, access: ImagePullCredentials) -> bool:
         async with self._lock:
             try:
-                await asyncio.to_thread(self._add, image, image_ref, access)
+                await asyncio.to_thread(self._update_record, image, image_ref, access)
             except (OSError, ValueError) as error:
                 log.error("cannot write the pull record of image %s: %s", image, error)
                 return False
             return True
 
-    def _add(self, image: str, image_ref: str, access: ImagePullCredentials) -> None:
+    def _update_record(self, image: str, image_ref: str, access: ImagePullCredentials) -> None:
         try:
             record = self._records.pulled.get(image_ref)
         except ValueError:
             record = None
-        changed = with_access(record, image_ref, repository(image), access, timestamps.format(self._clock.now()))
-        self._records.pulled.put(image_ref, changed)
+        updated = with_access(record, image_ref, repository(image), access, timestamps.format(self._clock.now()))
+        self._records.pulled.put(image_ref, updated)
 
     async def recover(self, images: Sequence[cri.Image]) -> None:
         """Records images whose pull began before a restart as pulled by the kubelet, with unknown credentials."""
-        for image in [intent.image for intent in await asyncio.to_thread(self._records.intended.all)]:
-            for found in images:
-                if image in (*found.repo_tags, *found.repo_digests) and await self._remember(
-                    image, found.id, ImagePullCredentials()
+        for image in [intent.image for intent in await asyncio.to_thread(self._records.intents.all)]:
+            for candidate in images:
+                if image in (*candidate.repo_tags, *candidate.repo_digests) and await self._record_access(
+                    image, candidate.id, ImagePullCredentials()
                 ):
-                    await asyncio.to_thread(self._records.intended.forget, image)
+                    await asyncio.to_thread(self._records.intents.delete, image)
 
     async def prune(self, present: Collection[str], before: float) -> None:
         """Deletes the pull records of removed images. `present` holds the image IDs that existed at time `before`."""
@@ -135,4 +137,4 @@ class ImagePullManager:
         for record in self._records.pulled.all():
             # Record timestamps have a resolution of one second.
             if record.imageRef not in present and timestamps.parse(record.lastUpdatedTime) < int(before):
-                self._records.pulled.forget(record.imageRef)
+                self._records.pulled.delete(record.imageRef)

@@ -73,31 +73,32 @@ class RecordStore(Generic[Record]):
     All methods block, and raise OSError, or ValueError for unreadable files.
     """
 
-    def __init__(self, folder: Path, kind: type[Record]) -> None:
-        self._folder, self._kind = folder, kind
+    def __init__(self, directory: Path, record_type: type[Record]) -> None:
+        self._directory = directory
+        self._record_type = record_type
 
     def _file(self, image: str) -> Path:
-        return self._folder / f"{_PREFIX}{hashlib.sha256(image.encode()).hexdigest()}"
+        return self._directory / f"{_PREFIX}{hashlib.sha256(image.encode()).hexdigest()}"
 
     def get(self, image: str) -> Record | None:
         try:
-            return msgspec.json.decode(self._file(image).read_bytes(), type=self._kind)
+            return msgspec.json.decode(self._file(image).read_bytes(), type=self._record_type)
         except FileNotFoundError:
             return None
 
     def all(self) -> list[Record]:
         """Returns all readable records."""
-        found = []
-        for path in sorted(self._folder.glob(f"{_PREFIX}*[0-9a-f]")):
+        records = []
+        for path in sorted(self._directory.glob(f"{_PREFIX}*[0-9a-f]")):
             with contextlib.suppress(OSError, ValueError):
-                found.append(msgspec.json.decode(path.read_bytes(), type=self._kind))
-        return found
+                records.append(msgspec.json.decode(path.read_bytes(), type=self._record_type))
+        return records
 
     def put(self, image: str, record: Record) -> None:
-        self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_private(self._file(image), msgspec.json.encode(record))
 
-    def forget(self, image: str) -> None:
+    def delete(self, image: str) -> None:
         self._file(image).unlink(missing_ok=True)
 
 
@@ -106,7 +107,7 @@ class PullRecords:
         #: Keyed by image ID.
         self.pulled = RecordStore(root / "image_manager" / "pulled", PulledRecord)
         #: Keyed by the image name in the pod spec.
-        self.intended = RecordStore(root / "image_manager" / "pulling", PullIntent)
+        self.intents = RecordStore(root / "image_manager" / "pulling", PullIntent)
 
 
 NEVER = "NeverVerify"
@@ -148,7 +149,7 @@ class VerificationPolicy:
             if name == pattern and repository(name) != name:
                 raise ValueError(f"{flag}: {pattern!r} must have neither tag nor digest")
 
-    def is_needed(self, image: str, pulled_by_us: bool) -> bool:
+    def requires_verification(self, image: str, pulled_by_us: bool) -> bool:
         if self.policy == NEVER_PRELOADED:
             return pulled_by_us
         if self.policy == NEVER_ALLOWLISTED:
@@ -160,16 +161,16 @@ class VerificationPolicy:
         return self.policy == ALWAYS
 
 
-def matching_secret(access: ImagePullCredentials, shown: Iterable[PullSecretRef]) -> PullSecretRef | None:
+def matching_secret(access: ImagePullCredentials, pull_secrets: Iterable[PullSecretRef]) -> PullSecretRef | None:
     """Returns the first pull Secret that matches a recorded one, by credential hash or by identity.
 
     Identity suffices because whoever changed the Secret had access to the image before.
     """
-    known = access.kubernetesSecrets
-    hashes = {secret.credentialHash for secret in known} - {""}
-    places = {_place(secret) for secret in known}
-    for secret in shown:
-        if secret.credentialHash in hashes or (_place(secret) in places and len(known) < MAX_SECRETS):
+    recorded = access.kubernetesSecrets
+    hashes = {secret.credentialHash for secret in recorded} - {""}
+    identities = {_identity(secret) for secret in recorded}
+    for secret in pull_secrets:
+        if secret.credentialHash in hashes or (_identity(secret) in identities and len(recorded) < MAX_SECRETS):
             return secret
     return None
 
@@ -184,20 +185,20 @@ def with_access(
     """
     mapping = dict(record.credentialMapping) if record is not None else {}
     if new != ImagePullCredentials():
-        mapping[name] = _merged(mapping.get(name, ImagePullCredentials()), new)
+        mapping[name] = _merge_credentials(mapping.get(name, ImagePullCredentials()), new)
     return PulledRecord(imageRef=image_ref, lastUpdatedTime=now, credentialMapping=mapping, apiVersion=VERSION)
 
 
-def _merged(before: ImagePullCredentials, new: ImagePullCredentials) -> ImagePullCredentials:
-    if before.nodePodsAccessible or new.nodePodsAccessible:
+def _merge_credentials(existing: ImagePullCredentials, new: ImagePullCredentials) -> ImagePullCredentials:
+    if existing.nodePodsAccessible or new.nodePodsAccessible:
         return ImagePullCredentials(nodePodsAccessible=True)
-    secrets = {_place(secret): secret for secret in (*before.kubernetesSecrets, *new.kubernetesSecrets)}
-    accounts = {*before.kubernetesServiceAccounts, *new.kubernetesServiceAccounts}
+    secrets = {_identity(secret): secret for secret in (*existing.kubernetesSecrets, *new.kubernetesSecrets)}
+    accounts = {*existing.kubernetesServiceAccounts, *new.kubernetesServiceAccounts}
     return ImagePullCredentials(
-        kubernetesSecrets=tuple(secrets[place] for place in sorted(secrets)),
-        kubernetesServiceAccounts=tuple(sorted(accounts, key=_place)),
+        kubernetesSecrets=tuple(secrets[identity] for identity in sorted(secrets)),
+        kubernetesServiceAccounts=tuple(sorted(accounts, key=_identity)),
     )
 
 
-def _place(secret: PullSecretRef | ServiceAccountRef) -> tuple[str, str, str]:
-    return secret.namespace, secret.name, secret.uid
+def _identity(ref: PullSecretRef | ServiceAccountRef) -> tuple[str, str, str]:
+    return ref.namespace, ref.name, ref.uid

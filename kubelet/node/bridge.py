@@ -15,7 +15,7 @@ from ipaddress import ip_address, ip_interface, ip_network
 from pathlib import Path
 from typing import Any
 
-from component_base.subprocesses import run_program
+from component_base.subprocesses import run_subprocess
 from kubelet.entry import BRIDGE
 
 log = logging.getLogger(__name__)
@@ -36,19 +36,19 @@ async def repair(pod_cidrs: Sequence[str], cluster_cidrs: Sequence[str], leases:
     except FileNotFoundError:
         return  # no pod has used the bridge, as with another CNI plugin
     try:
-        links: list[Link] = json.loads(await _ip("-json address"))
+        links: list[Link] = json.loads(await _run_ip("-json address"))
         bridge = next((link for link in links if link["ifname"] == BRIDGE), None)
         detached = await asyncio.to_thread(_detached_ports, links, pod_ips)
-        for command in _commands(bridge, detached, pod_cidrs, cluster_cidrs):
+        for command in _repair_commands(bridge, detached, pod_cidrs, cluster_cidrs):
             log.warning("repairing the pods' bridge: ip %s", command)
-            await _ip(command)
+            await _run_ip(command)
         if detached:
-            await _announce()
+            await _announce_new_mac()
     except OSError as error:
         log.warning("cannot repair bridge %s: %s", BRIDGE, error)
 
 
-def _commands(
+def _repair_commands(
     bridge: Link | None, detached: Sequence[str], pod_cidrs: Sequence[str], cluster_cidrs: Sequence[str]
 ) -> Iterator[str]:
     if bridge is None:
@@ -61,7 +61,7 @@ def _commands(
     for address in present - gateways:
         # The gateway of an earlier podCIDR makes the CNI plugin reject all new pods.
         if address.ip == address.network.network_address + 1 and any(
-            address.ip in ip_network(c) for c in cluster_cidrs
+            address.ip in ip_network(cidr) for cidr in cluster_cidrs
         ):
             yield f"address delete {address} dev {BRIDGE}"
     for address in gateways - present:
@@ -73,12 +73,12 @@ def _commands(
         yield f"link set {port} type bridge_slave hairpin on"
 
 
-async def _announce() -> None:
+async def _announce_new_mac() -> None:
     """Updates the pods' neighbour caches: with these sysctls, the kernel announces a new MAC address."""
     for sysctl in (f"ipv4/conf/{BRIDGE}/arp_notify", f"ipv6/conf/{BRIDGE}/ndisc_notify"):
         with suppress(OSError):
             await asyncio.to_thread(Path("/proc/sys/net", sysctl).write_text, "1")
-    await _ip(f"link set {BRIDGE} address 02:{os.urandom(5).hex(':')}")
+    await _run_ip(f"link set {BRIDGE} address 02:{os.urandom(5).hex(':')}")
 
 
 def _detached_ports(links: Sequence[Link], pod_ips: set[str]) -> list[str]:
@@ -107,14 +107,14 @@ def _addresses(netnsid: int, index: int) -> Iterator[str]:
 def _payloads(data: bytes, header: str, kind: int) -> Iterator[bytes]:
     """Yields the payloads of netlink messages or attributes of one type. Their header begins with length and type."""
     while data:
-        length, found = struct.unpack_from(header, data)
-        if found == kind:
+        length, entry_type = struct.unpack_from(header, data)
+        if entry_type == kind:
             yield data[struct.calcsize(header) : length]
         data = data[(length + 3) & ~3 :]
 
 
-async def _ip(arguments: str) -> bytes:
-    result = await run_program(["ip", *arguments.split()])
+async def _run_ip(arguments: str) -> bytes:
+    result = await run_subprocess(["ip", *arguments.split()])
     if result.code != 0:
-        raise OSError(f"ip {arguments}: {result.errors.decode(errors='replace').strip()}")
-    return result.output
+        raise OSError(f"ip {arguments}: {result.stderr.decode(errors='replace').strip()}")
+    return result.stdout

@@ -11,9 +11,9 @@ from pathlib import Path
 from apimachinery.quantity import BINARY_SI, ZERO, Quantity
 from component_base.safe_paths import disk_usage, is_mount_point
 from kubelet.containers.config import log_directory
-from kubelet.containers.quantities import whole
-from kubelet.containers.resources import is_critical, pod_total
-from kubelet.eviction_thresholds import SIGNALS, EvictionSettings, Observation, Threshold, amount_of
+from kubelet.containers.quantities import int_value
+from kubelet.containers.resources import effective_pod_resources, is_critical
+from kubelet.eviction_thresholds import SIGNALS, EvictionSettings, Observation, Threshold, resolve_threshold_value
 from kubelet.pod import Amount, Pod
 from kubelet.sync.admit import pod_requests
 
@@ -24,37 +24,51 @@ Observations = Mapping[str, Observation]
 class ThresholdTracker:
     """Tracks since when each eviction threshold has been met. Call `update` every few seconds."""
 
-    def __init__(self, wanted: EvictionSettings) -> None:
-        self._thresholds = wanted.thresholds
-        self._lasting = wanted.lasting
-        self._since: dict[Threshold, float] = {}
-        self._due: list[Threshold] = []
-        self._last: dict[str, float] = {}
+    def __init__(self, settings: EvictionSettings) -> None:
+        self._thresholds = settings.thresholds
+        self._transition_period = settings.pressure_transition_period
+        self._first_observed_at: dict[Threshold, float] = {}
+        self._past_grace_period: list[Threshold] = []
+        self._condition_observed_at: dict[str, float] = {}
 
-    def look(self, seen: Observations, now: float) -> list[Threshold]:
+    def update(self, observations: Observations, now: float) -> list[Threshold]:
         """Returns the thresholds that require an eviction, having been met for their grace period; memory first."""
-        met = [one for one in self._thresholds if _is_met(one, seen)]
-        met += [one for one in self._due if one not in met and _is_met(one, seen, reclaimed=True)]
-        self._since = {one: self._since.get(one, now) for one in met}
-        self._last |= dict.fromkeys((SIGNALS[one.signal].condition for one in met), now)
-        self._due = [one for one, since in self._since.items() if now - since >= one.grace]
-        return sorted(self._due, key=lambda one: SIGNALS[one.signal].resource != "memory")
+        met = [threshold for threshold in self._thresholds if _is_met(threshold, observations)]
+        met += [
+            threshold
+            for threshold in self._past_grace_period
+            if threshold not in met and _is_met(threshold, observations, enforce_min_reclaim=True)
+        ]
+        self._first_observed_at = {threshold: self._first_observed_at.get(threshold, now) for threshold in met}
+        self._condition_observed_at |= dict.fromkeys((SIGNALS[threshold.signal].condition for threshold in met), now)
+        self._past_grace_period = [
+            threshold for threshold, since in self._first_observed_at.items() if now - since >= threshold.grace_period
+        ]
+        return sorted(self._past_grace_period, key=lambda threshold: SIGNALS[threshold.signal].resource != "memory")
 
     def conditions(self, now: float) -> tuple[str, ...]:
-        return tuple(kind for kind, at in self._last.items() if now - at < self._lasting)
+        return tuple(
+            condition
+            for condition, observed_at in self._condition_observed_at.items()
+            if now - observed_at < self._transition_period
+        )
 
-    def is_over(self, seen: Observations) -> bool:
+    def is_resolved(self, observations: Observations) -> bool:
         """Returns whether enough has been reclaimed that no eviction is needed."""
-        return not any(_is_met(one, seen, reclaimed=True) for one in self._thresholds)
+        return not any(_is_met(threshold, observations, enforce_min_reclaim=True) for threshold in self._thresholds)
 
 
-def _is_met(threshold: Threshold, seen: Observations, reclaimed: bool = False) -> bool:
+def _is_met(threshold: Threshold, observations: Observations, enforce_min_reclaim: bool = False) -> bool:
     """Returns whether a threshold is met. `enforce_min_reclaim` raises it by the minimum reclaim."""
-    one = seen.get(threshold.signal)
-    if one is None:
+    observation = observations.get(threshold.signal)
+    if observation is None:
         return False
-    more = amount_of(threshold.reclaim, one.capacity) if reclaimed and threshold.reclaim else 0
-    return one.available < amount_of(threshold.amount, one.capacity) + more
+    min_reclaim = (
+        resolve_threshold_value(threshold.min_reclaim, observation.capacity)
+        if enforce_min_reclaim and threshold.min_reclaim
+        else 0
+    )
+    return observation.available < resolve_threshold_value(threshold.amount, observation.capacity) + min_reclaim
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,46 +94,63 @@ def select_victim(pods: Iterable[Pod], resource: str, usage: Mapping[str, PodUsa
         if resource == "pids":
             return (True, False, pod.spec.priority or 0, -used.total)
         requests = pod_requests(pod)
-        above = used.total - requests.get(resource, ZERO).value()
+        excess = used.total - requests.get(resource, ZERO).value()
         # Upstream sorts by requested bytes even if inodes are short.
-        beyond = used.total - requests.get("memory" if resource == "memory" else "ephemeral-storage", ZERO).value()
-        return (True, above <= 0, pod.spec.priority or 0, -beyond)
+        sort_excess = used.total - requests.get("memory" if resource == "memory" else "ephemeral-storage", ZERO).value()
+        return (True, excess <= 0, pod.spec.priority or 0, -sort_excess)
 
     return min((pod for pod in pods if not is_critical(pod)), key=rank, default=None)
 
 
-def message(
-    pod: Pod, due: Sequence[Threshold], resource: str, seen: Mapping[str, Observation], use: PodUsage | None
+def eviction_message(
+    pod: Pod,
+    met_thresholds: Sequence[Threshold],
+    resource: str,
+    observations: Mapping[str, Observation],
+    usage: PodUsage | None,
 ) -> str:
     """Returns the status message for a node-pressure eviction."""
     text = f"The node was low on resource: {resource}. "
-    threshold = next((one for one in due if SIGNALS[one.signal].resource == resource and one.signal in seen), None)
+    threshold = next(
+        (
+            candidate
+            for candidate in met_thresholds
+            if SIGNALS[candidate.signal].resource == resource and candidate.signal in observations
+        ),
+        None,
+    )
     if threshold is not None:
-        notation, found = SIGNALS[threshold.signal].notation, seen[threshold.signal]
-        wanted = Quantity.of(amount_of(threshold.amount, found.capacity), notation)
+        quantity_format = SIGNALS[threshold.signal].quantity_format
+        observation = observations[threshold.signal]
+        threshold_quantity = Quantity.of(
+            resolve_threshold_value(threshold.amount, observation.capacity), quantity_format
+        )
         if not threshold.amount.endswith("%"):
-            wanted = Quantity.parse(threshold.amount)
-        text += f"Threshold quantity: {wanted}, available: {Quantity.of(found.available, notation)}. "
-    if use is None or resource not in ("memory", "ephemeral-storage"):
+            threshold_quantity = Quantity.parse(threshold.amount)
+        text += (
+            f"Threshold quantity: {threshold_quantity}, available: "
+            f"{Quantity.of(observation.available, quantity_format)}. "
+        )
+    if usage is None or resource not in ("memory", "ephemeral-storage"):
         return text
     if resource == "memory" and pod.spec.resources is not None:
         pod_request = (pod.spec.resources.requests or {}).get(resource)
         if pod_request is not None:
-            text += _larger("Pod", pod.metadata.name, use.total, Quantity.parse(pod_request), resource)
+            text += _format_overuse("Pod", pod.metadata.name, usage.total, Quantity.parse(pod_request), resource)
     for container in (*pod.spec.containers, *(pod.spec.initContainers or ())):
         request = Quantity.parse((container.resources.requests or {}).get(resource, "0"))
-        used = use.containers.get(container.name)
+        used = usage.containers.get(container.name)
         if used is not None and used > request.value():
-            text += _larger("Container", container.name, used, request, resource)
+            text += _format_overuse("Container", container.name, used, request, resource)
     return text
 
 
-def _larger(kind: str, name: str, used: int, request: Quantity, resource: str) -> str:
+def _format_overuse(kind: str, name: str, used: int, request: Quantity, resource: str) -> str:
     amount = Quantity.of(used, BINARY_SI)
     return f"{kind} {name} was using {amount}, request is {request}, has larger consumption of {resource}. "
 
 
-RESOURCE = "ephemeral-storage"
+EPHEMERAL_STORAGE = "ephemeral-storage"
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,70 +171,82 @@ class PodDiskUsage:
     def containers(self) -> dict[str, int]:
         return {name: self.logs.get(name, 0) + self.layers.get(name, 0) for name in {**self.logs, **self.layers}}
 
-    def bytes(self, files: bool = True, layers: bool = True) -> int:
-        on_node = sum(self.volumes.values()) + sum(self.logs.values()) + self.mounted_files
-        return files * on_node + layers * sum(self.layers.values())
+    def bytes(self, include_files: bool = True, include_layers: bool = True) -> int:
+        file_bytes = sum(self.volumes.values()) + sum(self.logs.values()) + self.mounted_files
+        return include_files * file_bytes + include_layers * sum(self.layers.values())
 
-    def inodes(self, files: bool = True, layers: bool = True) -> int:
-        return files * self.file_inodes + layers * self.layer_inodes
+    def inodes(self, include_files: bool = True, include_layers: bool = True) -> int:
+        return include_files * self.file_inodes + include_layers * self.layer_inodes
 
 
-def has_limits(pod: Pod) -> bool:
+def has_storage_limits(pod: Pod) -> bool:
     """Returns whether a pod has an ephemeral storage or emptyDir size limit. Critical pods are exempt."""
-    return not is_critical(pod) and (bool(_sizes(pod)) or RESOURCE in pod_total(pod, "limits"))
+    return not is_critical(pod) and (
+        bool(_empty_dir_limits(pod)) or EPHEMERAL_STORAGE in effective_pod_resources(pod, "limits")
+    )
 
 
-def exceeded_storage_limit(pod: Pod, use: PodDiskUsage, layers_apart: bool = False) -> tuple[str, str]:
+def exceeded_storage_limit(pod: Pod, usage: PodDiskUsage, dedicated_imagefs: bool = False) -> tuple[str, str]:
     """Returns (eviction signal, status message) for the first exceeded storage limit; ("", "") if there is none.
 
     With `dedicated_imagefs`, writable layers count towards the pod's limit but not towards container limits, as in
     upstream.
     """
-    for name, limit in _sizes(pod).items():
-        if use.volumes.get(name, 0) > whole(limit):
+    for name, limit in _empty_dir_limits(pod).items():
+        if usage.volumes.get(name, 0) > int_value(limit):
             return "emptydirfs.limit", f'Usage of EmptyDir volume "{name}" exceeds the limit "{limit}". '
-    total = pod_total(pod, "limits").get(RESOURCE)
-    if total is not None and use.bytes() > total.value():
-        text = f"Pod ephemeral local storage usage exceeds the total limit of containers {total}. "
-        return "ephemeralpodfs.limit", text
-    written = use.logs if layers_apart else use.containers
-    for container in pod.lasting:
-        own = (container.resources.limits or {}).get(RESOURCE, 0)
-        if 0 < whole(own) < written.get(container.name, 0):
-            text = f'Container {container.name} exceeded its local ephemeral storage limit "{own}". '
-            return "ephemeralcontainerfs.limit", text
+    total = effective_pod_resources(pod, "limits").get(EPHEMERAL_STORAGE)
+    if total is not None and usage.bytes() > total.value():
+        status_message = f"Pod ephemeral local storage usage exceeds the total limit of containers {total}. "
+        return "ephemeralpodfs.limit", status_message
+    container_usage = usage.logs if dedicated_imagefs else usage.containers
+    for container in pod.long_running_containers:
+        container_limit = (container.resources.limits or {}).get(EPHEMERAL_STORAGE, 0)
+        if 0 < int_value(container_limit) < container_usage.get(container.name, 0):
+            status_message = (
+                f'Container {container.name} exceeded its local ephemeral storage limit "{container_limit}". '
+            )
+            return "ephemeralcontainerfs.limit", status_message
     return "", ""
 
 
-def _sizes(pod: Pod) -> dict[str, Amount]:
+def _empty_dir_limits(pod: Pod) -> dict[str, Amount]:
     """Size limits of volumes on disk; for volumes in memory the kernel enforces the limit. 0 means none."""
-    volumes = [(v.name, v.emptyDir) for v in pod.spec.volumes or () if v.emptyDir is not None and not v.emptyDir.medium]
-    return {name: source.sizeLimit for name, source in volumes if source.sizeLimit and whole(source.sizeLimit)}
+    volumes = [
+        (volume.name, volume.emptyDir)
+        for volume in pod.spec.volumes or ()
+        if volume.emptyDir is not None and not volume.emptyDir.medium
+    ]
+    return {name: source.sizeLimit for name, source in volumes if source.sizeLimit and int_value(source.sizeLimit)}
 
 
-def measure(pod: Pod, pod_folder: Path, pod_logs: Path, layers: Iterable[tuple[str, int, int]]) -> PodDiskUsage:
+def measure_disk_usage(
+    pod: Pod, pod_directory: Path, pod_logs: Path, layers: Iterable[tuple[str, int, int]]
+) -> PodDiskUsage:
     """Measures a pod's ephemeral storage usage. Blocks.
 
     `layers` holds each container's writable layer as (name, bytes, inodes).
     """
-    own = pod_folder / "volumes" / "kubernetes.io~empty-dir"
-    on_disk = [v.name for v in pod.spec.volumes or () if v.emptyDir is not None and not v.emptyDir.medium]
+    empty_dirs = pod_directory / "volumes" / "kubernetes.io~empty-dir"
+    on_disk = [
+        volume.name for volume in pod.spec.volumes or () if volume.emptyDir is not None and not volume.emptyDir.medium
+    ]
     # What a container has mounted over its emptyDir is not on the node's disk, and may be unresponsive.
-    volumes = {name: (0, 0) if is_mount_point(own / name) else disk_usage(own / name) for name in on_disk}
+    volumes = {name: (0, 0) if is_mount_point(empty_dirs / name) else disk_usage(empty_dirs / name) for name in on_disk}
     logs = Path(log_directory(str(pod_logs), pod))
-    files = {container.name: disk_usage(logs / container.name) for container in pod.all_containers()}
-    written: Counter[str] = Counter()
+    log_usage = {container.name: disk_usage(logs / container.name) for container in pod.all_containers()}
+    layer_bytes: Counter[str] = Counter()
     layer_inodes = 0
     for name, size, count in layers:
-        written[name] += size
+        layer_bytes[name] += size
         layer_inodes += count
     return PodDiskUsage(
         {name: size for name, (size, _) in volumes.items()},
-        {name: size for name, (size, _) in files.items()},
-        written,
-        sum(count for _, count in (*volumes.values(), *files.values())),
+        {name: size for name, (size, _) in log_usage.items()},
+        layer_bytes,
+        sum(count for _, count in (*volumes.values(), *log_usage.values())),
         layer_inodes,
-        sum(map(_allocated_bytes, (pod_folder / "etc-hosts", *pod_folder.glob("containers/*/*")))),
+        sum(map(_allocated_bytes, (pod_directory / "etc-hosts", *pod_directory.glob("containers/*/*")))),
     )
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from apimachinery import Obj
 from component_base.clock import Clock
-from component_base.listeners import listener
+from component_base.listeners import find_listening_process
 from component_base.tasks import wait_at_most
 from kubeclient.contracts import host_ports
 from kubeclient.contracts.host_ports import CHECK_REQUEST, FREE, Port
@@ -30,57 +30,62 @@ class HostPortChecker:
         self, node: str, api: Api, clock: Clock, ips: Callable[[], Sequence[str]], pods: Callable[[], Sequence[Pod]]
     ) -> None:
         """`ips` returns the node's IPs, and `pods` the pods on the node."""
-        self._node, self._api, self._clock = node, api, clock
-        self._ips, self._pods = ips, pods
-        self._notes: dict[Port, str] = {}
+        self._node = node
+        self._api = api
+        self._clock = clock
+        self._ips = ips
+        self._pods = pods
+        self._port_statuses: dict[Port, str] = {}
         #: Ports that were in use, and since when they are free.
         self._free_since: dict[Port, float] = {}
         self._wake = asyncio.Event()
 
-    def told(self, node: Obj | None) -> None:
+    def on_node_update(self, node: Obj | None) -> None:
         """Reads port check requests from the annotations of an updated Node."""
         annotations = node["metadata"].get("annotations") or {} if node is not None else {}
-        notes = host_ports.notes(annotations)
-        if notes != self._notes:
-            self._notes = notes
+        statuses = host_ports.parse_annotations(annotations)
+        if statuses != self._port_statuses:
+            self._port_statuses = statuses
             self._wake.set()
 
     async def run(self) -> None:
         """Checks the requested ports until cancelled; sleeps while all are free."""
         while True:
-            are_free = all(note == FREE for note in self._notes.values())
+            are_free = all(status == FREE for status in self._port_statuses.values())
             await wait_at_most(None if are_free else PERIOD, self._wake, self._clock)
             self._wake.clear()
-            await self._answer({port: note for port, note in self._notes.items() if note != FREE})
+            await self._check_ports({port: status for port, status in self._port_statuses.items() if status != FREE})
 
-    async def _answer(self, asked: dict[Port, str]) -> None:
-        pods, addresses, changed = self._pods(), self._ips(), {}
-        for port, note in asked.items():
-            text = host_ports.answer(await asyncio.to_thread(holder_of, port, addresses, pods))
-            if text != FREE:
+    async def _check_ports(self, pending: dict[Port, str]) -> None:
+        pods = self._pods()
+        addresses = self._ips()
+        changed = {}
+        for port, status in pending.items():
+            result = host_ports.format_response(await asyncio.to_thread(find_port_owner, port, addresses, pods))
+            if result != FREE:
                 self._free_since.pop(port, None)
-            elif note != CHECK_REQUEST:
+            elif status != CHECK_REQUEST:
                 now = self._clock.monotonic()
                 if now - self._free_since.setdefault(port, now) < RESTART_SECONDS:
                     continue
-            if text != note:
-                changed[port] = text
+            if result != status:
+                changed[port] = result
                 self._free_since.pop(port, None)
         if not changed:
             return
-        annotations = {host_ports.annotation(port): text for port, text in changed.items()}
+        annotations = {host_ports.annotation_key(port): result for port, result in changed.items()}
         try:
             await self._api.patch(node_path(self._node), {"metadata": {"annotations": annotations}})
         except failures() as error:
             log.warning("cannot report host port availability, retrying in %.0f s: %s", PERIOD, error)
             return
         # Cache the results until the watch delivers them, or the same requests would be handled again immediately.
-        self._notes = self._notes | changed
+        self._port_statuses = self._port_statuses | changed
 
 
-def holder_of(port: Port, addresses: Iterable[str], pods: Iterable[Pod]) -> str:
+def find_port_owner(port: Port, addresses: Iterable[str], pods: Iterable[Pod]) -> str:
     """Returns what uses a port of this node: a pod through its hostPort, or a listening process. Blocks."""
     for pod in pods:
-        if any((one.protocol.lower(), one.hostPort) == port for one in host_ports_of(pod)):
+        if any((host_port.protocol.lower(), host_port.hostPort) == port for host_port in host_ports_of(pod)):
             return f"pod {pod.metadata.namespace}/{pod.metadata.name}"
-    return listener(*port, addresses)
+    return find_listening_process(*port, addresses)

@@ -11,14 +11,17 @@ from kubeclient.failures import failures
 from kubelet.api import Api
 
 log = logging.getLogger(__name__)
-COLLECTION = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+LEASES_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 FIRST_DELAY = 0.2
 MAX_DELAY = 7.0
 
 
 class NodeLease:
-    def __init__(self, api: Api, clock: Clock, name: str, seconds: int) -> None:
-        self._api, self._clock, self._name, self._seconds = api, clock, name, seconds
+    def __init__(self, api: Api, clock: Clock, name: str, lease_duration: int) -> None:
+        self._api = api
+        self._clock = clock
+        self._name = name
+        self._lease_duration = lease_duration
         self._lease: Obj | None = None
 
     async def run(self, node_uid: Callable[[], str]) -> None:
@@ -28,34 +31,35 @@ class NodeLease:
             try:
                 if uid := node_uid():
                     # A hanging request must not use up the lease.
-                    async with asyncio.timeout(min(self._seconds / 4, 10)):
+                    async with asyncio.timeout(min(self._lease_duration / 4, 10)):
                         await self.renew(uid)
             except failures() as error:
-                why = str(error) or type(error).__name__
-                log.warning("cannot renew the node's lease, retrying in %.1f s: %s", delay, why)
+                reason = str(error) or type(error).__name__
+                log.warning("cannot renew the node's lease, retrying in %.1f s: %s", delay, reason)
                 if isinstance(error, StatusError) and error.code != 429:  # or a busy server gets twice the requests
                     self._lease = None
                 await self._clock.sleep(delay)
                 delay = min(delay * 2, MAX_DELAY)
                 continue
-            delay, period = FIRST_DELAY, self._seconds / 4
+            delay = FIRST_DELAY
+            period = self._lease_duration / 4
             # Align with the renewals of this host's scheduler and controllers, so that they share a datastore fsync.
             await self._clock.sleep(period - self._clock.monotonic() % period)
 
     async def renew(self, node_uid: str) -> None:
-        path = f"{COLLECTION}/{self._name}"
+        path = f"{LEASES_PATH}/{self._name}"
         if self._lease is None:
             with tolerate(404):
                 self._lease = await self._api.get(path)
         spec = {
             "holderIdentity": self._name,
-            "leaseDurationSeconds": self._seconds,
+            "leaseDurationSeconds": self._lease_duration,
             "renewTime": timestamps.format_micro(self._clock.now()),
         }
         if self._lease is None:
             owner = {"apiVersion": "v1", "kind": "Node", "name": self._name, "uid": node_uid}
             metadata = {"name": self._name, "namespace": "kube-node-lease", "ownerReferences": [owner]}
             body = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": spec}
-            self._lease = await self._api.create(COLLECTION, body)
+            self._lease = await self._api.create(LEASES_PATH, body)
             return
         self._lease = await self._api.replace(path, {**self._lease, "spec": {**self._lease.get("spec", {}), **spec}})

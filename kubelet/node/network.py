@@ -14,19 +14,19 @@ from functools import lru_cache
 from pathlib import Path
 
 from component_base.pki import write_file
-from component_base.subprocesses import run_program
+from component_base.subprocesses import run_subprocess
 from kubeclient.contracts.packet_marks import forward_matches
-from kubelet.entry import BRIDGE, COMMENT, NETWORK
+from kubelet.entry import BRIDGE, FIREWALL_RULE_COMMENT, NETWORK
 from kubelet.node.bridge import repair
 
 log = logging.getLogger(__name__)
 
-FILE = "10-skiff.conflist"
+CNI_CONFIG_FILE = "10-skiff.conflist"
 SYSCTLS = {"net/ipv4/ip_forward": "1", "net/bridge/bridge-nf-call-iptables": "1"}
 IPV6_SYSCTLS = {"net/ipv6/conf/all/forwarding": "1", "net/bridge/bridge-nf-call-ip6tables": "1"}
 
 
-def configuration(pod_cidrs: Sequence[str], addresses: Path) -> str:
+def render_cni_config(pod_cidrs: Sequence[str], ipam_dir: Path) -> str:
     """Returns the CNI network configuration list. `ipam_dir` is where host-local records allocated pod IPs."""
     versions = [ipaddress.ip_network(cidr).version for cidr in pod_cidrs]
     bridge = {
@@ -38,14 +38,16 @@ def configuration(pod_cidrs: Sequence[str], addresses: Path) -> str:
         "forceAddress": False,
         "ipam": {
             "type": "host-local",
-            "dataDir": str(addresses),
+            "dataDir": str(ipam_dir),
             "ranges": [[{"subnet": cidr}] for cidr in pod_cidrs],
             "routes": [{"dst": "0.0.0.0/0" if version == 4 else "::/0"} for version in versions],
         },
     }
-    ports = {"type": "portmap", "capabilities": {"portMappings": True}}
-    rates = {"type": "bandwidth", "capabilities": {"bandwidth": True}}
-    return json.dumps({"cniVersion": "1.0.0", "name": NETWORK, "plugins": [bridge, ports, rates]}, indent=2) + "\n"
+    portmap = {"type": "portmap", "capabilities": {"portMappings": True}}
+    bandwidth = {"type": "bandwidth", "capabilities": {"bandwidth": True}}
+    return (
+        json.dumps({"cniVersion": "1.0.0", "name": NETWORK, "plugins": [bridge, portmap, bandwidth]}, indent=2) + "\n"
+    )
 
 
 @lru_cache
@@ -55,15 +57,15 @@ def warn_once(text: str) -> None:
 
 
 def set_sysctls(pod_cidrs: Sequence[str], proc: Path = Path("/proc/sys")) -> None:
-    wanted = dict(SYSCTLS)
+    desired = dict(SYSCTLS)
     if any(ipaddress.ip_network(cidr).version == 6 for cidr in pod_cidrs):
-        wanted |= IPV6_SYSCTLS
+        desired |= IPV6_SYSCTLS
         # With forwarding on, router advertisements (such as the default route) are ignored unless accept_ra is 2.
-        heard = (proc / "net/ipv6/conf").glob("*/accept_ra")
-        wanted = {str(one.relative_to(proc)): "2" for one in heard} | wanted
-    for name, value in wanted.items():
+        accept_ra_files = (proc / "net/ipv6/conf").glob("*/accept_ra")
+        desired = {str(path.relative_to(proc)): "2" for path in accept_ra_files} | desired
+    for name, value in desired.items():
         try:
-            if (found := (proc / name).read_text().strip()) != value and "1" in (found, value):
+            if (current := (proc / name).read_text().strip()) != value and "1" in (current, value):
                 (proc / name).write_text(value)
         except OSError as error:
             warn_once(f"cannot set {name.replace('/', '.')}={value}: {error.strerror}")
@@ -72,38 +74,40 @@ def set_sysctls(pod_cidrs: Sequence[str], proc: Path = Path("/proc/sys")) -> Non
 async def allow_forwarding(cidrs: Sequence[str]) -> None:
     """Adds rules for the pods' traffic if the host's FORWARD chain drops by default, as with Docker."""
     for cidr in cidrs:
-        tool = shutil.which("iptables" if ipaddress.ip_network(cidr).version == 4 else "ip6tables")
-        if tool is None:
+        executable = shutil.which("iptables" if ipaddress.ip_network(cidr).version == 4 else "ip6tables")
+        if executable is None:
             continue
-        code, listed = await _run(tool, "-w", "-S", "FORWARD")
+        code, rules = await _run(executable, "-w", "-S", "FORWARD")
         if code != 0:
             continue
-        accept = ("-m", "comment", "--comment", COMMENT, "-j", "ACCEPT")
-        for match in forward_matches(cidr) if "-P FORWARD DROP" in listed else ():
-            code, _ = await _run(tool, "-w", "-C", "FORWARD", *match, *accept)
+        accept = ("-m", "comment", "--comment", FIREWALL_RULE_COMMENT, "-j", "ACCEPT")
+        for match in forward_matches(cidr) if "-P FORWARD DROP" in rules else ():
+            code, _ = await _run(executable, "-w", "-C", "FORWARD", *match, *accept)
             if code != 0:
-                code, output = await _run(tool, "-w", "-I", "FORWARD", *match, *accept)
+                code, output = await _run(executable, "-w", "-I", "FORWARD", *match, *accept)
                 if code != 0:
                     warn_once(f"cannot accept pod traffic ({' '.join(match)}): {output.strip()}")
         # Earlier versions accepted everything towards pods.
-        if f'-A FORWARD -d {cidr} -m comment --comment "{COMMENT}"' in listed:
-            await _run(tool, "-w", "-D", "FORWARD", "-d", cidr, *accept)
+        if f'-A FORWARD -d {cidr} -m comment --comment "{FIREWALL_RULE_COMMENT}"' in rules:
+            await _run(executable, "-w", "-D", "FORWARD", "-d", cidr, *accept)
 
 
 async def _run(*command: str) -> tuple[int, str]:
-    ended = await run_program(command)
-    return ended.code, (ended.output + ended.errors).decode(errors="replace")
+    result = await run_subprocess(command)
+    return result.code, (result.stdout + result.stderr).decode(errors="replace")
 
 
-async def prepare(pod_cidrs: Sequence[str], folder: Path | None, addresses: Path, cluster_cidrs: Sequence[str]) -> None:
+async def setup_pod_network(
+    pod_cidrs: Sequence[str], cni_conf_dir: Path | None, ipam_dir: Path, cluster_cidrs: Sequence[str]
+) -> None:
     """Sets up the pod network: sysctls, CNI configuration, bridge and forwarding rules. Idempotent."""
     # The bridge's packet filter is a module on most kernels, and built in on some.
-    if not Path("/proc/sys/net/bridge").exists() and (tool := shutil.which("modprobe")):  # noqa: ASYNC240
-        await _run(tool, "br_netfilter")
+    if not Path("/proc/sys/net/bridge").exists() and (executable := shutil.which("modprobe")):  # noqa: ASYNC240
+        await _run(executable, "br_netfilter")
     await asyncio.to_thread(set_sysctls, pod_cidrs)
-    if folder is not None:
-        text = configuration(pod_cidrs, addresses).encode()
-        if await asyncio.to_thread(write_file, folder / FILE, text, 0o644):
+    if cni_conf_dir is not None:
+        cni_config = render_cni_config(pod_cidrs, ipam_dir).encode()
+        if await asyncio.to_thread(write_file, cni_conf_dir / CNI_CONFIG_FILE, cni_config, 0o644):
             log.info("wrote the CNI configuration for pod CIDR %s", ", ".join(pod_cidrs))
-        await repair(pod_cidrs, cluster_cidrs, addresses / NETWORK)
+        await repair(pod_cidrs, cluster_cidrs, ipam_dir / NETWORK)
     await allow_forwarding(cluster_cidrs or pod_cidrs)

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from apimachinery import RELEASE, Obj, timestamps
 from apimachinery.quantity import Quantity
 from kubeclient.contracts import node_features
-from kubelet.containers.quantities import whole
-from kubelet.eviction_thresholds import DISK, MEMORY, PIDS, amount_of
+from kubelet.containers.quantities import int_value
+from kubelet.eviction_thresholds import DISK_PRESSURE, MEMORY_PRESSURE, PID_PRESSURE, resolve_threshold_value
 from kubelet.machine import FilesystemStats, MachineInfo
 from kubelet.settings import KubeletSettings
 from skiff_pb.cri import runtime_pb2 as cri
@@ -18,15 +18,15 @@ MAX_IMAGES = 50
 MAX_NAMES = 5
 #: By condition type: (reason, message, event reason) under pressure, and the same without pressure.
 _PRESSURES = {
-    MEMORY: (
+    MEMORY_PRESSURE: (
         ("KubeletHasInsufficientMemory", "kubelet has insufficient memory available", "NodeHasInsufficientMemory"),
         ("KubeletHasSufficientMemory", "kubelet has sufficient memory available", "NodeHasSufficientMemory"),
     ),
-    DISK: (
+    DISK_PRESSURE: (
         ("KubeletHasDiskPressure", "kubelet has disk pressure", "NodeHasDiskPressure"),
         ("KubeletHasNoDiskPressure", "kubelet has no disk pressure", "NodeHasNoDiskPressure"),
     ),
-    PIDS: (
+    PID_PRESSURE: (
         ("KubeletHasInsufficientPID", "kubelet has insufficient PID available", "NodeHasInsufficientPID"),
         ("KubeletHasSufficientPID", "kubelet has sufficient PID available", "NodeHasSufficientPID"),
     ),
@@ -41,24 +41,24 @@ class NodeStatusInputs:
     ips: Sequence[str]
     runtime: str
     #: Why the node is not ready.
-    complaints: Sequence[str] = ()
+    not_ready_reasons: Sequence[str] = ()
     #: The pressure conditions that are true.
     pressures: Sequence[str] = ()
     images: Sequence[Obj] = ()
     port: int = 10250
     #: Runtime features by handler name.
     handlers: Mapping[str, cri.RuntimeHandlerFeatures] = field(default_factory=dict)
-    strict_groups: bool = True
+    supports_groups_policy: bool = True
     #: For status.volumesInUse: volumes that must not be detached.
     volumes: Sequence[str] = ()
     #: (capacity, allocatable) of device plugin resources.
     devices: tuple[Mapping[str, int], Mapping[str, int]] = ({}, {})
     #: Extended resources in the Node's capacity, including manually added ones. They are allocatable, too.
-    extended: Mapping[str, str] = field(default_factory=dict)
+    extended_resources: Mapping[str, str] = field(default_factory=dict)
 
 
-def new_node(report: NodeStatusInputs, now: float) -> Obj:
-    settings = report.settings
+def new_node(inputs: NodeStatusInputs, now: float) -> Obj:
+    settings = inputs.settings
     spec: Obj = {"unschedulable": settings.unschedulable, "providerID": settings.provider_id}
     spec["taints"] = [dict(taint) for taint in settings.taints]
     return {
@@ -66,28 +66,30 @@ def new_node(report: NodeStatusInputs, now: float) -> Obj:
         "kind": "Node",
         "metadata": {
             "name": settings.hostname,
-            "labels": report.machine.labels(settings.hostname, settings.node_labels),
+            "labels": inputs.machine.labels(settings.hostname, settings.node_labels),
             "annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"},
         },
         "spec": {name: value for name, value in spec.items() if value},
-        "status": node_status(report, {}, now),
+        "status": node_status(inputs, {}, now),
     }
 
 
-def node_status(report: NodeStatusInputs, before: Obj, now: float) -> Obj:
+def node_status(inputs: NodeStatusInputs, before: Obj, now: float) -> Obj:
     """Builds the Node's status.
 
     Unchanged conditions keep their transition times from `before`, the previous status. Addresses of other types are
     kept too, since a cloud controller sets the external ones.
     """
-    machine, most, ours = report.machine, report.settings.max_pods, ("InternalIP", "Hostname")
+    machine = inputs.machine
+    max_pods = inputs.settings.max_pods
+    owned_types = ("InternalIP", "Hostname")
     capacity = {
         "cpu": str(machine.cpus),
-        "ephemeral-storage": str(Quantity.of(report.disk.total)),
+        "ephemeral-storage": str(Quantity.of(inputs.disk.total)),
         **{f"hugepages-{size}": str(amount) for size, amount in machine.huge_pages},
         "memory": f"{machine.memory_bytes // 1024}Ki",
-        "pods": str(min(most, report.settings.pods_per_core * machine.cpus or most)),
-        **{resource: str(count) for resource, count in report.devices[0].items()},
+        "pods": str(min(max_pods, inputs.settings.pods_per_core * machine.cpus or max_pods)),
+        **{resource: str(count) for resource, count in inputs.devices[0].items()},
     }
     info: Obj = {
         "machineID": machine.machine_id,
@@ -95,7 +97,7 @@ def node_status(report: NodeStatusInputs, before: Obj, now: float) -> Obj:
         "bootID": machine.boot_id,
         "kernelVersion": machine.kernel,
         "osImage": machine.os_image,
-        "containerRuntimeVersion": report.runtime,
+        "containerRuntimeVersion": inputs.runtime,
         "kubeletVersion": f"v{RELEASE}.0+skiff",
         "kubeProxyVersion": "",
         "operatingSystem": "linux",
@@ -106,70 +108,75 @@ def node_status(report: NodeStatusInputs, before: Obj, now: float) -> Obj:
         info["swap"] = {"capacity": machine.swap_bytes}
     status: Obj = {
         "addresses": [
-            *({"type": "InternalIP", "address": ip} for ip in report.ips),
-            {"type": "Hostname", "address": report.settings.hostname},
-            *(one for one in before.get("addresses") or () if one["type"] not in ours),
+            *({"type": "InternalIP", "address": ip} for ip in inputs.ips),
+            {"type": "Hostname", "address": inputs.settings.hostname},
+            *(address for address in before.get("addresses") or () if address["type"] not in owned_types),
         ],
         "capacity": capacity,
-        "allocatable": _allocatable(report, capacity),
-        "conditions": _conditions(report, before, now),
-        "daemonEndpoints": {"kubeletEndpoint": {"Port": report.port}},
+        "allocatable": _allocatable(inputs, capacity),
+        "conditions": _conditions(inputs, before, now),
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": inputs.port}},
         "nodeInfo": info,
-        "images": list(report.images),
-        "features": {"supplementalGroupsPolicy": report.strict_groups},
+        "images": list(inputs.images),
+        "features": {"supplementalGroupsPolicy": inputs.supports_groups_policy},
         "declaredFeatures": list(node_features.DECLARED),
     }
-    if report.volumes:
-        status["volumesInUse"] = list(report.volumes)
-    if report.handlers:
+    if inputs.volumes:
+        status["volumesInUse"] = list(inputs.volumes)
+    if inputs.handlers:
         status["runtimeHandlers"] = [
             {
                 "name": name,
                 "features": {
-                    "recursiveReadOnlyMounts": can.recursive_read_only_mounts,
-                    "userNamespaces": can.user_namespaces,
+                    "recursiveReadOnlyMounts": features.recursive_read_only_mounts,
+                    "userNamespaces": features.user_namespaces,
                 },
             }
-            for name, can in sorted(report.handlers.items())
+            for name, features in sorted(inputs.handlers.items())
         ]
     return status
 
 
-def _allocatable(report: NodeStatusInputs, capacity: Mapping[str, str]) -> dict[str, str]:
-    settings = report.settings
-    memory = whole(capacity["memory"]) - whole(settings.reserved.get("memory", "0"))
-    memory -= amount_of(settings.evictions.hard.get("memory.available", "0"), report.machine.memory_bytes)
-    memory -= sum(taken for _, taken in report.machine.huge_pages)
-    storage = whole(capacity["ephemeral-storage"]) - whole(settings.reserved.get("ephemeral-storage", "0"))
-    storage -= amount_of(settings.evictions.hard.get("nodefs.available", "0"), report.disk.total)
+def _allocatable(inputs: NodeStatusInputs, capacity: Mapping[str, str]) -> dict[str, str]:
+    settings = inputs.settings
+    memory = int_value(capacity["memory"]) - int_value(settings.reserved.get("memory", "0"))
+    memory -= resolve_threshold_value(settings.evictions.hard.get("memory.available", "0"), inputs.machine.memory_bytes)
+    memory -= sum(huge_page_bytes for _, huge_page_bytes in inputs.machine.huge_pages)
+    storage = int_value(capacity["ephemeral-storage"]) - int_value(settings.reserved.get("ephemeral-storage", "0"))
+    storage -= resolve_threshold_value(settings.evictions.hard.get("nodefs.available", "0"), inputs.disk.total)
     return {
-        **report.extended,
+        **inputs.extended_resources,
         **capacity,
         "cpu": str(Quantity.parse(capacity["cpu"]) - Quantity.parse(settings.reserved.get("cpu", "0"))),
         "ephemeral-storage": str(max(0, storage)),
         "memory": f"{max(0, memory) // 1024}Ki",
-        **{resource: str(count) for resource, count in report.devices[1].items()},
+        **{resource: str(count) for resource, count in inputs.devices[1].items()},
     }
 
 
-def _conditions(report: NodeStatusInputs, before: Obj, now: float) -> list[Obj]:
-    known = {c["type"]: c for c in before.get("conditions") or ()}
+def _conditions(inputs: NodeStatusInputs, before: Obj, now: float) -> list[Obj]:
+    previous = {c["type"]: c for c in before.get("conditions") or ()}
     entries = []
-    for kind, (bad, good) in _PRESSURES.items():
-        pressed = kind in report.pressures
-        reason, message, _ = bad if pressed else good
-        entries.append((kind, str(pressed), reason, message))
-    if report.complaints:
-        message = f"[{', '.join(report.complaints)}]" if len(report.complaints) > 1 else report.complaints[0]
+    for condition_type, (with_pressure, without_pressure) in _PRESSURES.items():
+        has_pressure = condition_type in inputs.pressures
+        reason, message, _ = with_pressure if has_pressure else without_pressure
+        entries.append((condition_type, str(has_pressure), reason, message))
+    if inputs.not_ready_reasons:
+        message = (
+            f"[{', '.join(inputs.not_ready_reasons)}]"
+            if len(inputs.not_ready_reasons) > 1
+            else inputs.not_ready_reasons[0]
+        )
         entries.append(("Ready", "False", "KubeletNotReady", message))
     else:
         entries.append(("Ready", "True", "KubeletReady", "kubelet is posting ready status"))
-    when, conditions = timestamps.format(now), []
-    for kind, status, reason, message in entries:
-        old = known.get(kind, {})
-        since = old.get("lastTransitionTime") if old.get("status") == status else None
-        times = {"lastHeartbeatTime": when, "lastTransitionTime": since or when}
-        conditions.append({"type": kind, "status": status, **times, "reason": reason, "message": message})
+    timestamp = timestamps.format(now)
+    conditions = []
+    for condition_type, status, reason, message in entries:
+        old = previous.get(condition_type, {})
+        transition_time = old.get("lastTransitionTime") if old.get("status") == status else None
+        times = {"lastHeartbeatTime": timestamp, "lastTransitionTime": transition_time or timestamp}
+        conditions.append({"type": condition_type, "status": status, **times, "reason": reason, "message": message})
     return conditions
 
 
@@ -181,8 +188,8 @@ def image_list(images: Iterable[tuple[Sequence[str], int]]) -> list[Obj]:
 
 def comparable_status(status: Obj) -> Obj:
     """Returns the kubelet-owned part of a Node status without heartbeat times, for detecting changes."""
-    own = [c for c in status.get("conditions") or () if c["type"] in (*_PRESSURES, "Ready")]
-    conditions = [{k: v for k, v in c.items() if k != "lastHeartbeatTime"} for c in own]
+    owned = [c for c in status.get("conditions") or () if c["type"] in (*_PRESSURES, "Ready")]
+    conditions = [{k: v for k, v in c.items() if k != "lastHeartbeatTime"} for c in owned]
     return {**status, "conditions": conditions, "volumesAttached": None}
 
 
@@ -199,17 +206,18 @@ def status_patch(status: Obj, before: Obj) -> Obj:
     return {"status": patch}
 
 
-def transitions(status: Obj, before: Obj) -> list[str]:
+def transition_reasons(status: Obj, before: Obj) -> list[str]:
     """Returns the event reasons for kubelet-owned conditions that have changed. Other conditions are ignored."""
     old = {c["type"]: c["status"] for c in before.get("conditions") or ()}
     reasons = []
     for condition in status["conditions"]:
-        kind, now = condition["type"], condition["status"]
-        if old.get(kind) == now:
+        condition_type = condition["type"]
+        new_status = condition["status"]
+        if old.get(condition_type) == new_status:
             continue
-        if kind == "Ready":
-            reasons.append("NodeReady" if now == "True" else "NodeNotReady")
-        elif kind in _PRESSURES and now in ("True", "False"):
-            (_, _, bad), (_, _, good) = _PRESSURES[kind]
-            reasons.append(bad if now == "True" else good)
+        if condition_type == "Ready":
+            reasons.append("NodeReady" if new_status == "True" else "NodeNotReady")
+        elif condition_type in _PRESSURES and new_status in ("True", "False"):
+            (_, _, with_pressure), (_, _, without_pressure) = _PRESSURES[condition_type]
+            reasons.append(with_pressure if new_status == "True" else without_pressure)
     return reasons

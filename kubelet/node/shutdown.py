@@ -21,7 +21,7 @@ from kubelet.sync.admit import PodFailure
 log = logging.getLogger(__name__)
 #: A drop-in that lasts until reboot. The last file by name wins, and Debian and Ubuntu ship `unattended-upgrades-…`.
 LOGIND_CONF = Path("/run/systemd/logind.conf.d/zz-kubelet.conf")
-RECONNECT = 60.0
+RECONNECT_INTERVAL = 60.0
 TERMINATED = "Terminated", "Pod was terminated in response to imminent node shutdown."
 
 
@@ -29,7 +29,9 @@ class ShutdownManager:
     """Holds a logind inhibitor lock, and terminates pods by priority when the machine shuts down."""
 
     def __init__(self, agent: Agent, logind_conf: Path = LOGIND_CONF) -> None:
-        self._agent, self._clock, self._conf = agent, agent.clock, logind_conf
+        self._agent = agent
+        self._clock = agent.clock
+        self._conf = logind_conf
         self._periods = agent.settings.shutdown_periods
 
     async def run(self) -> None:
@@ -41,19 +43,19 @@ class ShutdownManager:
             bus: Any = MessageBus(bus_type=BusType.SYSTEM, negotiate_unix_fd=True)
             try:
                 await bus.connect()
-                await first_of(bus.wait_for_disconnect(), self._follow(bus))
+                await first_of(bus.wait_for_disconnect(), self._handle_shutdown_signals(bus))
             except Exception as error:  # noqa: BLE001 - a machine without logind runs pods, too
-                why = str(error) or repr(error)
-                log.warning("graceful node shutdown is unavailable: cannot use systemd-logind: %s", why)
+                reason = str(error) or repr(error)
+                log.warning("graceful node shutdown is unavailable: cannot use systemd-logind: %s", reason)
             finally:
                 bus.disconnect()
-            await self._clock.sleep(RECONNECT)
+            await self._clock.sleep(RECONNECT_INTERVAL)
 
-    async def _follow(self, bus: Any) -> None:
-        logind = await _manager(bus, "login1")
+    async def _handle_shutdown_signals(self, bus: Any) -> None:
+        logind = await _manager_interface(bus, "login1")
         seconds = sum(seconds for _, seconds in self._periods)
         if await logind.get_inhibit_delay_max_u_sec() < seconds * 1_000_000:
-            await self._raise_inhibit_delay(seconds, logind, await _manager(bus, "systemd1"))
+            await self._raise_inhibit_delay(seconds, logind, await _manager_interface(bus, "systemd1"))
         self._agent.state.is_shutting_down = await logind.get_preparing_for_shutdown()  # may predate this kubelet
         signals: asyncio.Queue[bool] = asyncio.Queue()
         logind.on_prepare_for_shutdown(signals.put_nowait)
@@ -64,13 +66,13 @@ class ShutdownManager:
             try:
                 while not await signals.get():
                     pass
-                self._now(True, "Shutdown manager detected shutdown event")
+                self._set_shutting_down(True, "Shutdown manager detected shutdown event")
                 await self.terminate_pods()
             finally:
                 os.close(lock)
             while await signals.get():
                 pass
-            self._now(False, "Shutdown manager detected shutdown cancellation")
+            self._set_shutting_down(False, "Shutdown manager detected shutdown cancellation")
 
     async def _raise_inhibit_delay(self, seconds: int, logind: Any, systemd: Any) -> None:
         """Raises logind's InhibitDelayMaxSec to `seconds`. Raises TimeoutError if logind does not apply it."""
@@ -78,26 +80,32 @@ class ShutdownManager:
         self._conf.write_text(f"[Login]\nInhibitDelayMaxSec={seconds}\n")
         await systemd.call_kill_unit("systemd-logind.service", "all", signal.SIGHUP)
         await self._clock.sleep(1.0)  # logind reloads asynchronously
-        if (most := await logind.get_inhibit_delay_max_u_sec()) < seconds * 1_000_000:
-            raise TimeoutError(f"limit is {most // 1_000_000} s, not {seconds}: set InhibitDelayMaxSec in logind.conf")
+        if (delay := await logind.get_inhibit_delay_max_u_sec()) < seconds * 1_000_000:
+            raise TimeoutError(f"limit is {delay // 1_000_000} s, not {seconds}: set InhibitDelayMaxSec in logind.conf")
 
-    def _now(self, down: bool, text: str) -> None:
-        self._agent.state.is_shutting_down = down
-        self._agent.state.news.set()
-        self._agent.event(NORMAL, "NodeShutdown", text)
+    def _set_shutting_down(self, is_shutting_down: bool, message: str) -> None:
+        self._agent.state.is_shutting_down = is_shutting_down
+        self._agent.state.status_changed.set()
+        self._agent.event(NORMAL, "NodeShutdown", message)
 
     async def terminate_pods(self) -> None:
-        for seconds, pods in group_by_priority(self._periods, self._agent.fleet.counted()):
-            await first_of(self._clock.sleep(seconds), asyncio.gather(*(self._end(pod, seconds) for pod in pods)))
+        for grace_period, pods in group_by_priority(self._periods, self._agent.pod_workers.active_pods()):
+            await first_of(
+                self._clock.sleep(grace_period),
+                asyncio.gather(*(self._terminate_pod(pod, grace_period) for pod in pods)),
+            )
 
-    async def _end(self, pod: Pod, seconds: int) -> None:
-        if (worker := self._agent.fleet.workers.get(pod.uid)) is None:  # deleted in the meantime
+    async def _terminate_pod(self, pod: Pod, grace_period: int) -> None:
+        if (worker := self._agent.pod_workers.workers.get(pod.uid)) is None:  # deleted in the meantime
             return
-        worker.end(PodFailure(*TERMINATED, min(seconds, pod.spec.terminationGracePeriodSeconds), disrupts=True))
-        await worker.cleared.wait()
+        worker.kill(
+            PodFailure(*TERMINATED, min(grace_period, pod.spec.terminationGracePeriodSeconds), is_disruption=True)
+        )
+        await worker.cleaned_up.wait()
 
 
-async def _manager(bus: Any, service: str) -> Any:
+async def _manager_interface(bus: Any, service: str) -> Any:
     """Returns the D-Bus `Manager` interface of a systemd service."""
-    name, path = f"org.freedesktop.{service}", f"/org/freedesktop/{service}"
+    name = f"org.freedesktop.{service}"
+    path = f"/org/freedesktop/{service}"
     return bus.get_proxy_object(name, path, await bus.introspect(name, path)).get_interface(f"{name}.Manager")

@@ -16,7 +16,7 @@ import h11
 from apimachinery import RELEASE
 from apimachinery.fields import quote
 from component_base import server_trust
-from component_base.hosts import authority
+from component_base.hosts import join_host_port
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import Code, RpcError
 from kubelet.containers.env import expand
@@ -29,7 +29,7 @@ HEAD_LIMIT = 64 * 1024
 MAX_REQUESTS = 10
 REDIRECTS = (301, 302, 303, 307, 308)
 #: Containers' certificates are usually self-signed.
-_INSECURE_TLS = server_trust.unverified()
+_INSECURE_TLS = server_trust.insecure_context()
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ def resolve_port(port: int | str, container: Container) -> int:
     raise ValueError(f"couldn't find port: {port!r} in container {container.name}")
 
 
-def reason(error: OSError) -> str:
+def describe_connect_error(error: OSError) -> str:
     text = (error.strerror or str(error)).lower()
     if "connect call failed" in text or isinstance(error, ConnectionRefusedError):
         return "connection refused"
@@ -66,18 +66,19 @@ def reason(error: OSError) -> str:
 
 
 async def send_get(
-    action: HTTPGetAction, container: Container, pod_ip: str, *, agent: str, timeout: float | None = None
+    action: HTTPGetAction, container: Container, pod_ip: str, *, user_agent: str, timeout: float | None = None
 ) -> ProbeResponse:
     """Sends an httpGet request and returns the final response, following only same-host redirects.
 
     Raises `HttpProbeError`, or ValueError for an unknown port.
     """
-    place = authority(action.host or pod_ip, resolve_port(action.port, container))
-    url = f"{(action.scheme or 'HTTP').lower()}://{place}/{action.path.removeprefix('/').partition('#')[0]}"
-    fields = header_fields(action.httpHeaders or (), agent)
-    given = next((value for name, value in fields if name == "Host"), "")
+    host_port = join_host_port(action.host or pod_ip, resolve_port(action.port, container))
+    url = f"{(action.scheme or 'HTTP').lower()}://{host_port}/{action.path.removeprefix('/').partition('#')[0]}"
+    fields = header_fields(action.httpHeaders or (), user_agent)
+    host_header = next((value for name, value in fields if name == "Host"), "")
     fields = [field for field in fields if field[0] != "Host"]
-    first, host = urlsplit(url), given
+    original_url = urlsplit(url)
+    host = host_header
     try:
         async with asyncio.timeout(timeout):
             for _ in range(MAX_REQUESTS):
@@ -85,20 +86,20 @@ async def send_get(
                 if response.status not in REDIRECTS or not response.location:
                     return response
                 target = urlsplit(urljoin(url, response.location))
-                if target.hostname != first.hostname:
+                if target.hostname != original_url.hostname:
                     return response
-                url, host = target.geturl(), "" if urlsplit(response.location).scheme else given
+                url, host = target.geturl(), "" if urlsplit(response.location).scheme else host_header
     except TimeoutError:
-        late = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
-        raise HttpProbeError(f'Get "{url}": {late}') from None
+        timeout_message = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
+        raise HttpProbeError(f'Get "{url}": {timeout_message}') from None
     raise HttpProbeError(f'Get "{response.location}": stopped after {MAX_REQUESTS} redirects')
 
 
-def header_fields(given: Iterable[NameValue], agent: str) -> list[tuple[str, str]]:
+def header_fields(headers: Iterable[NameValue], user_agent: str) -> list[tuple[str, str]]:
     """Returns a probe's request headers in order, with defaults. An empty Accept or User-Agent removes the default."""
-    fields = [("-".join(word.capitalize() for word in header.name.split("-")), header.value) for header in given]
-    for name, default in (("Accept", "*/*"), ("User-Agent", agent)):
-        values = [value for other, value in fields if other == name]
+    fields = [("-".join(part.capitalize() for part in header.name.split("-")), header.value) for header in headers]
+    for name, default in (("Accept", "*/*"), ("User-Agent", user_agent)):
+        values = [value for field_name, value in fields if field_name == name]
         if not values:
             fields.append((name, default))
         elif not values[0] or name == "User-Agent":
@@ -116,8 +117,8 @@ async def _request(url: str, host: str, fields: Iterable[tuple[str, str]]) -> Pr
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ValueError(f'unsupported protocol scheme "{parts.scheme}"')
         target = escaped(parts.path or "/", safe="/%:@!$&'()*+,;=~") + (f"?{parts.query}" if parts.query else "")
-        named = [("Host", host or parts.netloc.rpartition("@")[2]), *fields, ("Connection", "close")]
-        headers = [(name.encode(), value.strip().encode()) for name, value in named]
+        all_fields = [("Host", host or parts.netloc.rpartition("@")[2]), *fields, ("Connection", "close")]
+        headers = [(name.encode(), value.strip().encode()) for name, value in all_fields]
         request = http.send(h11.Request(method="GET", target=target, headers=headers))
     except (ValueError, h11.LocalProtocolError) as error:
         raise HttpProbeError(f'Get "{url}": {error}') from error
@@ -130,20 +131,22 @@ async def _request(url: str, host: str, fields: Iterable[tuple[str, str]]) -> Pr
         raise HttpProbeError(f'Get "{url}": tls: {error.reason}') from error
     except OSError as error:
         raise HttpProbeError(
-            f'Get "{url}": dial tcp {authority(parts.hostname, port)}: connect: {reason(error)}'
+            f'Get "{url}": dial tcp {join_host_port(parts.hostname, port)}: connect: {describe_connect_error(error)}'
         ) from error
     try:
         writer.write(request or b"")
-        return await _read(http, reader)
+        return await _read_response(http, reader)
     except (h11.RemoteProtocolError, OSError) as error:
         raise HttpProbeError(f'Get "{url}": {error}') from error
     finally:
         writer.close()
 
 
-async def _read(http: h11.Connection, reader: asyncio.StreamReader) -> ProbeResponse:
+async def _read_response(http: h11.Connection, reader: asyncio.StreamReader) -> ProbeResponse:
     """Reads the final response and the start of its body. Raises RemoteProtocolError or OSError."""
-    status, location, body = 0, b"", b""
+    status = 0
+    location = b""
+    body = b""
     while len(body) < BODY_LIMIT:
         event = http.next_event()
         if event is h11.NEED_DATA:
@@ -152,7 +155,8 @@ async def _read(http: h11.Connection, reader: asyncio.StreamReader) -> ProbeResp
                 raise ConnectionError("EOF")
             http.receive_data(data)
         elif isinstance(event, h11.Response):
-            status, location = event.status_code, dict(event.headers).get(b"location", b"")
+            status = event.status_code
+            location = dict(event.headers).get(b"location", b"")
         elif isinstance(event, h11.Data):
             body += event.data
         elif not isinstance(event, h11.InformationalResponse):
@@ -164,7 +168,7 @@ USER_AGENT = f"kube-probe/{RELEASE}"
 
 
 #: The number of attempts for a probe that could not be executed.
-TRIES = 3
+MAX_PROBE_ATTEMPTS = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,20 +187,20 @@ class ProbeTarget:
     pod_ip: str
 
 
-async def check(probe: Probe, target: ProbeTarget, runtime: CriClient) -> ProbeOutcome:
+async def run_probe(probe: Probe, target: ProbeTarget, runtime: CriClient) -> ProbeOutcome:
     """Runs one probe, with retries if it could not be executed at all."""
-    for _ in range(TRIES):
-        outcome = await _check(probe, target, runtime)
+    for _ in range(MAX_PROBE_ATTEMPTS):
+        outcome = await _run_probe_once(probe, target, runtime)
         if outcome.ok is not None:
             break
     return outcome
 
 
-async def _check(probe: Probe, target: ProbeTarget, runtime: CriClient) -> ProbeOutcome:
+async def _run_probe_once(probe: Probe, target: ProbeTarget, runtime: CriClient) -> ProbeOutcome:
     timeout = float(probe.timeoutSeconds or 1)
     if probe.exec is not None:
-        given = {one.name: one.value for one in target.container.env or ()}
-        command = [expand(word, given) for word in probe.exec.command or ()]
+        env = {variable.name: variable.value for variable in target.container.env or ()}
+        command = [expand(arg, env) for arg in probe.exec.command or ()]
         return await check_exec(runtime, target.container_id, command, timeout)
     if probe.httpGet is not None:
         return await check_http(probe.httpGet, target, timeout)
@@ -208,16 +212,16 @@ async def _check(probe: Probe, target: ProbeTarget, runtime: CriClient) -> Probe
 
 
 async def check_exec(runtime: CriClient, container_id: str, command: list[str], timeout: float) -> ProbeOutcome:
-    late = ProbeOutcome(False, f"command timed out: {quote(' '.join(command))} timed out after {timeout:g}s")
+    timed_out = ProbeOutcome(False, f"command timed out: {quote(' '.join(command))} timed out after {timeout:g}s")
     try:
         async with asyncio.timeout(timeout + 5):
             result = await runtime.exec_sync(container_id, command, timeout)
     except TimeoutError:
-        return late
+        return timed_out
     except CriError as failure:
-        return late if failure.code is Code.DEADLINE_EXCEEDED else ProbeOutcome(None, str(failure))
-    text = (result.stdout + result.stderr)[:BODY_LIMIT].decode(errors="replace")
-    return ProbeOutcome(result.exit_code == 0, text)
+        return timed_out if failure.code is Code.DEADLINE_EXCEEDED else ProbeOutcome(None, str(failure))
+    output = (result.stdout + result.stderr)[:BODY_LIMIT].decode(errors="replace")
+    return ProbeOutcome(result.exit_code == 0, output)
 
 
 async def check_tcp(action: TCPSocketAction, target: ProbeTarget, timeout: float) -> ProbeOutcome:
@@ -227,9 +231,9 @@ async def check_tcp(action: TCPSocketAction, target: ProbeTarget, timeout: float
         async with asyncio.timeout(timeout):
             _, writer = await asyncio.open_connection(host, port)
     except TimeoutError:
-        return ProbeOutcome(False, f"dial tcp {authority(host, port)}: i/o timeout")
+        return ProbeOutcome(False, f"dial tcp {join_host_port(host, port)}: i/o timeout")
     except OSError as error:
-        return ProbeOutcome(False, f"dial tcp {authority(host, port)}: connect: {reason(error)}")
+        return ProbeOutcome(False, f"dial tcp {join_host_port(host, port)}: connect: {describe_connect_error(error)}")
     except ValueError as error:
         return ProbeOutcome(None, str(error))
     writer.close()
@@ -238,7 +242,7 @@ async def check_tcp(action: TCPSocketAction, target: ProbeTarget, timeout: float
 
 async def check_http(action: HTTPGetAction, target: ProbeTarget, timeout: float) -> ProbeOutcome:
     try:
-        response = await send_get(action, target.container, target.pod_ip, agent=USER_AGENT, timeout=timeout)
+        response = await send_get(action, target.container, target.pod_ip, user_agent=USER_AGENT, timeout=timeout)
     except HttpProbeError as error:
         return ProbeOutcome(False, str(error))
     except ValueError as error:
@@ -253,7 +257,7 @@ async def check_http(action: HTTPGetAction, target: ProbeTarget, timeout: float)
 
 async def check_grpc(action: GRPCAction, host: str, timeout: float) -> ProbeOutcome:
     """Runs a gRPC probe: https://github.com/grpc/grpc/blob/master/doc/health-checking.md"""
-    address = authority(host, action.port)
+    address = join_host_port(host, action.port)
     channel = Http2Channel(address, max_message_bytes=BODY_LIMIT)
     service, request = health.DESCRIPTOR.services_by_name["Health"], health.HealthCheckRequest(service=action.service)
     try:

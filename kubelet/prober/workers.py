@@ -15,9 +15,9 @@ from component_base.tasks import spawn
 from kubelet.events import WARNING, Events, pod_reference
 from kubelet.pod import Container, Pod, Probe
 from kubelet.prober.probes import ProbeOutcome, ProbeTarget
-from kubelet.runtime_state import ProbeResults, RuntimeContainer, RuntimePod, State
+from kubelet.runtime_state import ContainerState, ProbeResults, RuntimeContainer, RuntimePod
 
-Check = Callable[[Probe, ProbeTarget], Awaitable[ProbeOutcome]]
+ProbeRunner = Callable[[Probe, ProbeTarget], Awaitable[ProbeOutcome]]
 
 
 class ProbeKind(StrEnum):
@@ -27,7 +27,7 @@ class ProbeKind(StrEnum):
 
 
 #: Before the first result: not started, alive, not ready.
-INITIAL = {ProbeKind.STARTUP: None, ProbeKind.LIVENESS: True, ProbeKind.READINESS: False}
+INITIAL_RESULTS = {ProbeKind.STARTUP: None, ProbeKind.LIVENESS: True, ProbeKind.READINESS: False}
 
 
 @dataclass(slots=True)
@@ -37,72 +37,77 @@ class ProbeState:
     kind: ProbeKind
     probe: Probe
     #: (container name, pod name, namespace, pod UID).
-    about: tuple[str, ...] = ()
+    metric_labels: tuple[str, ...] = ()
     #: The number of successful and failed probes.
     counts: Counter[str] = field(default_factory=Counter)
-    verdict: bool | None = None
-    run: int = 0
-    last: bool | None = None
+    result: bool | None = None
+    consecutive: int = 0
+    last_outcome: bool | None = None
     #: No further probes of this container: it has started, or it will be killed.
-    settled: bool = False
+    is_done: bool = False
     task: asyncio.Task[None] | None = None
 
     def __post_init__(self) -> None:
-        self.verdict = INITIAL[self.kind]
+        self.result = INITIAL_RESULTS[self.kind]
 
     def observe(self, ok: bool) -> bool:
         """Records a probe outcome; returns whether the result has changed, given the thresholds."""
-        self.run = self.run + 1 if ok == self.last else 1
-        self.last = ok
+        self.consecutive = self.consecutive + 1 if ok == self.last_outcome else 1
+        self.last_outcome = ok
         threshold = self.probe.successThreshold if ok else self.probe.failureThreshold
-        if self.run < threshold:
+        if self.consecutive < threshold:
             return False
-        changed = self.verdict is not ok
-        self.verdict = ok
+        changed = self.result is not ok
+        self.result = ok
         if (self.kind == ProbeKind.STARTUP) or (self.kind == ProbeKind.LIVENESS and not ok):
-            self.settled = True
+            self.is_done = True
         return changed
 
 
 class ProbeManager:
     """Runs the startup, liveness and readiness probes of all running containers."""
 
-    def __init__(self, check: Check, events: Events, clock: Clock, changed: Callable[[str], None]) -> None:
-        self._check, self._events, self._clock, self._changed = check, events, clock, changed
+    def __init__(self, check: ProbeRunner, events: Events, clock: Clock, on_change: Callable[[str], None]) -> None:
+        self._run_probe = check
+        self._events = events
+        self._clock = clock
+        self._on_change = on_change
         #: By the pod's uid and the container's id.
         self._pods: dict[str, dict[str, dict[ProbeKind, ProbeState]]] = {}
 
-    def sync(self, pod: Pod, seen: RuntimePod, node_ips: Sequence[str] = ()) -> None:
+    def sync(self, pod: Pod, runtime_pod: RuntimePod, node_ips: Sequence[str] = ()) -> None:
         """Starts and stops tasks so that exactly the pod's running containers are probed."""
-        mine = self._pods.setdefault(pod.uid, {})
-        running = {c.id: c for c in seen.containers if c.state == State.RUNNING}
-        sandbox_ips = seen.sandbox.ips if seen.sandbox is not None else ()
+        pod_probes = self._pods.setdefault(pod.uid, {})
+        running = {c.id: c for c in runtime_pod.containers if c.state == ContainerState.RUNNING}
+        sandbox_ips = runtime_pod.sandbox.ips if runtime_pod.sandbox is not None else ()
         ips = node_ips if pod.spec.hostNetwork else sandbox_ips
         ip = ips[0] if ips else "127.0.0.1"
-        for container_id in [i for i in mine if i not in running]:
-            _stop(mine.pop(container_id), ProbeKind)
-        for container in pod.lasting:
-            last = seen.latest(container.name)
-            if last is not None and last.state == State.RUNNING and last.id not in mine:
-                mine[last.id] = self._start(pod, container, last, ip)
+        for container_id in [probed_id for probed_id in pod_probes if probed_id not in running]:
+            _stop_probes(pod_probes.pop(container_id), ProbeKind)
+        for container in pod.long_running_containers:
+            latest = runtime_pod.latest(container.name)
+            if latest is not None and latest.state == ContainerState.RUNNING and latest.id not in pod_probes:
+                pod_probes[latest.id] = self._start_probes(pod, container, latest, ip)
 
     def stop_pod(self, uid: str, *, liveness_only: bool = False) -> None:
-        mine = self._pods.get(uid, {}) if liveness_only else self._pods.pop(uid, {})
-        for probes in mine.values():
+        pod_probes = self._pods.get(uid, {}) if liveness_only else self._pods.pop(uid, {})
+        for probes in pod_probes.values():
             # Keep a finished startup probe: it records whether the container has started.
-            going = [kind for kind, one in probes.items() if kind != ProbeKind.READINESS and not one.settled]
-            _stop(probes, going if liveness_only else ProbeKind)
+            to_stop = [kind for kind, state in probes.items() if kind != ProbeKind.READINESS and not state.is_done]
+            _stop_probes(probes, to_stop if liveness_only else ProbeKind)
 
-    def probed(self, uid: str) -> ProbeResults:
-        def those(kind: ProbeKind, verdict: bool) -> frozenset[str]:
-            mine = self._pods.get(uid, {}).items()
-            return frozenset(one for one, probes in mine if kind in probes and probes[kind].verdict is verdict)
+    def results(self, uid: str) -> ProbeResults:
+        def containers_with(kind: ProbeKind, result: bool) -> frozenset[str]:
+            pod_probes = self._pods.get(uid, {}).items()
+            return frozenset(
+                container_id for container_id, probes in pod_probes if kind in probes and probes[kind].result is result
+            )
 
         return ProbeResults(
-            started=those(ProbeKind.STARTUP, True),
-            ready=those(ProbeKind.READINESS, True),
-            liveness_failed=those(ProbeKind.LIVENESS, False),
-            startup_failed=those(ProbeKind.STARTUP, False),
+            started=containers_with(ProbeKind.STARTUP, True),
+            ready=containers_with(ProbeKind.READINESS, True),
+            liveness_failed=containers_with(ProbeKind.LIVENESS, False),
+            startup_failed=containers_with(ProbeKind.STARTUP, False),
         )
 
     def totals(self) -> Iterator[tuple[tuple[str, ...], int]]:
@@ -111,9 +116,11 @@ class ProbeManager:
             for probes in pod.values():
                 for kind, state in probes.items():
                     for result, count in state.counts.items():
-                        yield (kind.value, result, *state.about), count
+                        yield (kind.value, result, *state.metric_labels), count
 
-    def _start(self, pod: Pod, container: Container, seen: RuntimeContainer, ip: str) -> dict[ProbeKind, ProbeState]:
+    def _start_probes(
+        self, pod: Pod, container: Container, runtime_container: RuntimeContainer, ip: str
+    ) -> dict[ProbeKind, ProbeState]:
         started = asyncio.Event()
         if container.startupProbe is None:
             started.set()
@@ -122,31 +129,33 @@ class ProbeManager:
             (ProbeKind.LIVENESS, container.livenessProbe),
             (ProbeKind.READINESS, container.readinessProbe),
         )
-        out: dict[ProbeKind, ProbeState] = {}
+        states: dict[ProbeKind, ProbeState] = {}
         for kind, probe in probes:
             if probe is None:
                 continue
-            about = (container.name, pod.metadata.name, pod.metadata.namespace, pod.uid)
-            out[kind] = state = ProbeState(kind, probe, about)
-            if _known(pod, seen, kind):
-                state.verdict = True
+            metric_labels = (container.name, pod.metadata.name, pod.metadata.namespace, pod.uid)
+            states[kind] = state = ProbeState(kind, probe, metric_labels)
+            if _already_passed(pod, runtime_container, kind):
+                state.result = True
                 if kind == ProbeKind.STARTUP:
-                    state.settled = True
+                    state.is_done = True
                     started.set()
-            work = self._run(pod, seen.started_at, ProbeTarget(seen.id, container, ip), state, started)
-            state.task = spawn(work, f"{kind.lower()} probe of {pod.metadata.name}/{container.name}")
-        return out
+            probe_loop = self._run(
+                pod, runtime_container.started_at, ProbeTarget(runtime_container.id, container, ip), state, started
+            )
+            state.task = spawn(probe_loop, f"{kind.lower()} probe of {pod.metadata.name}/{container.name}")
+        return states
 
     async def _run(
         self, pod: Pod, started_at: float, target: ProbeTarget, state: ProbeState, started: asyncio.Event
     ) -> None:
         if state.kind != ProbeKind.STARTUP:
             await started.wait()
-        ran = max(0.0, self._clock.now() - started_at)  # negative if the clock was set back
-        await self._clock.sleep(state.probe.initialDelaySeconds - ran)
-        while not state.settled:
-            began = self._clock.monotonic()
-            outcome = await self._check(state.probe, target)
+        uptime = max(0.0, self._clock.now() - started_at)  # negative if the clock was set back
+        await self._clock.sleep(state.probe.initialDelaySeconds - uptime)
+        while not state.is_done:
+            probe_start = self._clock.monotonic()
+            outcome = await self._run_probe(state.probe, target)
             if outcome.ok is None:
                 description = "errored and resulted in unknown state"
             elif outcome.warning:
@@ -154,7 +163,8 @@ class ProbeManager:
             else:
                 description = "" if outcome.ok else "failed"
             if description:
-                reason, text = "ProbeWarning" if outcome.ok else "Unhealthy", f"{state.kind} probe {description}"
+                reason = "ProbeWarning" if outcome.ok else "Unhealthy"
+                text = f"{state.kind} probe {description}"
                 reference = pod_reference(pod, target.container)
                 self._events.event(reference, WARNING, reason, f"{text}: {outcome.output}")
             if outcome.ok is not None:
@@ -162,25 +172,25 @@ class ProbeManager:
                 if state.observe(outcome.ok):
                     if state.kind == ProbeKind.STARTUP and outcome.ok:
                         started.set()
-                    self._changed(pod.uid)
-            if not state.settled:
-                await self._clock.sleep((state.probe.periodSeconds or 10) - (self._clock.monotonic() - began))
+                    self._on_change(pod.uid)
+            if not state.is_done:
+                await self._clock.sleep((state.probe.periodSeconds or 10) - (self._clock.monotonic() - probe_start))
 
 
-def _stop(probes: dict[ProbeKind, ProbeState], kinds: Iterable[ProbeKind]) -> None:
+def _stop_probes(probes: dict[ProbeKind, ProbeState], kinds: Iterable[ProbeKind]) -> None:
     for kind in kinds:
         state = probes.pop(kind, None)
         if state is not None and state.task is not None:
             state.task.cancel()
 
 
-def _known(pod: Pod, seen: RuntimeContainer, kind: ProbeKind) -> bool:
+def _already_passed(pod: Pod, runtime_container: RuntimeContainer, kind: ProbeKind) -> bool:
     """Returns whether the API status shows the container as started or ready; used after a kubelet restart."""
     if kind == ProbeKind.LIVENESS:
         return False
     field = "started" if kind == ProbeKind.STARTUP else "ready"
     for key in ("containerStatuses", "initContainerStatuses"):
         for status in pod.status.get(key) or ():
-            if str(status.get("containerID", "")).endswith(f"://{seen.id}"):
+            if str(status.get("containerID", "")).endswith(f"://{runtime_container.id}"):
                 return bool(status.get(field))
     return False

@@ -4,8 +4,8 @@ import os
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from component_base.metrics_text import Family, labelled
-from kubelet.containers.cgroup_stats import CgroupStats, Links, first_process, read_counters, read_network_stats
+from component_base.metrics_text import MetricFamily, format_labels
+from kubelet.containers.cgroup_stats import CgroupStats, NetworkStats, first_pid, read_cgroup_stats, read_network_stats
 from kubelet.containers.cgroups import CgroupManager, pod_cgroup_path
 from kubelet.machine import MachineInfo
 from kubelet.server.stats import StatsSample, Usage
@@ -21,30 +21,30 @@ class CadvisorRow:
     """The labels and statistics of one container, or of the whole node."""
 
     labels: str
-    use: Usage
-    counted: CgroupStats
+    usage: Usage
+    cgroup: CgroupStats
 
 
 #: (metric name, type, value getter).
-_VALUES: tuple[tuple[str, str, Callable[[CadvisorRow], float]], ...] = (
-    ("container_cpu_cfs_periods_total", "counter", lambda row: row.counted.periods),
-    ("container_cpu_cfs_throttled_periods_total", "counter", lambda row: row.counted.throttled_periods),
-    ("container_cpu_cfs_throttled_seconds_total", "counter", lambda row: row.counted.throttled_seconds),
-    ("container_fs_usage_bytes", "gauge", lambda row: row.use.disk),
-    ("container_memory_cache", "gauge", lambda row: row.counted.cache),
-    ("container_memory_rss", "gauge", lambda row: row.use.rss),
-    ("container_memory_swap", "gauge", lambda row: row.counted.swap),
-    ("container_memory_usage_bytes", "gauge", lambda row: row.use.memory),
-    ("container_memory_working_set_bytes", "gauge", lambda row: row.use.working_set),
-    ("container_oom_events_total", "counter", lambda row: row.counted.out_of_memory),
-    ("container_spec_cpu_period", "gauge", lambda row: row.counted.period),
-    ("container_spec_cpu_quota", "gauge", lambda row: row.counted.quota),
-    ("container_spec_cpu_shares", "gauge", lambda row: row.counted.shares),
-    ("container_spec_memory_limit_bytes", "gauge", lambda row: row.counted.memory_limit),
-    ("container_start_time_seconds", "gauge", lambda row: row.use.started),
+_CONTAINER_METRICS: tuple[tuple[str, str, Callable[[CadvisorRow], float]], ...] = (
+    ("container_cpu_cfs_periods_total", "counter", lambda row: row.cgroup.periods),
+    ("container_cpu_cfs_throttled_periods_total", "counter", lambda row: row.cgroup.throttled_periods),
+    ("container_cpu_cfs_throttled_seconds_total", "counter", lambda row: row.cgroup.throttled_seconds),
+    ("container_fs_usage_bytes", "gauge", lambda row: row.usage.disk),
+    ("container_memory_cache", "gauge", lambda row: row.cgroup.cache),
+    ("container_memory_rss", "gauge", lambda row: row.usage.rss),
+    ("container_memory_swap", "gauge", lambda row: row.cgroup.swap),
+    ("container_memory_usage_bytes", "gauge", lambda row: row.usage.memory),
+    ("container_memory_working_set_bytes", "gauge", lambda row: row.usage.working_set),
+    ("container_oom_events_total", "counter", lambda row: row.cgroup.out_of_memory),
+    ("container_spec_cpu_period", "gauge", lambda row: row.cgroup.period),
+    ("container_spec_cpu_quota", "gauge", lambda row: row.cgroup.quota),
+    ("container_spec_cpu_shares", "gauge", lambda row: row.cgroup.shares),
+    ("container_spec_memory_limit_bytes", "gauge", lambda row: row.cgroup.memory_limit),
+    ("container_start_time_seconds", "gauge", lambda row: row.usage.started),
 )
 #: Metrics that only exist for containers with a CPU limit.
-_LIMITED = ("container_cpu_cfs_", "container_spec_cpu_quota")
+_CPU_LIMIT_METRICS = ("container_cpu_cfs_", "container_spec_cpu_quota")
 
 
 def cadvisor_metrics(
@@ -53,55 +53,66 @@ def cadvisor_metrics(
     """Renders /metrics/cadvisor. `root` is the kubepods cgroup. Blocks on a few files per container."""
     paths = {worker.pod.uid: pod_cgroup_path(worker.pod, root) for worker in workers}
     images = {
-        (one.pod.uid, container.name): container.image for one in workers for container in one.pod.all_containers()
+        (pod_worker.pod.uid, container.name): container.image
+        for pod_worker in workers
+        for container in pod_worker.pod.all_containers()
     }
     rows = []
-    for use in sample.containers:
-        if use.uid in paths:
-            place = f"{paths[use.uid]}/{use.id}"
-            image = images.get((use.uid, use.name), "")
-            labels = labelled(_LABELS, (use.name, place, image, use.id, use.namespace, use.pod))
-            rows.append(CadvisorRow(labels, use, read_counters(cgroups, place)))
-    node = labelled(_LABELS, ("", "/", "", "", "", ""))
-    links, networks = [(node, read_network_stats(os.getpid()))], pod_network_stats(sample, workers, cgroups, root)
+    for usage in sample.containers:
+        if usage.uid in paths:
+            cgroup_path = f"{paths[usage.uid]}/{usage.id}"
+            image = images.get((usage.uid, usage.name), "")
+            labels = format_labels(_LABELS, (usage.name, cgroup_path, image, usage.id, usage.namespace, usage.pod))
+            rows.append(CadvisorRow(labels, usage, read_cgroup_stats(cgroups, cgroup_path)))
+    node_labels = format_labels(_LABELS, ("", "/", "", "", "", ""))
+    network_rows = [(node_labels, read_network_stats(os.getpid()))]
+    networks = pod_network_stats(sample, workers, cgroups, root)
     for worker in workers:
-        uid, meta, sandbox = worker.pod.uid, worker.pod.metadata, worker.seen.sandbox
+        uid = worker.pod.uid
+        meta = worker.pod.metadata
+        sandbox = worker.runtime_pod.sandbox
         if uid in networks and sandbox is not None:
-            place = f"{paths[uid]}/{sandbox.id}"
-            labels = labelled(_LABELS, ("", place, _SANDBOX_IMAGE, sandbox.id, meta.namespace, meta.name))
-            links.append((labels, networks[uid]))
-    return _text(sample, [*rows, CadvisorRow(node, sample.node, CgroupStats())], links, machine)
+            cgroup_path = f"{paths[uid]}/{sandbox.id}"
+            labels = format_labels(_LABELS, ("", cgroup_path, _SANDBOX_IMAGE, sandbox.id, meta.namespace, meta.name))
+            network_rows.append((labels, networks[uid]))
+    return _render(sample, [*rows, CadvisorRow(node_labels, sample.node, CgroupStats())], network_rows, machine)
 
 
 def pod_network_stats(
     sample: StatsSample, workers: Iterable[PodWorker], cgroups: CgroupManager, root: str
-) -> dict[str, Links]:
+) -> dict[str, NetworkStats]:
     """Returns network interface statistics by pod UID, except for hostNetwork pods. Blocks."""
-    running = {use.uid: use.id for use in sample.containers}  # all containers of a pod share one network
-    found = {}
+    running = {usage.uid: usage.id for usage in sample.containers}  # all containers of a pod share one network
+    by_pod = {}
     for worker in workers:
-        uid, sandbox = worker.pod.uid, worker.seen.sandbox
+        uid = worker.pod.uid
+        sandbox = worker.runtime_pod.sandbox
         if sandbox is not None and not sandbox.host_network and uid in running:
-            process = first_process(cgroups, f"{pod_cgroup_path(worker.pod, root)}/{running[uid]}")
-            found[uid] = read_network_stats(process) if process else {}
-    return found
+            pid = first_pid(cgroups, f"{pod_cgroup_path(worker.pod, root)}/{running[uid]}")
+            by_pod[uid] = read_network_stats(pid) if pid else {}
+    return by_pod
 
 
-def _text(
-    sample: StatsSample, rows: Sequence[CadvisorRow], links: Sequence[tuple[str, Links]], machine: MachineInfo
+def _render(
+    sample: StatsSample,
+    rows: Sequence[CadvisorRow],
+    network_rows: Sequence[tuple[str, NetworkStats]],
+    machine: MachineInfo,
 ) -> str:
-    def family(name: str, kind: str, values: Iterable[tuple[str, float]], at: float | None = sample.at) -> str:
-        return Family(name, kind, name.replace("_", " "), values, at).text()
+    def family(
+        name: str, metric_type: str, values: Iterable[tuple[str, float]], timestamp: float | None = sample.timestamp
+    ) -> str:
+        return MetricFamily(name, metric_type, name.replace("_", " "), values, timestamp).text()
 
-    cpu = [(f'{row.labels},cpu="total"', row.use.cpu_seconds) for row in rows]
+    cpu = [(f'{row.labels},cpu="total"', row.usage.cpu_seconds) for row in rows]
     parts = [
         family("machine_cpu_cores", "gauge", [("", machine.cpus)], None),
         family("machine_memory_bytes", "gauge", [("", machine.memory_bytes)], None),
         family("container_cpu_usage_seconds_total", "counter", cpu),
     ]
-    for name, kind, value in _VALUES:
-        chosen = [row for row in rows if row.counted.quota] if name.startswith(_LIMITED) else rows
-        parts.append(family(name, kind, [(row.labels, value(row)) for row in chosen]))
+    for name, kind, value in _CONTAINER_METRICS:
+        applicable = [row for row in rows if row.cgroup.quota] if name.startswith(_CPU_LIMIT_METRICS) else rows
+        parts.append(family(name, kind, [(row.labels, value(row)) for row in applicable]))
     names = {
         "container_fs_reads_total": "reads",
         "container_fs_reads_bytes_total": "read_bytes",
@@ -109,14 +120,19 @@ def _text(
         "container_fs_writes_bytes_total": "written_bytes",
     }
     for name, field in names.items():
-        found = [
+        disk_values = [
             (f'{row.labels},device="{device}"', getattr(counts, field))
             for row in rows
-            for device, counts in row.counted.disks.items()
+            for device, counts in row.cgroup.disks.items()
         ]
-        parts.append(family(name, "counter", found))
-    every = [(f'{labels},interface="{name}"', counts) for labels, one in links for name, counts in one.items()]
-    received, transmitted = 0, 1
+        parts.append(family(name, "counter", disk_values))
+    interfaces = [
+        (f'{labels},interface="{name}"', counts)
+        for labels, by_interface in network_rows
+        for name, counts in by_interface.items()
+    ]
+    received = 0
+    transmitted = 1
     for name, direction, field in (
         ("container_network_receive_bytes_total", received, "bytes"),
         ("container_network_receive_errors_total", received, "errors"),
@@ -127,6 +143,6 @@ def _text(
         ("container_network_transmit_packets_total", transmitted, "packets"),
         ("container_network_transmit_packets_dropped_total", transmitted, "dropped"),
     ):
-        values = [(labels, getattr(counts[direction], field)) for labels, counts in every]
+        values = [(labels, getattr(counts[direction], field)) for labels, counts in interfaces]
         parts.append(family(name, "counter", values))
     return "".join(parts)

@@ -49,14 +49,15 @@ class HealthApp:
         self._agent = agent
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
-        pleg, path = self._agent.pleg, scope["path"]
+        pleg = self._agent.pleg
+        path = scope["path"]
         if path not in HEALTH_PATHS:
             await send_response(send, 404, "404 page not found\n")
             return
         for name in CHECKS if path == "/healthz" else [path.rpartition("/")[2]]:
-            sli_metrics.note("healthz", name, pleg.healthy or name != "syncloop")
+            sli_metrics.record_health_check("healthz", name, pleg.healthy or name != "syncloop")
         if not pleg.healthy:
-            await send_response(send, 500, f"pleg was last seen active {pleg.silent_for:.0f}s ago")
+            await send_response(send, 500, f"pleg was last seen active {pleg.seconds_since_active:.0f}s ago")
         else:
             await send_response(send, 200, "ok")
 
@@ -66,14 +67,16 @@ class LazyApiApp:
 
     def __init__(self, agent: Agent, stats: StatsProvider) -> None:
         self._health = HealthApp(agent)
-        self._agent, self._stats, self._started = agent, stats, agent.clock.now()
+        self._agent = agent
+        self._stats = stats
+        self._started = agent.clock.now()
         self._app: Any = None
         self._lock = asyncio.Lock()
 
-    def _make(self) -> Any:
-        from kubelet.server.app import api
+    def _load_app(self) -> Any:
+        from kubelet.server.app import create_app
 
-        return api(self._agent, self._stats, self._started)
+        return create_app(self._agent, self._stats, self._started)
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         if scope["path"] in HEALTH_PATHS:
@@ -81,7 +84,7 @@ class LazyApiApp:
             return
         async with self._lock:
             if self._app is None:
-                self._app = await asyncio.to_thread(self._make)
+                self._app = await asyncio.to_thread(self._load_app)
         path = scope["path"]
         if path.endswith("/") and not path.startswith("/logs/"):
             # Upstream's kubelet ignores a slash at the end, except in a directory of logs.
@@ -93,31 +96,33 @@ class AuthMiddleware:
     """Authenticates and authorises every request of the application."""
 
     def __init__(self, app: Any, auth: DelegatedAuth, node: str) -> None:
-        self._app, self._auth, self._node = app, auth, node
+        self._app = app
+        self._auth = auth
+        self._node = node
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         if scope["type"] != "http":
             return
-        denial = await self._refusal(scope)
+        denial = await self._check_access(scope)
         if denial is not None:
             await send_response(send, *denial)
         else:
             await self._app(scope, receive, send)
 
-    async def _refusal(self, scope: Any) -> tuple[int, str] | None:
+    async def _check_access(self, scope: Any) -> tuple[int, str] | None:
         """Returns (status code, message) if the request is denied; otherwise None."""
         user = await self._auth.authenticate_request(scope)
         if user is None:
             return 401, "Unauthorized"
         verb = VERBS.get(scope["method"], "get")
-        wanted = subresources(scope["path"])
-        for subresource in wanted:
+        candidates = subresources(scope["path"])
+        for subresource in candidates:
             attributes = ResourceAttributes(verb, "nodes", subresource, self._node)
             try:
                 if (await self._auth.authorize(user, attributes))[0]:
                     return None
             except AuthorizationUnavailableError:
-                what = f"user={user.name}, verb={verb}, resource=nodes, subresource={subresource}"
-                return 500, f"Authorization error ({what})"
-        names = "[" + " ".join(wanted) + "]"
+                detail = f"user={user.name}, verb={verb}, resource=nodes, subresource={subresource}"
+                return 500, f"Authorization error ({detail})"
+        names = "[" + " ".join(candidates) + "]"
         return 403, f"Forbidden (user={user.name}, verb={verb}, resource=nodes, subresource(s)={names})"

@@ -5,19 +5,19 @@ import os
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from component_base.metrics_text import Family, labelled
-from component_base.processes import server_of
+from component_base.metrics_text import MetricFamily, format_labels
+from component_base.processes import unix_listener_pid
 from kubelet.agent import Agent
 from kubelet.containers import config as keys
-from kubelet.machine import FilesystemStats, memory_use, process_use, read_disk
-from kubelet.runtime_state import State
+from kubelet.machine import FilesystemStats, read_filesystem_stats, read_memory_usage, read_process_usage
+from kubelet.runtime_state import ContainerState
 from skiff_pb.cri import runtime_pb2 as cri
 
-FIRST_GAP = 0.5
+INITIAL_SAMPLE_INTERVAL = 0.5
 #: Requests within this time after a measurement get its sample.
-FRESH_SECONDS = 1.0
+SAMPLE_TTL = 1.0
 #: Takes a container ID or process name and its CPU seconds; returns the average cores used since the previous sample.
-Rate = Callable[[str, float], float]
+CpuRateFn = Callable[[str, float], float]
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,20 +39,20 @@ class Usage:
     disk: int = 0
     inodes: int = 0
     #: When the disk was measured, which may be a while ago.
-    disk_at: float = 0.0
+    disk_measured_at: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
 class StatsSample:
-    at: float
+    timestamp: float
     containers: tuple[Usage, ...] = ()
     node: Usage = Usage()
     #: In bytes.
-    node_available: int = 0
+    node_memory_available: int = 0
     disk: FilesystemStats = field(default_factory=lambda: FilesystemStats(0, 0, 0, 0))
-    images_disk: int = 0
+    imagefs_used_bytes: int = 0
     #: The `kubelet` process, and the CRI server process as `runtime`.
-    services: tuple[Usage, ...] = ()
+    system_containers: tuple[Usage, ...] = ()
 
 
 class StatsProvider:
@@ -62,49 +62,56 @@ class StatsProvider:
         self._agent = agent
         self._clock = agent.clock
         self._last: StatsSample | None = None
-        self._ended_at = -FRESH_SECONDS
-        self._measuring: asyncio.Future[StatsSample] | None = None
+        self._sampled_at = -SAMPLE_TTL
+        self._in_flight: asyncio.Future[StatsSample] | None = None
 
     async def sample(self) -> StatsSample:
         """Returns current resource usage. Concurrent callers share one measurement or its error; results are cached
         briefly.
         """
-        if self._measuring is None:
-            if self._last is not None and self._clock.monotonic() - self._ended_at < FRESH_SECONDS:
+        if self._in_flight is None:
+            if self._last is not None and self._clock.monotonic() - self._sampled_at < SAMPLE_TTL:
                 return self._last
-            self._measuring = asyncio.ensure_future(self._renew())
-        return await asyncio.shield(self._measuring)
+            self._in_flight = asyncio.ensure_future(self._refresh())
+        return await asyncio.shield(self._in_flight)
 
-    async def _renew(self) -> StatsSample:
+    async def _refresh(self) -> StatsSample:
         try:
             if self._last is None:
                 # A rate needs two samples, so the first request waits for the second one.
                 self._last = await self._measure(self._clock.now())
-                await self._clock.sleep(FIRST_GAP)
+                await self._clock.sleep(INITIAL_SAMPLE_INTERVAL)
             self._last = await self._measure(self._clock.now())
-            self._ended_at = self._clock.monotonic()
+            self._sampled_at = self._clock.monotonic()
             return self._last
         finally:
-            self._measuring = None
+            self._in_flight = None
 
     async def _measure(self, now: float) -> StatsSample:
-        last, agent = self._last, self._agent
-        elapsed = now - last.at if last is not None else 0.0
-        known = [last.node, *last.services, *last.containers] if last is not None else []
-        before = {one.id or one.name: one.cpu_seconds for one in known}
+        last = self._last
+        agent = self._agent
+        elapsed = now - last.timestamp if last is not None else 0.0
+        previous = [last.node, *last.system_containers, *last.containers] if last is not None else []
+        previous_cpu = {stats.id or stats.name: stats.cpu_seconds for stats in previous}
 
         def rate(name: str, cpu_seconds: float) -> float:
-            return max(0.0, (cpu_seconds - before[name]) / elapsed) if name in before and elapsed > 0 else 0.0
+            return (
+                max(0.0, (cpu_seconds - previous_cpu[name]) / elapsed) if name in previous_cpu and elapsed > 0 else 0.0
+            )
 
-        observed = (seen for worker in agent.fleet.workers.values() for seen in worker.seen.containers)
-        starts = {seen.id: seen.started_at for seen in observed if seen.state is State.RUNNING}
-        found = [one for one in await agent.runtime.container_stats() if one.attributes.id in starts]
+        observed = (
+            container for worker in agent.pod_workers.workers.values() for container in worker.runtime_pod.containers
+        )
+        start_times = {
+            container.id: container.started_at for container in observed if container.state is ContainerState.RUNNING
+        }
+        running_stats = [stats for stats in await agent.runtime.container_stats() if stats.attributes.id in start_times]
         node_cpu = await asyncio.to_thread(agent.cgroups.cpu_seconds, "/")
-        memory, disk = memory_use(), await asyncio.to_thread(read_disk, agent.settings.root)
+        memory, disk = read_memory_usage(), await asyncio.to_thread(read_filesystem_stats, agent.settings.root)
         used = agent.machine.memory_bytes - memory.available
         return StatsSample(
-            at=now,
-            containers=tuple(_use(one, starts[one.attributes.id], rate) for one in found),
+            timestamp=now,
+            containers=tuple(_to_usage(stats, start_times[stats.attributes.id], rate) for stats in running_stats),
             node=Usage(
                 cpu_seconds=node_cpu,
                 cpu_rate=rate("", node_cpu),
@@ -114,23 +121,24 @@ class StatsProvider:
                 disk=disk.total - disk.free,
                 inodes=disk.inodes - disk.inodes_free,
             ),
-            node_available=memory.available,
+            node_memory_available=memory.available,
             disk=disk,
-            images_disk=sum(f.used_bytes.value for f in await agent.runtime.filesystem()),
-            services=await asyncio.to_thread(self._services, rate),
+            imagefs_used_bytes=sum(f.used_bytes.value for f in await agent.runtime.image_fs_info()),
+            system_containers=await asyncio.to_thread(self._system_container_usage, rate),
         )
 
-    def _services(self, rate: Rate) -> tuple[Usage, ...]:
-        found = []
-        runtime = server_of(self._agent.settings.container_runtime_endpoint.removeprefix("unix://"))
-        for name, pid in (("kubelet", os.getpid()), ("runtime", runtime)):
-            if pid and (use := process_use(pid)) is not None:
-                cpu, rss = use.cpu_seconds, use.rss
-                found.append(Usage("", name, "", "", "", use.started, cpu, rate(name, cpu), rss, rss, rss))
-        return tuple(found)
+    def _system_container_usage(self, rate: CpuRateFn) -> tuple[Usage, ...]:
+        usages = []
+        runtime_pid = unix_listener_pid(self._agent.settings.container_runtime_endpoint.removeprefix("unix://"))
+        for name, pid in (("kubelet", os.getpid()), ("runtime", runtime_pid)):
+            if pid and (usage := read_process_usage(pid)) is not None:
+                cpu = usage.cpu_seconds
+                rss = usage.rss
+                usages.append(Usage("", name, "", "", "", usage.started, cpu, rate(name, cpu), rss, rss, rss))
+        return tuple(usages)
 
 
-def _use(stats: cri.ContainerStats, started: float, rate: Rate) -> Usage:
+def _to_usage(stats: cri.ContainerStats, started: float, rate: CpuRateFn) -> Usage:
     labels = stats.attributes.labels
     cpu = stats.cpu.usage_core_nano_seconds.value / 1e9
     return Usage(
@@ -147,34 +155,51 @@ def _use(stats: cri.ContainerStats, started: float, rate: Rate) -> Usage:
         rss=stats.memory.rss_bytes.value,
         disk=stats.writable_layer.used_bytes.value,
         inodes=stats.writable_layer.inodes_used.value,
-        disk_at=stats.writable_layer.timestamp / 1e9,
+        disk_measured_at=stats.writable_layer.timestamp / 1e9,
     )
 
 
 def resource_metrics(sample: StatsSample) -> str:
     """Renders /metrics/resource, which metrics-server scrapes."""
     pods: dict[str, list[Usage]] = {}
-    for use in sample.containers:
-        pods.setdefault(labelled(("namespace", "pod"), (use.namespace, use.pod)), []).append(use)
-    own = [(labelled(("container", "namespace", "pod"), (u.name, u.namespace, u.pod)), u) for u in sample.containers]
+    for usage in sample.containers:
+        pods.setdefault(format_labels(("namespace", "pod"), (usage.namespace, usage.pod)), []).append(usage)
+    containers = [
+        (format_labels(("container", "namespace", "pod"), (u.name, u.namespace, u.pod)), u) for u in sample.containers
+    ]
     #: Labels, CPU time, memory.
-    used: dict[str, list[tuple[str, float, float]]] = {
-        "container": [(labels, use.cpu_seconds, use.working_set) for labels, use in own],
+    rows_by_scope: dict[str, list[tuple[str, float, float]]] = {
+        "container": [(labels, usage.cpu_seconds, usage.working_set) for labels, usage in containers],
         "node": [("", sample.node.cpu_seconds, sample.node.memory)],
         "pod": [
-            (labels, sum(u.cpu_seconds for u in of), sum(u.working_set for u in of)) for labels, of in pods.items()
+            (labels, sum(u.cpu_seconds for u in usages), sum(u.working_set for u in usages))
+            for labels, usages in pods.items()
         ],
     }
-    starts, error = "container_start_time_seconds", "resource_scrape_error"
+    start_metric = "container_start_time_seconds"
+    error_metric = "resource_scrape_error"
     families = [
-        Family(starts, "gauge", "[STABLE] Start time of the container", [(labels, use.started) for labels, use in own]),
-        Family(error, "gauge", "[STABLE] 1 if there was an error while getting container metrics", [("", 0)]),
+        MetricFamily(
+            start_metric,
+            "gauge",
+            "[STABLE] Start time of the container",
+            [(labels, usage.started) for labels, usage in containers],
+        ),
+        MetricFamily(
+            error_metric, "gauge", "[STABLE] 1 if there was an error while getting container metrics", [("", 0)]
+        ),
     ]
-    for owner, rows in used.items():
-        name, about = f"{owner}_cpu_usage_seconds_total", f"[STABLE] CPU time used by the {owner}"
-        families.append(Family(name, "counter", about, [(labels, cpu) for labels, cpu, _ in rows], sample.at))
-        name, about = f"{owner}_memory_working_set_bytes", f"[STABLE] Working set of the {owner}"
+    for scope, rows in rows_by_scope.items():
+        name = f"{scope}_cpu_usage_seconds_total"
+        help_text = f"[STABLE] CPU time used by the {scope}"
         families.append(
-            Family(name, "gauge", about, [(labels, float(memory)) for labels, _, memory in rows], sample.at)
+            MetricFamily(name, "counter", help_text, [(labels, cpu) for labels, cpu, _ in rows], sample.timestamp)
+        )
+        name = f"{scope}_memory_working_set_bytes"
+        help_text = f"[STABLE] Working set of the {scope}"
+        families.append(
+            MetricFamily(
+                name, "gauge", help_text, [(labels, float(memory)) for labels, _, memory in rows], sample.timestamp
+            )
         )
     return "".join(family.text() for family in families)

@@ -11,10 +11,10 @@ from serving.protocol import Upgrade
 
 CONNECT_SECONDS = 10.0
 #: Headers that are not forwarded: the runtime's URL is its own credential, and client credentials must not leak.
-_DROPPED = {b"host", b"authorization", b"content-length"}
+_DROPPED_HEADERS = {b"host", b"authorization", b"content-length"}
 
 
-async def join(client: Upgrade, method: str, url: str, headers: Iterable[tuple[bytes, bytes]]) -> None:
+async def proxy_to_runtime(client: Upgrade, method: str, url: str, headers: Iterable[tuple[bytes, bytes]]) -> None:
     """Proxies an upgraded connection to the runtime's streaming URL until the session ends.
 
     Raises OSError, before any response is sent, if the runtime is unreachable.
@@ -24,5 +24,5 @@ async def join(client: Upgrade, method: str, url: str, headers: Iterable[tuple[b
         runtime = await dial(parts.hostname or "localhost", parts.port or 80)
     with closing(runtime):
         target = parts.path + (f"?{parts.query}" if parts.query else "")
-        kept = [(name, value) for name, value in headers if name not in _DROPPED]
-        await proxy_request(await client.hijack(), runtime, method, target, parts.netloc, kept)
+        forwarded = [(name, value) for name, value in headers if name not in _DROPPED_HEADERS]
+        await proxy_request(await client.hijack(), runtime, method, target, parts.netloc, forwarded)

@@ -3,28 +3,28 @@
 from collections.abc import Mapping
 
 from apimachinery import Obj, timestamps
-from kubelet.containers.cgroup_stats import Links
+from kubelet.containers.cgroup_stats import NetworkStats
 from kubelet.pod import Pod
 from kubelet.server.stats import StatsSample, Usage
 from kubelet.volumes.persistent_volumes import claim_name
 from kubelet.volumes.usage import VolumeStats
 
 
-def volume_stats(pod: Pod, uses: Mapping[tuple[str, str], VolumeStats]) -> list[Obj]:
+def volume_stats(pod: Pod, usages: Mapping[tuple[str, str], VolumeStats]) -> list[Obj]:
     """Returns a pod's VolumeStats entries. `usages` is keyed by (pod UID, volume name)."""
-    found: list[Obj] = []
+    entries: list[Obj] = []
     for volume in pod.spec.volumes or ():
-        use = uses.get((pod.uid, volume.name))
-        if use is None:
+        usage = usages.get((pod.uid, volume.name))
+        if usage is None:
             continue
-        stats = {"name": volume.name, **_filesystem(use)}
+        stats = {"name": volume.name, **_fs_stats(usage)}
         if claim := claim_name(pod, volume):
             stats["pvcRef"] = {"name": claim, "namespace": pod.metadata.namespace}
-        found.append(stats)
-    return found
+        entries.append(stats)
+    return entries
 
 
-def network_stats(links: Links, at: float) -> Obj:
+def network_stats(by_interface: NetworkStats, timestamp: float) -> Obj:
     interfaces = [
         {
             "name": name,
@@ -33,84 +33,101 @@ def network_stats(links: Links, at: float) -> Obj:
             "txBytes": sent.bytes,
             "txErrors": sent.errors,
         }
-        for name, (received, sent) in links.items()
+        for name, (received, sent) in by_interface.items()
     ]
-    main = next((one for one in interfaces if one["name"] == "eth0"), {"name": ""})
-    return {"time": timestamps.format(at), **main, "interfaces": interfaces}
+    default_interface = next((interface for interface in interfaces if interface["name"] == "eth0"), {"name": ""})
+    return {"time": timestamps.format(timestamp), **default_interface, "interfaces": interfaces}
 
 
-def summary(
-    sample: StatsSample, node: str, started: float, volumes: Mapping[str, list[Obj]], networks: Mapping[str, Links]
+def build_summary(
+    sample: StatsSample,
+    node: str,
+    started: float,
+    volumes: Mapping[str, list[Obj]],
+    networks: Mapping[str, NetworkStats],
 ) -> Obj:
     """Builds the /stats/summary response.
 
     `volumes` (from `volume_stats`) and `networks` are keyed by pod UID; the node's network has the key "".
     """
-    stamp = timestamps.format(sample.at)
-    disk, node_use = sample.disk, sample.node
-    fs = _filesystem(
-        VolumeStats(disk.total, disk.free, node_use.disk, disk.inodes, disk.inodes_free, node_use.inodes, sample.at)
+    timestamp = timestamps.format(sample.timestamp)
+    disk = sample.disk
+    node_usage = sample.node
+    fs = _fs_stats(
+        VolumeStats(
+            disk.total, disk.free, node_usage.disk, disk.inodes, disk.inodes_free, node_usage.inodes, sample.timestamp
+        )
     )
     pods: dict[str, list[Usage]] = {}
-    for use in sample.containers:
-        pods.setdefault(use.uid, []).append(use)
-    whole = _use(stamp, node_use)
-    whole["memory"]["availableBytes"] = sample.node_available
+    for usage in sample.containers:
+        pods.setdefault(usage.uid, []).append(usage)
+    node_stats = _cpu_and_memory_stats(timestamp, node_usage)
+    node_stats["memory"]["availableBytes"] = sample.node_memory_available
     return {
         "node": {
             "nodeName": node,
-            "systemContainers": [_named(use, stamp) for use in sample.services],
+            "systemContainers": [_container_stats(usage, timestamp) for usage in sample.system_containers],
             "startTime": timestamps.format(started),
-            **whole,
-            "network": network_stats(networks.get("", {}), sample.at),
+            **node_stats,
+            "network": network_stats(networks.get("", {}), sample.timestamp),
             "fs": fs,
-            "runtime": {"imageFs": {**fs, "usedBytes": sample.images_disk}},
+            "runtime": {"imageFs": {**fs, "usedBytes": sample.imagefs_used_bytes}},
         },
         "pods": [
-            _pod(uses, stamp, fs)
-            | ({"volume": found} if (found := volumes.get(uid)) else {})
-            | ({"network": network_stats(networks[uid], sample.at)} if uid in networks else {})
-            for uid, uses in pods.items()
+            _pod_stats(usages, timestamp, fs)
+            | ({"volume": entries} if (entries := volumes.get(uid)) else {})
+            | ({"network": network_stats(networks[uid], sample.timestamp)} if uid in networks else {})
+            for uid, usages in pods.items()
         ],
     }
 
 
-def _filesystem(use: VolumeStats) -> Obj:
+def _fs_stats(usage: VolumeStats) -> Obj:
     return {
-        "time": timestamps.format(use.at),
-        "availableBytes": use.available,
-        "capacityBytes": use.capacity,
-        "usedBytes": use.used,
-        "inodesFree": use.inodes_free,
-        "inodes": use.inodes,
-        "inodesUsed": use.inodes_used,
+        "time": timestamps.format(usage.at),
+        "availableBytes": usage.available,
+        "capacityBytes": usage.capacity,
+        "usedBytes": usage.used,
+        "inodesFree": usage.inodes_free,
+        "inodes": usage.inodes,
+        "inodesUsed": usage.inodes_used,
     }
 
 
-def _use(stamp: str, *uses: Usage) -> Obj:
+def _cpu_and_memory_stats(timestamp: str, *usages: Usage) -> Obj:
     """Returns the `cpu` and `memory` fields for the sum of `usages`."""
-    rate, seconds = sum(use.cpu_rate for use in uses), sum(use.cpu_seconds for use in uses)
+    rate = sum(usage.cpu_rate for usage in usages)
+    seconds = sum(usage.cpu_seconds for usage in usages)
     return {
-        "cpu": {"time": stamp, "usageNanoCores": int(rate * 1e9), "usageCoreNanoSeconds": int(seconds * 1e9)},
+        "cpu": {"time": timestamp, "usageNanoCores": int(rate * 1e9), "usageCoreNanoSeconds": int(seconds * 1e9)},
         "memory": {
-            "time": stamp,
-            "usageBytes": sum(use.memory for use in uses),
-            "workingSetBytes": sum(use.working_set for use in uses),
-            "rssBytes": sum(use.rss for use in uses),
+            "time": timestamp,
+            "usageBytes": sum(usage.memory for usage in usages),
+            "workingSetBytes": sum(usage.working_set for usage in usages),
+            "rssBytes": sum(usage.rss for usage in usages),
         },
     }
 
 
-def _named(use: Usage, stamp: str) -> Obj:
-    return {"name": use.name, "startTime": timestamps.format(use.started), **_use(stamp, use)}
+def _container_stats(usage: Usage, timestamp: str) -> Obj:
+    return {
+        "name": usage.name,
+        "startTime": timestamps.format(usage.started),
+        **_cpu_and_memory_stats(timestamp, usage),
+    }
 
 
-def _pod(uses: list[Usage], stamp: str, fs: Obj) -> Obj:
-    first = uses[0]
-    rootfs = [{"time": timestamps.format(u.disk_at), "usedBytes": u.disk, "inodesUsed": u.inodes} for u in uses]
+def _pod_stats(usages: list[Usage], timestamp: str, fs: Obj) -> Obj:
+    first = usages[0]
+    rootfs = [
+        {"time": timestamps.format(u.disk_measured_at), "usedBytes": u.disk, "inodesUsed": u.inodes} for u in usages
+    ]
     return {
         "podRef": {"name": first.pod, "namespace": first.namespace, "uid": first.uid},
         "startTime": timestamps.format(first.started),
-        "containers": [_named(use, stamp) | {"rootfs": fs | own} for use, own in zip(uses, rootfs, strict=True)],
-        **_use(stamp, *uses),
+        "containers": [
+            _container_stats(usage, timestamp) | {"rootfs": fs | layer}
+            for usage, layer in zip(usages, rootfs, strict=True)
+        ],
+        **_cpu_and_memory_stats(timestamp, *usages),
     }

@@ -5,43 +5,45 @@ import logging
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
-from kubelet.containers.config import OWN_PARTS
+from kubelet.containers.config import LOG_PATH_DEPTH
 from kubelet.cri.client import CriClient
-from kubelet.runtime_state import RuntimeContainer, RuntimePod, State
+from kubelet.runtime_state import ContainerState, RuntimeContainer, RuntimePod
 
 log = logging.getLogger(__name__)
 #: How many finished attempts of a container are kept in addition to the newest.
 KEPT_ATTEMPTS = 1
 
 
-def stale_containers(seen: RuntimePod) -> list[str]:
+def stale_containers(runtime_pod: RuntimePod) -> list[str]:
     """Returns the IDs of exited containers that neither `kubectl logs --previous` nor lastState needs."""
-    doomed: list[str] = []
-    for name in {c.name for c in seen.containers}:
-        attempts = seen.attempts(name)
-        newest_runs = attempts[0].state != State.EXITED
-        ended = [c for c in attempts if c.state == State.EXITED]
-        doomed += [c.id for c in ended[KEPT_ATTEMPTS if newest_runs else KEPT_ATTEMPTS + 1 :]]
-    return doomed
+    stale: list[str] = []
+    for name in {c.name for c in runtime_pod.containers}:
+        attempts = runtime_pod.attempts(name)
+        is_newest_alive = attempts[0].state != ContainerState.EXITED
+        exited = [c for c in attempts if c.state == ContainerState.EXITED]
+        stale += [c.id for c in exited[KEPT_ATTEMPTS if is_newest_alive else KEPT_ATTEMPTS + 1 :]]
+    return stale
 
 
-def stale_sandboxes(seen: RuntimePod) -> list[str]:
+def stale_sandboxes(runtime_pod: RuntimePod) -> list[str]:
     """Returns all sandboxes except the newest, if they have no containers left."""
-    occupied = {c.sandbox_id for c in seen.containers}
-    return [s.id for s in seen.sandboxes[1:] if s.id not in occupied and not s.ready]
+    occupied = {c.sandbox_id for c in runtime_pod.containers}
+    return [s.id for s in runtime_pod.sandboxes[1:] if s.id not in occupied and not s.ready]
 
 
-async def prune(runtime: CriClient, seen: RuntimePod) -> None:
+async def prune(runtime: CriClient, runtime_pod: RuntimePod) -> None:
     """Removes the stale containers and sandboxes of a running pod."""
-    await _remove(runtime, seen, stale_containers(seen), stale_sandboxes(seen))
+    await _remove(runtime, runtime_pod, stale_containers(runtime_pod), stale_sandboxes(runtime_pod))
 
 
-async def remove_all(runtime: CriClient, seen: RuntimePod) -> None:
-    await _remove(runtime, seen, [c.id for c in seen.containers], [s.id for s in seen.sandboxes])
+async def remove_all(runtime: CriClient, runtime_pod: RuntimePod) -> None:
+    await _remove(runtime, runtime_pod, [c.id for c in runtime_pod.containers], [s.id for s in runtime_pod.sandboxes])
 
 
-async def _remove(runtime: CriClient, seen: RuntimePod, containers: Collection[str], sandboxes: Iterable[str]) -> None:
-    for container in seen.containers:
+async def _remove(
+    runtime: CriClient, runtime_pod: RuntimePod, containers: Collection[str], sandboxes: Iterable[str]
+) -> None:
+    for container in runtime_pod.containers:
         if container.id in containers:
             # The files first: once a container is gone, nothing tells which files belonged to it.
             await asyncio.to_thread(_remove_files, container)
@@ -56,7 +58,7 @@ def _remove_files(container: RuntimeContainer) -> None:
     files = [Path(container.message_path)] if container.message_path else []
     if container.log_path:
         path = Path(container.log_path)
-        files += path.parents[OWN_PARTS].glob(f"containers/*-{container.id}.log")
+        files += path.parents[LOG_PATH_DEPTH].glob(f"containers/*-{container.id}.log")
         # The second pattern matches files whose compression was interrupted.
         files += [path, *path.parent.glob(f"{path.name}.*"), *path.parent.glob(f".{path.name}.*")]
     for file in files:

@@ -40,18 +40,18 @@ class NodeState:
     allocatable: dict[str, str | int | float] = field(default_factory=dict)
     taints: list[dict[str, str]] = field(default_factory=list)
     is_shutting_down: bool = False
-    network_complaint: str = ""
-    runtime_complaint: str = ""
+    network_error: str = ""
+    runtime_error: str = ""
     runtime_name: str = "containerd"
     #: Runtime features by handler name.
     handlers: dict[str, cri.RuntimeHandlerFeatures] = field(default_factory=dict)
-    strict_groups: bool = True
+    supports_groups_policy: bool = True
     #: Conditions such as MemoryPressure that are true now.
     pressures: tuple[str, ...] = ()
     #: Set it after a change that the Node's status must report at once.
-    news: asyncio.Event = field(default_factory=asyncio.Event)
+    status_changed: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def follow(self, node: Obj) -> None:
+    def update_from_node(self, node: Obj) -> None:
         self.labels = dict(node["metadata"].get("labels") or {})
         self.taints = list(node["spec"].get("taints") or ())
 
@@ -69,22 +69,22 @@ class KubeletDependencies(Protocol):
     events: Events
     clock: Clock
     services: Informer[Service]
-    objects: ConfigObjectCache
+    config_objects: ConfigObjectCache
     volumes: VolumeManager
-    claims: DraManager
-    devices: DeviceManager
+    dra_manager: DraManager
+    device_manager: DeviceManager
     puller: ImagePuller
     prober: ProbeManager
     stopper: PodStopper
     cgroups: CgroupManager
-    announcer: NetworkPolicyGate
+    network_policy_gate: NetworkPolicyGate
 
-    def facts(self) -> NodeProperties: ...
+    def node_properties(self) -> NodeProperties: ...
     def admit(self, pod: Pod) -> PodFailure | None: ...
     def preempt(self, pod: Pod) -> Awaitable[object] | None: ...
     async def allocate(self, pod: Pod) -> None: ...
-    def room(self) -> NodeResourcePool:
+    def resource_pool(self) -> NodeResourcePool:
         """Returns a snapshot of the node's allocatable resources and its pods' requests."""
 
-    def grant_resizes(self) -> None:
+    def admit_pending_resizes(self) -> None:
         """Retries all pending resizes. Called for a new resize, and when a pod frees its resources."""

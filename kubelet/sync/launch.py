@@ -11,7 +11,7 @@ from pathlib import Path
 from msgspec import structs
 
 from apimachinery.errors import StatusError
-from component_base.isolated_io import isolated
+from component_base.isolated_io import run_isolated
 from component_base.rpc import Code
 from kubeclient.failures import failures
 from kubelet import metrics
@@ -19,14 +19,14 @@ from kubelet.config_object_cache import FetchedSecret, fetch_secret
 from kubelet.containers.config import VOLUME_IMAGES, container_config, log_directory
 from kubelet.containers.config_inputs import ConfigError
 from kubelet.containers.dns import host_name_and_domain, host_network_hosts_file, hosts_file
-from kubelet.containers.env import make_environment, named_objects
+from kubelet.containers.env import env_object_refs, make_environment
 from kubelet.containers.security import run_as_non_root, run_as_user
 from kubelet.cri.client import CriError
 from kubelet.devices.plugins import DeviceError
 from kubelet.events import NORMAL, WARNING, pod_reference
 from kubelet.images.pull import LaunchError
 from kubelet.pod import Container, Pod
-from kubelet.runtime_state import RuntimeContainer, State
+from kubelet.runtime_state import ContainerState, RuntimeContainer
 from kubelet.sync.dependencies import KubeletDependencies
 from kubelet.sync.plan import ContainerToStart
 from kubelet.sync.stop import HookError
@@ -51,113 +51,119 @@ class SandboxContext:
 
 
 class ContainerLauncher:
-    def __init__(self, parts: KubeletDependencies) -> None:
-        self._parts = parts
+    def __init__(self, deps: KubeletDependencies) -> None:
+        self._deps = deps
         #: The pod's imagePullSecrets as last read, so that its containers restart while the apiserver is down.
         self._secrets: dict[str, FetchedSecret | None] = {}
 
-    async def launch(self, pod: Pod, container: Container, start: ContainerToStart, site: SandboxContext) -> None:
+    async def launch(self, pod: Pod, container: Container, start: ContainerToStart, context: SandboxContext) -> None:
         """Creates and starts a container, and runs its postStart hook. Raises LaunchError."""
-        container_id, reference = start.created, pod_reference(pod, container)
+        container_id = start.created
+        reference = pod_reference(pod, container)
         if not container_id:
-            container_id = await self._create(pod, container, start.attempt, site)
-            self._parts.events.event(reference, NORMAL, "Created", "Container created")
+            container_id = await self._create(pod, container, start.attempt, context)
+            self._deps.events.event(reference, NORMAL, "Created", "Container created")
         try:
-            await self._parts.runtime.start_container(container_id)
+            await self._deps.runtime.start_container(container_id)
         except CriError as failure:
             if start.created and failure.code is Code.FAILED_PRECONDITION:
                 return  # already started; the next sync observes its state
-            self._parts.events.event(reference, WARNING, "Failed", f"Error: {failure.message}")
-            raise LaunchError("RunContainerError", failure.message, self._parts.clock.now() + 10) from failure
-        self._parts.events.event(reference, NORMAL, "Started", "Container started")
-        await self._post_start(pod, container, container_id, site)
+            self._deps.events.event(reference, WARNING, "Failed", f"Error: {failure.message}")
+            raise LaunchError("RunContainerError", failure.message, self._deps.clock.now() + 10) from failure
+        self._deps.events.event(reference, NORMAL, "Started", "Container started")
+        await self._post_start(pod, container, container_id, context)
 
-    async def _create(self, pod: Pod, container: Container, attempt: int, site: SandboxContext) -> str:
-        image = await self._image(pod, container, site)
-        volume_images = await self._volume_images(pod, container, site)
+    async def _create(self, pod: Pod, container: Container, attempt: int, context: SandboxContext) -> str:
+        image = await self._ensure_image(pod, container, context)
+        volume_images = await self._ensure_volume_images(pod, container, context)
         reference = pod_reference(pod, container)
         try:
-            config = await self._configuration(pod, container, attempt, image, volume_images, site)
+            config = await self._build_config(pod, container, attempt, image, volume_images, context)
         except ConfigError as error:
-            self._parts.events.event(reference, WARNING, "Failed", f"Error: {error}")
-            raise LaunchError("CreateContainerConfigError", str(error), self._parts.clock.now() + 5) from error
+            self._deps.events.event(reference, WARNING, "Failed", f"Error: {error}")
+            raise LaunchError("CreateContainerConfigError", str(error), self._deps.clock.now() + 5) from error
         try:
-            container_id = await self._parts.runtime.create_container(site.sandbox_id, config, site.sandbox)
+            container_id = await self._deps.runtime.create_container(context.sandbox_id, config, context.sandbox)
         except CriError as failure:
-            self._parts.events.event(reference, WARNING, "Failed", f"Error: {failure.message}")
-            raise LaunchError("CreateContainerError", failure.message, self._parts.clock.now() + 5) from failure
+            self._deps.events.event(reference, WARNING, "Failed", f"Error: {failure.message}")
+            raise LaunchError("CreateContainerError", failure.message, self._deps.clock.now() + 5) from failure
         # Log collectors such as Fluent Bit read these symlinks and take the pod and container from the file name.
-        logs, meta = self._parts.settings.pod_log_dir, pod.metadata
+        logs = self._deps.settings.pod_log_dir
+        meta = pod.metadata
         link = logs.parent / "containers" / f"{meta.name}_{meta.namespace}_{container.name}-{container_id}.log"
         with contextlib.suppress(OSError):  # best effort
             link.parent.mkdir(exist_ok=True)
             link.symlink_to(f"{log_directory(f'../{logs.name}', pod)}/{config.log_path}")
         return container_id
 
-    async def _image(self, pod: Pod, container: Container, site: SandboxContext) -> cri.Image:
-        async def secrets() -> list[FetchedSecret]:
-            names = [one.name for one in pod.spec.imagePullSecrets or () if one.name]
-            found = self._secrets
+    async def _ensure_image(self, pod: Pod, container: Container, context: SandboxContext) -> cri.Image:
+        async def get_pull_secrets() -> list[FetchedSecret]:
+            names = [ref.name for ref in pod.spec.imagePullSecrets or () if ref.name]
+            cache = self._secrets
             try:
-                found |= {name: await fetch_secret(self._parts.api, pod.metadata.namespace, name) for name in names}
+                cache |= {name: await fetch_secret(self._deps.api, pod.metadata.namespace, name) for name in names}
             except failures():
-                if not found:
+                if not cache:
                     raise
-            if missing := ", ".join(name for name, secret in found.items() if secret is None):
-                text = f"Unable to retrieve some image pull secrets ({missing}); "
-                text += "attempting to pull the image may not succeed."
-                self._parts.events.event(pod_reference(pod), WARNING, "FailedToRetrieveImagePullSecret", text)
-            return [secret for secret in found.values() if secret is not None]
+            if missing := ", ".join(name for name, secret in cache.items() if secret is None):
+                message = f"Unable to retrieve some image pull secrets ({missing}); "
+                message += "attempting to pull the image may not succeed."
+                self._deps.events.event(pod_reference(pod), WARNING, "FailedToRetrieveImagePullSecret", message)
+            return [secret for secret in cache.values() if secret is not None]
 
         try:
-            return await self._parts.puller.ensure(pod, container, secrets, site.sandbox)
+            return await self._deps.puller.ensure_image(pod, container, get_pull_secrets, context.sandbox)
         except LaunchError as error:
-            self._parts.events.event(pod_reference(pod, container), WARNING, "Failed", f"Error: {error.reason}")
+            self._deps.events.event(pod_reference(pod, container), WARNING, "Failed", f"Error: {error.reason}")
             raise
         except StatusError as error:
-            raise LaunchError("ErrImagePull", error.message, self._parts.clock.now() + 5) from error
+            raise LaunchError("ErrImagePull", error.message, self._deps.clock.now() + 5) from error
 
-    async def _volume_images(self, pod: Pod, container: Container, site: SandboxContext) -> dict[str, str]:
+    async def _ensure_volume_images(self, pod: Pod, container: Container, context: SandboxContext) -> dict[str, str]:
         """Pulls the container's image volumes, each by its own pull policy. Returns image IDs by volume name."""
         mounted = {mount.name for mount in container.volumeMounts or ()}
-        found = {}
+        image_ids = {}
         for volume in pod.spec.volumes or ():
             if volume.image is not None and volume.name in mounted:
                 source = volume.image
-                stand_in = structs.replace(container, image=source.reference, imagePullPolicy=source.pullPolicy)
+                placeholder = structs.replace(container, image=source.reference, imagePullPolicy=source.pullPolicy)
                 metrics.IMAGE_VOLUMES.add()
                 try:
-                    found[volume.name] = (await self._image(pod, stand_in, site)).id
+                    image_ids[volume.name] = (await self._ensure_image(pod, placeholder, context)).id
                 except LaunchError:
                     metrics.IMAGE_VOLUMES_ERRORS.add()
                     raise
                 metrics.IMAGE_VOLUMES_MOUNTED.add()
-        return found
+        return image_ids
 
-    async def _configuration(
+    async def _build_config(
         self,
         pod: Pod,
         container: Container,
         attempt: int,
         image: cri.Image,
         volume_images: dict[str, str],
-        site: SandboxContext,
+        context: SandboxContext,
     ) -> cri.ContainerConfig:
-        node = self._parts.facts()
-        await self._parts.volumes.verify(pod, container)
-        files = await isolated(pod.uid, self._parts.volumes.env_files, pod, container)
+        node = self._deps.node_properties()
+        await self._deps.volumes.verify(pod, container)
+        env_files = await run_isolated(pod.uid, self._deps.volumes.env_files, pod, container)
         environment = make_environment(
             pod,
             container,
-            objects=replace(self._parts.objects.current(named_objects(pod, container), binary=False), files=files),
-            services=self._parts.services.values(),
+            objects=replace(
+                self._deps.config_objects.get_cached(env_object_refs(pod, container), binary=False), files=env_files
+            ),
+            services=self._deps.services.values(),
             node=node,
-            pod_ips=site.pod_ips,
+            pod_ips=context.pod_ips,
         )
         check_non_root(pod, container, image)
-        mounts, message_path = await isolated(pod.uid, self._mounts, pod, container, environment, volume_images, site)
+        mounts, message_path = await run_isolated(
+            pod.uid, self._make_mounts, pod, container, environment, volume_images, context
+        )
         try:
-            needed = await self._parts.devices.prepare(pod, container)
+            device_options = await self._deps.device_manager.prepare(pod, container)
         except DeviceError as error:
             raise ConfigError(str(error)) from error
         config = container_config(
@@ -165,87 +171,95 @@ class ContainerLauncher:
             container,
             attempt=attempt,
             image=image,
-            environment={**needed.envs, **environment},
-            mounts=[*mounts, *needed.mounts],
-            devices=[*self._parts.volumes.devices(pod, container), *needed.devices],
-            named_devices=[*self._parts.claims.devices(pod, container), *(one.name for one in needed.cdi_devices)],
-            annotations=needed.annotations,
+            environment={**device_options.envs, **environment},
+            mounts=[*mounts, *device_options.mounts],
+            devices=[*self._deps.volumes.devices(pod, container), *device_options.devices],
+            cdi_devices=[
+                *self._deps.dra_manager.cdi_devices(pod, container),
+                *(device.name for device in device_options.cdi_devices),
+            ],
+            annotations=device_options.annotations,
             node=node,
             message_host_path=message_path,
-            target_id=site.target_id,
-            decided_at=site.decided_at,
+            target_id=context.target_id,
+            decided_at=context.decided_at,
         )
-        self._parts.devices.pin(pod, container, config.linux.resources)
+        self._deps.device_manager.apply_cpuset(pod, container, config.linux.resources)
         groups = config.linux.security_context.supplemental_groups
-        ours = {one.group for one in self._parts.volumes.claimed(pod.uid).values() if one.group is not None}
-        groups.extend(sorted(ours.difference(groups)))
+        volume_gids = {
+            volume.group for volume in self._deps.volumes.claimed_volumes(pod.uid).values() if volume.group is not None
+        }
+        groups.extend(sorted(volume_gids.difference(groups)))
         if volume_images:
             config.annotations[VOLUME_IMAGES] = json.dumps(volume_images)
-        users = site.sandbox.linux.security_context.namespace_options.userns_options
-        config.linux.security_context.namespace_options.userns_options.CopyFrom(users)
+        user_namespace = context.sandbox.linux.security_context.namespace_options.userns_options
+        config.linux.security_context.namespace_options.userns_options.CopyFrom(user_namespace)
         for mount in config.mounts:
-            mount.uidMappings.extend(users.uids)
-            mount.gidMappings.extend(users.gids)
+            mount.uidMappings.extend(user_namespace.uids)
+            mount.gidMappings.extend(user_namespace.gids)
         return config
 
-    def _mounts(
+    def _make_mounts(
         self,
         pod: Pod,
         container: Container,
         environment: Mapping[str, str],
         volume_images: dict[str, str],
-        site: SandboxContext,
+        context: SandboxContext,
     ) -> tuple[list[cri.Mount], str]:
         """Returns the container's volume and standard mounts, and the host path of its termination message. Blocks."""
-        mounts = self._parts.volumes.mounts(pod, container, environment, volume_images, site.recursive_read_only)
-        directory = self._parts.settings.root / "pods" / pod.uid
-        logs = Path(log_directory(str(self._parts.settings.pod_log_dir), pod)) / container.name
+        mounts = self._deps.volumes.mounts(pod, container, environment, volume_images, context.recursive_read_only)
+        directory = self._deps.settings.root / "pods" / pod.uid
+        log_dir = Path(log_directory(str(self._deps.settings.pod_log_dir), pod)) / container.name
         try:
-            logs.mkdir(parents=True, exist_ok=True)
+            log_dir.mkdir(parents=True, exist_ok=True)
             if all(m.container_path.rstrip("/") != "/etc/hosts" for m in mounts):
                 mounts.append(
-                    cri.Mount(container_path="/etc/hosts", host_path=str(self._hosts(pod, directory, site.pod_ips)))
+                    cri.Mount(
+                        container_path="/etc/hosts",
+                        host_path=str(self._write_hosts_file(pod, directory, context.pod_ips)),
+                    )
                 )
-            message = ""
+            message_path = ""
             if container.terminationMessagePath:
-                own = directory / "containers" / container.name
-                own.mkdir(parents=True, exist_ok=True)
-                file = own / entropy.token_hex(4)
+                container_dir = directory / "containers" / container.name
+                container_dir.mkdir(parents=True, exist_ok=True)
+                file = container_dir / entropy.token_hex(4)
                 file.touch()
                 file.chmod(0o666)
-                message = str(file)
-                mounts.append(cri.Mount(container_path=container.terminationMessagePath, host_path=message))
+                message_path = str(file)
+                mounts.append(cri.Mount(container_path=container.terminationMessagePath, host_path=message_path))
         except OSError as error:
             raise ConfigError(f"cannot prepare the files of the container: {error}") from error
-        return mounts, message
+        return mounts, message_path
 
-    def _hosts(self, pod: Pod, folder: Path, ips: tuple[str, ...]) -> Path:
-        path = folder / "etc-hosts"
+    def _write_hosts_file(self, pod: Pod, directory: Path, ips: tuple[str, ...]) -> Path:
+        path = directory / "etc-hosts"
         if pod.spec.hostNetwork:
             text = host_network_hosts_file(HOSTS.read_text(), pod.spec.hostAliases)
         else:
-            name, domain = host_name_and_domain(pod, self._parts.settings.cluster_domain)
+            name, domain = host_name_and_domain(pod, self._deps.settings.cluster_domain)
             text = hosts_file(ips, name, domain, pod.spec.hostAliases)
-        folder.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
         # Written in place, since running containers have this file mounted.
         path.write_text(text)
         path.chmod(0o644)
         return path
 
-    async def _post_start(self, pod: Pod, container: Container, container_id: str, site: SandboxContext) -> None:
+    async def _post_start(self, pod: Pod, container: Container, container_id: str, context: SandboxContext) -> None:
         handler = container.lifecycle.postStart if container.lifecycle is not None else None
         if handler is None:
             return
-        pod_ip = site.pod_ips[0] if site.pod_ips else ""
+        pod_ip = context.pod_ips[0] if context.pod_ips else ""
         try:
-            await self._parts.stopper.run_hook(pod, container, handler, container_id, pod_ip)
+            await self._deps.stopper.run_hook(pod, container, handler, container_id, pod_ip)
         except HookError as error:
             log.warning("postStart of %s in %s: %s", container.name, pod.full_name, error)
             reference = pod_reference(pod, container)
-            self._parts.events.event(reference, WARNING, "FailedPostStartHook", "PostStartHook failed")
-            running = RuntimeContainer(container_id, container.name, State.RUNNING)
+            self._deps.events.event(reference, WARNING, "FailedPostStartHook", "PostStartHook failed")
+            running = RuntimeContainer(container_id, container.name, ContainerState.RUNNING)
             try:
-                await self._parts.stopper.stop_container(pod, running, message="FailedPostStartHook", pod_ip=pod_ip)
+                await self._deps.stopper.stop_container(pod, running, message="FailedPostStartHook", pod_ip=pod_ip)
             except CriError as failure:
                 log.warning("cannot stop %s of %s after its postStart hook: %s", container.name, pod.full_name, failure)
             raise LaunchError("PostStartHookError", str(error), 0.0) from error
@@ -255,10 +269,12 @@ def check_non_root(pod: Pod, container: Container, image: cri.Image) -> None:
     """Checks runAsNonRoot before the container is created. Raises ConfigError."""
     if not run_as_non_root(pod, container):
         return
-    user, why = run_as_user(pod, container), "container's runAsUser breaks non-root policy"
+    user = run_as_user(pod, container)
+    message = "container's runAsUser breaks non-root policy"
     if user is None:
-        user, why = image.uid.value, "container has runAsNonRoot and image will run as root"
+        user = image.uid.value
+        message = "container has runAsNonRoot and image will run as root"
         if image.username:
-            why = f"container has runAsNonRoot and image has non-numeric user ({image.username}), cannot verify it"
+            message = f"container has runAsNonRoot and image has non-numeric user ({image.username}), cannot verify it"
     if not user:
-        raise ConfigError(f'{why} (pod: "{pod.full_name}", container: {container.name})')
+        raise ConfigError(f'{message} (pod: "{pod.full_name}", container: {container.name})')

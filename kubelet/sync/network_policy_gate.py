@@ -26,29 +26,31 @@ class PolicyTimeoutError(Exception):
 class NetworkPolicyGate:
     def __init__(self, path: Path | None, node_name: str, clock: Clock) -> None:
         """Without `path` the gate is disabled: another component enforces NetworkPolicies and watches pods itself."""
-        self._path, self._node_name, self._clock = path, node_name, clock
+        self._path = path
+        self._node_name = node_name
+        self._clock = clock
         #: IDs of confirmed sandboxes, newest last.
-        self._done: dict[str, None] = {}
+        self._confirmed: dict[str, None] = {}
 
-    async def announce(self, pod: Pod, sandbox_id: str, addresses: Sequence[str]) -> bool:
+    async def wait_for_policies(self, pod: Pod, sandbox_id: str, addresses: Sequence[str]) -> bool:
         """Waits until kube-proxy enforces a new pod's NetworkPolicies.
 
         Returns whether the cluster has any; False at once for a sandbox that was already announced. Raises
         `PolicyTimeoutError`.
         """
-        if self._path is None or sandbox_id in self._done:
+        if self._path is None or sandbox_id in self._confirmed:
             return False
-        pod_with_ips = {**msgspec.to_builtins(pod), "status": {"podIPs": [{"ip": one} for one in addresses]}}
+        pod_with_ips = {**msgspec.to_builtins(pod), "status": {"podIPs": [{"ip": ip} for ip in addresses]}}
         request = msgspec.json.encode({**from_pod(pod_with_ips), "nodeName": self._node_name}) + b"\n"
-        end = self._clock.monotonic() + TIMEOUT_SECONDS
+        deadline = self._clock.monotonic() + TIMEOUT_SECONDS
         while "policies" not in (reply := await _request(self._path, request)):
-            if self._clock.monotonic() >= end:
-                why = f"kube_proxy does not confirm the pod's NetworkPolicies at {self._path}"
-                raise PolicyTimeoutError(f"{why}: {reply.get('error')}")
+            if self._clock.monotonic() >= deadline:
+                message = f"kube_proxy does not confirm the pod's NetworkPolicies at {self._path}"
+                raise PolicyTimeoutError(f"{message}: {reply.get('error')}")
             await self._clock.sleep(RETRY_SECONDS)
-        self._done[sandbox_id] = None
-        if len(self._done) > CACHE_SIZE:
-            del self._done[next(iter(self._done))]
+        self._confirmed[sandbox_id] = None
+        if len(self._confirmed) > CACHE_SIZE:
+            del self._confirmed[next(iter(self._confirmed))]
         return bool(reply["policies"])
 
 

@@ -14,9 +14,9 @@ from kubelet.cri.client import CriClient, CriError
 
 log = logging.getLogger(__name__)
 
-RELIST = 1.0
-EVENTED_RELIST = 300.0
-HEALTHY_WITHIN = 180.0
+RELIST_PERIOD = 1.0
+EVENTED_RELIST_PERIOD = 300.0
+RELIST_THRESHOLD = 180.0
 
 #: uid -> (id, state) of its sandboxes and containers.
 RuntimeSnapshot = Mapping[str, set[tuple[str, int]]]
@@ -25,40 +25,42 @@ RuntimeSnapshot = Mapping[str, set[tuple[str, int]]]
 class Pleg:
     """The pod lifecycle event generator: wakes a pod's worker when its containers change state."""
 
-    def __init__(self, runtime: CriClient, clock: Clock, changed: Callable[[str], None]) -> None:
-        self._runtime, self._clock, self._changed = runtime, clock, changed
-        self._last: RuntimeSnapshot = {}
+    def __init__(self, runtime: CriClient, clock: Clock, on_change: Callable[[str], None]) -> None:
+        self._runtime = runtime
+        self._clock = clock
+        self._on_change = on_change
+        self._snapshot: RuntimeSnapshot = {}
         #: When the runtime last responded, or last had an open stream.
         self._active_at = clock.monotonic()
         self._streaming = False
         self._failing = False
-        self._looked_at: float | None = None
+        self._relisted_at: float | None = None
 
     @property
     def healthy(self) -> bool:
-        return self.silent_for < HEALTHY_WITHIN
+        return self.seconds_since_active < RELIST_THRESHOLD
 
     @property
-    def silent_for(self) -> float:
+    def seconds_since_active(self) -> float:
         return 0.0 if self._streaming else self._clock.monotonic() - self._active_at
 
     async def run(self) -> None:
         supported = True
         while True:
             if await self.relist() and supported:
-                supported = await self._stream()
-            await self._clock.sleep(RELIST)
+                supported = await self._watch_events()
+            await self._clock.sleep(RELIST_PERIOD)
 
     async def relist(self) -> bool:
         """Lists sandboxes and containers, and wakes the pods that changed. Returns False if the runtime call fails."""
-        began = self._clock.monotonic()
-        if self._looked_at is not None:
-            metrics.RELIST_INTERVAL.observe(began - self._looked_at)
-        self._looked_at = began
+        start = self._clock.monotonic()
+        if self._relisted_at is not None:
+            metrics.RELIST_INTERVAL.observe(start - self._relisted_at)
+        self._relisted_at = start
         try:
-            found: dict[str, set[tuple[str, int]]] = {}
-            for one in (await self._runtime.list_sandboxes()) + (await self._runtime.list_containers()):
-                found.setdefault(one.labels.get(POD_UID, ""), set()).add((one.id, one.state))
+            snapshot: dict[str, set[tuple[str, int]]] = {}
+            for item in (await self._runtime.list_sandboxes()) + (await self._runtime.list_containers()):
+                snapshot.setdefault(item.labels.get(POD_UID, ""), set()).add((item.id, item.state))
         except CriError as failure:
             if not self._failing:
                 log.warning("cannot list the runtime's containers: %s", failure)
@@ -66,29 +68,30 @@ class Pleg:
             return False
         self._failing = False
         self._active_at = self._clock.monotonic()
-        metrics.RELIST_SECONDS.observe(self._active_at - began)
-        found.pop("", None)
-        before, self._last = self._last, found
-        for uid in before.keys() | found.keys():
-            if before.get(uid) != found.get(uid):
-                self._changed(uid)
+        metrics.RELIST_SECONDS.observe(self._active_at - start)
+        snapshot.pop("", None)
+        previous = self._snapshot
+        self._snapshot = snapshot
+        for uid in previous.keys() | snapshot.keys():
+            if previous.get(uid) != snapshot.get(uid):
+                self._on_change(uid)
         return True
 
-    async def _look_again(self) -> None:
+    async def _delayed_relist(self) -> None:
         """Lists again after the stream has begun, to find changes since the first list."""
-        await self._clock.sleep(RELIST)
+        await self._clock.sleep(RELIST_PERIOD)
         await self.relist()
 
-    async def _stream(self) -> bool:
+    async def _watch_events(self) -> bool:
         """Runs until the stream ends or the next full list is due. Returns False if the runtime has no event stream."""
         self._streaming = True
-        again = spawn(self._look_again(), "pleg: relist after the event stream started")
+        relist_task = spawn(self._delayed_relist(), "pleg: relist after the event stream started")
         try:
-            async with asyncio.timeout(EVENTED_RELIST), contextlib.aclosing(self._runtime.events()) as events:
+            async with asyncio.timeout(EVENTED_RELIST_PERIOD), contextlib.aclosing(self._runtime.events()) as events:
                 async for event in events:
                     uid = event.pod_sandbox_status.metadata.uid
                     if uid:
-                        self._changed(uid)
+                        self._on_change(uid)
         except TimeoutError:
             return True
         except CriError as failure:
@@ -99,5 +102,5 @@ class Pleg:
         finally:
             # The last list is as old as the stream; without this the node would be NotReady until the next one.
             self._streaming, self._active_at = False, self._clock.monotonic()
-            again.cancel()
+            relist_task.cancel()
         return True

@@ -23,79 +23,89 @@ MAX_EVENT_INTERVAL = 122.0
 class MountEventBackoff:
     """The last event about a volume that cannot be set up, and the time from which it may be repeated."""
 
-    text: str = ""
-    silence: float = 0.0
-    again_at: float = 0.0
+    message: str = ""
+    interval: float = 0.0
+    next_event_at: float = 0.0
 
-    def postponed(self, text: str, now: float) -> "MountEventBackoff":
+    def postponed(self, message: str, now: float) -> "MountEventBackoff":
         """Returns a state that delays the first event, for conditions that are only errors if they persist."""
-        return self if text == self.text else MountEventBackoff(text, MAX_EVENT_INTERVAL, now + MAX_EVENT_INTERVAL)
+        return (
+            self
+            if message == self.message
+            else MountEventBackoff(message, MAX_EVENT_INTERVAL, now + MAX_EVENT_INTERVAL)
+        )
 
-    def repeated(self, text: str, now: float) -> "MountEventBackoff | None":
+    def after_event(self, message: str, now: float) -> "MountEventBackoff | None":
         """Returns the state after emitting an event; None if it would repeat the last event too soon."""
-        if text != self.text:
-            return MountEventBackoff(text, VOLUME_RETRY, now + VOLUME_RETRY)
-        if now < self.again_at:
+        if message != self.message:
+            return MountEventBackoff(message, VOLUME_RETRY, now + VOLUME_RETRY)
+        if now < self.next_event_at:
             return None
-        silence = min(2 * self.silence, MAX_EVENT_INTERVAL)
-        return MountEventBackoff(text, silence, now + silence)
+        interval = min(2 * self.interval, MAX_EVENT_INTERVAL)
+        return MountEventBackoff(message, interval, now + interval)
 
 
 class PodSetup:
     """Sets up what a pod needs before its first container starts: cgroup, volumes, Secrets."""
 
-    def __init__(self, parts: KubeletDependencies) -> None:
+    def __init__(self, deps: KubeletDependencies) -> None:
         #: Setup must run again, even if no container is started.
         self.is_stale = True
         #: Set if the pod must be rejected from this node.
-        self.refusal: PodFailure | None = None
-        self._parts = parts
-        self._complaint = MountEventBackoff()
+        self.rejection: PodFailure | None = None
+        self._deps = deps
+        self._event_backoff = MountEventBackoff()
 
-    async def write(self, pod: Pod, seen: RuntimePod) -> bool:
+    async def set_up(self, pod: Pod, runtime_pod: RuntimePod) -> bool:
         """Sets up a pod's cgroup and volumes. Returns False if a volume is not ready: retry after VOLUME_RETRY."""
-        parts = self._parts
-        ips = seen.sandbox.ips if seen.sandbox is not None else ()
+        deps = self._deps
+        ips = runtime_pod.sandbox.ips if runtime_pod.sandbox is not None else ()
         # Reset first, so that a change during setup triggers another sync.
         self.is_stale = False
-        self.refusal = None
+        self.rejection = None
         # Concurrently: the kernel creates the cgroup while the apiserver issues the token.
-        cgroup, volumes = await asyncio.gather(
-            self._write_cgroup(pod, is_new=seen.sandbox is None), parts.volumes.set_up(pod, ips), return_exceptions=True
+        cgroup_error, volume_error = await asyncio.gather(
+            self._ensure_cgroup(pod, is_new=runtime_pod.sandbox is None),
+            deps.volumes.set_up(pod, ips),
+            return_exceptions=True,
         )
-        self.is_stale |= cgroup is not None or volumes is not None
-        if cgroup is not None:
-            raise cgroup
-        if isinstance(volumes, VolumeError):
-            if isinstance(volumes, AttachLimitError):
-                self.refusal = PodFailure("VolumeAttachmentLimitExceeded", str(volumes))
+        self.is_stale |= cgroup_error is not None or volume_error is not None
+        if cgroup_error is not None:
+            raise cgroup_error
+        if isinstance(volume_error, VolumeError):
+            if isinstance(volume_error, AttachLimitError):
+                self.rejection = PodFailure("VolumeAttachmentLimitExceeded", str(volume_error))
                 return False
-            text, now = str(volumes), parts.clock.now()
-            if isinstance(volumes, VolumePendingError):
-                self._complaint = self._complaint.postponed(text, now)
-            if (error_message := self._complaint.repeated(text, now)) is not None:
-                self._complaint = error_message
-                reason = "FailedMapVolume" if text.startswith("MapVolume.") else "FailedMount"
-                parts.events.event(pod_reference(pod), WARNING, reason, text)
+            message = str(volume_error)
+            now = deps.clock.now()
+            if isinstance(volume_error, VolumePendingError):
+                self._event_backoff = self._event_backoff.postponed(message, now)
+            if (backoff := self._event_backoff.after_event(message, now)) is not None:
+                self._event_backoff = backoff
+                reason = "FailedMapVolume" if message.startswith("MapVolume.") else "FailedMount"
+                deps.events.event(pod_reference(pod), WARNING, reason, message)
             return False
-        if volumes is not None:
-            raise volumes
-        self._complaint = MountEventBackoff()
+        if volume_error is not None:
+            raise volume_error
+        self._event_backoff = MountEventBackoff()
         return True
 
-    async def _write_cgroup(self, pod: Pod, *, is_new: bool) -> None:
-        parts = self._parts
-        began = parts.clock.monotonic()
-        path, limits = pod_cgroup_path(pod, parts.settings.cgroup_root), pod_cgroup(pod, parts.settings.pod_pids_limit)
-        if any(parts.devices.cpus_of(pod.uid, one.name) for one in pod.members):
+    async def _ensure_cgroup(self, pod: Pod, *, is_new: bool) -> None:
+        deps = self._deps
+        start = deps.clock.monotonic()
+        path = pod_cgroup_path(pod, deps.settings.cgroup_root)
+        limits = pod_cgroup(pod, deps.settings.pod_pids_limit)
+        if any(
+            deps.device_manager.exclusive_cpus(pod.uid, container.name) for container in pod.init_and_app_containers
+        ):
             limits = replace(limits, quota=None)
-        await asyncio.to_thread(parts.cgroups.ensure, path, limits)
-        metrics.CGROUP_SECONDS.observe(parts.clock.monotonic() - began, "create" if is_new else "update")
+        await asyncio.to_thread(deps.cgroups.ensure, path, limits)
+        metrics.CGROUP_SECONDS.observe(deps.clock.monotonic() - start, "create" if is_new else "update")
 
-    async def remove(self, pod: Pod) -> None:
+    async def tear_down(self, pod: Pod) -> None:
         """Tears down a pod's volumes and cgroup. Raises VolumeError or OSError while a volume is in use."""
-        parts = self._parts
-        await parts.volumes.tear_down(pod.uid)
-        began = parts.clock.monotonic()
-        await asyncio.to_thread(parts.cgroups.remove, pod_cgroup_path(pod, parts.settings.cgroup_root), kill=True)
-        metrics.CGROUP_SECONDS.observe(parts.clock.monotonic() - began, "destroy")
+        deps = self._deps
+        await deps.volumes.tear_down(pod.uid)
+        start = deps.clock.monotonic()
+        await asyncio.to_thread(deps.cgroups.remove, pod_cgroup_path(pod, deps.settings.cgroup_root), kill=True)
+        metrics.CGROUP_SECONDS.observe(deps.clock.monotonic() - start, "destroy")

@@ -19,8 +19,8 @@ import yaml
 from apimachinery import Obj, timestamps
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
-from component_base.isolated_io import isolated
-from component_base.linux import watched
+from component_base.isolated_io import run_isolated
+from component_base.linux import watch_directories
 from component_base.tasks import first_of, wait_at_most
 from kinds.podspec import defaults
 from kubeclient.failures import failures
@@ -31,7 +31,7 @@ from kubelet.sync.admit import pod_requests
 log = logging.getLogger(__name__)
 PERIOD = 20.0
 #: Editors move the old file away and write a new one, so the intermediate state is ignored.
-SETTLED_SECONDS = 0.5
+DEBOUNCE_SECONDS = 0.5
 #: While the Node object does not exist yet, mirror pods, which refer to it, cannot be created.
 UNREGISTERED_PERIOD = 1.0
 SEEN_ANNOTATION = "kubernetes.io/config.seen"
@@ -41,7 +41,7 @@ class ManifestError(Exception):
     """A file does not contain a valid Pod manifest. The message names the file."""
 
 
-def static_pod(text: str, file: str, node: str, now: float) -> Obj:
+def parse_static_pod(text: str, file: str, node: str, now: float) -> Obj:
     """Returns the pod in a manifest, with the defaults that the apiserver would add, its node and its uid."""
     try:
         body = next(yaml.safe_load_all(text), None)  # as in upstream, only the first document counts
@@ -53,24 +53,24 @@ def static_pod(text: str, file: str, node: str, now: float) -> Obj:
     meta = body["metadata"]
     meta |= {"name": f"{meta['name']}-{node}", "namespace": meta.get("namespace") or "default", "uid": uid}
     meta["creationTimestamp"] = timestamps.format(now)
-    marks = {HASH_ANNOTATION: uid, SOURCE_ANNOTATION: "file", SEEN_ANNOTATION: timestamps.format(now)}
-    meta["annotations"] = {**(meta.get("annotations") or {}), **marks}
+    config_annotations = {HASH_ANNOTATION: uid, SOURCE_ANNOTATION: "file", SEEN_ANNOTATION: timestamps.format(now)}
+    meta["annotations"] = {**(meta.get("annotations") or {}), **config_annotations}
     spec = body.setdefault("spec", {})
     spec["nodeName"] = node
     spec.setdefault("tolerations", []).append({"operator": "Exists", "effect": "NoExecute"})
     spec.setdefault("enableServiceLinks", True)
-    defaults.pod(body)
+    defaults.set_pod_defaults(body)
     body["status"] = {"phase": "Pending"}
     return dict(body)
 
 
-def mirror_of(pod: Obj, node: str, node_uid: str) -> Obj:
+def build_mirror_pod(pod: Obj, node: str, node_uid: str) -> Obj:
     """Returns the mirror pod that represents a static pod in the API."""
     meta = pod["metadata"]
     annotations = {**meta["annotations"], MIRROR_ANNOTATION: meta["annotations"][HASH_ANNOTATION]}
     owner = {"apiVersion": "v1", "kind": "Node", "name": node, "uid": node_uid, "controller": True}
-    kept = {key: meta[key] for key in ("name", "namespace", "labels") if meta.get(key)}
-    metadata = {**kept, "annotations": annotations, "ownerReferences": [owner]}
+    copied = {key: meta[key] for key in ("name", "namespace", "labels") if meta.get(key)}
+    metadata = {**copied, "annotations": annotations, "ownerReferences": [owner]}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod["spec"]}
 
 
@@ -80,11 +80,11 @@ class StaticPods:
     def __init__(
         self,
         *,
-        folder: Path | None,
+        manifest_path: Path | None,
         node: str,
         api: Api,
         clock: Clock,
-        changed: Callable[[str, Pod | None], None],
+        on_change: Callable[[str, Pod | None], None],
         mirrors: Callable[[], list[Pod]],
         node_uid: Callable[[], str],
     ) -> None:
@@ -92,58 +92,66 @@ class StaticPods:
 
         Without a `manifest_path`, all mirror pods are deleted.
         """
-        self._folder, self._node, self._api, self._clock = folder, node, api, clock
-        self._changed, self._mirrors, self._node_uid = changed, mirrors, node_uid
+        self._manifest_path = manifest_path
+        self._node = node
+        self._api = api
+        self._clock = clock
+        self._on_change = on_change
+        self._mirrors = mirrors
+        self._node_uid = node_uid
         self.loaded = asyncio.Event()
         self._pods: dict[str, Obj] = {}
-        self._read_again, self._wake = asyncio.Event(), asyncio.Event()
+        self._reload = asyncio.Event()
+        self._wake = asyncio.Event()
 
     async def run(self) -> None:
         """Watches the manifest directory and maintains the mirror pods, until cancelled."""
-        later = asyncio.get_running_loop().call_later
-        with contextlib.ExitStack() as watching:
+        call_later = asyncio.get_running_loop().call_later
+        with contextlib.ExitStack() as stack:
             with contextlib.suppress(OSError):  # a directory created later is found by polling
-                if self._folder is not None:
-                    watching.enter_context(watched(self._folder, lambda: later(SETTLED_SECONDS, self._read_again.set)))
-            await first_of(self._follow_folder(), self._keep_mirrors())  # separate: the API may hang
+                if self._manifest_path is not None:
+                    stack.enter_context(
+                        watch_directories(self._manifest_path, lambda: call_later(DEBOUNCE_SECONDS, self._reload.set))
+                    )
+            await first_of(self._watch_manifests(), self._sync_mirror_pods())  # separate: the API may hang
 
-    async def _follow_folder(self) -> None:
+    async def _watch_manifests(self) -> None:
         while True:
-            self._read_again.clear()
-            before, self._pods = self._pods, await isolated(self, self._read)
+            self._reload.clear()
+            before, self._pods = self._pods, await run_isolated(self, self._read_manifests)
             for uid in before.keys() - self._pods.keys():
-                self._changed(uid, None)
+                self._on_change(uid, None)
             for uid in self._pods.keys() - before.keys():
-                self._changed(uid, from_object(self._pods[uid]))
+                self._on_change(uid, from_object(self._pods[uid]))
             self.loaded.set()
             self._wake.set()
-            await wait_at_most(PERIOD, self._read_again, self._clock)
+            await wait_at_most(PERIOD, self._reload, self._clock)
 
-    async def _keep_mirrors(self) -> None:
+    async def _sync_mirror_pods(self) -> None:
         await self.loaded.wait()
         while True:
             self._wake.clear()
-            await self._sweep()
+            await self._delete_stale_mirror_pods()
             registered = bool(self._node_uid())
             for pod in list(self._pods.values()) if registered else ():
-                await self._mirror(pod)
+                await self._ensure_mirror_pod(pod)
             await wait_at_most(None if registered else UNREGISTERED_PERIOD, self._wake, self._clock)
 
     def mirrors_changed(self) -> None:
         """Triggers a mirror pod sync, since a mirror pod may have been deleted."""
         self._wake.set()
 
-    def _read(self) -> dict[str, Obj]:
-        found: dict[tuple[str, str], Obj] = {}
-        place = self._folder  # or one manifest
-        if place is None:
+    def _read_manifests(self) -> dict[str, Obj]:
+        by_name: dict[tuple[str, str], Obj] = {}
+        path = self._manifest_path  # or one manifest
+        if path is None:
             return {}
-        files = sorted(place.iterdir()) if place.is_dir() else [place]
+        files = sorted(path.iterdir()) if path.is_dir() else [path]
         for file in files:
             if file.name.startswith(".") or not file.is_file():
                 continue
             try:
-                pod = static_pod(file.read_text(), str(file), self._node, self._clock.now())
+                pod = parse_static_pod(file.read_text(), str(file), self._node, self._clock.now())
                 pod_requests(from_object(pod))  # validates the requests, which admission of all pods sums up
             except (ManifestError, OSError) as error:
                 log.error("static pod: %s", error)
@@ -153,13 +161,13 @@ class StaticPods:
                 continue
             meta = pod["metadata"]
             # A copy, such as etcd.yaml.bak: upstream runs only the last one, here it is the first.
-            if (name := (meta["namespace"], meta["name"])) in found:
+            if (name := (meta["namespace"], meta["name"])) in by_name:
                 log.error("static pod: %s is ignored, as another file has a pod of this name", file)
                 continue
-            found[name] = self._pods.get(meta["uid"], pod)
-        return {pod["metadata"]["uid"]: pod for pod in found.values()}
+            by_name[name] = self._pods.get(meta["uid"], pod)
+        return {pod["metadata"]["uid"]: pod for pod in by_name.values()}
 
-    async def _mirror(self, pod: Obj) -> None:
+    async def _ensure_mirror_pod(self, pod: Obj) -> None:
         """Creates a missing mirror pod. If another object has its name, the next sync removes that."""
         meta = pod["metadata"]
         if any(mirror.is_mirror_of(from_object(pod)) for mirror in self._mirrors()):
@@ -167,11 +175,11 @@ class StaticPods:
         collection = pod_path(meta["namespace"], meta["name"]).rpartition("/")[0]
         try:
             with tolerate(409):
-                await self._api.create(collection, mirror_of(pod, self._node, self._node_uid()))
+                await self._api.create(collection, build_mirror_pod(pod, self._node, self._node_uid()))
         except failures() as error:
             log.warning("failed to create mirror pod %s: %s", meta["name"], error)
 
-    async def _sweep(self) -> None:
+    async def _delete_stale_mirror_pods(self) -> None:
         """Deletes mirror pods without a manifest, and finishes the deletion of others, which are then created again."""
         for mirror in self._mirrors():
             meta = mirror.metadata

@@ -28,15 +28,15 @@ from kubelet.backoff import Backoff
 from kubelet.containers.config import log_directory
 from kubelet.containers.resources import qos_class
 from kubelet.cri.client import CriError
-from kubelet.cri.runtime_status import observe_pod, with_lost_containers
+from kubelet.cri.runtime_status import get_runtime_pod, with_lost_containers
 from kubelet.devices.dra_manager import ClaimError
 from kubelet.devices.health import HEALTH_TIMEOUT
 from kubelet.devices.plugins import DeviceError
 from kubelet.events import NORMAL, WARNING, pod_reference
 from kubelet.pod import Pod
 from kubelet.runtime_state import RuntimePod, Waiting
-from kubelet.sync.admit import EVICTED, PAST_DEADLINE, PodFailure, deadline, rejected_status
-from kubelet.sync.allocation import PodAllocation, summary
+from kubelet.sync.admit import ACTIVE_DEADLINE_EXCEEDED, EVICTED, PodFailure, active_deadline, rejected_status
+from kubelet.sync.allocation import PodAllocation, resize_summary
 from kubelet.sync.conditions import StatusInputs
 from kubelet.sync.container_gc import prune, remove_all
 from kubelet.sync.dependencies import KubeletDependencies
@@ -45,18 +45,18 @@ from kubelet.sync.plan import compute_pod_actions
 from kubelet.sync.pod_diff import compare
 from kubelet.sync.pod_setup import VOLUME_RETRY, PodSetup
 from kubelet.sync.resize import Resizer
-from kubelet.sync.status import generate_status, known_status
+from kubelet.sync.status import generate_status, merge_status
 from kubelet.sync.status_publisher import StatusPublisher
 from kubelet.sync.stop import grace_period
 from kubelet.volumes.payload import VolumeError
 
 log = logging.getLogger(__name__)
-_troubles = ErrorIsolator("pods")
+_error_isolator = ErrorIsolator("pods")
 #: Errors that have their own event, or are transient like apiserver errors.
-EXPECTED = (CriError, VolumeError, ClaimError)
-RESYNC = 300.0
-RETRY = 2.0
-MAX_RETRY = 30.0
+EXPECTED_ERRORS = (CriError, VolumeError, ClaimError)
+RESYNC_PERIOD = 300.0
+RETRY_DELAY = 2.0
+MAX_RETRY_DELAY = 30.0
 #: How long a failed pull shows as ErrImagePull before it shows as ImagePullBackOff.
 PULL_STATUS_SECONDS = 3.0
 
@@ -69,7 +69,7 @@ class PodWorkerState(StrEnum):
 
 
 #: Containers may run in these states.
-ACTIVE = PodWorkerState.SYNC, PodWorkerState.TERMINATING
+ACTIVE_STATES = PodWorkerState.SYNC, PodWorkerState.TERMINATING
 
 
 class SyncTimer:
@@ -77,58 +77,60 @@ class SyncTimer:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._rung = asyncio.Event()
-        self._rung.set()
-        self._due: float | None = None
+        self._fired = asyncio.Event()
+        self._fired.set()
+        self._deadline: float | None = None
 
     @property
-    def is_ringing(self) -> bool:
-        return self._rung.is_set()
+    def has_fired(self) -> bool:
+        return self._fired.is_set()
 
-    def ring(self) -> None:
-        self._rung.set()
+    def fire(self) -> None:
+        self._fired.set()
 
-    def set(self, instant: float) -> None:
+    def schedule(self, deadline: float) -> None:
         """Schedules a wake-up, unless an earlier one is already scheduled."""
-        self._due = instant if self._due is None else min(self._due, instant)
+        self._deadline = deadline if self._deadline is None else min(self._deadline, deadline)
 
     async def wait(self) -> None:
         """Waits until the timer fires, and resets it."""
-        if not self._rung.is_set():
-            await wait_at_most(None if self._due is None else self._due - self._clock.now(), self._rung, self._clock)
-        self._rung.clear()
-        self._due = None
+        if not self._fired.is_set():
+            await wait_at_most(
+                None if self._deadline is None else self._deadline - self._clock.now(), self._fired, self._clock
+            )
+        self._fired.clear()
+        self._deadline = None
 
 
 class PodWorker:
     """Runs the sync loop of one pod, from admission to final deletion."""
 
-    def __init__(self, parts: KubeletDependencies, pod: Pod) -> None:
+    def __init__(self, deps: KubeletDependencies, pod: Pod) -> None:
         self.allocation = PodAllocation(pod)
-        self.stage = PodWorkerState.SYNC
+        self.state = PodWorkerState.SYNC
         self.admitted = False
         self.status: Obj = pod.status
-        self.seen = RuntimePod(pod.uid)
-        self._parts = parts
+        self.runtime_pod = RuntimePod(pod.uid)
+        self._deps = deps
         #: Triggers the next sync.
-        self._alarm = SyncTimer(parts.clock)
-        self._groundwork = PodSetup(parts)
-        self._executor = PodActionExecutor(parts)
-        self._resizer = Resizer(parts)
-        self._publisher = StatusPublisher(parts.api, parts.clock, pod)
-        self._backoff = Backoff(*parts.settings.restart_delays)
+        self._timer = SyncTimer(deps.clock)
+        self._setup = PodSetup(deps)
+        self._executor = PodActionExecutor(deps)
+        self._resizer = Resizer(deps)
+        self._publisher = StatusPublisher(deps.api, deps.clock, pod)
+        self._backoff = Backoff(*deps.settings.restart_delays)
         #: Why containers are not running yet, by name.
         self._waiting: dict[str, Waiting] = {}
         #: The timeout scope around the current sync; expiring it cancels the sync.
-        self._guard: asyncio.Timeout | None = None
+        self._cancel_scope: asyncio.Timeout | None = None
         #: The pod was deleted from the API, or a static pod's manifest was removed.
         self.is_gone = False
         #: Nothing of the pod runs or is mounted any more.
-        self.cleared = asyncio.Event()
-        self._verdict: PodFailure | None = None
+        self.cleaned_up = asyncio.Event()
+        self._failure: PodFailure | None = None
         #: Seconds until the next sync if this one fails.
-        self._retry = RETRY
-        self._began = parts.clock.monotonic()
+        self._retry_delay = RETRY_DELAY
+        self._first_seen_at = deps.clock.monotonic()
 
     @property
     def pod(self) -> Pod:
@@ -136,327 +138,342 @@ class PodWorker:
         return self.allocation.pod
 
     @property
-    def may_grow(self) -> bool:
+    def has_pending_resize(self) -> bool:
         """Whether the pod waits for a resize."""
-        return self.allocation.is_due and self.counts and self.stage is PodWorkerState.SYNC
+        return self.allocation.needs_resize and self.is_active and self.state is PodWorkerState.SYNC
 
     @property
-    def counts(self) -> bool:
+    def is_active(self) -> bool:
         """Whether the pod is admitted and active, including if it was admitted before a kubelet restart."""
-        return self.needs_room and (self.admitted or ("startTime" in self.status and not self.pod.has_ended))
+        return self.reserves_resources and (self.admitted or ("startTime" in self.status and not self.pod.is_terminal))
 
     @property
-    def needs_room(self) -> bool:
+    def reserves_resources(self) -> bool:
         """Whether resources must be reserved for the pod, even before admission.
 
         False once it is deleted: the scheduler may have assigned its resources to other pods.
         """
-        return not self.is_gone and self.stage in ACTIVE
+        return not self.is_gone and self.state in ACTIVE_STATES
 
     # -- Called by others
 
     def update(self, pod: Pod) -> None:
-        change = compare(self.allocation.wanted, pod)
+        change = compare(self.allocation.desired, pod)
         self.allocation.update(pod, admitted=self.admitted)
         if not pod.is_static:
-            self._publisher.observed(pod)
-        if change.hurried:
+            self._publisher.on_pod_update(pod)
+        if change.grace_shortened:
             self._interrupt()
-        if change.wanted or change.told:
-            self.wake(refresh=change.wanted)
+        if change.desired_changed or change.status_changed:
+            self.wake(refresh=change.desired_changed)
 
     def remove(self) -> None:
         """Handles the pod's deletion from the API."""
         if not self.is_gone:
             self.is_gone = self._publisher.gone = True
-            if self.stage is PodWorkerState.SYNC:
+            if self.state is PodWorkerState.SYNC:
                 self._interrupt()
-        self._alarm.ring()
+        self._timer.fire()
 
-    def mirrored(self, mirror: Pod, made_anew: bool) -> None:
+    def on_mirror_update(self, mirror: Pod, is_new: bool) -> None:
         """Handles the creation or update of a static pod's mirror pod."""
-        if made_anew:
-            self._publisher.send_again()
+        if is_new:
+            self._publisher.resend()
         else:
-            self._publisher.observed(mirror)
+            self._publisher.on_pod_update(mirror)
 
-    def end(self, verdict: PodFailure) -> None:
+    def kill(self, failure: PodFailure) -> None:
         """Terminates the pod on the node's behalf, e.g. for an eviction; it stays in the API as Failed.
 
         For a pod that is already being terminated, this can shorten the grace period.
         """
-        first, grace_seconds = self._verdict, verdict.grace
-        is_stopped = first is not None or self.pod.metadata.deletionGracePeriodSeconds is not None
-        is_less = grace_seconds is not None and grace_seconds < grace_period(
-            self.pod, None, override=first.grace if first else None
+        previous = self._failure
+        grace_seconds = failure.grace
+        is_terminating = previous is not None or self.pod.metadata.deletionGracePeriodSeconds is not None
+        is_shorter = grace_seconds is not None and grace_seconds < grace_period(
+            self.pod, None, override=previous.grace if previous else None
         )
-        if (first is None and self.stage is PodWorkerState.SYNC) or (is_stopped and is_less and self.stage in ACTIVE):
-            self._verdict = replace(first or verdict, grace=grace_seconds)
+        if (previous is None and self.state is PodWorkerState.SYNC) or (
+            is_terminating and is_shorter and self.state in ACTIVE_STATES
+        ):
+            self._failure = replace(previous or failure, grace=grace_seconds)
             self._interrupt()
-            self._alarm.ring()
+            self._timer.fire()
 
     def wake(self, refresh: bool = False) -> None:
         """Triggers a sync. `refresh` means that volume contents or the cgroup may need updating."""
-        self._groundwork.is_stale |= refresh
-        self._alarm.ring()
+        self._setup.is_stale |= refresh
+        self._timer.fire()
 
-    def probed(self) -> None:
+    def on_probe_result(self) -> None:
         """Publishes a new probe result at once, even while the current sync waits for a container to stop."""
-        if self._guard is not None and self.stage is PodWorkerState.SYNC:
-            self._tell(self.seen)
-        self._alarm.ring()
+        if self._cancel_scope is not None and self.state is PodWorkerState.SYNC:
+            self._publish_status(self.runtime_pod)
+        self._timer.fire()
 
     def _interrupt(self) -> None:
         # An already cancelled sync may take long to finish, e.g. while formatting a disk.
-        if self._guard is not None and not self._guard.expired() and self.stage in ACTIVE:
-            self._guard.reschedule(asyncio.get_running_loop().time())
+        if self._cancel_scope is not None and not self._cancel_scope.expired() and self.state in ACTIVE_STATES:
+            self._cancel_scope.reschedule(asyncio.get_running_loop().time())
 
     # -- Sync loop
 
     async def run(self) -> None:
-        while self.stage is not PodWorkerState.DONE:
-            await self._alarm.wait()
+        while self.state is not PodWorkerState.DONE:
+            await self._timer.wait()
             try:
-                began, stage = self._parts.clock.monotonic(), self.stage
-                async with asyncio.timeout(None) as self._guard:
-                    await self._round()
-                    self._retry = RETRY
-                _troubles.over(self.pod.full_name)
-                metrics.WORKER_SECONDS.observe(self._parts.clock.monotonic() - began, stage.value)
+                start = self._deps.clock.monotonic()
+                state = self.state
+                async with asyncio.timeout(None) as self._cancel_scope:
+                    await self._sync_once()
+                    self._retry_delay = RETRY_DELAY
+                _error_isolator.clear_error(self.pod.full_name)
+                metrics.WORKER_SECONDS.observe(self._deps.clock.monotonic() - start, state.value)
             except Exception as error:  # noqa: BLE001 - isolate the failure to this pod, and retry
-                if isinstance(error, TimeoutError) and self._guard is not None and self._guard.expired():
-                    self._alarm.ring()
+                if isinstance(error, TimeoutError) and self._cancel_scope is not None and self._cancel_scope.expired():
+                    self._timer.fire()
                     continue
-                self._report(error)
-                self._again_in(self._retry)
-                self._retry = min(self._retry * 2, MAX_RETRY)
+                self._report_error(error)
+                self._requeue_after(self._retry_delay)
+                self._retry_delay = min(self._retry_delay * 2, MAX_RETRY_DELAY)
             finally:
-                self._guard = None
+                self._cancel_scope = None
 
-    def _report(self, error: Exception) -> None:
-        if isinstance(error, failures(*EXPECTED)):
+    def _report_error(self, error: Exception) -> None:
+        if isinstance(error, failures(*EXPECTED_ERRORS)):
             log.warning("pod %s: %s: %s", self.pod.full_name, type(error).__name__, error)
             return
-        _troubles.note(self.pod.full_name)
-        text = f"error syncing pod, will retry: {type(error).__name__}: {error}"
-        self._parts.events.event(pod_reference(self.pod), WARNING, "FailedSync", text)
+        _error_isolator.record_error(self.pod.full_name)
+        message = f"error syncing pod, will retry: {type(error).__name__}: {error}"
+        self._deps.events.event(pod_reference(self.pod), WARNING, "FailedSync", message)
 
-    def _again_in(self, seconds: float) -> None:
-        self._alarm.set(self._parts.clock.now() + seconds)
+    def _requeue_after(self, seconds: float) -> None:
+        self._timer.schedule(self._deps.clock.now() + seconds)
 
-    async def _round(self) -> None:
-        if self.stage is PodWorkerState.SYNC:
+    async def _sync_once(self) -> None:
+        if self.state is PodWorkerState.SYNC:
             self._check_deadline()
             deleted = self.is_gone or self.pod.metadata.deletionTimestamp is not None
-            if deleted or self._verdict is not None or self.pod.has_ended:
-                self.stage = PodWorkerState.TERMINATING
+            if deleted or self._failure is not None or self.pod.is_terminal:
+                self.state = PodWorkerState.TERMINATING
             else:
                 await self._sync()
-        if self.stage is PodWorkerState.TERMINATING:
+        if self.state is PodWorkerState.TERMINATING:
             await self._terminate()
-        if self.stage is PodWorkerState.TERMINATED:
-            await self._finish()
+        if self.state is PodWorkerState.TERMINATED:
+            await self._sync_terminated()
 
     def _check_deadline(self) -> None:
-        ends = deadline(self.pod, self.status)
-        if ends is None or self._verdict is not None:
+        expires_at = active_deadline(self.pod, self.status)
+        if expires_at is None or self._failure is not None:
             return
-        if ends > self._parts.clock.now():
-            self._alarm.set(ends)
+        if expires_at > self._deps.clock.now():
+            self._timer.schedule(expires_at)
             return
-        self._verdict = PAST_DEADLINE
-        self._parts.events.event(pod_reference(self.pod), NORMAL, PAST_DEADLINE.reason, PAST_DEADLINE.message)
+        self._failure = ACTIVE_DEADLINE_EXCEEDED
+        self._deps.events.event(
+            pod_reference(self.pod), NORMAL, ACTIVE_DEADLINE_EXCEEDED.reason, ACTIVE_DEADLINE_EXCEEDED.message
+        )
 
     async def _observe(self) -> RuntimePod:
-        began = self._parts.clock.now()
-        seen = replace(await observe_pod(self._parts.runtime, self.pod.uid), asked_at=began)
-        self.seen = seen if self.pod.has_ended else with_lost_containers(seen, self.status)
-        return self.seen
+        start = self._deps.clock.now()
+        runtime_pod = replace(await get_runtime_pod(self._deps.runtime, self.pod.uid), observed_at=start)
+        self.runtime_pod = runtime_pod if self.pod.is_terminal else with_lost_containers(runtime_pod, self.status)
+        return self.runtime_pod
 
     async def _sync(self) -> None:
-        parts = self._parts
-        seen = await self._observe()
-        if not self.admitted and not seen.sandboxes and (rejection := await self._admit()) is not None:
-            await self._refuse(rejection)
+        deps = self._deps
+        runtime_pod = await self._observe()
+        if not self.admitted and not runtime_pod.sandboxes and (rejection := await self._admit()) is not None:
+            await self._reject(rejection)
             return
         self.admitted = True
-        if self.allocation.is_untried:
-            parts.grant_resizes()
-        parts.prober.sync(self.pod, seen, parts.state.ips)
+        if self.allocation.is_new_resize:
+            deps.admit_pending_resizes()
+        deps.prober.sync(self.pod, runtime_pod, deps.state.ips)
         actions = compute_pod_actions(
-            self.pod, seen, now=parts.clock.now(), backoff=self._backoff, probed=parts.prober.probed(self.pod.uid)
+            self.pod,
+            runtime_pod,
+            now=deps.clock.now(),
+            backoff=self._backoff,
+            probe_results=deps.prober.results(self.pod.uid),
         )
         if actions.kill_pod and not actions.create_sandbox:
-            self.stage = PodWorkerState.TERMINATING
+            self.state = PodWorkerState.TERMINATING
             return
         # With no start to retry, drop old waiting reasons: their past deadlines would fire the timer in a loop.
         self._waiting = actions.waiting if actions.is_empty else self._waiting | actions.waiting
-        self._tell(seen)
-        needed = self._groundwork.is_stale or not actions.is_empty
-        if needed and not await self._groundwork.write(self.pod, seen):
-            if self._groundwork.refusal is not None and not seen.sandboxes:
-                await self._refuse(self._groundwork.refusal)
+        self._publish_status(runtime_pod)
+        needs_setup = self._setup.is_stale or not actions.is_empty
+        if needs_setup and not await self._setup.set_up(self.pod, runtime_pod):
+            if self._setup.rejection is not None and not runtime_pod.sandboxes:
+                await self._reject(self._setup.rejection)
                 return
-            self._again_in(VOLUME_RETRY)
+            self._requeue_after(VOLUME_RETRY)
             # Volumes that were complete once keep their contents, and containers may start again with them.
-            if not parts.volumes.prepared(self.pod.uid):
+            if not deps.volumes.volume_paths(self.pod.uid):
                 return
         if not actions.is_empty or actions.waiting:
-            progress = await self._executor.carry_out(self.pod, seen, actions, self._backoff)
-            changed = progress.waiting != self._waiting
-            self._waiting = progress.waiting
-            if progress.retry_at:
-                self._alarm.set(progress.retry_at)
-            if progress.changed:
-                self._alarm.ring()
+            result = await self._executor.execute(self.pod, runtime_pod, actions, self._backoff)
+            changed = result.waiting != self._waiting
+            self._waiting = result.waiting
+            if result.retry_at:
+                self._timer.schedule(result.retry_at)
+            if result.changed:
+                self._timer.fire()
             elif changed:
-                self._tell(seen)
+                self._publish_status(runtime_pod)
         # The kernel does not let a pod have less than its containers, so after them the pod's limits are written again.
-        self._groundwork.is_stale |= actions.resizes
-        if await self._resizer.resize(self.pod, seen):
+        self._setup.is_stale |= actions.has_resize_restart
+        if await self._resizer.resize(self.pod, runtime_pod):
             self.wake(refresh=True)
         elif self._resizer.error:
-            self._tell(seen)
-            self._again_in(MAX_RETRY)
-        self._set_alarm()
-        if not self._alarm.is_ringing:
-            await prune(parts.runtime, seen)
+            self._publish_status(runtime_pod)
+            self._requeue_after(MAX_RETRY_DELAY)
+        self._schedule_next_sync()
+        if not self._timer.has_fired:
+            await prune(deps.runtime, runtime_pod)
 
     async def _admit(self) -> PodFailure | None:
-        parts = self._parts
-        rejection, room = parts.admit(self.pod), None
+        deps = self._deps
+        rejection = deps.admit(self.pod)
+        preemption = None
         if rejection is not None and rejection.reason in ("NodeAffinity", "TaintToleration"):
             with SuppressFailures():  # the Node update that allows this pod may arrive after the pod
-                parts.state.follow(await parts.api.get(node_path(parts.settings.hostname)))
-            rejection = parts.admit(self.pod)
+                deps.state.update_from_node(await deps.api.get(node_path(deps.settings.hostname)))
+            rejection = deps.admit(self.pod)
         if rejection is not None:
-            room = parts.preempt(self.pod) if rejection.reason.startswith("OutOf") else None
-            if room is None:
+            preemption = deps.preempt(self.pod) if rejection.reason.startswith("OutOf") else None
+            if preemption is None:
                 return rejection
         self.admitted = True  # before any await, so that other pods cannot take its resources
-        if room is not None:
-            await room
+        if preemption is not None:
+            await preemption
         try:
-            await parts.allocate(self.pod)
+            await deps.allocate(self.pod)
         except DeviceError as error:
-            is_usual = error.reason != DeviceError.reason
-            text = str(error) if is_usual else f"Allocate failed due to {error}, which is unexpected"
-            return PodFailure(error.reason, text)
+            has_specific_reason = error.reason != DeviceError.reason
+            message = str(error) if has_specific_reason else f"Allocate failed due to {error}, which is unexpected"
+            return PodFailure(error.reason, message)
         return None
 
-    async def _refuse(self, refusal: PodFailure) -> None:
-        await self._parts.devices.release(self.pod.uid)
-        metrics.REJECTIONS.add(refusal.reason)
-        self._parts.events.event(pod_reference(self.pod), WARNING, refusal.reason, refusal.message)
-        self.status = rejected_status(self.pod, refusal, self._parts.clock.now())
+    async def _reject(self, rejection: PodFailure) -> None:
+        await self._deps.device_manager.release(self.pod.uid)
+        metrics.REJECTIONS.add(rejection.reason)
+        self._deps.events.event(pod_reference(self.pod), WARNING, rejection.reason, rejection.message)
+        self.status = rejected_status(self.pod, rejection, self._deps.clock.now())
         self._publisher.publish(self.status)
-        self._parts.prober.stop_pod(self.pod.uid)
-        self.stage = PodWorkerState.TERMINATED
-        self._parts.grant_resizes()  # frees the resources reserved for this pod
+        self._deps.prober.stop_pod(self.pod.uid)
+        self.state = PodWorkerState.TERMINATED
+        self._deps.admit_pending_resizes()  # frees the resources reserved for this pod
 
-    def _set_alarm(self) -> None:
+    def _schedule_next_sync(self) -> None:
         """Schedules the next timed sync: back-off expiry, volume refresh or periodic resync."""
-        now = self._parts.clock.now()
+        now = self._deps.clock.now()
         for waiting in self._waiting.values():
-            until = waiting.until or now + RETRY
-            self._alarm.set(min(until, now + PULL_STATUS_SECONDS) if waiting.reason == "ErrImagePull" else until)
-        renew = self._parts.volumes.renew_at(self.pod.uid)
-        self._alarm.set(max(renew, now + VOLUME_RETRY))  # it may have failed just now
-        self._groundwork.is_stale |= renew <= now
-        self._alarm.set(now + (HEALTH_TIMEOUT if self.pod.spec.resourceClaims else RESYNC))  # device health expires
+            until = waiting.until or now + RETRY_DELAY
+            self._timer.schedule(min(until, now + PULL_STATUS_SECONDS) if waiting.reason == "ErrImagePull" else until)
+        renew_at = self._deps.volumes.renew_at(self.pod.uid)
+        self._timer.schedule(max(renew_at, now + VOLUME_RETRY))  # it may have failed just now
+        self._setup.is_stale |= renew_at <= now
+        self._timer.schedule(
+            now + (HEALTH_TIMEOUT if self.pod.spec.resourceClaims else RESYNC_PERIOD)
+        )  # device health expires
 
-    def _tell(self, seen: RuntimePod, terminal: bool = False) -> None:
-        parts = self._parts
-        handler = seen.sandbox.handler if seen.sandbox is not None else ""
-        devices = parts.devices.health(self.pod)
-        for container, of_claims in parts.claims.health(self.pod).items():
-            devices[container] += of_claims
+    def _publish_status(self, runtime_pod: RuntimePod, terminal: bool = False) -> None:
+        deps = self._deps
+        handler = runtime_pod.sandbox.handler if runtime_pod.sandbox is not None else ""
+        devices = deps.device_manager.health(self.pod)
+        for container, claim_health in deps.dra_manager.health(self.pod).items():
+            devices[container] += claim_health
         inputs = StatusInputs(
-            pod=msgspec.structs.replace(self.pod, status=known_status(self.pod, self.status)),
-            seen=seen,
-            now=parts.clock.now(),
+            pod=msgspec.structs.replace(self.pod, status=merge_status(self.pod, self.status)),
+            runtime_pod=runtime_pod,
+            now=deps.clock.now(),
             qos_class=qos_class(self.pod),
-            probed=parts.prober.probed(self.pod.uid),
+            probed=deps.prober.results(self.pod.uid),
             waiting=self._waiting,
-            host_ips=parts.state.ips,
-            runtime_name=parts.state.runtime_name,
+            host_ips=deps.state.ips,
+            runtime_name=deps.state.runtime_name,
             terminal=terminal,
-            verdict=self._verdict,
-            recursive_read_only=parts.state.features(handler).recursive_read_only_mounts,
-            resized=self._resizer.given,
+            failure=self._failure,
+            recursive_read_only=deps.state.features(handler).recursive_read_only_mounts,
+            resized=self._resizer.actuated,
             resize_error=self._resizer.error,
             resize_pending=self._resizer.is_pending(self.pod),
-            resize_waits=self.allocation.pending,
+            deferred_resize=self.allocation.pending,
             devices=devices,
         )
         before, self.status = self.status, generate_status(inputs)
         if not terminal and self.allocation.has_completed(before, self.status):
-            text = f"Pod resize completed: {summary(self.pod)}"
-            parts.events.event(pod_reference(self.pod), NORMAL, "ResizeCompleted", text)
+            message = f"Pod resize completed: {resize_summary(self.pod)}"
+            deps.events.event(pod_reference(self.pod), NORMAL, "ResizeCompleted", message)
         if self.status != before:
-            metrics.record_status_change(before, self.status, parts.clock.monotonic() - self._began)
+            metrics.record_status_change(before, self.status, deps.clock.monotonic() - self._first_seen_at)
         self._publisher.publish(self.status)
 
     async def _terminate(self) -> None:
-        parts, pod = self._parts, self.pod
-        seen = await self._observe()
+        deps = self._deps
+        pod = self.pod
+        runtime_pod = await self._observe()
         # a kubelet that has just started resumes readiness probing
-        parts.prober.sync(pod, seen, parts.state.ips)
-        parts.prober.stop_pod(pod.uid, liveness_only=True)
-        untouched = not seen.containers and pod.has_ended
+        deps.prober.sync(pod, runtime_pod, deps.state.ips)
+        deps.prober.stop_pod(pod.uid, liveness_only=True)
+        is_already_final = not runtime_pod.containers and pod.is_terminal
         status_task = None
         # otherwise a terminal phase would be reported, and the scheduler would reuse resources too early
-        if seen.running:
-            status_task = spawn(self._publish_while_terminating(seen), f"status of terminating {pod.full_name}")
+        if runtime_pod.running:
+            status_task = spawn(self._publish_while_terminating(runtime_pod), f"status of terminating {pod.full_name}")
         try:
-            await parts.stopper.stop_pod(pod, seen, self._verdict.grace if self._verdict else None)
+            await deps.stopper.stop_pod(pod, runtime_pod, self._failure.grace if self._failure else None)
         finally:
             if status_task is not None:
                 status_task.cancel()
-        seen = await self._observe()
-        if seen.running:
-            self._again_in(RETRY)
+        runtime_pod = await self._observe()
+        if runtime_pod.running:
+            self._requeue_after(RETRY_DELAY)
             return
         # Before the terminal phase is reported, after which its ResourceClaims may be deallocated.
-        await parts.devices.release(pod.uid)
-        await parts.claims.release(pod.uid)
-        parts.prober.stop_pod(pod.uid)
-        if not untouched:
-            self._publish_terminal_status(seen)
-        self.stage = PodWorkerState.TERMINATED
-        parts.grant_resizes()
+        await deps.device_manager.release(pod.uid)
+        await deps.dra_manager.release(pod.uid)
+        deps.prober.stop_pod(pod.uid)
+        if not is_already_final:
+            self._publish_terminal_status(runtime_pod)
+        self.state = PodWorkerState.TERMINATED
+        deps.admit_pending_resizes()
 
-    async def _publish_while_terminating(self, seen: RuntimePod) -> None:
+    async def _publish_while_terminating(self, runtime_pod: RuntimePod) -> None:
         """Publishes readiness during termination: a draining pod fails its probe, and then gets no new clients."""
         while True:
-            self._publish_terminal_status(seen)
-            await self._alarm.wait()
+            self._publish_terminal_status(runtime_pod)
+            await self._timer.wait()
 
-    def _publish_terminal_status(self, seen: RuntimePod) -> None:
+    def _publish_terminal_status(self, runtime_pod: RuntimePod) -> None:
         try:
-            self._tell(seen, terminal=True)
+            self._publish_status(runtime_pod, terminal=True)
         except Exception as error:  # noqa: BLE001 - termination must proceed even without a status
-            self._report(error)
+            self._report_error(error)
 
-    async def _finish(self) -> None:
-        parts, pod = self._parts, self.pod
-        await self._groundwork.remove(pod)
-        self.cleared.set()
-        parts.puller.forget(pod.uid)
+    async def _sync_terminated(self) -> None:
+        deps = self._deps
+        pod = self.pod
+        await self._setup.tear_down(pod)
+        self.cleaned_up.set()
+        deps.puller.forget(pod.uid)
         if not self.is_gone and pod.metadata.deletionTimestamp is None:
             if self.status.get("reason") == EVICTED:  # an evicted pod's files are removed at once, to free the node
-                await self.forget_containers()
+                await self.remove_containers()
             return
         if not self.is_gone:
             await self._publisher.flush()
             options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod.uid}}
             with tolerate(404, 409):
-                await parts.api.delete(pod_path(pod.metadata.namespace, pod.metadata.name), options)
-        await remove_all(parts.runtime, self.seen)  # nothing has changed since all of it was stopped
-        await asyncio.to_thread(remove_tree, Path(log_directory(str(parts.settings.pod_log_dir), pod)))
-        self.stage = PodWorkerState.DONE
+                await deps.api.delete(pod_path(pod.metadata.namespace, pod.metadata.name), options)
+        await remove_all(deps.runtime, self.runtime_pod)  # nothing has changed since all of it was stopped
+        await asyncio.to_thread(remove_tree, Path(log_directory(str(deps.settings.pod_log_dir), pod)))
+        self.state = PodWorkerState.DONE
 
-    async def forget_containers(self) -> None:
+    async def remove_containers(self) -> None:
         """Removes the remaining containers of a finished pod, with their logs."""
-        if self.stage is PodWorkerState.TERMINATED:
-            await remove_all(self._parts.runtime, await self._observe())
+        if self.state is PodWorkerState.TERMINATED:
+            await remove_all(self._deps.runtime, await self._observe())

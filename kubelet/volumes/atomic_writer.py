@@ -14,18 +14,18 @@ from pathlib import Path
 
 from component_base.safe_paths import remove_tree
 
-DATA = "..data"
-NEW_DATA = "..data_tmp"
+DATA_LINK = "..data"
+NEW_DATA_LINK = "..data_tmp"
 
 
 @dataclass(frozen=True, slots=True)
-class File:
+class FileProjection:
     data: bytes
     mode: int = 0o644
     uid: int | None = None
 
 
-def write_atomically(target: Path, payload: Mapping[str, File], *, fs_group: int | None = None) -> bool:
+def write_atomically(target: Path, payload: Mapping[str, FileProjection], *, fs_group: int | None = None) -> bool:
     """Makes `target` contain exactly `payload`. Returns False if it did already. Raises ValueError for unsafe paths."""
     for path in payload:
         parts = path.split("/")
@@ -37,32 +37,32 @@ def write_atomically(target: Path, payload: Mapping[str, File], *, fs_group: int
             raise ValueError(f"invalid path: {path!r} must not start with '..'")
     payload = {os.path.normpath(path): file for path, file in payload.items()}
     target.mkdir(parents=True, exist_ok=True)
-    current = _current(target)
-    if current is not None and _same(current, payload):
+    current = _current_data_dir(target)
+    if current is not None and _matches_payload(current, payload):
         _link_visible(target, payload)
         return False
     # Use upstream's name format: applications that scan all directories exclude it with patterns such as `..2*`.
     directory = Path(tempfile.mkdtemp(prefix=time.strftime("..%Y_%m_%d_%H_%M_%S.", time.gmtime()), dir=target))
     directory.chmod(0o755)
     for path, file in payload.items():
-        _write(directory, path, file, fs_group)
-    fresh = target / NEW_DATA
-    fresh.unlink(missing_ok=True)
-    fresh.symlink_to(directory.name)
-    os.replace(fresh, target / DATA)
+        _write_file(directory, path, file, fs_group)
+    new_link = target / NEW_DATA_LINK
+    new_link.unlink(missing_ok=True)
+    new_link.symlink_to(directory.name)
+    os.replace(new_link, target / DATA_LINK)
     _link_visible(target, payload)
-    wanted = {path.split("/")[0] for path in payload}
+    visible_names = {path.split("/")[0] for path in payload}
     for entry in target.iterdir():
-        if entry.is_symlink() and not entry.name.startswith("..") and entry.name not in wanted:
+        if entry.is_symlink() and not entry.name.startswith("..") and entry.name not in visible_names:
             entry.unlink()
     if current is not None and current != directory:
         remove_tree(current)
     return True
 
 
-def _current(target: Path) -> Path | None:
+def _current_data_dir(target: Path) -> Path | None:
     try:
-        name = os.readlink(target / DATA)
+        name = os.readlink(target / DATA_LINK)
     except OSError:
         return None
     # The result is deleted after an update, so it must be one of our own timestamped directories.
@@ -71,29 +71,29 @@ def _current(target: Path) -> Path | None:
     return directory if is_ours and not directory.is_symlink() and directory.is_dir() else None
 
 
-def _same(folder: Path, payload: Mapping[str, File]) -> bool:
-    present = {str(p.relative_to(folder)) for p in folder.rglob("*") if not p.is_dir()}
-    return present == set(payload) and all((folder / path).read_bytes() == payload[path].data for path in present)
+def _matches_payload(directory: Path, payload: Mapping[str, FileProjection]) -> bool:
+    present = {str(p.relative_to(directory)) for p in directory.rglob("*") if not p.is_dir()}
+    return present == set(payload) and all((directory / path).read_bytes() == payload[path].data for path in present)
 
 
-def _write(folder: Path, path: str, file: File, fs_group: int | None) -> None:
-    full = folder / path
-    for parent in reversed(full.relative_to(folder).parents[:-1]):
+def _write_file(folder: Path, path: str, file: FileProjection, fs_group: int | None) -> None:
+    full_path = folder / path
+    for parent in reversed(full_path.relative_to(folder).parents[:-1]):
         directory = folder / parent
         if not directory.exists():
             directory.mkdir()
             directory.chmod(0o755)
             if fs_group is not None:
                 os.chown(directory, -1, fs_group)
-    full.write_bytes(file.data)
+    full_path.write_bytes(file.data)
     mode = file.mode | 0o440 if fs_group is not None else file.mode
     if file.uid is not None or fs_group is not None:
-        os.chown(full, -1 if file.uid is None else file.uid, -1 if fs_group is None else fs_group)
-    full.chmod(mode)
+        os.chown(full_path, -1 if file.uid is None else file.uid, -1 if fs_group is None else fs_group)
+    full_path.chmod(mode)
 
 
-def _link_visible(target: Path, payload: Mapping[str, File]) -> None:
+def _link_visible(target: Path, payload: Mapping[str, FileProjection]) -> None:
     """Creates the user-visible symlinks. Existing entries stay, as a container may have a volume mounted on them."""
     for name in {path.split("/")[0] for path in payload}:
         if not os.path.lexists(target / name):
-            (target / name).symlink_to(f"{DATA}/{name}")
+            (target / name).symlink_to(f"{DATA_LINK}/{name}")

@@ -8,9 +8,9 @@ from apimachinery import Obj, timestamps
 from component_base.clock import Clock
 from component_base.rpc import Code
 from component_base.tasks import wait_at_most
-from kubeclient.contracts.volumes import Amounts, storage
+from kubeclient.contracts.volumes import ResourceList, storage_bytes
 from kubeclient.failures import failures
-from kubeclient.rest import MERGE
+from kubeclient.rest import MERGE_PATCH
 from kubelet.api import Api
 from kubelet.events import NORMAL, WARNING, Events
 from kubelet.volumes import disks
@@ -23,9 +23,9 @@ from skiff_pb.csi import csi_pb2 as csi
 
 log = logging.getLogger(__name__)
 PERIOD = 60.0
-PENDING = ("NodeResizePending", "NodeResizeInProgress")
-FAILED = "NodeResizeError"
-CONDITIONS = ("Resizing", "FileSystemResizePending", "ControllerResizeError", FAILED)
+PENDING_STATES = ("NodeResizePending", "NodeResizeInProgress")
+RESIZE_ERROR_CONDITION = "NodeResizeError"
+RESIZE_CONDITIONS = ("Resizing", "FileSystemResizePending", "ControllerResizeError", RESIZE_ERROR_CONDITION)
 #: PVC annotation: the volume needs no expansion on each node that mounts it.
 NODE_EXPANSION_NOT_REQUIRED = "volume.kubernetes.io/node-expansion-not-required"
 #: What a driver returns if the volume can never have this size.
@@ -39,39 +39,46 @@ class VolumeExpander:
         volumes: CsiMounter,
         events: Events,
         clock: Clock,
-        local: Callable[[], Mapping[str, ClaimedVolume]] = dict,
-        news: asyncio.Event | None = None,
+        local_volumes: Callable[[], Mapping[str, ClaimedVolume]] = dict,
+        volumes_changed: asyncio.Event | None = None,
     ) -> None:
         """`local_volumes` returns the local volumes in use by PV name.
 
         `volumes_changed` is set after a pod mounts volumes.
         """
-        self._local = local
-        self._news = news or asyncio.Event()
-        self._api, self._volumes, self._events, self._clock = api, volumes, events, clock
+        self._local_volumes = local_volumes
+        self._volumes_changed = volumes_changed or asyncio.Event()
+        self._api = api
+        self._volumes = volumes
+        self._events = events
+        self._clock = clock
         #: How large the volumes are on this node.
         self._sizes: dict[str, int] = {}
 
     async def run(self) -> None:
-        known: dict[str, CsiVolumeRecord | ClaimedVolume] = {}
-        due = self._clock.monotonic() + PERIOD
+        checked: dict[str, CsiVolumeRecord | ClaimedVolume] = {}
+        next_resync = self._clock.monotonic() + PERIOD
         while True:
-            await wait_at_most(due - self._clock.monotonic(), self._news, self._clock)
-            self._news.clear()
-            held: dict[str, CsiVolumeRecord | ClaimedVolume] = {**dict(self._volumes.writable()), **self._local()}
-            if self._clock.monotonic() >= due:
-                known, due = {}, self._clock.monotonic() + PERIOD
-            for name, record in held.items():
-                if known.get(name) == record:  # another pod has another path
+            await wait_at_most(next_resync - self._clock.monotonic(), self._volumes_changed, self._clock)
+            self._volumes_changed.clear()
+            mounted: dict[str, CsiVolumeRecord | ClaimedVolume] = {
+                **dict(self._volumes.writable_volumes()),
+                **self._local_volumes(),
+            }
+            if self._clock.monotonic() >= next_resync:
+                checked = {}
+                next_resync = self._clock.monotonic() + PERIOD
+            for name, record in mounted.items():
+                if checked.get(name) == record:  # another pod has another path
                     continue
                 try:
-                    await self.look(name, record)
+                    await self.expand_if_needed(name, record)
                 except failures() as error:
                     log.warning("cannot check volume %s for expansion: %s", name, error)
-            known = held
-            self._sizes = {name: size for name, size in self._sizes.items() if name in held}
+            checked = mounted
+            self._sizes = {name: size for name, size in self._sizes.items() if name in mounted}
 
-    async def look(self, name: str, record: CsiVolumeRecord | ClaimedVolume) -> None:
+    async def expand_if_needed(self, name: str, record: CsiVolumeRecord | ClaimedVolume) -> None:
         """Expands the PersistentVolume `name` on this node if needed, and updates its PVC's status. Raises
         StatusError.
         """
@@ -81,75 +88,87 @@ class VolumeExpander:
             return
         path = f"/api/v1/namespaces/{claim_ref['namespace']}/persistentvolumeclaims/{claim_ref['name']}"
         claim = await self._api.get(path)
-        status, meta = claim.get("status") or {}, claim["metadata"]
+        status = claim.get("status") or {}
+        meta = claim["metadata"]
         state = (status.get("allocatedResourceStatuses") or {}).get("storage", "")
-        size: Amounts = status.get("allocatedResources") or spec["capacity"]
-        wanted, known = storage(size), storage(status.get("capacity") or {})
-        here = self._sizes.setdefault(name, known)
+        size: ResourceList = status.get("allocatedResources") or spec["capacity"]
+        desired = storage_bytes(size)
+        reported = storage_bytes(status.get("capacity") or {})
+        node_size = self._sizes.setdefault(name, reported)
         # Older resizers expand the volume without setting allocatedResources.
-        is_old = known < wanted and not status.get("allocatedResources")
+        is_legacy_resize = reported < desired and not status.get("allocatedResources")
         # The PVC reports the new size once the first node is done; the other nodes must still expand.
-        is_shared = here < wanted <= known and "ReadWriteMany" in spec["accessModes"]
+        is_shared = node_size < desired <= reported and "ReadWriteMany" in spec["accessModes"]
         is_shared &= NODE_EXPANSION_NOT_REQUIRED not in (meta.get("annotations") or {})
-        if state not in PENDING and (state or not (is_old or is_shared)):
+        if state not in PENDING_STATES and (state or not (is_legacy_resize or is_shared)):
             return
         if state == "NodeResizePending":
-            begun = {"metadata": {"resourceVersion": meta["resourceVersion"]}}
-            begun["status"] = {"allocatedResourceStatuses": {"storage": "NodeResizeInProgress"}}
-            claim = await self._api.patch(f"{path}/status", begun, MERGE)
-            status, meta = claim["status"], claim["metadata"]
+            progress_patch = {"metadata": {"resourceVersion": meta["resourceVersion"]}}
+            progress_patch["status"] = {"allocatedResourceStatuses": {"storage": "NodeResizeInProgress"}}
+            claim = await self._api.patch(f"{path}/status", progress_patch, MERGE_PATCH)
+            status = claim["status"]
+            meta = claim["metadata"]
         reference = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "uid": meta["uid"]}
         reference |= {"namespace": meta.get("namespace", ""), "name": meta["name"]}
         try:
             if isinstance(record, CsiVolumeRecord):
-                await self._grow(name, spec, record, wanted)
+                await self._node_expand_volume(name, spec, record, desired)
             elif record.disk:  # a directory has the size of the disk that it is on
                 await disks.resize_filesystem(record.disk, record.path)
         except VolumeError as error:
-            text = f'MountVolume.NodeExpandVolume failed for volume "{name}" : {error}'
-            self._events.event(reference, WARNING, "FileSystemResizeFailed", text)
+            event_message = f'MountVolume.NodeExpandVolume failed for volume "{name}" : {error}'
+            self._events.event(reference, WARNING, "FileSystemResizeFailed", event_message)
             if state:
-                await self._record_resize_error(path, claim, error, wanted)
+                await self._record_resize_error(path, claim, error, desired)
             return
-        self._sizes[name] = wanted
-        left = [one for one in status.get("conditions") or () if one["type"] not in CONDITIONS]
+        self._sizes[name] = desired
+        remaining = [
+            condition for condition in status.get("conditions") or () if condition["type"] not in RESIZE_CONDITIONS
+        ]
         status_patch: Obj = {"capacity": {"storage": size["storage"]}, "allocatedResourceStatuses": {"storage": None}}
         body = {
             "metadata": {"resourceVersion": meta["resourceVersion"]},
-            "status": {**status_patch, "conditions": left},
+            "status": {**status_patch, "conditions": remaining},
         }
         if not is_shared:
-            await self._api.patch(f"{path}/status", body, MERGE)
-        text = f'MountVolume.NodeExpandVolume succeeded for volume "{name}" '
-        self._events.event(reference, NORMAL, "FileSystemResizeSuccessful", text)
+            await self._api.patch(f"{path}/status", body, MERGE_PATCH)
+        event_message = f'MountVolume.NodeExpandVolume succeeded for volume "{name}" '
+        self._events.event(reference, NORMAL, "FileSystemResizeSuccessful", event_message)
 
     async def _record_resize_error(self, path: str, claim: Obj, error: VolumeError, size: int) -> None:
         """Records a final expansion error on the PVC. Marking it infeasible lets the user retry with a smaller size."""
         if not isinstance(error, CsiCallError) or not error.is_final:
             return
-        status, wanted = claim["status"], storage(claim["spec"]["resources"]["requests"])
-        others = [one for one in status.get("conditions") or () if one["type"] != FAILED]
-        before = next((one for one in status.get("conditions") or () if one["type"] == FAILED), None)
+        status = claim["status"]
+        requested = storage_bytes(claim["spec"]["resources"]["requests"])
+        others = [
+            condition for condition in status.get("conditions") or () if condition["type"] != RESIZE_ERROR_CONDITION
+        ]
+        before = next(
+            (condition for condition in status.get("conditions") or () if condition["type"] == RESIZE_ERROR_CONDITION),
+            None,
+        )
         message = f"failed to expand pvc with {error}"
         status_patch: Obj = {}
         if before is None or before.get("message") != message:
             now = timestamps.format(self._clock.now())
-            failed = {"type": FAILED, "status": "True", "lastTransitionTime": now, "message": message}
+            failed = {"type": RESIZE_ERROR_CONDITION, "status": "True", "lastTransitionTime": now, "message": message}
             status_patch["conditions"] = [*others, failed]
-        if error.code in INFEASIBLE_CODES or (before is not None and wanted != size):
+        if error.code in INFEASIBLE_CODES or (before is not None and requested != size):
             status_patch["allocatedResourceStatuses"] = {"storage": "NodeResizeInfeasible"}
         if status_patch:
-            await self._api.patch(f"{path}/status", {"status": status_patch}, MERGE)
+            await self._api.patch(f"{path}/status", {"status": status_patch}, MERGE_PATCH)
 
-    async def _grow(self, name: str, spec: Obj, record: CsiVolumeRecord, size: int) -> None:
-        source, driver = source_from_pv(name, spec, read_only=False), self._volumes.driver(record)
+    async def _node_expand_volume(self, name: str, spec: Obj, record: CsiVolumeRecord, size: int) -> None:
+        source = source_from_pv(name, spec, read_only=False)
+        driver = self._volumes.driver(record)
         request = csi.NodeExpandVolumeRequest(
             volume_id=record.volumeHandle,
             volume_path=record.target,
             staging_target_path=record.staging,
             capacity_range=csi.CapacityRange(required_bytes=size),
-            volume_capability=await driver.capability(source, None),
-            secrets=await self._volumes.secret(source.expand_secret),
+            volume_capability=await driver.volume_capability(source, None),
+            secrets=await self._volumes.get_secret(source.expand_secret),
         )
-        if await driver.can(NODE_CAPABILITY.EXPAND_VOLUME):
+        if await driver.has_capability(NODE_CAPABILITY.EXPAND_VOLUME):
             await driver.call("NodeExpandVolume", request)

@@ -13,10 +13,10 @@ from pathlib import Path
 from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.durability import sync_directory
-from component_base.isolated_io import isolated, probe
+from component_base.isolated_io import probe, run_isolated
 from component_base.safe_paths import remove_tree
 from kubeclient.contracts import local_path_volumes
-from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, ORDERS, PREFIX
+from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REQUESTS
 from kubeclient.failures import failures
 from kubelet.api import Api, node_path
 from kubelet.volumes.mounts import Mounts, unmount_all
@@ -40,20 +40,27 @@ class LocalProvisioner:
         in_use: Callable[[str], bool],
     ) -> None:
         """`in_use` returns whether a pod of this node uses the directory at this path."""
-        self.place = volumes.directory
+        self.volumes_dir = volumes.directory
         self._volumes = volumes
-        self._node, self._api, self._clock = node, api, clock
-        self._mounter, self._in_use = mounter, in_use
-        self._orders: dict[str, str] = {}
-        self._busy: set[str] = set()
+        self._node = node
+        self._api = api
+        self._clock = clock
+        self._mounter = mounter
+        self._in_use = in_use
+        self._requests: dict[str, str] = {}
+        self._in_progress: set[str] = set()
         self._wake = asyncio.Event()
-        self._removing = asyncio.Lock()
+        self._removal_lock = asyncio.Lock()
 
-    def told(self, node: Obj | None) -> None:
+    def on_node_update(self, node: Obj | None) -> None:
         """Reads provisioning requests from the annotations of an updated Node."""
         annotations = node["metadata"].get("annotations") or {} if node is not None else {}
-        self._orders = {name: text for name, text in local_path_volumes.notes(annotations).items() if text in ORDERS}
-        if self._orders:
+        self._requests = {
+            name: value
+            for name, value in local_path_volumes.parse_annotations(annotations).items()
+            if value in REQUESTS
+        }
+        if self._requests:
             self._wake.set()
 
     async def run(self) -> None:
@@ -62,10 +69,10 @@ class LocalProvisioner:
             while True:
                 await self._wake.wait()
                 self._wake.clear()
-                for name, order in self._orders.items():
-                    if name not in self._busy:
-                        self._busy.add(name)
-                        group.create_task(self._carry_out(name, order))
+                for name, request in self._requests.items():
+                    if name not in self._in_progress:
+                        self._in_progress.add(name)
+                        group.create_task(self._handle_request(name, request))
 
     async def expire_trash(self, retention: float) -> None:
         """Runs forever. Removes deleted volumes after `retention` seconds, or earlier while their disk is low."""
@@ -76,15 +83,17 @@ class LocalProvisioner:
     async def reclaim(self, filesystem: Path) -> bool:
         """Empties the trash if it is on the same filesystem as this path. Returns whether anything was removed."""
         try:  # eviction must not wait for a volumes directory on an unresponsive NAS
-            is_same = await probe(str(self.place), lambda: self.place.stat().st_dev == filesystem.stat().st_dev)
+            is_same = await probe(
+                str(self.volumes_dir), lambda: self.volumes_dir.stat().st_dev == filesystem.stat().st_dev
+            )
         except OSError:
             return False
         return is_same and await self._purge(lambda _: True)
 
-    async def _purge(self, is_due: Callable[[TrashEntry], bool]) -> bool:
+    async def _purge(self, should_purge: Callable[[TrashEntry], bool]) -> bool:
         try:
-            async with self._removing:
-                purged = await isolated(self, self._volumes.purge, is_due)
+            async with self._removal_lock:
+                purged = await run_isolated(self, self._volumes.purge, should_purge)
         except OSError as error:
             log.warning("cannot remove deleted volumes: %s", error)
             return False
@@ -92,25 +101,25 @@ class LocalProvisioner:
             log.info("permanently removed the %s data of volume %s", entry.reason, entry.volume)
         return bool(purged)
 
-    async def _carry_out(self, name: str, order: str) -> None:
+    async def _handle_request(self, name: str, request: str) -> None:
         """Retries until the request is handled and the response is written, or the request changes."""
-        path = self.place / name
-        while self._orders.get(name) == order:
-            if order == MAKE:
-                response = await isolated(self.place, _make, path)
+        path = self.volumes_dir / name
+        while self._requests.get(name) == request:
+            if request == MAKE:
+                response = await run_isolated(self.volumes_dir, _create_volume_dir, path)
             else:
-                async with self._removing:  # removing much data keeps the disk busy
-                    response = await isolated(self, self._remove, path, order == DISCARD)
+                async with self._removal_lock:  # removing much data keeps the disk busy
+                    response = await run_isolated(self, self._remove, path, request == DISCARD)
             try:
                 if response:
-                    note = {"metadata": {"annotations": {PREFIX + name: response}}}
-                    await self._api.patch(node_path(self._node), note)
+                    patch = {"metadata": {"annotations": {PREFIX + name: response}}}
+                    await self._api.patch(node_path(self._node), patch)
                     break
             except failures() as error:
                 log.warning("cannot report the state of volume %s, retrying in %.0f s: %s", name, RETRY, error)
             await self._clock.sleep(RETRY)
-        self._busy.discard(name)
-        if self._orders.get(name, order) != order:
+        self._in_progress.discard(name)
+        if self._requests.get(name, request) != request:
             self._wake.set()
 
     def _remove(self, path: Path, only_empty: bool) -> str:
@@ -140,7 +149,7 @@ class LocalProvisioner:
             remove_tree(path)  # deleting a volume is how users free a full disk
 
 
-def _make(path: Path) -> str:
+def _create_volume_dir(path: Path) -> str:
     """Creates a volume directory durably, and returns the response for the provisioner."""
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -150,5 +159,5 @@ def _make(path: Path) -> str:
         sync_directory(path.parent)
         sync_directory(path.parent.parent)
     except OSError as error:
-        return local_path_volumes.failed(f"cannot create the volume directory: {error.strerror}")
-    return local_path_volumes.made(str(path))
+        return local_path_volumes.format_failure(f"cannot create the volume directory: {error.strerror}")
+    return local_path_volumes.format_created(str(path))

@@ -14,10 +14,10 @@ from typing import Protocol
 from component_base import mount_table
 from component_base.mounting import MS_BIND, MS_PRIVATE, MS_REC, MS_SHARED, MS_SLAVE, mount
 from component_base.mounting import unmount as unmount
-from component_base.safe_paths import walk_down
+from component_base.safe_paths import open_beneath
 from kubelet.volumes.payload import VolumeError
 
-DEVICES = "volumeDevices"
+VOLUME_DEVICES_DIR = "volumeDevices"
 
 
 class Mounts(Protocol):
@@ -36,7 +36,7 @@ def bind(source: str, target: str, bidirectional: bool = False) -> None:
         mount("none", target, "", MS_SHARED | MS_REC)  # they still reach containers
 
 
-def tmpfs(target: str, size: int | None = None) -> None:
+def mount_tmpfs(target: str, size: int | None = None) -> None:
     """Mounts a tmpfs. Since Linux 6.4, it is never swapped out."""
     limit = f"size={size}" if size else ""
     try:
@@ -47,9 +47,9 @@ def tmpfs(target: str, size: int | None = None) -> None:
         mount("tmpfs", target, "tmpfs", 0, limit)
 
 
-def huge_pages(target: str, page: int, size: int | None = None) -> None:
+def mount_hugetlbfs(target: str, page_size: int, size: int | None = None) -> None:
     """Mounts a hugetlbfs. Sizes are in bytes."""
-    mount("nodev", target, "hugetlbfs", 0, f"pagesize={page}" + (f",size={size}" if size else ""))
+    mount("nodev", target, "hugetlbfs", 0, f"pagesize={page_size}" + (f",size={size}" if size else ""))
 
 
 def mount_points(below: Path) -> list[str]:
@@ -58,8 +58,8 @@ def mount_points(below: Path) -> list[str]:
     Resolves symlinks, as the kernel lists real paths: a missed mount would be emptied along with the pod's directory.
     """
     real = os.path.join(os.path.realpath(below.parent), below.name)
-    found = mount_table.points_below(real, mount_table.read(), itself=True)
-    return [f"{below}{point.removeprefix(real)}" for point in reversed(found)]
+    points = mount_table.mount_points_under(real, mount_table.read(), include_self=True)
+    return [f"{below}{point.removeprefix(real)}" for point in reversed(points)]
 
 
 def unmount_all(mounts: Mounts, below: Path) -> None:
@@ -82,7 +82,7 @@ def open_subpath(root: Path, relative: str, create_mode: int | None) -> int:
     if ".." in parts:
         raise VolumeError(f'subPath "{relative}" must not contain ".."')
     try:
-        return walk_down(root, parts, make=create_mode)
+        return open_beneath(root, parts, mkdir_mode=create_mode)
     except OSError as error:
         if error.errno == errno.ELOOP:
             raise VolumeError(f'subPath "{relative}" leads through a symbolic link') from error
@@ -95,16 +95,16 @@ def read_file(root: Path, relative: str, limit: int) -> bytes | None:
     Raises VolumeError for symlinks, pipes and files over `limit` bytes.
     """
     try:
-        found = open_subpath(root, relative, None)
+        fd = open_subpath(root, relative, None)
     except FileNotFoundError:
         return None
     try:
-        if not stat.S_ISREG(os.fstat(found).st_mode):
+        if not stat.S_ISREG(os.fstat(fd).st_mode):
             raise VolumeError(f'"{relative}" is not a file')
-        with open(f"/proc/self/fd/{found}", "rb") as file:
+        with open(f"/proc/self/fd/{fd}", "rb") as file:
             content = file.read(limit + 1)
     finally:
-        os.close(found)
+        os.close(fd)
     if len(content) > limit:
         raise VolumeError(f'"{relative}" has more than {limit} bytes')
     return content
@@ -114,15 +114,15 @@ def bind_subpath(root: Path, relative: str, target: Path, bidirectional: bool = 
     """Bind-mounts root/relative at `target`, and creates both if needed. Idempotent."""
     mode = stat.S_IMODE(os.stat(root).st_mode) if root.is_dir() else 0o755
     # Atomic volumes consist of symlinks: follows those that stay inside the volume before the safe walk.
-    full = os.path.realpath(root / relative)
+    resolved = os.path.realpath(root / relative)
     base = os.path.realpath(root)
-    if full != base and not full.startswith(base + os.sep):
+    if resolved != base and not resolved.startswith(base + os.sep):
         raise VolumeError(f'subPath "{relative}" is outside of its volume')
-    descriptor = open_subpath(root, os.path.relpath(full, base) if os.path.exists(full) else relative, mode)
+    descriptor = open_subpath(root, os.path.relpath(resolved, base) if os.path.exists(resolved) else relative, mode)
     try:
-        wanted = os.fstat(descriptor)
+        source_stat = os.fstat(descriptor)
         if target.exists():
-            if os.path.samestat(target.stat(), wanted):
+            if os.path.samestat(target.stat(), source_stat):
                 return
             if str(target) in mount_points(target):
                 unmount(str(target))
@@ -132,7 +132,7 @@ def bind_subpath(root: Path, relative: str, target: Path, bidirectional: bool = 
             else:
                 target.unlink()
         target.parent.mkdir(parents=True, exist_ok=True)
-        if stat.S_ISDIR(wanted.st_mode):
+        if stat.S_ISDIR(source_stat.st_mode):
             target.mkdir(exist_ok=True)
         else:
             target.touch()
@@ -148,7 +148,7 @@ def link_block_device(root: Path, uid: str, plugin: str, volume: str, device: st
     after a crash. Raises OSError.
     """
     name = plugin.partition(":")[0].replace("/", "~")
-    for link in (root / "pods" / uid / DEVICES / name / volume, _of_volume(root, name, volume) / uid):
+    for link in (root / "pods" / uid / VOLUME_DEVICES_DIR / name / volume, _global_map_path(root, name, volume) / uid):
         if not link.is_symlink() or os.readlink(link) != device:
             link.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
             link.unlink(missing_ok=True)
@@ -157,15 +157,15 @@ def link_block_device(root: Path, uid: str, plugin: str, volume: str, device: st
 
 def unlink_block_devices(root: Path, uid: str) -> None:
     """Removes a pod's block device links from the plugin directories. Needs the pod's directory, which names them."""
-    for link in (root / "pods" / uid / DEVICES).glob("*/*"):
-        directory = _of_volume(root, link.parent.name, link.name)
+    for link in (root / "pods" / uid / VOLUME_DEVICES_DIR).glob("*/*"):
+        directory = _global_map_path(root, link.parent.name, link.name)
         (directory / uid).unlink(missing_ok=True)
         with contextlib.suppress(OSError):  # other pods use the volume, or a device of this plugin
             directory.rmdir()
             directory.parent.rmdir()
 
 
-def _of_volume(root: Path, plugin: str, volume: str) -> Path:
+def _global_map_path(root: Path, plugin: str, volume: str) -> Path:
     if plugin == "kubernetes.io~csi":
-        return root / "plugins/kubernetes.io/csi" / DEVICES / volume / "dev"
-    return root / "plugins" / plugin / DEVICES / volume
+        return root / "plugins/kubernetes.io/csi" / VOLUME_DEVICES_DIR / volume / "dev"
+    return root / "plugins" / plugin / VOLUME_DEVICES_DIR / volume

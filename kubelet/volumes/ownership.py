@@ -13,7 +13,7 @@ import stat
 from itertools import chain
 from pathlib import Path
 
-from component_base.safe_paths import deepest_first
+from component_base.safe_paths import walk_bottom_up
 
 log = logging.getLogger(__name__)
 DIRECTORY_MODE = 0o2770
@@ -24,13 +24,14 @@ def apply_fs_group(path: Path, group: int | None, *, only_if_root_differs: bool 
     """Applies fsGroup recursively. With `only_if_root_differs`, does nothing if `path` itself already matches."""
     if group is None:
         return
-    root, last_error = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC), ""
+    root = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    last_error = ""
     try:
-        found = os.fstat(root)
-        if only_if_root_differs and found.st_gid == group and found.st_mode & DIRECTORY_MODE == DIRECTORY_MODE:
+        file_stat = os.fstat(root)
+        if only_if_root_differs and file_stat.st_gid == group and file_stat.st_mode & DIRECTORY_MODE == DIRECTORY_MODE:
             return
         # The root directory is changed last, as a sign that everything in it is done.
-        for parent, name in chain(deepest_first(root, through_mounts=True), [(root, ".")]):
+        for parent, name in chain(walk_bottom_up(root, through_mounts=True), [(root, ".")]):
             try:
                 _set_group(parent, name, group)
             except FileNotFoundError:
@@ -46,13 +47,13 @@ def apply_fs_group(path: Path, group: int | None, *, only_if_root_differs: bool 
 def _set_group(parent: int, name: str, group: int) -> None:
     entry = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
     try:
-        found = os.fstat(entry)
-        if stat.S_ISLNK(found.st_mode):
+        file_stat = os.fstat(entry)
+        if stat.S_ISLNK(file_stat.st_mode):
             os.chown(name, -1, group, dir_fd=parent, follow_symlinks=False)
         else:
-            itself = f"/proc/self/fd/{entry}"  # the only way to change a file that is opened with O_PATH
-            os.chown(itself, -1, group)
-            more = DIRECTORY_MODE if stat.S_ISDIR(found.st_mode) else FILE_MODE
-            os.chmod(itself, stat.S_IMODE(found.st_mode) | more)
+            fd_path = f"/proc/self/fd/{entry}"  # the only way to change a file that is opened with O_PATH
+            os.chown(fd_path, -1, group)
+            extra_mode = DIRECTORY_MODE if stat.S_ISDIR(file_stat.st_mode) else FILE_MODE
+            os.chmod(fd_path, stat.S_IMODE(file_stat.st_mode) | extra_mode)
     finally:
         os.close(entry)

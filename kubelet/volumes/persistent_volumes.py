@@ -21,10 +21,10 @@ from kubelet.volumes.disks import VolumeMounter
 from kubelet.volumes.payload import AttachLimitError, NotAttachedError, VolumeError
 from kubelet.volumes.standard import ClaimRecord, StandardVolumes, is_standard
 
-PROTECTION = "kubernetes.io/pvc-protection"
+PVC_PROTECTION_FINALIZER = "kubernetes.io/pvc-protection"
 HOST_PATH, NFS = "kubernetes.io/host-path", "kubernetes.io/nfs"
 #: Names the group to which a PersistentVolume's files belong.
-GROUP = "pv.beta.kubernetes.io/gid"
+GID_ANNOTATION = "pv.beta.kubernetes.io/gid"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class ClaimedVolume:
     #: Upstream's name for this kind of storage, such as `kubernetes.io/local-volume`.
     plugin: str
     #: The name of the PersistentVolume if it is a device file, else empty.
-    device_of: str = ""
+    block_pv_name: str = ""
     read_only: bool = False
     #: The disk that is mounted at `path` for this pod alone.
     disk: str = ""
@@ -47,7 +47,7 @@ class ClaimedVolume:
     #: The source of a hostPath PersistentVolume.
     host_path: HostPath | None = None
     #: The name of a `local` PersistentVolume.
-    local: str = ""
+    local_pv_name: str = ""
     #: A supplemental group for all containers of the pod.
     group: int | None = None
 
@@ -82,24 +82,25 @@ async def mount_claimed_volumes(
     Raises VolumeError or StatusError, but only after all other volumes are mounted.
     """
 
-    async def find(volume: Volume) -> ClaimedVolume:
+    async def mount_volume(volume: Volume) -> ClaimedVolume:
         try:
-            return await _find(api, pod, volume, node, csi, disks, standard)
+            return await _resolve_and_mount(api, pod, volume, node, csi, disks, standard)
         except OSError as error:  # such as a full disk
             raise VolumeError(f'MountVolume.SetUp failed for volume "{volume.name}" : {error}') from error
 
-    wanted, found = [volume for volume in pod.used_volumes() if is_claimed(pod, volume)], dict[str, ClaimedVolume]()
-    results = await asyncio.gather(*map(find, wanted), return_exceptions=True)
+    volumes = [volume for volume in pod.used_volumes() if is_claimed(pod, volume)]
+    mounted = dict[str, ClaimedVolume]()
+    results = await asyncio.gather(*map(mount_volume, volumes), return_exceptions=True)
     for volume, result in sorted(
-        zip(wanted, results, strict=True), key=lambda one: isinstance(one[1], NotAttachedError)
+        zip(volumes, results, strict=True), key=lambda pair: isinstance(pair[1], NotAttachedError)
     ):
         if isinstance(result, BaseException):
             raise result
-        found[volume.name] = result
-    return found
+        mounted[volume.name] = result
+    return mounted
 
 
-async def _find(
+async def _resolve_and_mount(
     api: Api,
     pod: Pod,
     volume: Volume,
@@ -112,40 +113,41 @@ async def _find(
         return await _mount_csi(csi, pod, source_from_inline_volume(pod, volume))
     if volume.nfs is not None:
         return await _mount_nfs(disks, pod, volume.name, {"nfs": volume.nfs}, bool(volume.nfs.get("readOnly")))
-    held = await _volume(api, await _claim(api, pod, volume), node)
-    _check_mode(pod, volume.name, held["spec"])
-    if standard is not None and is_standard(held):
-        held = await probe(str(standard.directory), _with_current_path, held, standard)
+    pv = await _get_pv(api, await _get_bound_pvc(api, pod, volume), node)
+    _check_volume_mode(pod, volume.name, pv["spec"])
+    if standard is not None and is_standard(pv):
+        pv = await probe(str(standard.directory), _with_current_path, pv, standard)
     read_only = volume.persistentVolumeClaim is not None and volume.persistentVolumeClaim.readOnly
-    found = await _open(pod, held["metadata"]["name"], held["spec"], read_only, csi, disks)
-    group = parse_unsigned((held["metadata"].get("annotations") or {}).get(GROUP, ""))
-    return replace(found, group=group) if group is not None and group < 1 << 32 else found
+    mounted = await _mount_pv(pod, pv["metadata"]["name"], pv["spec"], read_only, csi, disks)
+    group = parse_unsigned((pv["metadata"].get("annotations") or {}).get(GID_ANNOTATION, ""))
+    return replace(mounted, group=group) if group is not None and group < 1 << 32 else mounted
 
 
 def _with_current_path(volume: Obj, standard: StandardVolumes) -> Obj:
     """Returns a `standard` PersistentVolume with the path at which its data are now, and records its PVC. Blocks."""
-    name, spec = volume["metadata"]["name"], volume["spec"]
+    name = volume["metadata"]["name"]
+    spec = volume["spec"]
     path = standard.locate(name)
     if path is None:
         return volume
-    standard.record_claim(name, ClaimRecord.of(volume))
+    standard.record_claim(name, ClaimRecord.from_pv(volume))
     return {**volume, "spec": {**spec, "local": {"path": str(path)}}}
 
 
-async def _open(
-    pod: Pod, name: str, source: Obj, read_only: bool, csi: CsiMounter, disks: VolumeMounter
+async def _mount_pv(
+    pod: Pod, name: str, pv_spec: Obj, read_only: bool, csi: CsiMounter, disks: VolumeMounter
 ) -> ClaimedVolume:
-    if source.get("csi"):
-        return await _mount_csi(csi, pod, source_from_pv(name, source, read_only))
-    if source.get("hostPath"):
-        own = msgspec.convert(source["hostPath"], HostPath)
-        if source.get("volumeMode") == "Block":
-            raise VolumeError(f"{own.path} is not a local volume's block device")
-        await probe(own.path, check_host_path, own)
-        return ClaimedVolume(own.path, False, HOST_PATH, read_only=read_only, host_path=own)
-    if source.get("nfs"):
-        return await _mount_nfs(disks, pod, name, source, read_only)
-    return await _local(disks, pod, name, source, read_only)
+    if pv_spec.get("csi"):
+        return await _mount_csi(csi, pod, source_from_pv(name, pv_spec, read_only))
+    if pv_spec.get("hostPath"):
+        host_path = msgspec.convert(pv_spec["hostPath"], HostPath)
+        if pv_spec.get("volumeMode") == "Block":
+            raise VolumeError(f"{host_path.path} is not a local volume's block device")
+        await probe(host_path.path, check_host_path, host_path)
+        return ClaimedVolume(host_path.path, False, HOST_PATH, read_only=read_only, host_path=host_path)
+    if pv_spec.get("nfs"):
+        return await _mount_nfs(disks, pod, name, pv_spec, read_only)
+    return await _mount_local(disks, pod, name, pv_spec, read_only)
 
 
 async def _mount_nfs(disks: VolumeMounter, pod: Pod, name: str, source: Obj, read_only: bool) -> ClaimedVolume:
@@ -156,100 +158,103 @@ async def _mount_nfs(disks: VolumeMounter, pod: Pod, name: str, source: Obj, rea
     host = f"[{server}]" if ":" in server else server
     export = f"{host}:{source['nfs']['path']}"
     try:
-        at = await disks.share(pod.uid, name, export, options)
+        mount_point = await disks.mount_nfs(pod.uid, name, export, options)
     except VolumeError as error:
         raise VolumeError(f'MountVolume.SetUp failed for volume "{name}" : {error}') from error
-    return ClaimedVolume(at, False, NFS, read_only=read_only)
+    return ClaimedVolume(mount_point, False, NFS, read_only=read_only)
 
 
 async def _mount_csi(csi: CsiMounter, pod: Pod, source: CsiSource) -> ClaimedVolume:
-    failed = f'{"MapVolume" if source.is_block else "MountVolume"}.SetUp failed for volume "{source.name}"'
+    error_prefix = f'{"MapVolume" if source.is_block else "MountVolume"}.SetUp failed for volume "{source.name}"'
     try:
-        path, managed = await csi.bring(pod, source)
+        path, managed = await csi.mount_volume(pod, source)
     except VolumeError as error:
         error_type = next(
             (kind for kind in (NotAttachedError, AttachLimitError) if isinstance(error, kind)), VolumeError
         )
-        raise error_type(f"{failed} : {error}") from error
+        raise error_type(f"{error_prefix} : {error}") from error
     if source.is_block and not await probe(path, Path(path).is_block_device):
-        raise VolumeError(f"{failed} : {path} is not a block device")
+        raise VolumeError(f"{error_prefix} : {path} is not a block device")
     plugin = f"kubernetes.io/csi:{source.driver}"
     return ClaimedVolume(
-        path, managed, plugin, device_of=source.name if source.is_block else "", read_only=source.read_only
+        path, managed, plugin, block_pv_name=source.name if source.is_block else "", read_only=source.read_only
     )
 
 
-async def _claim(api: Api, pod: Pod, volume: Volume) -> Obj:
+async def _get_bound_pvc(api: Api, pod: Pod, volume: Volume) -> Obj:
     name = claim_name(pod, volume)
     claim = await api.get(f"/api/v1/namespaces/{pod.metadata.namespace}/persistentvolumeclaims/{name}")
     meta = claim["metadata"]
     if volume.ephemeral is not None and all(
-        o.get("uid") != pod.uid for o in meta.get("ownerReferences") or () if o.get("controller")
+        owner.get("uid") != pod.uid for owner in meta.get("ownerReferences") or () if owner.get("controller")
     ):
         namespace = pod.metadata.namespace
         raise VolumeError(
             f"PVC {namespace}/{name} was not created for pod {namespace}/{pod.metadata.name} (pod is not owner)"
         )
-    if meta.get("deletionTimestamp") and PROTECTION not in (meta.get("finalizers") or ()):
+    if meta.get("deletionTimestamp") and PVC_PROTECTION_FINALIZER not in (meta.get("finalizers") or ()):
         raise VolumeError(f'PVC "{name}" is being deleted')
     if not (claim.get("spec") or {}).get("volumeName") or (claim.get("status") or {}).get("phase") != "Bound":
         raise VolumeError(f'PVC "{name}" is not bound')
     return claim
 
 
-async def _volume(api: Api, claim: Obj, node: NodeProperties) -> Obj:
+async def _get_pv(api: Api, claim: Obj, node: NodeProperties) -> Obj:
     """Returns a PVC's PersistentVolume. Raises VolumeError unless it is bound to the PVC and usable on this node."""
-    name, uid = claim["spec"]["volumeName"], claim["metadata"].get("uid")
+    name = claim["spec"]["volumeName"]
+    uid = claim["metadata"].get("uid")
     volume: Obj = await api.get(f"/api/v1/persistentvolumes/{name}")
     spec: Obj = volume.get("spec") or {}
-    holder = (spec.get("claimRef") or {}).get("uid")
-    if holder != uid:
+    bound_uid = (spec.get("claimRef") or {}).get("uid")
+    if bound_uid != uid:
         raise VolumeError(
-            f"found PV object {name} but its pv.Spec.ClaimRef.UID {holder} does not point to claim.UID {uid}"
+            f"found PV object {name} but its pv.Spec.ClaimRef.UID {bound_uid} does not point to claim.UID {uid}"
         )
     required = (spec.get("nodeAffinity") or {}).get("required")
     terms = None if required is None else msgspec.convert(required, NodeSelector).nodeSelectorTerms
     if not node_matches({}, terms, node.name, node.labels):
-        step = "MapVolume" if spec.get("volumeMode") == "Block" else "MountVolume"
-        raise VolumeError(f'{step}.NodeAffinity check failed for volume "{name}" : no matching NodeSelectorTerms')
+        operation = "MapVolume" if spec.get("volumeMode") == "Block" else "MountVolume"
+        raise VolumeError(f'{operation}.NodeAffinity check failed for volume "{name}" : no matching NodeSelectorTerms')
     if not any(spec.get(kind) for kind in ("hostPath", "local", "csi", "nfs")):
         raise VolumeError(f'PersistentVolume "{name}" has no source this node supports (hostPath, local, csi, nfs)')
     return volume
 
 
-def _check_mode(pod: Pod, name: str, source: Obj) -> None:
+def _check_volume_mode(pod: Pod, name: str, source: Obj) -> None:
     mode = source.get("volumeMode") or "Filesystem"
-    for wanted, field in (("Filesystem", "volumeMounts"), ("Block", "volumeDevices")):
-        used = [one.name for container in pod.all_containers() for one in getattr(container, field) or ()]
-        if mode != wanted and name in used:
+    for required_mode, field in (("Filesystem", "volumeMounts"), ("Block", "volumeDevices")):
+        used = [entry.name for container in pod.all_containers() for entry in getattr(container, field) or ()]
+        if mode != required_mode and name in used:
             raise VolumeError(f"volume {name} has volumeMode {mode}, but is specified in {field}")
 
 
-async def _local(disks: VolumeMounter, pod: Pod, name: str, source: Obj, read_only: bool) -> ClaimedVolume:
-    path, plugin = source["local"]["path"], "kubernetes.io/local-volume"
+async def _mount_local(disks: VolumeMounter, pod: Pod, name: str, pv_spec: Obj, read_only: bool) -> ClaimedVolume:
+    path = pv_spec["local"]["path"]
+    plugin = "kubernetes.io/local-volume"
     # A pod keeps its mount, and so its data, if the source is renamed or unmounted.
     if not await probe(path, Path(path).exists) and not await disks.is_mounted(str(disks.target(pod.uid, name))):
-        what = f'MountVolume.NewMounter initialization failed for volume "{name}"'
-        raise VolumeError(f'{what} : path "{path}" does not exist')
+        error_prefix = f'MountVolume.NewMounter initialization failed for volume "{name}"'
+        raise VolumeError(f'{error_prefix} : path "{path}" does not exist')
     is_disk = await probe(path, Path(path).is_block_device)
-    if source.get("volumeMode") == "Block":
+    if pv_spec.get("volumeMode") == "Block":
         if not is_disk:
             raise VolumeError(f"{path} is not a local volume's block device")
-        return ClaimedVolume(path, False, plugin, device_of=name, read_only=read_only, local=name)
-    kind, options = source["local"].get("fsType") or "", source.get("mountOptions") or ()
+        return ClaimedVolume(path, False, plugin, block_pv_name=name, read_only=read_only, local_pv_name=name)
+    fs_type = pv_spec["local"].get("fsType") or ""
+    options = pv_spec.get("mountOptions") or ()
     if not is_disk:
         modes = {mount.mountPropagation for container in pod.all_containers() for mount in container.volumeMounts or ()}
         try:
-            at = await disks.bind(pod.uid, name, path, options, "Bidirectional" in modes)
+            mount_point = await disks.bind(pod.uid, name, path, options, "Bidirectional" in modes)
         except VolumeError as error:
             raise VolumeError(f'MountVolume.SetUp failed for volume "{name}" : {error}') from error
         is_writable = not read_only and "ro" not in options
-        return ClaimedVolume(at, is_writable, plugin, read_only=read_only, directory=path, local=name)
+        return ClaimedVolume(mount_point, is_writable, plugin, read_only=read_only, directory=path, local_pv_name=name)
     try:
-        at = await disks.bring(pod.uid, name, path, kind, options, read_only)
+        mount_point = await disks.format_and_mount(pod.uid, name, path, fs_type, options, read_only)
     except VolumeError as error:
         raise VolumeError(f'MountVolume.MountDevice failed for volume "{name}" : local: {error}') from error
-    return ClaimedVolume(at, not read_only, plugin, read_only=read_only, disk=path, local=name)
+    return ClaimedVolume(mount_point, not read_only, plugin, read_only=read_only, disk=path, local_pv_name=name)
 
 
 _HOST_PATH_TYPES: dict[str, tuple[Callable[[int], bool], str]] = {
@@ -263,14 +268,15 @@ _HOST_PATH_TYPES: dict[str, tuple[Callable[[int], bool], str]] = {
 
 def check_host_path(source: HostPath) -> None:
     """Validates a hostPath's type, first creating the path for the OrCreate types. Raises VolumeError."""
-    path, kind = Path(source.path), (source.type or "").removesuffix("OrCreate")
-    if not kind:
+    path = Path(source.path)
+    path_type = (source.type or "").removesuffix("OrCreate")
+    if not path_type:
         return
-    if kind != source.type and not path.exists():
-        if kind == "Directory":
+    if path_type != source.type and not path.exists():
+        if path_type == "Directory":
             path.mkdir(0o755, parents=True, exist_ok=True)
         else:
             path.touch(mode=0o644)
-    check, noun = _HOST_PATH_TYPES[kind]
+    check, noun = _HOST_PATH_TYPES[path_type]
     if not path.exists() or not check(path.stat().st_mode):
         raise VolumeError(f"hostPath type check failed: {source.path} is not {noun}")

@@ -26,7 +26,7 @@ from kubeclient.contracts.volumes import PROVISIONED_BY
 DEFAULT_DIRECTORY = "node-folders"
 DELETED, REPLACED = "deleted", "replaced"
 #: The trash is emptied early while less than this fraction of the filesystem is free; the default eviction threshold.
-MIN_FREE = 0.10
+MIN_FREE_FRACTION = 0.10
 _TRASH_ENTRY = re.compile(rf"(\d+)\.({DELETED}|{REPLACED})\.({VOLUME_NAME.pattern})")
 
 
@@ -45,7 +45,7 @@ class ClaimRecord(msgspec.Struct, frozen=True):
     storage_class: str = "standard"
 
     @classmethod
-    def of(cls, volume: Obj) -> "ClaimRecord":
+    def from_pv(cls, volume: Obj) -> "ClaimRecord":
         """Returns the record for a PersistentVolume."""
         spec = volume["spec"]
         claim = spec.get("claimRef") or {}
@@ -125,14 +125,14 @@ class StandardVolumes:
 
     def is_disk_low(self) -> bool:
         usage = shutil.disk_usage(self.directory)
-        return usage.free < MIN_FREE * usage.total
+        return usage.free < MIN_FREE_FRACTION * usage.total
 
-    def purge(self, is_due: Callable[[TrashEntry], bool]) -> list[TrashEntry]:
+    def purge(self, should_purge: Callable[[TrashEntry], bool]) -> list[TrashEntry]:
         """Permanently removes the matching trash entries, oldest first, and returns them."""
         for leftover in self.trash.glob("purging.*"):
             remove_tree(leftover)
         purged = []
-        for entry in filter(is_due, self.trashed()):
+        for entry in filter(should_purge, self.trashed()):
             if entry.path.is_symlink():
                 entry.path.unlink()
             else:

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 
 from component_base.clock import Clock
-from component_base.isolated_io import isolated, probe
+from component_base.isolated_io import probe, run_isolated
 from component_base.measurement_cache import MeasurementCache
 from component_base.safe_paths import disk_usage
 from kubelet.pod import Pod, Volume
@@ -21,7 +21,7 @@ PERIOD = 60.0
 #: The timeout for a CSI stats call, in seconds. It is short because other volumes wait for it.
 CSI_TIMEOUT = 5.0
 #: The same for statfs.
-STATFS_SECONDS = 2.0
+STATFS_TIMEOUT = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,59 +40,61 @@ class VolumeStats:
 
 class VolumeStatsCollector:
     def __init__(self, volumes: VolumeManager, csi: CsiMounter, clock: Clock) -> None:
-        self._volumes, self._csi = volumes, csi
+        self._volumes = volumes
+        self._csi = csi
         #: (pod, volume, path) by (pod UID, volume name).
-        self._ready: dict[tuple[str, str], tuple[Pod, Volume, str]] = {}
-        self._figures = MeasurementCache(self._measure, clock, PERIOD)
+        self._mounted: dict[tuple[str, str], tuple[Pod, Volume, str]] = {}
+        self._cache = MeasurementCache(self._measure, clock, PERIOD)
 
-    async def look(self, pods: Collection[Pod], claims_only: bool = False) -> dict[tuple[str, str], VolumeStats]:
+    async def collect(self, pods: Collection[Pod], claims_only: bool = False) -> dict[tuple[str, str], VolumeStats]:
         """Returns volume statistics by (pod UID, volume name). `claims_only` avoids walking emptyDirs: PVCs only."""
-        self._ready = {
+        self._mounted = {
             (pod.uid, volume.name): (pod, volume, path)
             for pod in pods
             for volume in pod.spec.volumes or ()
-            if (path := self._volumes.prepared(pod.uid).get(volume.name))
+            if (path := self._volumes.volume_paths(pod.uid).get(volume.name))
         }
-        wanted = [key for key, (pod, volume, _) in self._ready.items() if not claims_only or claim_name(pod, volume)]
-        return {key: replace(use, at=at) for key, (at, use) in (await self._figures.of(wanted)).items()}
+        keys = [key for key, (pod, volume, _) in self._mounted.items() if not claims_only or claim_name(pod, volume)]
+        return {key: replace(stats, at=at) for key, (at, stats) in (await self._cache.get_many(keys)).items()}
 
     async def _measure(self, key: tuple[str, str]) -> VolumeStats | None:
-        _, volume, path = self._ready[key]
-        record = self._csi.published(path)
+        _, volume, path = self._mounted[key]
+        record = self._csi.record_for_target(path)
         if record is not None:
-            return await self._ask(record)
-        claimed = self._volumes.claimed(key[0]).get(volume.name)
+            return await self._get_csi_stats(record)
+        claimed = self._volumes.claimed_volumes(key[0]).get(volume.name)
         if volume.hostPath is not None or (claimed is not None and claimed.plugin in (HOST_PATH, NFS)):
             return None
         if claimed is not None:
-            return await probe(path, measure, path, claimed, timeout=STATFS_SECONDS)
+            return await probe(path, measure_volume, path, claimed, timeout=STATFS_TIMEOUT)
         # Adding up files may take long, so only this has a timeout. A container may have mounted something here.
-        await probe(path, os.statvfs, path, timeout=STATFS_SECONDS)
-        return await isolated(path, measure, path, None)
+        await probe(path, os.statvfs, path, timeout=STATFS_TIMEOUT)
+        return await run_isolated(path, measure_volume, path, None)
 
-    async def _ask(self, record: CsiVolumeRecord) -> VolumeStats | None:
+    async def _get_csi_stats(self, record: CsiVolumeRecord) -> VolumeStats | None:
         """Calls NodeGetVolumeStats; returns None if the CSI driver does not support it."""
         driver = self._csi.driver(record)
         async with asyncio.timeout(CSI_TIMEOUT):
-            if not await driver.can(NODE_CAPABILITY.GET_VOLUME_STATS):
+            if not await driver.has_capability(NODE_CAPABILITY.GET_VOLUME_STATS):
                 return None
         request = csi.NodeGetVolumeStatsRequest(
             volume_id=record.volumeHandle, volume_path=record.target, staging_target_path=record.staging
         )
         response: csi.NodeGetVolumeStatsResponse = await driver.call("NodeGetVolumeStats", request, CSI_TIMEOUT)
-        by_unit = {one.unit: one for one in response.usage}
+        by_unit = {usage.unit: usage for usage in response.usage}
         size = by_unit.get(csi.VolumeUsage.BYTES, csi.VolumeUsage())
-        files = by_unit.get(csi.VolumeUsage.INODES, csi.VolumeUsage())
-        return VolumeStats(size.total, size.available, size.used, files.total, files.available, files.used)
+        inodes = by_unit.get(csi.VolumeUsage.INODES, csi.VolumeUsage())
+        return VolumeStats(size.total, size.available, size.used, inodes.total, inodes.available, inodes.used)
 
 
-def measure(path: str, claimed: ClaimedVolume | None) -> VolumeStats:
+def measure_volume(path: str, claimed: ClaimedVolume | None) -> VolumeStats:
     """Returns the usage of a claimed volume's filesystem, or adds up the files of any other volume. Blocks."""
-    if claimed is not None and claimed.device_of:
+    if claimed is not None and claimed.block_pv_name:
         with open(path, "rb") as device:
             return VolumeStats(capacity=device.seek(0, os.SEEK_END))
     disk = os.statvfs(path)
-    used, inodes_used = (disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_files - disk.f_ffree
+    used = (disk.f_blocks - disk.f_bfree) * disk.f_frsize
+    inodes_used = disk.f_files - disk.f_ffree
     if claimed is None:
         used, inodes_used = disk_usage(path)
     return VolumeStats(

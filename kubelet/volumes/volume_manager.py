@@ -19,23 +19,23 @@ from msgspec import structs
 
 from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
-from component_base.isolated_io import isolated, probe
+from component_base.isolated_io import probe, run_isolated
 from component_base.safe_paths import is_mount_point, remove_tree
 from kubeclient.failures import failures
 from kubelet import metrics
 from kubelet.api import Api
 from kubelet.config_object_cache import ConfigObjectCache
 from kubelet.containers.config_inputs import ConfigError, NodeProperties, is_recursive_read_only
-from kubelet.containers.env import MAX_BYTES, expand
-from kubelet.containers.quantities import whole
+from kubelet.containers.env import MAX_ENV_FILE_BYTES, expand
+from kubelet.containers.quantities import int_value
 from kubelet.containers.resources import pod_cgroup
 from kubelet.pod import Container, EmptyDir, HostPath, Pod, Volume
-from kubelet.volumes.atomic_writer import File, write_atomically
+from kubelet.volumes.atomic_writer import FileProjection, write_atomically
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.disks import VolumeMounter
 from kubelet.volumes.mounts import Mounts, bind_subpath, link_block_device, read_file, unlink_block_devices, unmount_all
 from kubelet.volumes.ownership import apply_fs_group
-from kubelet.volumes.payload import VolumeError, VolumePendingError, is_payload_volume, named_objects, volume_payload
+from kubelet.volumes.payload import VolumeError, VolumePendingError, is_payload_volume, pod_object_refs, volume_payload
 from kubelet.volumes.persistent_volumes import (
     HOST_PATH,
     ClaimedVolume,
@@ -54,8 +54,8 @@ _PROPAGATION = {"HostToContainer": cri.PROPAGATION_HOST_TO_CONTAINER, "Bidirecti
 
 
 class Mounter(Mounts, Protocol):
-    def tmpfs(self, target: str, size: int | None = None) -> None: ...
-    def huge_pages(self, target: str, page: int, size: int | None = None) -> None: ...
+    def mount_tmpfs(self, target: str, size: int | None = None) -> None: ...
+    def mount_hugetlbfs(self, target: str, page_size: int, size: int | None = None) -> None: ...
 
 
 class VolumeManager:
@@ -65,30 +65,35 @@ class VolumeManager:
         self,
         root: Path,
         api: Api,
-        objects: ConfigObjectCache,
-        grants: ProjectedCredentials,
+        config_objects: ConfigObjectCache,
+        credentials: ProjectedCredentials,
         node: Callable[[], NodeProperties],
         mounter: Mounter,
         csi: CsiMounter,
         standard: StandardVolumes | None = None,
     ) -> None:
-        self._root, self._api, self._objects, self._grants = root, api, objects, grants
-        self._node, self._mounter, self._csi = node, mounter, csi
+        self._root = root
+        self._api = api
+        self._config_objects = config_objects
+        self._credentials = credentials
+        self._node = node
+        self._mounter = mounter
+        self._csi = csi
         self._disks = VolumeMounter(root, mounter)
         self._standard = standard
         self._paths: dict[str, dict[str, str]] = {}
         self._claimed: dict[str, dict[str, ClaimedVolume]] = {}
         #: Set after a pod's PVC, CSI or NFS volumes have been mounted.
-        self.news = asyncio.Event()
+        self.volumes_changed = asyncio.Event()
 
     def pod_dir(self, uid: str) -> Path:
         return self._root / "pods" / uid
 
-    def prepared(self, uid: str) -> Mapping[str, str]:
+    def volume_paths(self, uid: str) -> Mapping[str, str]:
         """Returns the paths of the pod's volumes that are set up, by their names."""
         return self._paths.get(uid, {})
 
-    def claimed(self, uid: str) -> Mapping[str, ClaimedVolume]:
+    def claimed_volumes(self, uid: str) -> Mapping[str, ClaimedVolume]:
         """Returns a pod's resolved PVC, CSI and NFS volumes, by volume name."""
         return self._claimed.get(uid, {})
 
@@ -97,31 +102,37 @@ class VolumeManager:
 
         Raises VolumeError, but updates the other volumes first: tokens must not expire because a ConfigMap is missing.
         """
-        used, errors = pod.used_volumes(), list[VolumeError]()
+        used_volumes = pod.used_volumes()
+        errors = list[VolumeError]()
         try:
-            objects = await self._objects.acquire(pod.uid, named_objects(pod))
+            objects = await self._config_objects.acquire(pod.uid, pod_object_refs(pod))
         except TimeoutError as error:
             raise VolumeError("timed out waiting for the pod's ConfigMaps and Secrets") from error
         try:
-            await self._find_claimed(pod, used)
+            await self._ensure_claimed_mounted(pod, used_volumes)
         except VolumeError as error:
             errors.append(error)
-        payloads: dict[str, dict[str, File]] = {}
-        for v in filter(is_payload_volume, used):
+        payloads: dict[str, dict[str, FileProjection]] = {}
+        for payload_volume in filter(is_payload_volume, used_volumes):
             try:
-                payloads[v.name] = volume_payload(
-                    pod, v, objects=objects, granted=await self._grants.of(pod, v), node=self._node(), pod_ips=pod_ips
+                payloads[payload_volume.name] = volume_payload(
+                    pod,
+                    payload_volume,
+                    objects=objects,
+                    credentials=await self._credentials.files_for_volume(pod, payload_volume),
+                    node=self._node(),
+                    pod_ips=pod_ips,
                 )
             except (StatusError, TimeoutError, VolumeError) as error:
-                errors.append(_setup_error(v.name, error))
-        for volume in used:
-            if volume.hostPath is not None and volume.name not in self.prepared(pod.uid):
-                source = self._host_path(volume.hostPath)
+                errors.append(_setup_error(payload_volume.name, error))
+        for volume in used_volumes:
+            if volume.hostPath is not None and volume.name not in self.volume_paths(pod.uid):
+                source = self._remap_host_path(volume.hostPath)
                 try:
                     await probe(source.path, check_host_path, source)
                 except (OSError, ValueError, VolumeError) as error:
                     errors.append(_setup_error(volume.name, error))
-        paths = await isolated(pod.uid, self._write, pod, payloads, errors)
+        paths = await run_isolated(pod.uid, self._write_volumes, pod, payloads, errors)
         if errors:
             raise errors[0]
         self._paths[pod.uid] = paths
@@ -131,18 +142,18 @@ class VolumeManager:
 
         The runtime would create a missing directory, and the container would run without its data.
         """
-        names = {mount.name for mount in container.volumeMounts or ()} & self.prepared(pod.uid).keys()
+        names = {mount.name for mount in container.volumeMounts or ()} & self.volume_paths(pod.uid).keys()
         for volume in pod.used_volumes():
             if volume.name in names:
                 try:
-                    await self._verify(volume, self.claimed(pod.uid).get(volume.name))
+                    await self._verify(volume, self.claimed_volumes(pod.uid).get(volume.name))
                 except (OSError, ValueError, VolumeError) as error:
                     raise ConfigError(f'volume "{volume.name}" is not available: {error}') from error
 
     async def _verify(self, volume: Volume, claimed: ClaimedVolume | None) -> None:
         source = claimed.host_path if claimed else None
         if volume.hostPath:
-            source = self._host_path(volume.hostPath)
+            source = self._remap_host_path(volume.hostPath)
         if source is not None:
             await probe(source.path, os.path.exists, source.path)  # without a type, nothing else would notice a hang
             await probe(source.path, check_host_path, source)
@@ -154,92 +165,101 @@ class VolumeManager:
     async def _has_lost_mount(self, claimed: ClaimedVolume) -> bool:
         return claimed.is_kubelet_mount and not await self._disks.is_mounted(claimed.path)
 
-    def _host_path(self, source: HostPath) -> HostPath:
+    def _remap_host_path(self, source: HostPath) -> HostPath:
         """Maps upstream's socket directories to this kubelet's root: device plugins and exporters hard-code them."""
         path = Path(source.path)
         if any(path.is_relative_to(UPSTREAM_ROOT / name) for name in ("device-plugins", "pod-resources")):
             return structs.replace(source, path=str(self._root / path.relative_to(UPSTREAM_ROOT)))
         return source
 
-    def _write(self, pod: Pod, payloads: Mapping[str, dict[str, File]], errors: list[VolumeError]) -> dict[str, str]:
+    def _write_volumes(
+        self, pod: Pod, payloads: Mapping[str, dict[str, FileProjection]], errors: list[VolumeError]
+    ) -> dict[str, str]:
         """Returns the volumes' paths by name, and adds to `errors`. Blocks."""
-        now, paths = SystemClock().monotonic, dict[str, str]()
+        now = SystemClock().monotonic
+        paths = dict[str, str]()
         for volume in pod.used_volumes():
             # Files are written in any case: the pod may have been running since before this kubelet's start.
-            if errors and volume.name not in payloads and volume.name not in self.prepared(pod.uid):
+            if errors and volume.name not in payloads and volume.name not in self.volume_paths(pod.uid):
                 continue
             if volume.image is not None:
                 continue  # the runtime mounts it for each container separately
-            began, status = now(), "fail-unknown"
+            start = now()
+            status = "fail-unknown"
             try:
-                paths[volume.name] = self._prepare(pod, volume)
+                paths[volume.name] = self._prepare_volume(pod, volume)
                 if volume.name in payloads:
-                    group = pod.spec.securityContext.fsGroup
-                    write_atomically(directory := Path(paths[volume.name]), payloads[volume.name], fs_group=group)
+                    fs_group = pod.spec.securityContext.fsGroup
+                    write_atomically(directory := Path(paths[volume.name]), payloads[volume.name], fs_group=fs_group)
                     _make_mount_points(pod, volume.name, directory)
                 status = "success"
             except (OSError, ValueError, VolumeError) as error:
                 errors.append(_setup_error(volume.name, error))
             finally:
-                plugin = plugin_name(volume, self.claimed(pod.uid).get(volume.name))
-                metrics.VOLUME_SECONDS.observe(now() - began, plugin, "volume_mount", status, "false")
+                plugin = plugin_name(volume, self.claimed_volumes(pod.uid).get(volume.name))
+                metrics.VOLUME_SECONDS.observe(now() - start, plugin, "volume_mount", status, "false")
         return paths
 
-    async def _find_claimed(self, pod: Pod, used: Sequence[Volume]) -> None:
+    async def _ensure_claimed_mounted(self, pod: Pod, used: Sequence[Volume]) -> None:
         """Mounts PVC, CSI and NFS volumes; again only for a CSI republish, a lost mount or an ephemeral container."""
         claims = {volume.name for volume in used if is_claimed(pod, volume)}
-        intact = {name for name, one in self.claimed(pod.uid).items() if not await self._has_lost_mount(one)}
-        if pod.uid not in self._claimed or self._csi.is_due(pod.uid) or claims - intact:
+        intact = {
+            name for name, claimed in self.claimed_volumes(pod.uid).items() if not await self._has_lost_mount(claimed)
+        }
+        if pod.uid not in self._claimed or self._csi.needs_republish(pod.uid) or claims - intact:
             try:
                 self._claimed[pod.uid] = await mount_claimed_volumes(
                     self._api, pod, self._node(), self._csi, self._disks, self._standard
                 )
                 if self._claimed[pod.uid]:
-                    self.news.set()
+                    self.volumes_changed.set()
             except failures() as error:  # also without an apiserver: containers can restart with what is mounted
                 raise VolumeError(str(error)) from error
 
-    def _prepare(self, pod: Pod, volume: Volume) -> str:
+    def _prepare_volume(self, pod: Pod, volume: Volume) -> str:
         security = pod.spec.securityContext
-        group = security.fsGroup
+        fs_group = security.fsGroup
         # The containers' directory tells whether the pod has started, also after a restart of the kubelet.
-        begins = pod.uid not in self._paths and not (self.pod_dir(pod.uid) / "containers").exists()
+        is_first_start = pod.uid not in self._paths and not (self.pod_dir(pod.uid) / "containers").exists()
         if volume.hostPath is not None:
-            return self._host_path(volume.hostPath).path
-        if claimed := self.claimed(pod.uid).get(volume.name):
-            if claimed.device_of:
-                link_block_device(self._root, pod.uid, claimed.plugin, claimed.device_of, claimed.path)
+            return self._remap_host_path(volume.hostPath).path
+        if claimed := self.claimed_volumes(pod.uid).get(volume.name):
+            if claimed.block_pv_name:
+                link_block_device(self._root, pod.uid, claimed.plugin, claimed.block_pv_name, claimed.path)
             # Only before the pod starts, since its containers may change owners, and not while others use the volume.
-            if claimed.managed and begins and not self._is_shared(pod.uid, claimed):
-                careful = security.fsGroupChangePolicy == "OnRootMismatch"
-                apply_fs_group(Path(claimed.path), group, only_if_root_differs=careful)
+            if claimed.managed and is_first_start and not self._is_shared(pod.uid, claimed):
+                on_root_mismatch = security.fsGroupChangePolicy == "OnRootMismatch"
+                apply_fs_group(Path(claimed.path), fs_group, only_if_root_differs=on_root_mismatch)
             return claimed.path
-        kind, medium = _storage(volume)
-        if kind == "unknown":
+        plugin, medium = _plugin_and_medium(volume)
+        if plugin == "unknown":
             raise VolumeError("no volume plugin of this node supports the volume")
-        own = volume.emptyDir or EmptyDir()
-        medium, size = own.medium or medium, whole(own.sizeLimit or 0)
-        path = self.pod_dir(pod.uid) / "volumes" / f"kubernetes.io~{kind}" / volume.name
-        if kind == "empty-dir" and volume.name in self.prepared(pod.uid) and is_mount_point(path):
+        empty_dir = volume.emptyDir or EmptyDir()
+        medium = empty_dir.medium or medium
+        size = int_value(empty_dir.sizeLimit or 0)
+        path = self.pod_dir(pod.uid) / "volumes" / f"kubernetes.io~{plugin}" / volume.name
+        if plugin == "empty-dir" and volume.name in self.volume_paths(pod.uid) and is_mount_point(path):
             return str(path)  # a container may have mounted a network filesystem here
-        fresh = begins or not path.exists()
+        is_new = is_first_start or not path.exists()
         path.mkdir(parents=True, exist_ok=True)
         if medium and str(path) not in self._mounter.mount_points(path):
-            fresh = True  # also after a reboot, when only the directory is left
+            is_new = True  # also after a reboot, when only the directory is left
             if medium.startswith("HugePages"):
-                self._mounter.huge_pages(str(path), _page_size(pod, medium), size)
+                self._mounter.mount_hugetlbfs(str(path), _page_size(pod, medium), size)
             else:
                 # It counts as the pod's memory, so it cannot become larger than that.
                 node = self._node()
-                most = whole(node.allocatable.get("memory", node.memory_bytes))
-                self._mounter.tmpfs(str(path), min(one for one in (most, pod_cgroup(pod).memory, size) if one))
-        if kind == "empty-dir":
-            if fresh:
+                node_limit = int_value(node.allocatable.get("memory", node.memory_bytes))
+                self._mounter.mount_tmpfs(
+                    str(path), min(limit for limit in (node_limit, pod_cgroup(pod).memory, size) if limit)
+                )
+        if plugin == "empty-dir":
+            if is_new:
                 # Like upstream, leaves the sticky bit that the kernel gives to filesystems in memory.
                 path.chmod(stat.S_IMODE(path.stat().st_mode) | 0o777)
-                apply_fs_group(path, group)
-        elif group is not None:
-            os.chown(path, -1, group)
+                apply_fs_group(path, fs_group)
+        elif fs_group is not None:
+            os.chown(path, -1, fs_group)
         return str(path)
 
     def _is_shared(self, uid: str, claimed: ClaimedVolume) -> bool:
@@ -248,12 +268,17 @@ class VolumeManager:
         return any(source in self._sources(other) for other in list(self._paths) if other != uid)
 
     def _sources(self, uid: str) -> set[str]:
-        return {*self.prepared(uid).values(), *(one.disk or one.directory for one in self.claimed(uid).values())}
+        return {
+            *self.volume_paths(uid).values(),
+            *(claimed.disk or claimed.directory for claimed in self.claimed_volumes(uid).values()),
+        }
 
-    def local(self) -> dict[str, ClaimedVolume]:
+    def writable_local_volumes(self) -> dict[str, ClaimedVolume]:
         """Returns the `local` PersistentVolumes into which pods write here, by name."""
-        found = [one for volumes in self._claimed.values() for one in volumes.values()]
-        return {one.local: one for one in found if one.local and not one.read_only}
+        all_claimed = [claimed for volumes in self._claimed.values() for claimed in volumes.values()]
+        return {
+            claimed.local_pv_name: claimed for claimed in all_claimed if claimed.local_pv_name and not claimed.read_only
+        }
 
     def in_use(self, path: str) -> bool:
         """Returns whether a pod on this node uses the volume at `path`. Safe to call from other threads."""
@@ -261,19 +286,19 @@ class VolumeManager:
 
     def env_files(self, pod: Pod, container: Container) -> dict[tuple[str, str], bytes | None]:
         """Returns the files that the container's variables refer to, by volume and path. Blocks. Raises ConfigError."""
-        found: dict[tuple[str, str], bytes | None] = {}
+        contents: dict[tuple[str, str], bytes | None] = {}
         for variable in container.env or ():
             ref = variable.valueFrom.fileKeyRef if variable.valueFrom is not None else None
             if ref is None:
                 continue
-            root = self.prepared(pod.uid).get(ref.volumeName)
+            root = self.volume_paths(pod.uid).get(ref.volumeName)
             if root is None:
                 raise ConfigError(f'cannot find the volume "{ref.volumeName}" referenced by FileKeyRef')
             try:
-                found[ref.volumeName, ref.path] = read_file(Path(root), ref.path, MAX_BYTES)
+                contents[ref.volumeName, ref.path] = read_file(Path(root), ref.path, MAX_ENV_FILE_BYTES)
             except (OSError, ValueError, VolumeError) as error:
                 raise ConfigError(f"couldn't parse env file of volume {ref.volumeName!r}: {error}") from error
-        return found
+        return contents
 
     def mounts(
         self,
@@ -287,87 +312,100 @@ class VolumeManager:
 
         `images` holds image IDs by volume name. `recursive_read_only` says whether the runtime supports that.
         """
-        out: list[cri.Mount] = []
-        paths = self.prepared(pod.uid)
-        fixed = {volume.name for volume in pod.spec.volumes or () if is_payload_volume(volume)}
-        fixed |= {name for name, claimed in self.claimed(pod.uid).items() if claimed.read_only}
-        for index, wanted in enumerate(container.volumeMounts or ()):
+        cri_mounts: list[cri.Mount] = []
+        paths = self.volume_paths(pod.uid)
+        read_only_volumes = {volume.name for volume in pod.spec.volumes or () if is_payload_volume(volume)}
+        read_only_volumes |= {name for name, claimed in self.claimed_volumes(pod.uid).items() if claimed.read_only}
+        for index, volume_mount in enumerate(container.volumeMounts or ()):
             try:
-                sub_path = expand(wanted.subPathExpr, environment, strict=True) or wanted.subPath
+                sub_path = expand(volume_mount.subPathExpr, environment, strict=True) or volume_mount.subPath
             except KeyError as error:
                 raise ConfigError(f"missing value for {error.args[0]!r} in subPathExpr") from error
             mount = cri.Mount(
-                container_path=wanted.mountPath if wanted.mountPath.startswith("/") else f"/{wanted.mountPath}",
-                propagation=_PROPAGATION.get(wanted.mountPropagation or "", cri.PROPAGATION_PRIVATE),
-                recursive_read_only=is_recursive_read_only(wanted, recursive_read_only),
+                container_path=volume_mount.mountPath
+                if volume_mount.mountPath.startswith("/")
+                else f"/{volume_mount.mountPath}",
+                propagation=_PROPAGATION.get(volume_mount.mountPropagation or "", cri.PROPAGATION_PRIVATE),
+                recursive_read_only=is_recursive_read_only(volume_mount, recursive_read_only),
             )
-            out.append(mount)
-            if image := images.get(wanted.name):
-                mount.image.image, mount.image_sub_path, mount.readonly = image, sub_path, True
+            cri_mounts.append(mount)
+            if image := images.get(volume_mount.name):
+                mount.image.image = image
+                mount.image_sub_path = sub_path
+                mount.readonly = True
                 continue
-            source = paths.get(wanted.name)
+            source = paths.get(volume_mount.name)
             if source is None:
-                raise ConfigError(f'volume "{wanted.name}" is not mounted')
+                raise ConfigError(f'volume "{volume_mount.name}" is not mounted')
             if sub_path:
-                target = self.pod_dir(pod.uid) / SUBPATHS / wanted.name / container.name / str(index)
+                target = self.pod_dir(pod.uid) / SUBPATHS / volume_mount.name / container.name / str(index)
                 try:
-                    bind_subpath(Path(source), sub_path, target, wanted.mountPropagation == "Bidirectional")
+                    bind_subpath(Path(source), sub_path, target, volume_mount.mountPropagation == "Bidirectional")
                 except (OSError, ValueError, VolumeError) as error:
-                    where = f'volumeMount "{wanted.name}" of container "{container.name}"'
-                    raise ConfigError(f"failed to prepare subPath for {where}: {error}") from error
+                    subject = f'volumeMount "{volume_mount.name}" of container "{container.name}"'
+                    raise ConfigError(f"failed to prepare subPath for {subject}: {error}") from error
                 source = str(target)
-            mount.host_path, mount.readonly = source, wanted.readOnly or wanted.name in fixed
-        return out
+            mount.host_path = source
+            mount.readonly = volume_mount.readOnly or volume_mount.name in read_only_volumes
+        return cri_mounts
 
     def devices(self, pod: Pod, container: Container) -> list[cri.Device]:
         """Returns the container's volumeDevices."""
-        pairs = [(wanted, self.claimed(pod.uid)[wanted.name]) for wanted in container.volumeDevices or ()]
+        pairs = [
+            (volume_device, self.claimed_volumes(pod.uid)[volume_device.name])
+            for volume_device in container.volumeDevices or ()
+        ]
         return [
             cri.Device(
-                container_path=wanted.devicePath, host_path=disk.path, permissions="r" if disk.read_only else "mrw"
+                container_path=volume_device.devicePath,
+                host_path=disk.path,
+                permissions="r" if disk.read_only else "mrw",
             )
-            for wanted, disk in pairs
+            for volume_device, disk in pairs
         ]
 
     def renew_at(self, uid: str) -> float:
         """Returns when a pod's volumes next need a credential renewal or CSI republish; infinity if never."""
-        return min(self._grants.renew_at(uid), self._csi.renew_at(uid))
+        return min(self._credentials.renew_at(uid), self._csi.renew_at(uid))
 
     async def tear_down(self, uid: str) -> None:
-        self._objects.release(uid)
-        self._grants.forget(uid)
+        self._config_objects.release(uid)
+        self._credentials.forget(uid)
         self._paths.pop(uid, None)
         self._claimed.pop(uid, None)
         # First: a driver must not disconnect a disk of which a part is still mounted.
-        await isolated(uid, unmount_all, self._mounter, self.pod_dir(uid) / SUBPATHS)
-        await self._csi.take_back(uid)
-        await isolated(uid, self._remove, uid)
+        await run_isolated(uid, unmount_all, self._mounter, self.pod_dir(uid) / SUBPATHS)
+        await self._csi.unmount_pod_volumes(uid)
+        await run_isolated(uid, self._remove, uid)
 
     def _remove(self, uid: str) -> None:
         unmount_all(self._mounter, self.pod_dir(uid))
         unlink_block_devices(self._root, uid)
         remove_tree(self.pod_dir(uid))
 
-    def present(self) -> list[str]:
+    def pod_uids_on_disk(self) -> list[str]:
         """Returns the uids of pods that have a directory here."""
         directory = self._root / "pods"
         return [entry.name for entry in directory.iterdir()] if directory.is_dir() else []
 
 
-def _make_mount_points(pod: Pod, name: str, folder: Path) -> None:
+def _make_mount_points(pod: Pod, name: str, directory: Path) -> None:
     """Creates mount points for nested mounts in a read-only volume, where the runtime cannot create them."""
     for container in pod.all_containers():
         mounts = container.volumeMounts or ()
-        places = [(one.name, Path(os.path.normpath("/" + one.mountPath.lstrip("/")))) for one in mounts]
-        for outer in (place for volume, place in places if volume == name):
-            for _, place in places:
-                if place.is_relative_to(outer) and not (inner := folder / place.relative_to(outer)).exists():
+        mount_paths = [(mount.name, Path(os.path.normpath("/" + mount.mountPath.lstrip("/")))) for mount in mounts]
+        for outer in (mount_path for volume, mount_path in mount_paths if volume == name):
+            for _, mount_path in mount_paths:
+                if (
+                    mount_path.is_relative_to(outer)
+                    and not (inner := directory / mount_path.relative_to(outer)).exists()
+                ):
                     inner.mkdir(parents=True)
 
 
 def _setup_error(name: str, error: Exception) -> VolumeError:
-    kind = VolumePendingError if isinstance(error, VolumePendingError) else VolumeError
-    return kind(f'MountVolume.SetUp failed for volume "{name}" : {error}')
+    error_type = VolumePendingError if isinstance(error, VolumePendingError) else VolumeError
+    return error_type(f'MountVolume.SetUp failed for volume "{name}" : {error}')
 
 
 def plugin_name(volume: Volume, claimed: ClaimedVolume | None) -> str:
@@ -376,11 +414,11 @@ def plugin_name(volume: Volume, claimed: ClaimedVolume | None) -> str:
         return claimed.plugin
     if volume.image is not None:
         return "kubernetes.io/image"
-    return HOST_PATH if volume.hostPath is not None else f"kubernetes.io/{_storage(volume)[0]}"
+    return HOST_PATH if volume.hostPath is not None else f"kubernetes.io/{_plugin_and_medium(volume)[0]}"
 
 
 #: The volume types that the kubelet creates itself: upstream's plugin name, and the medium ("" for disk).
-_MADE = {
+_BUILTIN_PLUGINS = {
     "emptyDir": ("empty-dir", ""),
     "configMap": ("configmap", ""),
     "secret": ("secret", "Memory"),
@@ -389,8 +427,10 @@ _MADE = {
 }
 
 
-def _storage(volume: Volume) -> tuple[str, str]:
-    return next((made for field, made in _MADE.items() if getattr(volume, field) is not None), ("unknown", ""))
+def _plugin_and_medium(volume: Volume) -> tuple[str, str]:
+    return next(
+        (entry for field, entry in _BUILTIN_PLUGINS.items() if getattr(volume, field) is not None), ("unknown", "")
+    )
 
 
 def _page_size(pod: Pod, medium: str) -> int:
@@ -398,13 +438,15 @@ def _page_size(pod: Pod, medium: str) -> int:
 
     Raises VolumeError if the pod does not request such pages.
     """
-    resources = [container.resources for container in pod.members]
+    resources = [container.resources for container in pod.init_and_app_containers]
     if pod.spec.resources is not None:
         resources.append(pod.spec.resources)
-    names = {name for one in resources for name in one.requests or () if name.startswith("hugepages-")}
-    sizes = {whole(name.removeprefix("hugepages-")) for name in names}
+    names = {
+        name for requirements in resources for name in requirements.requests or () if name.startswith("hugepages-")
+    }
+    sizes = {int_value(name.removeprefix("hugepages-")) for name in names}
     if medium != "HugePages":
-        sizes &= {whole(medium.removeprefix("HugePages-"))}
+        sizes &= {int_value(medium.removeprefix("HugePages-"))}
     if len(sizes) > 1:
         raise VolumeError(f"medium: {medium} can't be used if container requests multiple huge page sizes")
     if not sizes:

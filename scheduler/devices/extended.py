@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from msgspec import convert
 
 from apimachinery import Obj
-from kubeclient.contracts.devices import EXTENDED, FINALIZER, ResourceClaim
-from scheduler.requests import counted
+from kubeclient.contracts.devices import EXTENDED_RESOURCE_ANNOTATION, FINALIZER, ResourceClaim
+from scheduler.requests import to_int_resources
 from scheduler.views import Container, Pod
 
 
@@ -27,57 +27,68 @@ class ExtendedClaim:
         return convert(self.body, ResourceClaim)
 
 
-def extended_claim(pod: Pod, classes: Mapping[str, str]) -> ExtendedClaim:
+def build_extended_claim(pod: Pod, classes: Mapping[str, str]) -> ExtendedClaim:
     """Builds the ResourceClaim for a pod's extended resources. `classes` maps resource to DeviceClass name."""
     requests: list[Obj] = []
     mappings: list[Obj] = []
     for resource, name in sorted(classes.items()):
-        for request, count in _requests(pod, resource, mappings):
-            wanted = {"deviceClassName": name, "allocationMode": "ExactCount", "count": count}
-            requests.append({"name": request, "exactly": wanted})
+        for request, count in _device_requests(pod, resource, mappings):
+            exact = {"deviceClassName": name, "allocationMode": "ExactCount", "count": count}
+            requests.append({"name": request, "exactly": exact})
     meta = pod.metadata
     owner = {"apiVersion": "v1", "kind": "Pod", "name": meta.name, "uid": meta.uid, "controller": True}
-    head: Obj = {"namespace": meta.namespace, "generateName": f"{meta.name}-extended-resources-"}
-    head |= {"annotations": {EXTENDED: "true"}, "ownerReferences": [owner], "finalizers": [FINALIZER]}
+    metadata: Obj = {"namespace": meta.namespace, "generateName": f"{meta.name}-extended-resources-"}
+    metadata |= {
+        "annotations": {EXTENDED_RESOURCE_ANNOTATION: "true"},
+        "ownerReferences": [owner],
+        "finalizers": [FINALIZER],
+    }
     spec = {"devices": {"requests": sorted(requests, key=lambda request: request["name"])}}
-    body = {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": head, "spec": spec}
+    body = {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": metadata, "spec": spec}
     return ExtendedClaim(body, mappings)
 
 
-def _requests(pod: Pod, resource: str, mappings: list[Obj]) -> list[tuple[str, int]]:
+def _device_requests(pod: Pod, resource: str, mappings: list[Obj]) -> list[tuple[str, int]]:
     """The requests for one resource with their counts. Adds to `mappings`.
 
     A non-sidecar init container reuses the devices of later containers, and only requests what it lacks.
     """
-    first = len(pod.spec.initContainers)
-    steps = list(enumerate((*pod.spec.initContainers, *pod.spec.containers)))
-    ending = [place for place, one in steps if place < first and one.restartPolicy != "Always"]
-    lasting = {place: _amount(one, resource) for place, one in steps if place not in ending and _amount(one, resource)}
+    init_count = len(pod.spec.initContainers)
+    containers = list(enumerate((*pod.spec.initContainers, *pod.spec.containers)))
+    short_lived = [index for index, c in containers if index < init_count and c.restartPolicy != "Always"]
+    long_lived = {
+        index: _requested_count(c, resource)
+        for index, c in containers
+        if index not in short_lived and _requested_count(c, resource)
+    }
 
-    def note(container: Container, request: str) -> None:
+    def add_mapping(container: Container, request: str) -> None:
         mappings.append({"containerName": container.name, "resourceName": resource, "requestName": request})
 
-    def named(place: int) -> str:
-        return f"container-{place}-request-{sorted(steps[place][1].resources.requests).index(resource)}"
+    def request_name(index: int) -> str:
+        return f"container-{index}-request-{sorted(containers[index][1].resources.requests).index(resource)}"
 
-    for place in lasting:
-        note(steps[place][1], named(place))
-    more: dict[int, int] = {}
-    for place in ending:
-        missing = _amount(steps[place][1], resource)
-        for later, count in lasting.items():
-            if later > place and missing > 0:
-                note(steps[place][1], named(later))
+    for index in long_lived:
+        add_mapping(containers[index][1], request_name(index))
+    extra: dict[int, int] = {}
+    for index in short_lived:
+        missing = _requested_count(containers[index][1], resource)
+        for later, count in long_lived.items():
+            if later > index and missing > 0:
+                add_mapping(containers[index][1], request_name(later))
                 missing -= count
         if missing > 0:
-            more[place] = missing
-    if not more:
-        return [(named(place), count) for place, count in lasting.items()]
-    most = max(more, key=lambda place: more[place])
-    for place in more:
-        note(steps[place][1], named(most))
-    return [(named(most), more[most]), *((named(place), count) for place, count in lasting.items())]
+            extra[index] = missing
+    if not extra:
+        return [(request_name(index), count) for index, count in long_lived.items()]
+    largest = max(extra, key=lambda index: extra[index])
+    for index in extra:
+        add_mapping(containers[index][1], request_name(largest))
+    return [
+        (request_name(largest), extra[largest]),
+        *((request_name(index), count) for index, count in long_lived.items()),
+    ]
 
 
-def _amount(container: Container, resource: str) -> int:
-    return counted(container.resources.requests).get(resource, 0)
+def _requested_count(container: Container, resource: str) -> int:
+    return to_int_resources(container.resources.requests).get(resource, 0)

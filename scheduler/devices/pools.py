@@ -10,7 +10,7 @@ from kubeclient.contracts.devices import Device, DeviceId, DeviceResult, Resourc
 #: By the names of a set and of a counter in it.
 Counters = Mapping[tuple[str, str], Quantity]
 #: By the names of capacities.
-Amounts = Mapping[str, Quantity]
+CapacityAmounts = Mapping[str, Quantity]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -23,16 +23,22 @@ class Pool:
     name: str
     slices: Sequence[SliceSpec]
 
-    def complaint(self, here: Sequence[SliceSpec]) -> str:
+    def unusable_reason(self, accessible: Sequence[SliceSpec]) -> str:
         """Returns why the pool is unusable now, or "". `accessible` are the slices that the node can use."""
         if len(self.slices) != self.slices[0].pool.resourceSliceCount:
             return "being updated"  # by its driver, which has not published all of it yet
-        devices = [device.name for part in here for device in part.devices]
-        sets = [shared for part in self.slices for shared in part.sharedCounters]
-        known = {one.name: one.counters.keys() for one in sets}
-        used = (use for part in self.slices for device in part.devices for use in device.consumesCounters)
-        twice = len(set(devices)) < len(devices) or len(known) < len(sets)
-        if twice or any(use.counterSet not in known or use.counters.keys() - known[use.counterSet] for use in used):
+        devices = [device.name for spec in accessible for device in spec.devices]
+        counter_sets = [shared for spec in self.slices for shared in spec.sharedCounters]
+        counter_names = {counter_set.name: counter_set.counters.keys() for counter_set in counter_sets}
+        consumptions = (
+            consumption for spec in self.slices for device in spec.devices for consumption in device.consumesCounters
+        )
+        has_duplicates = len(set(devices)) < len(devices) or len(counter_names) < len(counter_sets)
+        if has_duplicates or any(
+            consumption.counterSet not in counter_names
+            or consumption.counters.keys() - counter_names[consumption.counterSet]
+            for consumption in consumptions
+        ):
             return "invalid"
         return ""
 
@@ -53,129 +59,134 @@ class AllocatedDevices:
 
     devices: Counter[DeviceId] = field(default_factory=Counter)
     shares: dict[DeviceId, dict[str, Quantity]] = field(default_factory=dict)
-    _sharing: Counter[DeviceId] = field(default_factory=Counter)
+    _share_counts: Counter[DeviceId] = field(default_factory=Counter)
 
     def count(self, results: Sequence[DeviceResult], step: int) -> None:
         """Adds (`step` 1) or removes (-1) allocation results. Changes nothing if it raises."""
-        held = [one for one in results if not one.adminAccess]  # admin access leaves a device free
-        read = [{name: Quantity.parse(text) * step for name, text in one.consumedCapacity.items()} for one in held]
-        for one, amounts in zip(held, read, strict=True):
-            users = self._sharing if one.shareID else self.devices
-            users[one.id] += step
-            if one.shareID:
-                taken = self.shares.setdefault(one.id, {})
-                taken |= {name: taken.get(name, ZERO) + amount for name, amount in amounts.items()}
-                if not users[one.id]:
-                    del self.shares[one.id]
-            if not users[one.id]:
-                del users[one.id]
+        counted = [result for result in results if not result.adminAccess]  # admin access leaves a device free
+        deltas = [
+            {name: Quantity.parse(text) * step for name, text in result.consumedCapacity.items()} for result in counted
+        ]
+        for result, amounts in zip(counted, deltas, strict=True):
+            ref_counts = self._share_counts if result.shareID else self.devices
+            ref_counts[result.id] += step
+            if result.shareID:
+                consumed = self.shares.setdefault(result.id, {})
+                consumed |= {name: consumed.get(name, ZERO) + amount for name, amount in amounts.items()}
+                if not ref_counts[result.id]:
+                    del self.shares[result.id]
+            if not ref_counts[result.id]:
+                del ref_counts[result.id]
 
 
 def current_pools(slices: Iterable[ResourceSlice]) -> list[Pool]:
     """Groups ResourceSlices into pools of the newest generation, in allocation order: by driver and name."""
-    parts: dict[tuple[str, str], list[ResourceSlice]] = defaultdict(list)
-    for one in slices:
-        parts[one.spec.driver, one.spec.pool.name].append(one)
-    found = []
-    for key, given in sorted(parts.items()):
-        generation = max(one.spec.pool.generation for one in given)
-        current = [one for one in given if one.spec.pool.generation == generation]
-        found.append(Pool(*key, [one.spec for one in sorted(current, key=lambda one: one.metadata.name)]))
-    return found
+    by_pool: dict[tuple[str, str], list[ResourceSlice]] = defaultdict(list)
+    for s in slices:
+        by_pool[s.spec.driver, s.spec.pool.name].append(s)
+    pools = []
+    for key, pool_slices in sorted(by_pool.items()):
+        generation = max(s.spec.pool.generation for s in pool_slices)
+        current = [s for s in pool_slices if s.spec.pool.generation == generation]
+        pools.append(Pool(*key, [s.spec for s in sorted(current, key=lambda s: s.metadata.name)]))
+    return pools
 
 
-def offers(pools: Iterable[Pool], node: str, labels: Mapping[str, str]) -> tuple[list[CandidateDevice], str]:
+def candidate_devices(pools: Iterable[Pool], node: str, labels: Mapping[str, str]) -> tuple[list[CandidateDevice], str]:
     """Returns the devices that a node can use, and a message about a currently unusable pool of the node, or "".
 
     Devices with binding conditions come last, as they may prove unusable.
     """
-    usual: list[CandidateDevice] = []
-    late: list[CandidateDevice] = []
+    immediate: list[CandidateDevice] = []
+    conditional: list[CandidateDevice] = []
     pool_error = ""
     for pool in pools:
-        here = [
-            part
-            for part in pool.slices
-            if part.sharedCounters
-            or any(_reaches(x, node, labels) for x in (part.devices if part.perDeviceNodeSelection else [part]))
+        accessible = [
+            spec
+            for spec in pool.slices
+            if spec.sharedCounters
+            or any(_is_accessible(x, node, labels) for x in (spec.devices if spec.perDeviceNodeSelection else [spec]))
         ]
-        if here and (reason := pool.complaint(here)):
+        if accessible and (reason := pool.unusable_reason(accessible)):
             pool_error = pool_error or f"resource pool {pool.driver}/{pool.name} is currently {reason}"
             continue
-        own = [
-            CandidateDevice((pool.driver, pool.name, device.name), device, part, pool)
-            for part in here
-            for device in part.devices
-            if not part.perDeviceNodeSelection or _reaches(device, node, labels)
+        candidates = [
+            CandidateDevice((pool.driver, pool.name, device.name), device, spec, pool)
+            for spec in accessible
+            for device in spec.devices
+            if not spec.perDeviceNodeSelection or _is_accessible(device, node, labels)
         ]
-        (late if any(one.device.bindingConditions for one in own) else usual).extend(own)
-    return usual + late, pool_error
+        (conditional if any(candidate.device.bindingConditions for candidate in candidates) else immediate).extend(
+            candidates
+        )
+    return immediate + conditional, pool_error
 
 
-def _reaches(place: SliceSpec | Device, node: str, labels: Mapping[str, str]) -> bool:
-    if place.nodeSelector is not None:
-        return place.nodeSelector.selects(node, labels)
-    return place.allNodes or place.nodeName == node
+def _is_accessible(source: SliceSpec | Device, node: str, labels: Mapping[str, str]) -> bool:
+    if source.nodeSelector is not None:
+        return source.nodeSelector.selects(node, labels)
+    return source.allNodes or source.nodeName == node
 
 
-def free_counters(pool: Pool, used: AllocatedDevices) -> Counters:
+def free_counters(pool: Pool, allocated: AllocatedDevices) -> Counters:
     """Returns the pool's shared counters minus the consumption of allocated devices (KEP-4815)."""
-    left = {
+    remaining = {
         (shared.name, name): Quantity.parse(counter["value"])
-        for part in pool.slices
-        for shared in part.sharedCounters
+        for spec in pool.slices
+        for shared in spec.sharedCounters
         for name, counter in shared.counters.items()
     }
-    for part in pool.slices:
-        for device in part.devices:
-            place = (pool.driver, pool.name, device.name)
-            if device.consumesCounters and (place in used.devices or place in used.shares):
+    for spec in pool.slices:
+        for device in spec.devices:
+            device_id = (pool.driver, pool.name, device.name)
+            if device.consumesCounters and (device_id in allocated.devices or device_id in allocated.shares):
                 for key, amount in consumed_counters([device]).items():
-                    left[key] -= amount
-    return left
+                    remaining[key] -= amount
+    return remaining
 
 
 def consumed_counters(devices: Iterable[Device]) -> Counters:
     total: dict[tuple[str, str], Quantity] = {}
     for device in devices:
-        for use in device.consumesCounters:
-            for name, counter in use.counters.items():
-                key = (use.counterSet, name)
+        for consumption in device.consumesCounters:
+            for name, counter in consumption.counters.items():
+                key = (consumption.counterSet, name)
                 total[key] = total.get(key, ZERO) + Quantity.parse(counter["value"])
     return total
 
 
-def consumed_capacity(wanted: Mapping[str, str], offer: CandidateDevice) -> Amounts | None:
+def consumed_capacity(requests: Mapping[str, str], candidate: CandidateDevice) -> CapacityAmounts | None:
     """Returns the device capacity that a request consumes, rounded up by the requestPolicy (KEP-5075).
 
     Returns None if the device cannot satisfy the request. Capacity names may have the driver as their domain, or none.
     """
-    driver = f"{offer.id[0]}/"
-    requested = {name.removeprefix(driver): Quantity.parse(amount) for name, amount in wanted.items()}
+    driver = f"{candidate.id[0]}/"
+    requested = {name.removeprefix(driver): Quantity.parse(amount) for name, amount in requests.items()}
     consumed = {}
-    for name, capacity in offer.device.capacity.items():
-        least, policy = requested.pop(name.removeprefix(driver), None), capacity.get("requestPolicy") or {}
-        if least is None and "default" in policy:
+    for name, capacity in candidate.device.capacity.items():
+        minimum = requested.pop(name.removeprefix(driver), None)
+        policy = capacity.get("requestPolicy") or {}
+        if minimum is None and "default" in policy:
             consumed[name] = Quantity.parse(policy["default"])
             continue
-        whole = Quantity.parse(capacity["value"])
-        least = least or whole
-        amount: Quantity | None = least
+        total = Quantity.parse(capacity["value"])
+        minimum = minimum or total
+        amount: Quantity | None = minimum
         if values := policy.get("validValues"):
-            amount = next((value for value in map(Quantity.parse, values) if value >= least), None)
+            amount = next((value for value in map(Quantity.parse, values) if value >= minimum), None)
         elif limits := policy.get("validRange"):
-            amount = _in_steps(least, {key: Quantity.parse(value) for key, value in limits.items()})
-        if amount is None or amount > whole:
+            amount = _round_up_to_range(minimum, {key: Quantity.parse(value) for key, value in limits.items()})
+        if amount is None or amount > total:
             return None
         consumed[name] = amount
     return None if requested else consumed
 
 
-def _in_steps(amount: Quantity, limits: Mapping[str, Quantity]) -> Quantity | None:
+def _round_up_to_range(amount: Quantity, limits: Mapping[str, Quantity]) -> Quantity | None:
     """Rounds the amount up to `min` plus a multiple of `step`. Returns None above `max`."""
-    least = limits["min"]
-    if amount <= least:
-        amount = least
+    minimum = limits["min"]
+    if amount <= minimum:
+        amount = minimum
     elif step := limits.get("step"):
-        amount = least + step * -((least - amount).nano_value() // step.nano_value())
+        amount = minimum + step * -((minimum - amount).nano_value() // step.nano_value())
     return amount if "max" not in limits or amount <= limits["max"] else None

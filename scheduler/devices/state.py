@@ -37,29 +37,29 @@ class CachedAllocations:
     """Cached allocator results for pods with identical ResourceClaims; only `stale` nodes are searched again."""
 
     stale: list[str]
-    found: dict[str, list[list[SelectedDevice]]] = field(default_factory=dict)
-    refused: dict[str, Mask] = field(default_factory=dict)
+    allocations: dict[str, list[list[SelectedDevice]]] = field(default_factory=dict)
+    rejected: dict[str, Mask] = field(default_factory=dict)
     #: (driver, pool) -> the nodes on which its devices were candidates.
-    reached: dict[tuple[str, str], set[str]] = field(default_factory=dict)
+    nodes_by_pool: dict[tuple[str, str], set[str]] = field(default_factory=dict)
 
 
 class DeviceState:
     def __init__(self, informers: InformerFactory) -> None:
-        self.claims = informers.of(devices.CLAIMS, devices.ResourceClaim)
-        self._classes = informers.of(devices.DEVICE_CLASSES, devices.DeviceClass)
-        self._slices = informers.of(devices.SLICES, devices.ResourceSlice)
-        self._rules = informers.of(devices.TAINT_RULES, devices.DeviceTaintRule)
+        self.claims = informers.informer_for(devices.CLAIMS, devices.ResourceClaim)
+        self._classes = informers.informer_for(devices.DEVICE_CLASSES, devices.DeviceClass)
+        self._slices = informers.informer_for(devices.SLICES, devices.ResourceSlice)
+        self._rules = informers.informer_for(devices.TAINT_RULES, devices.DeviceTaintRule)
         #: By claim UID: assumed allocations that are not written yet, and allocations observed in the API.
         self._pending: dict[str, Reservation] = {}
-        self._held: dict[str, Sequence[devices.DeviceResult]] = {}
+        self._observed: dict[str, Sequence[devices.DeviceResult]] = {}
         #: The present pools by the name of their only node, "" for the others; None if they have changed.
-        self._current: dict[str, list[Pool]] | None = None
-        self.used = AllocatedDevices()
-        self.searched: dict[Hashable, CachedAllocations] = {}
+        self._pools_by_node: dict[str, list[Pool]] | None = None
+        self.allocated = AllocatedDevices()
+        self.allocation_cache: dict[Hashable, CachedAllocations] = {}
         self.claims.add_index("extended", _pods_with_extended)
         self.claims.add_handler(self._claim_changed)
         for informer in (self._classes, self._slices, self._rules):
-            informer.add_handler(self._offers_changed)
+            informer.add_handler(self._invalidate_caches)
 
     def on_change(self, callback: Callable[[frozenset[str]], None]) -> None:
         """Registers a callback for DRA changes. It receives the names of the plugins whose result may change."""
@@ -69,82 +69,92 @@ class DeviceState:
 
     def _claim_changed(self, old: devices.ResourceClaim | None, new: devices.ResourceClaim | None) -> None:
         if allocation := new and new.status.allocation:  # first: only this can fail, and the call is then repeated
-            self._count(allocation.devices.results, 1)
+            self._update_allocated(allocation.devices.results, 1)
         if old is not None:
-            self._count(self._held.pop(old.metadata.uid, ()), -1)
+            self._update_allocated(self._observed.pop(old.metadata.uid, ()), -1)
             if new is None or new.metadata.uid != old.metadata.uid:
-                self._end_pending(old.metadata.uid)
+                self._drop_pending(old.metadata.uid)
         if new is not None and allocation:
             for uid in (new.metadata.uid, *_pods_with_extended(new)):
-                self._end_pending(uid)
-            self._held[new.metadata.uid] = allocation.devices.results
+                self._drop_pending(uid)
+            self._observed[new.metadata.uid] = allocation.devices.results
 
-    def _end_pending(self, key: str) -> None:
+    def _drop_pending(self, key: str) -> None:
         if key in self._pending:
-            self._count(self._pending.pop(key).results, -1)
+            self._update_allocated(self._pending.pop(key).results, -1)
 
-    def _count(self, results: Sequence[devices.DeviceResult], step: int) -> None:
-        self.used.count(results, step)
-        for one in results:
-            for known in self.searched.values():
-                known.stale += known.reached.pop((one.driver, one.pool), ())
+    def _update_allocated(self, results: Sequence[devices.DeviceResult], step: int) -> None:
+        self.allocated.count(results, step)
+        for result in results:
+            for cached in self.allocation_cache.values():
+                cached.stale += cached.nodes_by_pool.pop((result.driver, result.pool), ())
 
-    def _offers_changed(self, old: object, new: object) -> None:
-        self._current = None
-        self.searched.clear()
+    def _invalidate_caches(self, old: object, new: object) -> None:
+        self._pools_by_node = None
+        self.allocation_cache.clear()
 
     @property
     def classes(self) -> Mapping[str, devices.DeviceClass]:
-        return {one.metadata.name: one for one in self._classes.values()}
+        return {c.metadata.name: c for c in self._classes.values()}
 
     @property
-    def resources(self) -> Mapping[str, str]:
+    def extended_resources(self) -> Mapping[str, str]:
         """DeviceClass names by the extended resource they provide; the newest class wins."""
-        found = {}
-        by_name = sorted(self._classes.values(), key=lambda one: one.metadata.name, reverse=True)
-        for one in sorted(by_name, key=lambda one: one.metadata.creationTimestamp or ""):
-            name = one.metadata.name
-            found[devices.CLASS_RESOURCE + name] = found[one.spec.extendedResourceName or ""] = name
-        return found
+        by_resource = {}
+        by_name = sorted(self._classes.values(), key=lambda device_class: device_class.metadata.name, reverse=True)
+        for device_class in sorted(by_name, key=lambda device_class: device_class.metadata.creationTimestamp or ""):
+            name = device_class.metadata.name
+            by_resource[devices.CLASS_RESOURCE_PREFIX + name] = by_resource[
+                device_class.spec.extendedResourceName or ""
+            ] = name
+        return by_resource
 
-    def made_for(self, pod: str) -> devices.ResourceClaim | None:
+    def extended_claim_of(self, pod_uid: str) -> devices.ResourceClaim | None:
         """Returns the extended-resource ResourceClaim of the pod with this UID, or None."""
-        return next(iter(self.claims.indexed("extended", pod)), None)
+        return next(iter(self.claims.by_index("extended", pod_uid)), None)
 
     def pools(self, node: str) -> Sequence[Pool]:
         """Returns the resource pools that may have devices for the node."""
-        if self._current is None:
-            self._current = {}
-            for pool in current_pools(map(self._tainted, self._slices.values())):
-                nodes = {part.nodeName for part in pool.slices}
-                self._current.setdefault(nodes.pop() if len(nodes) == 1 else "", []).append(pool)
-        own, shared = self._current.get(node, ()), self._current.get("", ())
-        return sorted([*own, *shared], key=lambda pool: (pool.driver, pool.name)) if own and shared else own or shared
+        if self._pools_by_node is None:
+            self._pools_by_node = {}
+            for pool in current_pools(map(self._apply_taint_rules, self._slices.values())):
+                nodes = {spec.nodeName for spec in pool.slices}
+                self._pools_by_node.setdefault(nodes.pop() if len(nodes) == 1 else "", []).append(pool)
+        local = self._pools_by_node.get(node, ())
+        shared = self._pools_by_node.get("", ())
+        return (
+            sorted([*local, *shared], key=lambda pool: (pool.driver, pool.name))
+            if local and shared
+            else local or shared
+        )
 
-    def _tainted(self, one: devices.ResourceSlice) -> devices.ResourceSlice:
+    def _apply_taint_rules(self, resource_slice: devices.ResourceSlice) -> devices.ResourceSlice:
         """Returns the slice with the taints of matching DeviceTaintRules added to its devices."""
-        rules, spec = self._rules.values(), one.spec
+        rules = self._rules.values()
+        spec = resource_slice.spec
         if not rules:
-            return one
+            return resource_slice
 
-        def tainted(device: devices.Device) -> devices.Device:
-            more = [rule.spec.taint for rule in rules if rule.spec.selects((spec.driver, spec.pool.name, device.name))]
-            return structs.replace(device, taints=[*device.taints, *more])
+        def add_taints(device: devices.Device) -> devices.Device:
+            rule_taints = [
+                rule.spec.taint for rule in rules if rule.spec.selects((spec.driver, spec.pool.name, device.name))
+            ]
+            return structs.replace(device, taints=[*device.taints, *rule_taints])
 
-        return structs.replace(one, spec=structs.replace(spec, devices=list(map(tainted, spec.devices))))
+        return structs.replace(resource_slice, spec=structs.replace(spec, devices=list(map(add_taints, spec.devices))))
 
-    def has_conditions(self, claim: devices.ResourceClaim) -> bool:
+    def has_binding_conditions(self, claim: devices.ResourceClaim) -> bool:
         """Returns whether any device of the ResourceClaim has binding conditions."""
         keys = claim.metadata.uid, *_pods_with_extended(claim)
-        known = (self._pending[key].results if key in self._pending else self._held.get(key, ()) for key in keys)
-        return any(one.bindingConditions for one in chain(*known))
+        results = (self._pending[key].results if key in self._pending else self._observed.get(key, ()) for key in keys)
+        return any(result.bindingConditions for result in chain(*results))
 
-    async def until_usable(self, claims: Sequence[devices.ResourceClaim], timeout: float) -> None:
+    async def wait_for_binding_conditions(self, claims: Sequence[devices.ResourceClaim], timeout: float) -> None:
         """Waits for the devices' binding conditions. Raises ValueError on failure or after `timeout` seconds."""
 
         def usable() -> bool:
-            present = (self.claims.get(claim.metadata.key) for claim in claims)
-            return all(one is not None and one.is_usable for one in present)
+            latest = (self.claims.get(claim.metadata.key) for claim in claims)
+            return all(c is not None and c.is_usable for c in latest)
 
         try:
             async with asyncio.timeout(timeout):
@@ -156,11 +166,11 @@ class DeviceState:
         return claim.metadata.uid in self._pending
 
     def assume(self, reservations: Sequence[Reservation]) -> None:
-        for one in reservations:
-            if one.allocation is not None:
-                self._end_pending(_key(one))
-                self._count(one.results, 1)
-                self._pending[_key(one)] = one
+        for reservation in reservations:
+            if reservation.allocation is not None:
+                self._drop_pending(_pending_key(reservation))
+                self._update_allocated(reservation.results, 1)
+                self._pending[_pending_key(reservation)] = reservation
 
     async def forget(self, reservations: Sequence[Reservation], written: Sequence[int]) -> bool:
         """Drops assumed allocations once the informer has passed the `written` revisions, even if it skipped them.
@@ -168,13 +178,13 @@ class DeviceState:
         Returns whether that frees devices.
         """
         await self.claims.wait_for(lambda: self.claims.revision >= max(written, default=0))
-        own = [_key(one) for one in reservations if self._pending.get(_key(one)) is one]
-        for key in own:
-            self._end_pending(key)
-        return bool(own)
+        keys = [_pending_key(r) for r in reservations if self._pending.get(_pending_key(r)) is r]
+        for key in keys:
+            self._drop_pending(key)
+        return bool(keys)
 
 
-def _key(reservation: Reservation) -> str:
+def _pending_key(reservation: Reservation) -> str:
     """The claim's uid; that of the pod for a claim that does not exist yet."""
     meta = reservation.claim.metadata
     return meta.uid or meta.ownerReferences[0].uid
@@ -182,4 +192,6 @@ def _key(reservation: Reservation) -> str:
 
 def _pods_with_extended(claim: devices.ResourceClaim) -> list[str]:
     owner = claim.metadata.controller
-    return [owner.uid] if owner is not None and devices.EXTENDED in claim.metadata.annotations else []
+    return (
+        [owner.uid] if owner is not None and devices.EXTENDED_RESOURCE_ANNOTATION in claim.metadata.annotations else []
+    )

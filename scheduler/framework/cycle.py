@@ -8,12 +8,12 @@ from collections import Counter, OrderedDict
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from component_base.free_memory import empty_at_rest
+from component_base.free_memory import clear_when_idle
 from component_base.rng import Rng
 from scheduler.arrays import Mask, Scores, np
-from scheduler.framework.profile import Profile, Weighted
+from scheduler.framework.profile import Profile, WeightedPlugins
 from scheduler.node_table import NodeTable
-from scheduler.plugins import Filter
+from scheduler.plugins import FilterPlugin
 from scheduler.plugins.node_resources import BalancedAllocation, NodeResourcesFit
 from scheduler.pod_info import PodInfo
 
@@ -30,29 +30,29 @@ class SchedulingDecision:
     blocked_by: frozenset[str] = frozenset()
 
 
-def decide(
+def schedule_pod(
     pod: PodInfo,
     table: NodeTable,
     profile: Profile,
     rng: Rng,
     nominated: str = "",
-    alike: "EquivalenceCache | None" = None,
+    equivalence_cache: "EquivalenceCache | None" = None,
 ) -> SchedulingDecision:
     """Filters and scores the nodes for a pod, and selects the best.
 
     The `nominated` node is preferred if it fits. `equivalence_cache` holds the results of equivalent pods.
     """
-    if alike is not None and len(table) and pod.shape is not None:
-        mask, scores = alike.judged(pod.shape, pod)
+    if equivalence_cache is not None and len(table) and pod.signature is not None:
+        mask, scores = equivalence_cache.lookup(pod.signature, pod)
         for plugin in profile.domain_filters:
-            if (verdict := plugin.filter(pod, table)).reasons:
-                mask = mask & verdict.passing(table)
+            if (result := plugin.filter(pod, table)).reasons:
+                mask = mask & result.passing(table)
         if mask.any():
-            return SchedulingDecision(choose(pod, table, mask, scores, profile.relative_scores, rng, nominated))
-    return decide_with_diagnosis(pod, table, profile, rng, nominated)
+            return SchedulingDecision(select_host(pod, table, mask, scores, profile.relative_scores, rng, nominated))
+    return schedule_with_diagnosis(pod, table, profile, rng, nominated)
 
 
-def decide_with_diagnosis(
+def schedule_with_diagnosis(
     pod: PodInfo, table: NodeTable, profile: Profile, rng: Rng, nominated: str
 ) -> SchedulingDecision:
     """Schedules a pod by running every filter on all nodes, which yields the reasons if no node fits."""
@@ -60,27 +60,27 @@ def decide_with_diagnosis(
         return SchedulingDecision(None, "no nodes available to schedule pods", frozenset({"NodeName"}))
     mask = table.live.copy()
     reasons: Counter[str] = Counter()
-    blocked: set[str] = set()
+    rejecting_plugins: set[str] = set()
     for plugin in profile.filters:
-        verdict = plugin.filter(pod, table)
-        if verdict.everywhere:
-            sentence = f"0/{len(table)} nodes are available: {verdict.everywhere}."
-            return SchedulingDecision(None, sentence, frozenset({plugin.name}))
+        result = plugin.filter(pod, table)
+        if result.prefilter_reason:
+            reason = f"0/{len(table)} nodes are available: {result.prefilter_reason}."
+            return SchedulingDecision(None, reason, frozenset({plugin.name}))
         # Only the first filter that excludes a node gives a reason, as in upstream.
-        for sentence, failed in verdict.reasons.items():
-            if fresh := int(np.count_nonzero(failed & mask)):
-                reasons[sentence] += fresh
-                blocked.add(plugin.name)
-        mask &= verdict.passing(table)
+        for reason, failed in result.reasons.items():
+            if newly_rejected := int(np.count_nonzero(failed & mask)):
+                reasons[reason] += newly_rejected
+                rejecting_plugins.add(plugin.name)
+        mask &= result.passing(table)
         if not mask.any():
             # As upstream: reasons sorted alphabetically, each with its number of nodes.
-            counted = ", ".join(sorted(f"{nodes} {text}" for text, nodes in reasons.items() if text))
-            message = f"0/{len(table)} nodes are available:{f' {counted}.' if counted else ''}"
-            return SchedulingDecision(None, message, frozenset(blocked))
-    return SchedulingDecision(choose(pod, table, mask, np.zeros(table.size), profile.scores, rng, nominated))
+            summary = ", ".join(sorted(f"{nodes} {text}" for text, nodes in reasons.items() if text))
+            message = f"0/{len(table)} nodes are available:{f' {summary}.' if summary else ''}"
+            return SchedulingDecision(None, message, frozenset(rejecting_plugins))
+    return SchedulingDecision(select_host(pod, table, mask, np.zeros(table.size), profile.scores, rng, nominated))
 
 
-def feasible(pod: PodInfo, table: NodeTable, filters: Iterable[Filter]) -> Mask:
+def find_feasible_nodes(pod: PodInfo, table: NodeTable, filters: Iterable[FilterPlugin]) -> Mask:
     """The nodes that pass all filters."""
     mask = table.live.copy()
     for plugin in filters:
@@ -88,24 +88,24 @@ def feasible(pod: PodInfo, table: NodeTable, filters: Iterable[Filter]) -> Mask:
     return mask
 
 
-def choose(
-    pod: PodInfo, table: NodeTable, mask: Mask, scores: Scores, plugins: Weighted, rng: Rng, nominated: str
+def select_host(
+    pod: PodInfo, table: NodeTable, mask: Mask, scores: Scores, plugins: WeightedPlugins, rng: Rng, nominated: str
 ) -> str:
     """The best of the nodes in `mask`; the scores of `plugins` are added to `scores`."""
     if nominated in table.rows and mask[table.rows[nominated]]:
         return nominated
     if np.count_nonzero(mask) > 1:
         for plugin, weight in plugins:
-            more = plugin.score(pod, table, mask)
-            if more is not None:
-                scores = scores + weight * more
+            plugin_scores = plugin.score(pod, table, mask)
+            if plugin_scores is not None:
+                scores = scores + weight * plugin_scores
     masked = np.where(mask, scores, -np.inf)
     ties = np.flatnonzero(masked >= masked.max() - 1e-9)
     return table.names[int(ties[rng.randrange(len(ties))])]
 
 
 #: Size of the LRU equivalence cache. Each entry takes ten bytes per node.
-MAX_SHAPES = 64
+MAX_CACHED_SIGNATURES = 64
 
 
 @dataclass(slots=True)
@@ -120,7 +120,7 @@ class _CacheEntry:
     passing: Mask
     scores: Scores
     generation: int
-    seen: int
+    seen_changes: int
 
 
 class EquivalenceCache:
@@ -130,36 +130,38 @@ class EquivalenceCache:
     """
 
     def __init__(self, table: NodeTable, profile: Profile) -> None:
-        self._table, self._fit = table, profile.fit
-        self._node_filters = [one for one in profile.filters if one not in (self._fit, *profile.domain_filters)]
+        self._table = table
+        self._fit = profile.fit
+        self._node_filters = [f for f in profile.filters if f not in (self._fit, *profile.domain_filters)]
         self._scores = [(p, w) for p, w in profile.scores if isinstance(p, NodeResourcesFit | BalancedAllocation)]
-        self._known: OrderedDict[bytes, _CacheEntry] = OrderedDict()
-        empty_at_rest(self._forget)
+        self._entries: OrderedDict[bytes, _CacheEntry] = OrderedDict()
+        clear_when_idle(self._clear)
 
-    def _forget(self) -> None:
-        self._known.clear()
+    def _clear(self) -> None:
+        self._entries.clear()
 
-    def judged(self, shape: bytes, pod: PodInfo) -> tuple[Mask, Scores]:
+    def lookup(self, signature: bytes, pod: PodInfo) -> tuple[Mask, Scores]:
         """Returns the mask of feasible nodes and their scores. The arrays are shared: use them at once, unchanged."""
-        table, known = self._table, self._known.get(shape)
-        if known is None or known.generation != table.generation:
-            known = self._known[shape] = self._judge(pod)
-            if len(self._known) > MAX_SHAPES:
-                self._known.popitem(last=False)
-        elif known.seen != len(table.used):
-            for row in set(table.used[known.seen :]):
-                known.passing[row] = known.possible[row] and (self._fit is None or self._fit.fits(pod, table, row))
-                known.scores[row] = sum(weight * plugin.score_one(pod, table, row) for plugin, weight in self._scores)
-            known.seen = len(table.used)
-        self._known.move_to_end(shape)
-        return known.passing, known.scores
-
-    def _judge(self, pod: PodInfo) -> _CacheEntry:
         table = self._table
-        possible = feasible(pod, table, self._node_filters)
+        entry = self._entries.get(signature)
+        if entry is None or entry.generation != table.generation:
+            entry = self._entries[signature] = self._evaluate(pod)
+            if len(self._entries) > MAX_CACHED_SIGNATURES:
+                self._entries.popitem(last=False)
+        elif entry.seen_changes != len(table.changed_rows):
+            for row in set(table.changed_rows[entry.seen_changes :]):
+                entry.passing[row] = entry.possible[row] and (self._fit is None or self._fit.fits(pod, table, row))
+                entry.scores[row] = sum(weight * plugin.score_one(pod, table, row) for plugin, weight in self._scores)
+            entry.seen_changes = len(table.changed_rows)
+        self._entries.move_to_end(signature)
+        return entry.passing, entry.scores
+
+    def _evaluate(self, pod: PodInfo) -> _CacheEntry:
+        table = self._table
+        possible = find_feasible_nodes(pod, table, self._node_filters)
         passing = possible if self._fit is None else possible & self._fit.filter(pod, table).passing(table)
         scores = np.zeros(table.size)
-        for scoring, weight in self._scores:
-            if (more := scoring.score(pod, table, passing)) is not None:
-                scores = scores + weight * more
-        return _CacheEntry(possible, passing, scores, table.generation, len(table.used))
+        for plugin, weight in self._scores:
+            if (plugin_scores := plugin.score(pod, table, passing)) is not None:
+                scores = scores + weight * plugin_scores
+        return _CacheEntry(possible, passing, scores, table.generation, len(table.changed_rows))

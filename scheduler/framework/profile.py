@@ -8,7 +8,7 @@ from typing import Any
 
 from kubeclient.views import LabelSelector
 from scheduler.cache import Cache
-from scheduler.plugins import Filter, Score
+from scheduler.plugins import FilterPlugin, ScorePlugin
 from scheduler.plugins.dynamic_resources import DynamicResources
 from scheduler.plugins.inter_pod_affinity import InterPodAffinity, NamespaceLabels
 from scheduler.plugins.node_constraints import (
@@ -27,9 +27,9 @@ from scheduler.pod_info import PodInfo
 from scheduler.storage import StorageCache
 
 #: Score plugins with their weights.
-Weighted = Sequence[tuple[Score, float]]
+WeightedPlugins = Sequence[tuple[ScorePlugin, float]]
 #: The weights of upstream's default plugins that score.
-SCORES = {
+DEFAULT_SCORE_WEIGHTS = {
     "TaintToleration": 3,
     "NodeAffinity": 2,
     "NodeResourcesFit": 1,
@@ -54,7 +54,7 @@ class ProfileConfig:
 
     #: The names of the plugins that filter, in their order; None: all.
     filters: Sequence[str] | None = None
-    scores: Mapping[str, int] = field(default_factory=SCORES.copy)
+    scores: Mapping[str, int] = field(default_factory=DEFAULT_SCORE_WEIGHTS.copy)
     #: Plugin arguments by plugin name, with upstream's field names.
     arguments: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     preempts: bool = True
@@ -80,16 +80,17 @@ class Profile:
         storage: StorageCache,
         devices: DynamicResources,
         selector_of: Callable[[PodInfo], LabelSelector] = lambda pod: LabelSelector(),
-        choice: ProfileConfig = ProfileConfig(),
+        config: ProfileConfig = ProfileConfig(),
     ) -> None:
         """`selector_of`: see PodTopologySpread."""
-        self.preempts, self.arguments = choice.preempts, defaultdict(dict, choice.arguments)
+        self.preempts = config.preempts
+        self.arguments = defaultdict(dict, config.arguments)
         plugins: tuple[Any, ...] = (
             NodeUnschedulable(),
             TaintToleration(),
             NodeAffinity(**self.arguments["NodeAffinity"]),
             NodePorts(),
-            NodeResourcesFit(devices.is_provided, **self.arguments["NodeResourcesFit"]),
+            NodeResourcesFit(devices.is_dra_resource, **self.arguments["NodeResourcesFit"]),
             VolumeRestrictions(cache, storage),
             NodeVolumeLimits(cache, storage),
             volumes,
@@ -101,24 +102,27 @@ class Profile:
             ImageLocality(),
             NodeDeclaredFeatures(),
         )
-        known = {plugin.name: plugin for plugin in plugins}
-        usual = [name for name, plugin in known.items() if hasattr(plugin, "filter")]
-        names = usual if choice.filters is None else choice.filters
-        named = [NodeNamePreFilter()] if "NodeAffinity" in names else []
-        self.filters: list[Filter] = [*named, *(known[name] for name in names if name in known)]
+        by_name = {plugin.name: plugin for plugin in plugins}
+        default_filters = [name for name, plugin in by_name.items() if hasattr(plugin, "filter")]
+        names = default_filters if config.filters is None else config.filters
+        pre_filters = [NodeNamePreFilter()] if "NodeAffinity" in names else []
+        self.filters: list[FilterPlugin] = [*pre_filters, *(by_name[name] for name in names if name in by_name)]
         self.fit = next((plugin for plugin in self.filters if isinstance(plugin, NodeResourcesFit)), None)
-        self.scores: Weighted = [(known[name], weight) for name, weight in choice.scores.items()]
-        alone = NodeResourcesFit, BalancedAllocation, VolumeBinding, DynamicResources
-        self.relative_scores = [(plugin, weight) for plugin, weight in self.scores if not isinstance(plugin, alone)]
+        self.scores: WeightedPlugins = [(by_name[name], weight) for name, weight in config.scores.items()]
+        per_node_scorers = NodeResourcesFit, BalancedAllocation, VolumeBinding, DynamicResources
+        self.relative_scores = [
+            (plugin, weight) for plugin, weight in self.scores if not isinstance(plugin, per_node_scorers)
+        ]
         self.domain_filters = [plugin for plugin in self.filters if plugin.name in _TOPOLOGY_PLUGINS]
         self.node_filters = [plugin for plugin in self.filters if plugin.name in _POD_DEPENDENT_PLUGINS]
-        self.lasting_filters = [
-            one for one in self.filters if one.name not in (*_TOPOLOGY_PLUGINS, *_POD_DEPENDENT_PLUGINS)
+        self.unresolvable_filters = [
+            f for f in self.filters if f.name not in (*_TOPOLOGY_PLUGINS, *_POD_DEPENDENT_PLUGINS)
         ]
 
-    def joined(self, filter_and_score: Any, lasting: Filter) -> "Profile":
+    def with_extender_results(self, filter_and_score: Any, unresolvable: FilterPlugin) -> "Profile":
         """Returns a copy with the extenders' results for one pod. Preemption cannot change the `unresolvable` part."""
         profile = copy(self)
-        profile.filters, profile.scores = [*self.filters, filter_and_score], [*self.scores, (filter_and_score, 1.0)]
-        profile.lasting_filters = [*self.lasting_filters, lasting]
+        profile.filters = [*self.filters, filter_and_score]
+        profile.scores = [*self.scores, (filter_and_score, 1.0)]
+        profile.unresolvable_filters = [*self.unresolvable_filters, unresolvable]
         return profile

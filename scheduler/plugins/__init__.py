@@ -26,33 +26,33 @@ class FilterResult:
     """
 
     reasons: dict[str, Mask] = field(default_factory=dict)
-    everywhere: str = ""
+    prefilter_reason: str = ""
 
     def add(self, reason: str, failed: Mask) -> None:
         if failed.any():
             self.reasons[reason] = self.reasons[reason] | failed if reason in self.reasons else failed
 
     def passing(self, table: NodeTable) -> Mask:
-        mask = table.live & (not self.everywhere)
+        mask = table.live & (not self.prefilter_reason)
         for failed in self.reasons.values():
             mask &= ~failed
         return mask
 
 
-class Filter(Protocol):
+class FilterPlugin(Protocol):
     name: str
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult: ...
 
 
-class Score(Protocol):
+class ScorePlugin(Protocol):
     name: str
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
         """Returns a score from 0 to 100 for each node, or None if all nodes are equal."""
 
 
-def normalise(scores: Scores, feasible: Mask, reverse: bool = False) -> Scores:
+def normalize_scores(scores: Scores, feasible: Mask, reverse: bool = False) -> Scores:
     """Scales scores so that the best feasible node has 100; with `reverse`, the smallest score is the best."""
     highest = float(scores[feasible].max(initial=0.0))
     if highest == 0.0:

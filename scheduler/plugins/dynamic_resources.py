@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import json
 
-from component_base.lazy import lazily
+from component_base.lazy import lazy_import
 from kubeclient.contracts import devices
 from scheduler.arrays import Mask, Scores, np
 from scheduler.devices.allocator import (
@@ -15,13 +15,13 @@ from scheduler.devices.allocator import (
     Allocator,
     SearchLimitError,
     SelectedDevice,
-    allocation,
+    build_allocation,
 )
-from scheduler.devices.extended import ExtendedClaim, extended_claim
-from scheduler.devices.pools import CandidateDevice, free_counters, offers
+from scheduler.devices.extended import ExtendedClaim, build_extended_claim
+from scheduler.devices.pools import CandidateDevice, candidate_devices, free_counters
 from scheduler.devices.state import CachedAllocations, DeviceState, Reservation
 from scheduler.node_table import NodeTable
-from scheduler.plugins import FilterResult, normalise
+from scheduler.plugins import FilterResult, normalize_scores
 from scheduler.pod_info import PodInfo
 from scheduler.selectors import selects_node
 
@@ -29,18 +29,18 @@ if TYPE_CHECKING:
     from apimachinery.cel import environment, errors
 else:
     # Only needed in clusters with devices.
-    environment, errors = lazily("apimachinery.cel.environment"), lazily("apimachinery.cel.errors")
+    environment, errors = lazy_import("apimachinery.cel.environment"), lazy_import("apimachinery.cel.errors")
 
-ELSEWHERE = "resourceclaim not available on the node"
-TOO_FEW = "cannot allocate all claims"
-TOO_MANY = "too many combinations of devices to try"
-INVALID = "invalid resource pools were encountered"
+CLAIM_NOT_AVAILABLE = "resourceclaim not available on the node"
+CANNOT_ALLOCATE = "cannot allocate all claims"
+SEARCH_LIMIT_REACHED = "too many combinations of devices to try"
+INVALID_POOLS = "invalid resource pools were encountered"
 #: The score of the first firstAvailable subrequest; each later one scores one less.
-BEST_ALTERNATIVE = 8
+MAX_SUBREQUEST_SCORE = 8
 #: The cost of all selectors that are compiled and evaluated for a pod, on all nodes together: about half a second.
-MAX_COST = 2_500_000
+MAX_CEL_COST = 2_500_000
 #: Size of the LRU cache of allocation results, in distinct sets of claims.
-MAX_SEARCHED = 8
+MAX_CACHED_ALLOCATIONS = 8
 
 
 class UnusableClaimError(Exception):
@@ -53,25 +53,27 @@ class DynamicResources:
     def __init__(self, state: DeviceState) -> None:
         self._state = state
         #: What the last filtered pod would get, by node.
-        self._found: tuple[str, dict[str, list[list[SelectedDevice]]]] = ("", {})
+        self._last_allocations: tuple[str, dict[str, list[list[SelectedDevice]]]] = ("", {})
         #: And the claim for its extended resources there.
-        self._extended: Callable[[str], ExtendedClaim | None] = lambda node: None
+        self._extended_claim_for: Callable[[str], ExtendedClaim | None] = lambda node: None
 
-    def is_provided(self, resource: str) -> bool:
+    def is_dra_resource(self, resource: str) -> bool:
         """Whether a DeviceClass stands for an extended resource, on nodes without a device plugin for it."""
-        return "/" in resource and resource in self._state.resources
+        return "/" in resource and resource in self._state.extended_resources
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
-        self._found = ("", {})
-        resources = tuple(one for one, amount in pod.requests.items() if amount and self.is_provided(one))
+        self._last_allocations = ("", {})
+        resources = tuple(
+            resource for resource, amount in pod.requests.items() if amount and self.is_dra_resource(resource)
+        )
         if not pod.pod.spec.resourceClaims and not resources:
             return FilterResult()
         try:
-            if resources and self._state.made_for(pod.uid) is not None:
+            if resources and self._state.extended_claim_of(pod.uid) is not None:
                 raise UnusableClaimError(
                     "cannot schedule extended resource claim"
                 )  # left over from a failed binding: see `claim_to_deallocate`
-            claims = self._claims(pod)
+            claims = self._get_pod_claims(pod)
             for claim in claims:
                 if claim.status.allocation is not None:
                     if not claim.can_be_reserved and not claim.is_reserved_for(pod.uid):
@@ -82,120 +84,137 @@ class DynamicResources:
                         f"resource claim {claim.metadata.key} is in the process of being allocated"
                     )
                 for request in claim.spec.devices.requests or ():
-                    for name, wanted in request.choices:
-                        if wanted.deviceClassName not in self._state.classes:
+                    for name, sub_request in request.choices:
+                        if sub_request.deviceClassName not in self._state.classes:
                             raise UnusableClaimError(
-                                f"request {name}: device class {wanted.deviceClassName} does not exist"
+                                f"request {name}: device class {sub_request.deviceClassName} does not exist"
                             )
         except (UnusableClaimError, devices.ClaimNotCreatedError) as reason:
-            return FilterResult(everywhere=str(reason))
-        return self._search(pod, table, claims, resources)
+            return FilterResult(prefilter_reason=str(reason))
+        return self._allocate_on_nodes(pod, table, claims, resources)
 
-    def _search(
+    def _allocate_on_nodes(
         self, pod: PodInfo, table: NodeTable, claims: Sequence[devices.ResourceClaim], resources: Sequence[str]
     ) -> FilterResult:
-        claim_for = cache(lambda names: extended_claim(pod.pod, {one: self._state.resources[one] for one in names}))
+        claim_for = cache(
+            lambda names: build_extended_claim(pod.pod, {name: self._state.extended_resources[name] for name in names})
+        )
 
-        def extended(node: str) -> ExtendedClaim | None:
-            names = tuple(one for one in resources if not table.column(table.allocatable, one).item(table.rows[node]))
+        def extended_claim_on(node: str) -> ExtendedClaim | None:
+            names = tuple(
+                name for name in resources if not table.column(table.allocatable, name).item(table.rows[node])
+            )
             return claim_for(names) if names else None
 
         missing = [claim for claim in claims if claim.status.allocation is None]
         specs = (
-            [one.status.allocation or one.spec for one in claims],
+            [c.status.allocation or c.spec for c in claims],
             {x: claim_for((x,)).body["spec"] for x in resources},
         )
-        shape, searched = (table, table.generation, json.encode(specs)), self._state.searched
-        known = searched.pop(shape, None) or CachedAllocations(list(table.rows))
-        classes, used, tries_left = self._state.classes, self._state.used, MAX_TRIES
-        left = cache(partial(free_counters, used=used))
-        budget = environment.Budget(MAX_COST)
-        for node in dict.fromkeys(known.stale):
+        cache_key = (table, table.generation, json.encode(specs))
+        allocation_cache = self._state.allocation_cache
+        cached = allocation_cache.pop(cache_key, None) or CachedAllocations(list(table.rows))
+        classes = self._state.classes
+        used = self._state.allocated
+        tries_left = MAX_TRIES
+        get_free_counters = cache(partial(free_counters, allocated=used))
+        budget = environment.Budget(MAX_CEL_COST)
+        for node in dict.fromkeys(cached.stale):
             row = table.rows[node]
-            known.found.pop(node, None)
-            rejection = ELSEWHERE if any(not _reaches(claim, table, node) for claim in claims) else ""
-            unallocated = [*missing, own.claim] if (own := extended(node)) else missing
+            cached.allocations.pop(node, None)
+            rejection = CLAIM_NOT_AVAILABLE if any(not _is_available_on(claim, table, node) for claim in claims) else ""
+            unallocated = [*missing, extra.claim] if (extra := extended_claim_on(node)) else missing
             if not rejection and unallocated:
-                candidates, pool_error = offers(self._state.pools(node), node, table.labels_of(row))
-                for offer in candidates:
-                    known.reached.setdefault(offer.id[:2], set()).add(node)
-                matcher = partial(_selects, classes, {}, budget)
-                search = Allocator(unallocated, candidates, pool_error, used, matcher, left, tries_left)
+                candidates, pool_error = candidate_devices(self._state.pools(node), node, table.labels_of(row))
+                for candidate in candidates:
+                    cached.nodes_by_pool.setdefault(candidate.id[:2], set()).add(node)
+                matcher = partial(_device_matches, classes, {}, budget)
+                allocator = Allocator(unallocated, candidates, pool_error, used, matcher, get_free_counters, tries_left)
                 try:
-                    if chosen := search.run():
-                        known.found[node] = chosen
+                    if chosen := allocator.run():
+                        cached.allocations[node] = chosen
                     else:
-                        rejection = INVALID if search.trouble.endswith("invalid") else TOO_FEW
+                        rejection = INVALID_POOLS if allocator.pool_error.endswith("invalid") else CANNOT_ALLOCATE
                 except SearchLimitError:
-                    rejection = TOO_MANY
+                    rejection = SEARCH_LIMIT_REACHED
                 except errors.OutOfBudgetError:
-                    return FilterResult(everywhere="device selectors exceed the CEL cost limit")
+                    return FilterResult(prefilter_reason="device selectors exceed the CEL cost limit")
                 except (errors.CelError, AllocationError) as error:
                     # Report the error to the user, even if other nodes have devices.
-                    return FilterResult(everywhere=str(error))
-                tries_left = max(0, min(tries_left, search.tries_left))
-            if rejection and rejection not in known.refused:
-                known.refused[rejection] = table.mask(())
-            for reason, mask in known.refused.items():
+                    return FilterResult(prefilter_reason=str(error))
+                tries_left = max(0, min(tries_left, allocator.tries_left))
+            if rejection and rejection not in cached.rejected:
+                cached.rejected[rejection] = table.mask(())
+            for reason, mask in cached.rejected.items():
                 mask[row] = reason == rejection
-        if TOO_MANY not in known.refused:  # that also depends on the tries that other nodes took
-            searched[shape], known.stale = known, []
-        if len(searched) > MAX_SEARCHED:
-            del searched[next(iter(searched))]
-        self._found, self._extended = (pod.uid, known.found), extended
-        return FilterResult({reason: mask.copy() for reason, mask in known.refused.items() if mask.any()})
+        if SEARCH_LIMIT_REACHED not in cached.rejected:  # that also depends on the tries that other nodes took
+            allocation_cache[cache_key] = cached
+            cached.stale = []
+        if len(allocation_cache) > MAX_CACHED_ALLOCATIONS:
+            del allocation_cache[next(iter(allocation_cache))]
+        self._last_allocations = (pod.uid, cached.allocations)
+        self._extended_claim_for = extended_claim_on
+        return FilterResult({reason: mask.copy() for reason, mask in cached.rejected.items() if mask.any()})
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
         """Scores nodes higher if they satisfy earlier entries of a request's firstAvailable list."""
-        uid, found = self._found
-        if uid != pod.uid or not any("/" in one.request for own in next(iter(found.values()), ()) for one in own):
+        uid, by_node = self._last_allocations
+        if uid != pod.uid or not any(
+            "/" in device.request for selected in next(iter(by_node.values()), ()) for device in selected
+        ):
             return None
-        scores, missing = np.zeros(table.size), [one for one in self._claims(pod) if one.status.allocation is None]
-        for node, chosen in found.items():
-            scores[table.rows[node]] = sum(map(_worth, missing, chosen))
-        return normalise(scores, feasible)
+        scores = np.zeros(table.size)
+        unallocated = [claim for claim in self._get_pod_claims(pod) if claim.status.allocation is None]
+        for node, chosen in by_node.items():
+            scores[table.rows[node]] = sum(map(_subrequest_score, unallocated, chosen))
+        return normalize_scores(scores, feasible)
 
     def reservations(self, pod: PodInfo, node: str) -> list[Reservation]:
         """Returns the ResourceClaim updates needed to bind the pod to `node`, which just passed the filter."""
-        if self._found[0] != pod.uid:
+        if self._last_allocations[0] != pod.uid:
             return []
-        chosen = iter(self._found[1].get(node, ()))
-        wanted = []
-        for claim in self._claims(pod):
+        chosen = iter(self._last_allocations[1].get(node, ()))
+        result = []
+        for claim in self._get_pod_claims(pod):
             if claim.status.allocation is None:
-                wanted.append(Reservation(claim, allocation(claim, next(chosen), self._state.classes, node)))
+                result.append(Reservation(claim, build_allocation(claim, next(chosen), self._state.classes, node)))
             elif not claim.is_reserved_for(pod.uid):
-                wanted.append(Reservation(claim))
-        if (own := self._extended(node)) is not None:
-            given = allocation(own.claim, next(chosen), self._state.classes, node)
-            wanted.append(Reservation(own.claim, given, own))
-        return wanted
+                result.append(Reservation(claim))
+        if (extended := self._extended_claim_for(node)) is not None:
+            allocated = build_allocation(extended.claim, next(chosen), self._state.classes, node)
+            result.append(Reservation(extended.claim, allocated, extended))
+        return result
 
-    def conditional(self, pod: PodInfo, new: Sequence[devices.ResourceClaim]) -> list[devices.ResourceClaim]:
+    def claims_with_binding_conditions(
+        self, pod: PodInfo, new: Sequence[devices.ResourceClaim]
+    ) -> list[devices.ResourceClaim]:
         """Returns the pod's ResourceClaims with binding conditions. `new` are the claims just allocated."""
-        claims = {claim.metadata.key: claim for claim in (*self._claims(pod), *new)}
-        return [claim for claim in claims.values() if self._state.has_conditions(claim)]
+        claims = {claim.metadata.key: claim for claim in (*self._get_pod_claims(pod), *new)}
+        return [claim for claim in claims.values() if self._state.has_binding_conditions(claim)]
 
-    def releasable(self, pod: PodInfo, table: NodeTable, message: str) -> devices.ResourceClaim | None:
+    def claim_to_deallocate(self, pod: PodInfo, table: NodeTable, message: str) -> devices.ResourceClaim | None:
         """Returns a ResourceClaim to deallocate so that the pod may become schedulable, or None.
 
         That is a claim used only by this pod whose devices, according to `message`, keep it from a node that fits. Or
         it is the extended-resource claim left by a failed binding, since another node may need a different claim.
         """
-        if (old := self._state.made_for(pod.uid)) is not None or ELSEWHERE not in message:
-            return old
+        if (leftover := self._state.extended_claim_of(pod.uid)) is not None or CLAIM_NOT_AVAILABLE not in message:
+            return leftover
         try:
-            claims = self._claims(pod)
+            claims = self._get_pod_claims(pod)
         except (UnusableClaimError, devices.ClaimNotCreatedError):
             return None
-        own = (claim for claim in claims if not claim.has_users_besides(pod.uid))
-        return next((claim for claim in own if not all(_reaches(claim, table, node) for node in table.rows)), None)
+        exclusive = (claim for claim in claims if not claim.has_other_consumers(pod.uid))
+        return next(
+            (claim for claim in exclusive if not all(_is_available_on(claim, table, node) for node in table.rows)), None
+        )
 
-    def _claims(self, pod: PodInfo) -> list[devices.ResourceClaim]:
+    def _get_pod_claims(self, pod: PodInfo) -> list[devices.ResourceClaim]:
         """Returns the pod's ResourceClaims. Raises `UnusableClaimError` and `ClaimNotCreatedError`."""
-        meta, found = pod.pod.metadata, []
-        for wanted in pod.pod.spec.resourceClaims:
-            name = devices.claim_name(wanted, pod.pod.status.resourceClaimStatuses)
+        meta = pod.pod.metadata
+        claims = []
+        for pod_claim in pod.pod.spec.resourceClaims:
+            name = devices.claim_name(pod_claim, pod.pod.status.resourceClaimStatuses)
             if name is None:
                 continue
             claim = self._state.claims.get(f"{meta.namespace}/{name}")
@@ -204,52 +223,57 @@ class DynamicResources:
             if claim.metadata.deletionTimestamp is not None:
                 raise UnusableClaimError(f'resourceclaim "{name}" is being deleted')
             owner = claim.metadata.controller
-            if wanted.resourceClaimName is None and (owner is None or owner.uid != meta.uid):
-                which = f"ResourceClaim {claim.metadata.key}"
-                raise UnusableClaimError(f"{which} was not created for Pod {pod.key} (Pod is not owner)")
-            found.append(claim)
-        return found
+            if pod_claim.resourceClaimName is None and (owner is None or owner.uid != meta.uid):
+                subject = f"ResourceClaim {claim.metadata.key}"
+                raise UnusableClaimError(f"{subject} was not created for Pod {pod.key} (Pod is not owner)")
+            claims.append(claim)
+        return claims
 
 
-def _selects(
+def _device_matches(
     classes: Mapping[str, devices.DeviceClass],
-    known: dict[tuple[int, int], bool],
+    memo: dict[tuple[int, int], bool],
     budget: environment.Budget | None,
     claim: devices.ResourceClaim,
-    wanted: devices.DeviceSubRequest,
-    offer: CandidateDevice,
+    sub_request: devices.DeviceSubRequest,
+    candidate: CandidateDevice,
 ) -> bool:
-    from kinds.resource.selectors import selects  # late, since it imports CEL
+    from kinds.resource.selectors import device_matches  # late, since it imports CEL
 
-    place = (id(wanted), id(offer))
-    if place not in known:
-        device = offer.device
-        facts = offer.id[0], device.attributes, device.capacity, device.allowMultipleAllocations
+    memo_key = (id(sub_request), id(candidate))
+    if memo_key not in memo:
+        device = candidate.device
+        device_fields = candidate.id[0], device.attributes, device.capacity, device.allowMultipleAllocations
 
-        def fulfilled(selectors: Sequence[devices.Selector], whose: str) -> bool:
-            for number, selector in enumerate(selectors):
+        def matches_all(selectors: Sequence[devices.Selector], source: str) -> bool:
+            for index, selector in enumerate(selectors):
                 try:
-                    if not selects(selector.cel.expression, *facts, budget):
+                    if not device_matches(selector.cel.expression, *device_fields, budget):
                         return False
                 except errors.OutOfBudgetError:
                     raise
                 except (errors.CelError, errors.CelCompileError) as error:  # newer apiservers know more expressions
-                    step = "compile" if isinstance(error, errors.CelCompileError) else "runtime"
-                    raise errors.CelError(f"{whose}: selector #{number}: CEL {step} error: {error}") from error
+                    phase = "compile" if isinstance(error, errors.CelCompileError) else "runtime"
+                    raise errors.CelError(f"{source}: selector #{index}: CEL {phase} error: {error}") from error
             return True
 
-        own = classes[wanted.deviceClassName]
-        is_of_class = fulfilled(own.spec.selectors, f"class {own.metadata.name}")
-        known[place] = is_of_class and fulfilled(wanted.selectors, f"claim {claim.metadata.key}")
-    return known[place]
+        device_class = classes[sub_request.deviceClassName]
+        matches_class = matches_all(device_class.spec.selectors, f"class {device_class.metadata.name}")
+        memo[memo_key] = matches_class and matches_all(sub_request.selectors, f"claim {claim.metadata.key}")
+    return memo[memo_key]
 
 
-def _reaches(claim: devices.ResourceClaim, table: NodeTable, node: str) -> bool:
-    given = claim.status.allocation
-    return given is None or selects_node(given.nodeSelector, table, node)
+def _is_available_on(claim: devices.ResourceClaim, table: NodeTable, node: str) -> bool:
+    allocated = claim.status.allocation
+    return allocated is None or selects_node(allocated.nodeSelector, table, node)
 
 
-def _worth(claim: devices.ResourceClaim, chosen: Sequence[SelectedDevice]) -> int:
-    used = {one.request for one in chosen}
-    several = (request.choices for request in claim.spec.devices.requests or () if request.exactly is None)
-    return sum(BEST_ALTERNATIVE - place for one in several for place, (name, _) in enumerate(one) if name in used)
+def _subrequest_score(claim: devices.ResourceClaim, chosen: Sequence[SelectedDevice]) -> int:
+    used = {device.request for device in chosen}
+    prioritized = (request.choices for request in claim.spec.devices.requests or () if request.exactly is None)
+    return sum(
+        MAX_SUBREQUEST_SCORE - index
+        for choices in prioritized
+        for index, (name, _) in enumerate(choices)
+        if name in used
+    )

@@ -13,12 +13,12 @@ from scheduler.cache import Cache
 from scheduler.node_table import NodeTable
 from scheduler.plugins import FilterResult
 from scheduler.pod_counts import PlacedTerm, PodQuery
-from scheduler.pod_info import HARD, PodInfo, preferred, required
+from scheduler.pod_info import HARD_AFFINITY_WEIGHT, PodInfo, preferred_terms, required_terms
 from scheduler.views import PodTerm
 
 NamespaceLabels = Callable[[str], Mapping[str, str]]
 
-NOT_MATCHED = "node(s) didn't match pod affinity rules"
+AFFINITY_NOT_MATCHED = "node(s) didn't match pod affinity rules"
 ANTI_AFFINITY_VIOLATED = "node(s) didn't match pod anti-affinity rules"
 EXISTING_ANTI_AFFINITY_VIOLATED = "node(s) didn't satisfy existing pods anti-affinity rules"
 
@@ -26,22 +26,23 @@ EXISTING_ANTI_AFFINITY_VIOLATED = "node(s) didn't satisfy existing pods anti-aff
 def term_matches(term: PodTerm, owner: PodInfo, other: PodInfo, labels_of: NamespaceLabels) -> bool:
     """Returns whether the pod `other` matches an affinity term of the pod `owner`."""
     namespace = other.pod.metadata.namespace
-    named, selector = term.namespaces, term.namespaceSelector
-    named = named or (() if selector else (owner.pod.metadata.namespace,))
-    in_scope = namespace in named or (selector is not None and selector.matches(dict(labels_of(namespace))))
+    namespaces = term.namespaces
+    selector = term.namespaceSelector
+    namespaces = namespaces or (() if selector else (owner.pod.metadata.namespace,))
+    in_scope = namespace in namespaces or (selector is not None and selector.matches(dict(labels_of(namespace))))
     return in_scope and selectors.matches(term.labelSelector, other.pod.metadata.labels)
 
 
-def by_domain(places: Ints, counts: Ints) -> Scores:
+def sum_by_domain(domain_ids: Ints, counts: Ints) -> Scores:
     """Sums per-node `counts` by topology domain ID. Entry 0, for unlabelled nodes, is 0."""
-    sums = np.bincount(places, weights=counts).astype(np.float64, copy=False)
+    sums = np.bincount(domain_ids, weights=counts).astype(np.float64, copy=False)
     sums[0] = 0.0
     return sums
 
 
-def in_domains(places: Ints, counts: Ints) -> Scores:
+def domain_sums_per_node(domain_ids: Ints, counts: Ints) -> Scores:
     """Returns for each node the sum of `counts` over its topology domain; 0 for unlabelled nodes."""
-    return by_domain(places, counts)[places]
+    return sum_by_domain(domain_ids, counts)[domain_ids]
 
 
 @dataclass(slots=True)
@@ -58,57 +59,71 @@ class InterPodAffinity:
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         result = FilterResult()
         affinity = pod.pod.spec.affinity
-        excluding = [existing for existing in self._existing_terms_matching(pod) if existing.weight is None]
-        if affinity is None and not excluding:
-            return result
-        result.add(NOT_MATCHED, table.live & self._affinity_unsatisfied(pod, table))
-        repelling = [
-            (ANTI_AFFINITY_VIOLATED, term, self._counts([term], pod)[0]) for term in required(affinity, anti=True)
+        existing_anti_affinity = [
+            existing for existing in self._existing_terms_matching(pod) if existing.weight is None
         ]
-        repelling += [(EXISTING_ANTI_AFFINITY_VIOLATED, existing.term, existing.counts) for existing in excluding]
-        for reason, term, counts in repelling:  # a node has only the first of its reasons
-            result.add(reason, result.passing(table) & (in_domains(table.places(term.topologyKey), counts) > 0))
+        if affinity is None and not existing_anti_affinity:
+            return result
+        result.add(AFFINITY_NOT_MATCHED, table.live & self._affinity_unsatisfied(pod, table))
+        anti_affinity = [
+            (ANTI_AFFINITY_VIOLATED, term, self._count_matching_pods([term], pod)[0])
+            for term in required_terms(affinity, anti=True)
+        ]
+        anti_affinity += [
+            (EXISTING_ANTI_AFFINITY_VIOLATED, existing.term, existing.counts) for existing in existing_anti_affinity
+        ]
+        for reason, term, counts in anti_affinity:  # a node has only the first of its reasons
+            result.add(
+                reason, result.passing(table) & (domain_sums_per_node(table.domain_ids(term.topologyKey), counts) > 0)
+            )
         return result
 
     def _existing_terms_matching(self, pod: PodInfo) -> list[PlacedTerm]:
-        likely = self.cache.tallies.wishes.about(pod)
-        return [existing for existing in likely if term_matches(existing.term, existing.owner, pod, self.labels_of)]
+        candidates = self.cache.pod_counts.affinity_terms.candidates_for(pod)
+        return [existing for existing in candidates if term_matches(existing.term, existing.owner, pod, self.labels_of)]
 
     def _affinity_unsatisfied(self, pod: PodInfo, table: NodeTable) -> Mask:
-        terms = required(pod.pod.spec.affinity, anti=False)
-        missing = np.zeros(table.size, dtype=np.bool_)
+        terms = required_terms(pod.pod.spec.affinity, anti=False)
+        unsatisfied = np.zeros(table.size, dtype=np.bool_)
         if not terms:
-            return missing
+            return unsatisfied
         # If a pod has affinity to its own group, the first one must be able to start anywhere.
-        is_of_group = all(term_matches(term, pod, pod, self.labels_of) for term in terms)
-        for counts in self._counts(terms, pod):
-            near = [in_domains(table.places(term.topologyKey), counts) for term in terms]
-            alone = is_of_group and not any(found.any() for found in near)
-            for term, found in zip(terms, near, strict=True):
-                missing |= (table.places(term.topologyKey) if alone else found) == 0
-        return missing
+        matches_itself = all(term_matches(term, pod, pod, self.labels_of) for term in terms)
+        for counts in self._count_matching_pods(terms, pod):
+            domain_counts = [domain_sums_per_node(table.domain_ids(term.topologyKey), counts) for term in terms]
+            is_first = matches_itself and not any(matching.any() for matching in domain_counts)
+            for term, matching in zip(terms, domain_counts, strict=True):
+                unsatisfied |= (table.domain_ids(term.topologyKey) if is_first else matching) == 0
+        return unsatisfied
 
-    def _counts(self, terms: Sequence[PodTerm], pod: PodInfo) -> list[Ints]:
+    def _count_matching_pods(self, terms: Sequence[PodTerm], pod: PodInfo) -> list[Ints]:
         """Returns per node the number of pods that match all `terms`.
 
         As in upstream, a single pod must match them all.
         """
         labels = selectors.exact_labels(terms[0].labelSelector)
-        key, labels_of = ("near", *map(pod.term_key, terms)), self.labels_of
+        key = ("near", *map(pod.term_key, terms))
+        labels_of = self.labels_of
         query = PodQuery(key, labels, lambda other: all(term_matches(term, pod, other, labels_of) for term in terms))
-        return self.cache.counts(query)
+        return self.cache.count_matching(query)
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
-        weighted = [(weight, term, self._counts([term], pod)[0]) for term, weight in preferred(pod.pod.spec.affinity)]
+        weighted = [
+            (weight, term, self._count_matching_pods([term], pod)[0])
+            for term, weight in preferred_terms(pod.pod.spec.affinity)
+        ]
         if weighted or not self.ignorePreferredTermsOfExistingPods:
             for existing in self._existing_terms_matching(pod):
-                if weight := (self.hardPodAffinityWeight if existing.weight == HARD else existing.weight):
+                if weight := (
+                    self.hardPodAffinityWeight if existing.weight == HARD_AFFINITY_WEIGHT else existing.weight
+                ):
                     weighted.append((weight, existing.term, existing.counts))
         if not weighted:
             return None
         total = np.zeros(table.size)
         for weight, term, counts in weighted:
-            total += weight * in_domains(table.places(term.topologyKey), counts)
-        compared = total[feasible]
-        low, high = float(compared.min(initial=np.inf)), float(compared.max(initial=-np.inf))
+            total += weight * domain_sums_per_node(table.domain_ids(term.topologyKey), counts)
+        feasible_scores = total[feasible]
+        low = float(feasible_scores.min(initial=np.inf))
+        high = float(feasible_scores.max(initial=-np.inf))
         return (total - low) * 100.0 // (high - low) if high > low else None

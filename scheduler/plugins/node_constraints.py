@@ -10,10 +10,10 @@ from kubeclient.contracts.node_features import RESTART_ALL
 from scheduler import selectors, views
 from scheduler.arrays import Mask, Scores, np
 from scheduler.node_table import NodeTable
-from scheduler.plugins import FilterResult, normalise
+from scheduler.plugins import FilterResult, normalize_scores
 from scheduler.pod_info import PodInfo
 
-UNSCHEDULABLE = Taint("node.kubernetes.io/unschedulable", "NoSchedule")
+UNSCHEDULABLE_TAINT = Taint("node.kubernetes.io/unschedulable", "NoSchedule")
 
 
 class NodeUnschedulable:
@@ -21,7 +21,7 @@ class NodeUnschedulable:
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         cordoned = table.live & table.unschedulable
-        if not cordoned.any() or any(tolerates(t, UNSCHEDULABLE) for t in pod.pod.spec.tolerations):
+        if not cordoned.any() or any(tolerates(t, UNSCHEDULABLE_TAINT) for t in pod.pod.spec.tolerations):
             return FilterResult()
         return FilterResult({"node(s) were unschedulable": cordoned})
 
@@ -35,11 +35,11 @@ class NodeNamePreFilter:
         affinity = pod.pod.spec.affinity.nodeAffinity if pod.pod.spec.affinity else None
         required = affinity.requiredDuringSchedulingIgnoredDuringExecution if affinity else None
         terms = required.nodeSelectorTerms if required else []
-        if not terms or not all(any(one.operator == "In" for one in term.matchFields) for term in terms):
+        if not terms or not all(any(req.operator == "In" for req in term.matchFields) for term in terms):
             return FilterResult()
-        names = [[one for one in term.matchFields if one.operator == "In"] for term in terms]
-        named = selectors.selector_mask(NodeSelector([NodeSelectorTerm([], one) for one in names]), table)
-        return FilterResult({"node(s) didn't satisfy plugin(s) [NodeAffinity]": table.live & ~named})
+        name_terms = [[req for req in term.matchFields if req.operator == "In"] for term in terms]
+        matching = selectors.selector_mask(NodeSelector([NodeSelectorTerm([], fields) for fields in name_terms]), table)
+        return FilterResult({"node(s) didn't satisfy plugin(s) [NodeAffinity]": table.live & ~matching})
 
 
 class NodeAffinity:
@@ -60,7 +60,7 @@ class NodeAffinity:
         enforced = selectors.selector_mask(self._required, table)
         mask = enforced & selectors.selector_mask(required, table)
         for key, value in spec.nodeSelector.items():
-            mask &= table.label(key) == table.values.find(value)
+            mask &= table.label(key) == table.label_values.find(value)
         reasons = {"node(s) didn't match Pod's node affinity/selector": enforced & ~mask}
         if self._required is not None:
             reasons["node(s) didn't match scheduler-enforced node affinity"] = table.live & ~enforced
@@ -68,13 +68,13 @@ class NodeAffinity:
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
         affinity = pod.pod.spec.affinity.nodeAffinity if pod.pod.spec.affinity else None
-        own = affinity.preferredDuringSchedulingIgnoredDuringExecution if affinity else ()
-        if not own and not self._preferred:
+        pod_terms = affinity.preferredDuringSchedulingIgnoredDuringExecution if affinity else ()
+        if not pod_terms and not self._preferred:
             return None
         scores = np.zeros(table.size)
-        for preferred in (*own, *self._preferred):
+        for preferred in (*pod_terms, *self._preferred):
             scores += selectors.term_mask(preferred.preference, table) * float(preferred.weight)
-        return normalise(scores, feasible)
+        return normalize_scores(scores, feasible)
 
 
 class NodePorts:
@@ -83,10 +83,10 @@ class NodePorts:
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         if not pod.host_ports:
             return FilterResult()
-        taken = np.zeros(table.size, dtype=np.bool_)
+        conflicting = np.zeros(table.size, dtype=np.bool_)
         for row, used in table.host_ports.items():
-            taken[row] = any(conflict(wanted, other) for wanted in pod.host_ports for other in used)
-        return FilterResult({"node(s) didn't have free ports for the requested pod ports": taken & table.live})
+            conflicting[row] = any(ports_conflict(port, other) for port in pod.host_ports for other in used)
+        return FilterResult({"node(s) didn't have free ports for the requested pod ports": conflicting & table.live})
 
 
 class NodeDeclaredFeatures:
@@ -95,14 +95,14 @@ class NodeDeclaredFeatures:
     name = "NodeDeclaredFeatures"
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
-        if not pod.needs_restarts_of_all:
+        if not pod.uses_restart_all_containers:
             return FilterResult()
         rows = (node is not None and RESTART_ALL not in node.status.declaredFeatures for node in table.nodes)
         lacking = np.fromiter(rows, np.bool_, table.size)
         return FilterResult({"node(s) didn't match Pod's required features": lacking})
 
 
-def conflict(wanted: tuple[str, str, int], used: tuple[str, str, int]) -> bool:
-    if (wanted[0], wanted[2]) != (used[0], used[2]):
+def ports_conflict(requested: tuple[str, str, int], used: tuple[str, str, int]) -> bool:
+    if (requested[0], requested[2]) != (used[0], used[2]):
         return False
-    return wanted[1] == used[1] or "0.0.0.0" in (wanted[1], used[1])
+    return requested[1] == used[1] or "0.0.0.0" in (requested[1], used[1])

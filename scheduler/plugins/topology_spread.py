@@ -17,16 +17,16 @@ from scheduler.arrays import Ints, Mask, Scores, np
 from scheduler.cache import Cache
 from scheduler.node_table import NodeTable
 from scheduler.plugins import FilterResult
-from scheduler.plugins.inter_pod_affinity import by_domain, in_domains
+from scheduler.plugins.inter_pod_affinity import domain_sums_per_node, sum_by_domain
 from scheduler.plugins.node_constraints import NodeAffinity
 from scheduler.plugins.taints import TaintToleration
 from scheduler.pod_counts import PodQuery
 from scheduler.pod_info import PodInfo
 from scheduler.views import SpreadConstraint
 
-UNEVEN = "node(s) didn't match pod topology spread constraints"
-UNLABELLED = UNEVEN + " (missing required label)"
-AFFINITY, TAINTS = NodeAffinity(), TaintToleration()
+CONSTRAINTS_NOT_MATCHED = "node(s) didn't match pod topology spread constraints"
+MISSING_TOPOLOGY_LABEL = CONSTRAINTS_NOT_MATCHED + " (missing required label)"
+NODE_AFFINITY_PLUGIN, TAINT_PLUGIN = NodeAffinity(), TaintToleration()
 SYSTEM_DEFAULTS: Sequence[Obj] = (
     {"maxSkew": 3, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway"},
     {"maxSkew": 5, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "ScheduleAnyway"},
@@ -36,10 +36,10 @@ SYSTEM_DEFAULTS: Sequence[Obj] = (
 def effective_selector(constraint: SpreadConstraint, pod: PodInfo) -> LabelSelector | None:
     """The selector with the pod's own values for matchLabelKeys."""
     selector = constraint.labelSelector
-    own = {k: pod.pod.metadata.labels[k] for k in constraint.matchLabelKeys if k in pod.pod.metadata.labels}
-    if selector is None or not own:
+    pod_labels = {k: pod.pod.metadata.labels[k] for k in constraint.matchLabelKeys if k in pod.pod.metadata.labels}
+    if selector is None or not pod_labels:
         return selector
-    return LabelSelector({**selector.matchLabels, **own}, selector.matchExpressions)
+    return LabelSelector({**selector.matchLabels, **pod_labels}, selector.matchExpressions)
 
 
 class PodTopologySpread:
@@ -50,35 +50,43 @@ class PodTopologySpread:
 
         `selector_of` returns the default selector of such a pod.
         """
-        self.cache, self._selector_of = cache, selector_of
+        self.cache = cache
+        self._selector_of = selector_of
         self._is_system = defaults.get("defaultingType", "System") == "System"
         self._defaults: dict[str, list[Obj]] = {"DoNotSchedule": [], "ScheduleAnyway": []}
-        for one in SYSTEM_DEFAULTS if self._is_system else defaults["defaultConstraints"]:
-            self._defaults[one["whenUnsatisfiable"]].append(one)
+        for constraint in SYSTEM_DEFAULTS if self._is_system else defaults["defaultConstraints"]:
+            self._defaults[constraint["whenUnsatisfiable"]].append(constraint)
 
     def _constraints(self, pod: PodInfo, action: str) -> list[SpreadConstraint]:
-        if own := pod.pod.spec.topologySpreadConstraints:
-            return [one for one in own if one.whenUnsatisfiable == action]
+        if explicit := pod.pod.spec.topologySpreadConstraints:
+            return [constraint for constraint in explicit if constraint.whenUnsatisfiable == action]
         if not (defaults := self._defaults[action]) or (selector := self._selector_of(pod)).is_empty:
             return []
-        return [SpreadConstraint(**one, labelSelector=selector) for one in defaults]
+        return [SpreadConstraint(**constraint, labelSelector=selector) for constraint in defaults]
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         hard = self._constraints(pod, "DoNotSchedule")
         result = FilterResult()
-        labelled = _labelled(hard, table)
+        labelled = _nodes_with_topology_labels(hard, table)
         for constraint in hard:  # a node only has the reason of the first one that it fails
-            places = table.places(constraint.topologyKey)
-            eligible = _eligible(constraint, pod, table, labelled)
+            domain_ids = table.domain_ids(constraint.topologyKey)
+            eligible = _apply_inclusion_policies(constraint, pod, table, labelled)
             selector = effective_selector(constraint, pod)
-            least = constraint.minDomains
-            too_few = least is not None and np.count_nonzero(np.bincount(places[eligible])[1:]) < least
-            own = 1.0 if selectors.matches(selector, pod.pod.metadata.labels) else 0.0
-            result.add(UNLABELLED, result.passing(table) & (places == 0))
-            for by_row in self._counts(selector, pod):
-                counts = in_domains(places, by_row * eligible)
-                fewest = 0.0 if too_few or not eligible.any() else float(counts[eligible].min(initial=np.inf))
-                result.add(UNEVEN, result.passing(table) & (counts + own - fewest > constraint.maxSkew))
+            min_domains = constraint.minDomains
+            too_few_domains = (
+                min_domains is not None and np.count_nonzero(np.bincount(domain_ids[eligible])[1:]) < min_domains
+            )
+            self_match = 1.0 if selectors.matches(selector, pod.pod.metadata.labels) else 0.0
+            result.add(MISSING_TOPOLOGY_LABEL, result.passing(table) & (domain_ids == 0))
+            for by_row in self._count_matching_pods(selector, pod):
+                counts = domain_sums_per_node(domain_ids, by_row * eligible)
+                min_count = (
+                    0.0 if too_few_domains or not eligible.any() else float(counts[eligible].min(initial=np.inf))
+                )
+                result.add(
+                    CONSTRAINTS_NOT_MATCHED,
+                    result.passing(table) & (counts + self_match - min_count > constraint.maxSkew),
+                )
         return result
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
@@ -91,36 +99,46 @@ class PodTopologySpread:
             return None
         needs_labels = not self._is_system or len(pod.pod.spec.topologySpreadConstraints) > 0
         if len(soft) == 1:  # computed for domains, of which there may be much fewer than nodes
-            places = table.places(soft[0].topologyKey)
-            costs, nodes = self._costs(soft[0], pod, table, feasible, table.live, int(needs_labels))
+            domain_ids = table.domain_ids(soft[0].topologyKey)
+            costs, nodes = self._domain_costs(soft[0], pod, table, feasible, table.live, int(needs_labels))
             compared = nodes > 0
             compared[0] &= not needs_labels
-            scores = _reversed(costs, compared, not needs_labels or nodes[0] == 0)
-            return None if scores is None else scores[places]
-        labelled, total = _labelled(soft, table) if needs_labels else table.live, np.zeros(table.size)
+            scores = _normalize_costs(costs, compared, not needs_labels or nodes[0] == 0)
+            return None if scores is None else scores[domain_ids]
+        labelled = _nodes_with_topology_labels(soft, table) if needs_labels else table.live
+        total = np.zeros(table.size)
         compared = feasible & labelled
         for constraint in soft:
-            total += self._costs(constraint, pod, table, compared, labelled)[0][table.places(constraint.topologyKey)]
-        return _reversed(total, compared, np.count_nonzero(compared) == np.count_nonzero(feasible))
+            total += self._domain_costs(constraint, pod, table, compared, labelled)[0][
+                table.domain_ids(constraint.topologyKey)
+            ]
+        return _normalize_costs(total, compared, np.count_nonzero(compared) == np.count_nonzero(feasible))
 
-    def _costs(
-        self, constraint: SpreadConstraint, pod: PodInfo, table: NodeTable, among: Mask, counted: Mask, first: int = 0
+    def _domain_costs(
+        self,
+        constraint: SpreadConstraint,
+        pod: PodInfo,
+        table: NodeTable,
+        candidates: Mask,
+        counted: Mask,
+        first_domain: int = 0,
     ) -> tuple[Scores, Ints]:
         """Returns, per topology domain, its cost and its number of `candidates` nodes.
 
         Only pods on `counted` nodes matter. `first_domain` is 1 to ignore domain 0, the nodes without the label.
         """
-        places, counts = table.places(constraint.topologyKey), self._counts(effective_selector(constraint, pod), pod)[0]
-        if (eligible := _eligible(constraint, pod, table, counted)) is not table.live:
+        domain_ids = table.domain_ids(constraint.topologyKey)
+        counts = self._count_matching_pods(effective_selector(constraint, pod), pod)[0]
+        if (eligible := _apply_inclusion_policies(constraint, pod, table, counted)) is not table.live:
             counts = counts * eligible
-        sums = by_domain(places, counts)
-        nodes = np.bincount(places[among], minlength=len(sums))
+        sums = sum_by_domain(domain_ids, counts)
+        nodes = np.bincount(domain_ids[candidates], minlength=len(sums))
         # With fewer domains each pod matters more, so scores are weighted by the number of domains.
-        costs = sums * np.log(np.count_nonzero(nodes[first:]) + 2.0) + (constraint.maxSkew - 1)
+        costs = sums * np.log(np.count_nonzero(nodes[first_domain:]) + 2.0) + (constraint.maxSkew - 1)
         costs[0] = 0.0
         return costs, nodes
 
-    def _counts(self, selector: LabelSelector | None, pod: PodInfo) -> list[Ints]:
+    def _count_matching_pods(self, selector: LabelSelector | None, pod: PodInfo) -> list[Ints]:
         """Counts per node the namespace's matching, non-terminating pods.
 
         An empty selector matches none, like upstream's countPodsMatchSelector.
@@ -131,37 +149,43 @@ class PodTopologySpread:
 
         def matches(other: PodInfo) -> bool:
             meta = other.pod.metadata
-            stays = meta.namespace == namespace and meta.deletionTimestamp is None
-            return stays and selectors.matches(selector, meta.labels)
+            is_counted = meta.namespace == namespace and meta.deletionTimestamp is None
+            return is_counted and selectors.matches(selector, meta.labels)
 
         key = ("spread", namespace, msgspec.json.encode(selector))
-        return self.cache.counts(PodQuery(key, selectors.exact_labels(selector), matches))
+        return self.cache.count_matching(PodQuery(key, selectors.exact_labels(selector), matches))
 
 
-def _labelled(constraints: Sequence[SpreadConstraint], table: NodeTable) -> Mask:
+def _nodes_with_topology_labels(constraints: Sequence[SpreadConstraint], table: NodeTable) -> Mask:
     """The nodes that have the labels of all constraints. Others count for none, as they can get no such pod."""
     mask = table.live
     for constraint in constraints:
-        mask = mask & (table.places(constraint.topologyKey) > 0)
+        mask = mask & (table.domain_ids(constraint.topologyKey) > 0)
     return mask
 
 
-def _eligible(constraint: SpreadConstraint, pod: PodInfo, table: NodeTable, mask: Mask) -> Mask:
+def _apply_inclusion_policies(constraint: SpreadConstraint, pod: PodInfo, table: NodeTable, mask: Mask) -> Mask:
     """The nodes of `mask` whose pods count."""
-    for policy, plugin in ((constraint.nodeAffinityPolicy, AFFINITY), (constraint.nodeTaintsPolicy, TAINTS)):
-        if policy == "Honor" and (verdict := plugin.filter(pod, table)).reasons:
-            mask = mask & verdict.passing(table)
+    for policy, plugin in (
+        (constraint.nodeAffinityPolicy, NODE_AFFINITY_PLUGIN),
+        (constraint.nodeTaintsPolicy, TAINT_PLUGIN),
+    ):
+        if policy == "Honor" and (result := plugin.filter(pod, table)).reasons:
+            mask = mask & result.passing(table)
     return mask
 
 
-def _reversed(costs: Scores, among: Mask, is_all: bool) -> Scores | None:
+def _normalize_costs(costs: Scores, candidates: Mask, covers_all_feasible: bool) -> Scores | None:
     """Converts costs to scores: highest for the lowest cost, 0 outside `candidates`. Returns None if all are equal."""
-    if not among.any():
+    if not candidates.any():
         return None
     rounded: Any = (costs + 0.5).astype(np.int64)
-    low, high = int(rounded[among].min()), int(rounded[among].max())
-    if low == high and is_all:
+    low = int(rounded[candidates].min())
+    high = int(rounded[candidates].max())
+    if low == high and covers_all_feasible:
         return None
     if not high:
-        low, high, rounded = 1, 1, rounded + 1
-    return (high + low - rounded) * 100 // high * among
+        low = 1
+        high = 1
+        rounded = rounded + 1
+    return (high + low - rounded) * 100 // high * candidates

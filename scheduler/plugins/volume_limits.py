@@ -14,10 +14,10 @@ from scheduler.plugins import FilterResult
 from scheduler.pod_info import PodInfo
 from scheduler.storage import StorageCache
 
-IN_USE = (
+RWOP_CONFLICT = (
     "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod"
 )
-TOO_MANY = "node(s) exceed max volume count"
+MAX_VOLUME_COUNT_EXCEEDED = "node(s) exceed max volume count"
 
 
 class VolumeRestrictions:
@@ -28,10 +28,12 @@ class VolumeRestrictions:
         self._storage = storage
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
-        claims = ((key, self._storage.claims.get(key)) for key in pod.claims)
-        alone = {key for key, claim in claims if claim is not None and "ReadWriteOncePod" in claim.spec.accessModes}
-        taken = any(key in self._cache.users for key in alone)
-        return FilterResult({IN_USE: table.live.copy()}) if taken else FilterResult()
+        claims = ((key, self._storage.claims.get(key)) for key in pod.pvc_keys)
+        rwop_claims = {
+            key for key, claim in claims if claim is not None and "ReadWriteOncePod" in claim.spec.accessModes
+        }
+        in_use = any(key in self._cache.pvc_ref_counts for key in rwop_claims)
+        return FilterResult({RWOP_CONFLICT: table.live.copy()}) if in_use else FilterResult()
 
 
 class NodeVolumeLimits:
@@ -42,39 +44,45 @@ class NodeVolumeLimits:
         self._storage = storage
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
-        wanted = self._volumes(pod)
-        if not wanted:
+        pod_volumes = self._csi_volumes(pod)
+        if not pod_volumes:
             return FilterResult()
         result = FilterResult()
-        for driver in set(wanted.values()):
-            if (present := self._storage.nodes_with(driver)) is not None:
-                result.add(f"{driver} CSI driver is not installed on the node", table.live & ~table.named(present))
+        for driver in set(pod_volumes.values()):
+            if (driver_nodes := self._storage.nodes_with_driver(driver)) is not None:
+                result.add(
+                    f"{driver} CSI driver is not installed on the node", table.live & ~table.mask_of_names(driver_nodes)
+                )
         full = np.zeros(table.size, dtype=np.bool_)
         for node, row in table.rows.items():
-            if (limits := self._storage.limits.get(node, {})).keys().isdisjoint(wanted.values()):
+            if (limits := self._storage.limits.get(node, {})).keys().isdisjoint(pod_volumes.values()):
                 continue
             # Most nodes are so far below their limits that their volumes need no deduplication.
-            most = len(wanted) + self._cache.claims_on.get(node, 0) + len(self._storage.attached(node))
-            full[row] = most > min(limits.values()) and self._is_full(node, limits, wanted)
-        result.add(TOO_MANY, full)
+            upper_bound = (
+                len(pod_volumes) + self._cache.pvcs_by_node.get(node, 0) + len(self._storage.attached_volumes(node))
+            )
+            full[row] = upper_bound > min(limits.values()) and self._exceeds_limit(node, limits, pod_volumes)
+        result.add(MAX_VOLUME_COUNT_EXCEEDED, full)
         return result
 
-    def _is_full(self, node: str, limits: Mapping[str, int], wanted: Mapping[str, str]) -> bool:
-        present: dict[str, str] = {}
-        for other in self._cache.on_node.get(node, {}).values():
-            present |= self._volumes(other)
-        for name in self._storage.attached(node):
+    def _exceeds_limit(self, node: str, limits: Mapping[str, int], pod_volumes: Mapping[str, str]) -> bool:
+        attached: dict[str, str] = {}
+        for other in self._cache.pods_by_node.get(node, {}).values():
+            attached |= self._csi_volumes(other)
+        for name in self._storage.attached_volumes(node):
             volume = self._storage.volumes.get(name)
             if volume is not None and volume.spec.csi is not None:
-                present[volume.spec.csi.unique_name] = volume.spec.csi.driver
-        new = Counter(driver for name, driver in wanted.items() if name not in present)
-        have = Counter(present.values())
-        return any(have[driver] + count > limits[driver] for driver, count in new.items() if driver in limits)
+                attached[volume.spec.csi.unique_name] = volume.spec.csi.driver
+        new = Counter(driver for name, driver in pod_volumes.items() if name not in attached)
+        attached_counts = Counter(attached.values())
+        return any(
+            attached_counts[driver] + count > limits[driver] for driver, count in new.items() if driver in limits
+        )
 
-    def _volumes(self, pod: PodInfo) -> dict[str, str]:
+    def _csi_volumes(self, pod: PodInfo) -> dict[str, str]:
         """The CSI driver of each of the pod's volumes. An unbound claim counts for the driver that will create it."""
-        found: dict[str, str] = {}
-        for key in pod.claims:
+        drivers: dict[str, str] = {}
+        for key in pod.pvc_keys:
             claim = self._storage.claims.get(key)
             if claim is None:
                 continue
@@ -82,13 +90,13 @@ class NodeVolumeLimits:
             storage_class = self._storage.classes.get(claim.class_name)
             if volume is not None:
                 if volume.spec.csi is not None:
-                    found[volume.spec.csi.unique_name] = volume.spec.csi.driver
+                    drivers[volume.spec.csi.unique_name] = volume.spec.csi.driver
             elif storage_class is not None:
-                found[key] = storage_class.provisioner
-        return found
+                drivers[key] = storage_class.provisioner
+        return drivers
 
 
-ELSEWHERE = "node(s) had no available volume zone"
+ZONE_CONFLICT = "node(s) had no available volume zone"
 ZONE, REGION = "topology.kubernetes.io/zone", "topology.kubernetes.io/region"
 #: PV topology labels, mapped to their current node label. Provisioned PVs use node affinity instead, but hand-written
 #: PVs still have these.
@@ -107,23 +115,23 @@ class VolumeZone:
         self._storage = storage
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
-        places = [place for key in pod.claims for place in self._places(key)]
-        if not places:
+        topologies = [topology for key in pod.pvc_keys for topology in self._pv_topologies(key)]
+        if not topologies:
             return FilterResult()
-        fitting = table.live.copy()
-        for label, values in places:
-            mask = selectors.column_mask(Requirement(label, "In", values), table)
+        matching = table.live.copy()
+        for label, values in topologies:
+            mask = selectors.requirement_mask(Requirement(label, "In", values), table)
             if LABELS[label] != label:
-                without = selectors.column_mask(Requirement(label, "DoesNotExist"), table)
-                mask |= without & selectors.column_mask(Requirement(LABELS[label], "In", values), table)
-            fitting &= mask
+                lacks_label = selectors.requirement_mask(Requirement(label, "DoesNotExist"), table)
+                mask |= lacks_label & selectors.requirement_mask(Requirement(LABELS[label], "In", values), table)
+            matching &= mask
         # Nodes without any such label belong to a cluster without zones.
-        known = NodeSelector([NodeSelectorTerm([Requirement(label, "Exists")]) for label in LABELS])
-        return FilterResult({ELSEWHERE: selectors.selector_mask(known, table) & ~fitting})
+        has_topology = NodeSelector([NodeSelectorTerm([Requirement(label, "Exists")]) for label in LABELS])
+        return FilterResult({ZONE_CONFLICT: selectors.selector_mask(has_topology, table) & ~matching})
 
-    def _places(self, key: str) -> list[tuple[str, list[str]]]:
+    def _pv_topologies(self, key: str) -> list[tuple[str, list[str]]]:
         claim = self._storage.claims.get(key)
         volume = self._storage.volumes.get(claim.spec.volumeName) if claim is not None else None
         labels = volume.metadata.labels if volume is not None else {}
-        found = [(label, labels[label].split("__")) for label in LABELS if label in labels]
-        return [(label, values) for label, values in found if all(values)]
+        topologies = [(label, labels[label].split("__")) for label in LABELS if label in labels]
+        return [(label, values) for label, values in topologies if all(values)]

@@ -18,7 +18,7 @@ from websockets.typing import Subprotocol
 READ_SIZE = 64 << 10
 MAX_MESSAGE = 16 << 20
 #: The message size that upstream uses. Some clients, such as kr8s, reject messages over 64 KiB.
-PIECE = 32 << 10
+MESSAGE_CHUNK_BYTES = 32 << 10
 PROTOCOL_HEADER = "Sec-WebSocket-Protocol"
 #: kubectl disconnects after a minute without a pong, and the responses to its pings queue behind megabytes of output if
 #: it reads slowly. So an unsolicited pong (RFC 6455, 5.5.3) follows every so many bytes.
@@ -57,7 +57,8 @@ class ConnectionPipe:
     """A TCP or unix connection after its HTTP head."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self._writer = reader, writer
+        self._reader = reader
+        self._writer = writer
 
     async def receive(self) -> bytes:
         try:
@@ -76,13 +77,13 @@ class ConnectionPipe:
 class WebSocketPipe:
     """The server's side of a WebSocket; each `receive` returns the payload of one message."""
 
-    def __init__(self, wire: ConnectionPipe) -> None:
-        self._wire = wire
+    def __init__(self, connection: ConnectionPipe) -> None:
+        self._connection = connection
         self._protocol = ServerProtocol(max_size=MAX_MESSAGE)
         self._messages: list[bytes] = []
         self._parts: list[bytes] = []
         self.subprotocol: str | None = None
-        self._sending = asyncio.Lock()
+        self._send_lock = asyncio.Lock()
         self._bytes_since_pong = 0
 
     async def accept(self, head: bytes, subprotocols: Sequence[str]) -> bool:
@@ -91,17 +92,17 @@ class WebSocketPipe:
         aliases = {name: name.replace("/", "_") for name in subprotocols}
         for name, alias in aliases.items():
             head = head.replace(name.encode(), alias.encode())
-        known = list(aliases.values())
+        supported = list(aliases.values())
 
-        def select(_: ServerProtocol, theirs: Sequence[Subprotocol]) -> Subprotocol | None:
+        def select(_: ServerProtocol, offered: Sequence[Subprotocol]) -> Subprotocol | None:
             """In our order of preference; a client that requests none gets the unnamed first protocol."""
-            chosen = next((Subprotocol(name) for name in known if name in theirs), None)
-            if theirs and chosen is None:
-                raise NegotiationError(f"none of the offered protocols is known: {', '.join(theirs)}")
+            chosen = next((Subprotocol(name) for name in supported if name in offered), None)
+            if offered and chosen is None:
+                raise NegotiationError(f"none of the offered protocols is known: {', '.join(offered)}")
             return chosen
 
         self._protocol = ServerProtocol(
-            subprotocols=[Subprotocol(alias) for alias in known], select_subprotocol=select, max_size=MAX_MESSAGE
+            subprotocols=[Subprotocol(alias) for alias in supported], select_subprotocol=select, max_size=MAX_MESSAGE
         )
         self._protocol.receive_data(head)
         for event in self._protocol.events_received():
@@ -119,7 +120,7 @@ class WebSocketPipe:
 
     async def receive(self) -> bytes:
         while not self._messages:
-            if data := await self._wire.receive():
+            if data := await self._connection.receive():
                 self._protocol.receive_data(data)
             else:
                 self._protocol.receive_eof()
@@ -145,17 +146,19 @@ class WebSocketPipe:
             self._protocol.send_pong(b"")
         await self._flush()
 
-    async def send_on(self, channel: int, data: bytes) -> None:
+    async def send_channel(self, channel: int, data: bytes) -> None:
         """Sends data on a numbered channel of the channel.k8s.io protocols."""
-        async with self._sending:
-            for piece in (data[start : start + PIECE] for start in range(0, len(data) or 1, PIECE)):
+        async with self._send_lock:
+            for piece in (
+                data[start : start + MESSAGE_CHUNK_BYTES] for start in range(0, len(data) or 1, MESSAGE_CHUNK_BYTES)
+            ):
                 if self._is_text:
                     self._protocol.send_text(bytes([ord("0") + channel]) + base64.b64encode(piece))
                     await self._flush()
                 else:
                     await self.send(bytes([channel]) + piece)
 
-    async def receive_on(self) -> tuple[int, bytes] | None:
+    async def receive_channel(self) -> tuple[int, bytes] | None:
         """Returns the next (channel, data), or None at the end. A malformed message has channel -1."""
         message = await self.receive()
         if not message:
@@ -175,8 +178,8 @@ class WebSocketPipe:
         with contextlib.suppress(WebSocketException, OSError):
             self._protocol.send_close(1000)
             await self._flush()
-            await self._wire.close()
+            await self._connection.close()
 
     async def _flush(self) -> None:
         if data := b"".join(self._protocol.data_to_send()):
-            await self._wire.send(data)
+            await self._connection.send(data)

@@ -9,7 +9,7 @@ import struct
 from asyncio import StreamReader, StreamWriter
 from collections.abc import Awaitable, Callable, Sequence
 
-from component_base.task_groups import side_tasks
+from component_base.task_groups import background_tasks
 from component_base.tasks import first_of
 from serving.streaming.pipes import READ_SIZE, WebSocketPipe, reset, write
 from serving.streaming.spdy_session import SpdySession, SpdyStream
@@ -23,24 +23,24 @@ WEBSOCKET_VERSIONS = (TUNNEL_PROTOCOL, "v4.channel.k8s.io", "v4.base64.channel.k
 
 async def serve_spdy(session: SpdySession, connect: Connect) -> None:
     """Pairs streams as they arrive and serves each pair in its own task, until the client disconnects."""
-    waiting: dict[str, SpdyStream] = {}
-    async with side_tasks() as start:  # cancelled on exit, since a pod may never close its connection
+    unpaired: dict[str, SpdyStream] = {}
+    async with background_tasks() as start:  # cancelled on exit, since a pod may never close its connection
         start(session.run())
         while (stream := await session.accept()) is not None:
-            kind = stream.headers.get("streamtype", "")
+            stream_type = stream.headers.get("streamtype", "")
             # Old clients send no id; they open the error stream before the data stream, with consecutive ids.
-            guess = stream.stream_id if kind == "error" else stream.stream_id - 2
-            request_id = stream.headers.get("requestid") or f"stream-{guess}"
-            partner = waiting.pop(request_id, None)
-            if kind not in ("data", "error"):
+            error_stream_id = stream.stream_id if stream_type == "error" else stream.stream_id - 2
+            request_id = stream.headers.get("requestid") or f"stream-{error_stream_id}"
+            partner = unpaired.pop(request_id, None)
+            if stream_type not in ("data", "error"):
                 await stream.reset()
             elif partner is None:
-                waiting[request_id] = stream
-            elif partner.headers.get("streamtype") == kind:
+                unpaired[request_id] = stream
+            elif partner.headers.get("streamtype") == stream_type:
                 await stream.reset()
                 await partner.reset()
             else:
-                data, error = (stream, partner) if kind == "data" else (partner, stream)
+                data, error = (stream, partner) if stream_type == "data" else (partner, stream)
                 start(_forward_pair(data, error, connect))
 
 
@@ -71,7 +71,7 @@ async def _copy(data: SpdyStream, error: SpdyStream, reader: StreamReader, write
         return False
 
     try:
-        async with side_tasks() as start:
+        async with background_tasks() as start:
             uploading = start(upload())
             while chunk := await reader.read(READ_SIZE):
                 await data.write(chunk)
@@ -97,12 +97,12 @@ async def serve_websocket_channels(pipe: WebSocketPipe, ports: Sequence[int], co
     async def downstream(channel: int, reader: StreamReader) -> None:
         try:
             while chunk := await reader.read(READ_SIZE):
-                await pipe.send_on(channel, chunk)
+                await pipe.send_channel(channel, chunk)
         except ConnectionError as failure:
-            await pipe.send_on(channel + 1, f"error forwarding port {ports[channel // 2]}: {failure}".encode())
+            await pipe.send_channel(channel + 1, f"error forwarding port {ports[channel // 2]}: {failure}".encode())
 
     async def upstream() -> None:
-        while message := await pipe.receive_on():
+        while message := await pipe.receive_channel():
             channel, payload = message
             if writer := writers.get(channel):
                 with contextlib.suppress(ConnectionError):  # this port has ended, others may go on
@@ -110,15 +110,15 @@ async def serve_websocket_channels(pipe: WebSocketPipe, ports: Sequence[int], co
         for writer in writers.values():
             writer.close()  # which also ends reading
 
-    async with side_tasks() as start:
+    async with background_tasks() as start:
         readers = []
         for index, port in enumerate(ports):
-            await pipe.send_on(2 * index, struct.pack("<H", port))
-            await pipe.send_on(2 * index + 1, struct.pack("<H", port))
+            await pipe.send_channel(2 * index, struct.pack("<H", port))
+            await pipe.send_channel(2 * index + 1, struct.pack("<H", port))
             try:
                 reader, writers[2 * index] = await connect(port)
             except OSError as failure:
-                await pipe.send_on(2 * index + 1, f"error forwarding port {port}: {failure}".encode())
+                await pipe.send_channel(2 * index + 1, f"error forwarding port {port}: {failure}".encode())
                 continue
             readers.append(start(downstream(2 * index, reader)))
         start(upstream())

@@ -20,7 +20,7 @@ _LENGTH_PREFIXED = (
     "user-agent vary via warning www-authenticate method get status 200_OK version HTTP/1.1 url public set-cookie "
     "keep-alive origin"
 )
-_TAIL = (
+_DICTIONARY_TAIL = (
     "100101201202205206300302303304305306307402405406407408409410411412413414415416417502504505203 Non-Authoritative "
     "Information204 No Content301 Moved Permanently400 Bad Request401 Unauthorized403 Forbidden404 Not Found500 "
     "Internal Server Error501 Not Implemented503 Service UnavailableJan Feb Mar Apr May Jun Jul Aug Sept Oct Nov Dec "
@@ -29,7 +29,7 @@ _TAIL = (
     "iso-8859-1,utf-,*,enq=0."
 )
 _WORDS = [word.replace("_", " ").encode() for word in _LENGTH_PREFIXED.split()]
-DICTIONARY = b"".join(struct.pack(">I", len(word)) + word for word in _WORDS) + _TAIL.encode()
+DICTIONARY = b"".join(struct.pack(">I", len(word)) + word for word in _WORDS) + _DICTIONARY_TAIL.encode()
 
 SYN_STREAM, SYN_REPLY, RST_STREAM, SETTINGS, PING, GOAWAY, HEADERS, WINDOW_UPDATE = 1, 2, 3, 4, 6, 7, 8, 9
 FLAG_FIN = 1
@@ -94,20 +94,21 @@ class SpdyConnection:
         events: list[Event] = []
         while len(self._buffer) >= 8:
             head, tail = struct.unpack_from(">II", self._buffer)
-            length, flags = tail & 0xFFFFFF, tail >> 24
+            length = tail & 0xFFFFFF
+            flags = tail >> 24
             if length > MAX_FRAME:
                 raise SpdyError(f"a frame of {length} bytes is over the limit of {MAX_FRAME}")
             if len(self._buffer) < 8 + length:
                 break
             body = bytes(self._buffer[8 : 8 + length])
             del self._buffer[: 8 + length]
-            events.extend(self._frame(head, flags, body))
+            events.extend(self._handle_frame(head, flags, body))
         return events
 
     def reply(self, stream_id: int) -> None:
         """Queues a SYN_REPLY frame without headers."""
         headers = self._deflate.compress(bytes(4)) + self._deflate.flush(zlib.Z_SYNC_FLUSH)
-        self._control(SYN_REPLY, 0, struct.pack(">I", stream_id) + headers)
+        self._queue_control_frame(SYN_REPLY, 0, struct.pack(">I", stream_id) + headers)
 
     def send(self, stream_id: int, data: bytes, *, fin: bool = False) -> None:
         pieces = [data[start : start + 0x8000] for start in range(0, len(data), 0x8000)] or [b""]
@@ -117,18 +118,18 @@ class SpdyConnection:
 
     def reset(self, stream_id: int, status: int) -> None:
         self._open.discard(stream_id)
-        self._control(RST_STREAM, 0, struct.pack(">II", stream_id, status))
+        self._queue_control_frame(RST_STREAM, 0, struct.pack(">II", stream_id, status))
 
     def go_away(self, status: int = 0) -> None:
-        self._control(GOAWAY, 0, struct.pack(">II", self._last_peer_id, status))
+        self._queue_control_frame(GOAWAY, 0, struct.pack(">II", self._last_peer_id, status))
 
     def ping(self, ping_id: int) -> None:
-        self._control(PING, 0, struct.pack(">I", ping_id))
+        self._queue_control_frame(PING, 0, struct.pack(">I", ping_id))
 
-    def _control(self, kind: int, flags: int, body: bytes) -> None:
+    def _queue_control_frame(self, kind: int, flags: int, body: bytes) -> None:
         self._output.append(struct.pack(">HHI", 0x8003, kind, flags << 24 | len(body)) + body)
 
-    def _frame(self, head: int, flags: int, body: bytes) -> Iterable[Event]:
+    def _handle_frame(self, head: int, flags: int, body: bytes) -> Iterable[Event]:
         if not head & 0x80000000:
             if head not in self._open:
                 self.reset(head, INVALID_STREAM)
@@ -138,7 +139,7 @@ class SpdyConnection:
             raise SpdyError(f"version {head >> 16 & 0x7FFF} is not SPDY/3")
         kind = head & 0xFFFF
         if kind == SYN_STREAM:
-            return self._opened(flags, body)
+            return self._handle_syn_stream(flags, body)
         if kind in (SETTINGS, WINDOW_UPDATE):
             return []
         if len(body) < 4:
@@ -155,7 +156,7 @@ class SpdyConnection:
             self.ping(stream_id)
         return []
 
-    def _opened(self, flags: int, body: bytes) -> list[Event]:
+    def _handle_syn_stream(self, flags: int, body: bytes) -> list[Event]:
         if len(body) < 10:
             raise SpdyError("a SYN_STREAM frame is too short")
         stream_id = struct.unpack_from(">I", body)[0] & 0x7FFFFFFF
@@ -170,7 +171,7 @@ class SpdyConnection:
         self._open.add(stream_id)
         return [StreamOpened(stream_id, headers, bool(flags & FLAG_FIN))]
 
-    def closed(self, stream_id: int) -> None:
+    def remove_stream(self, stream_id: int) -> None:
         """Both directions of the stream have ended: removes it."""
         self._open.discard(stream_id)
 
@@ -187,16 +188,17 @@ class SpdyConnection:
 def _parse_headers(raw: bytes) -> dict[str, str]:
     position = 4
 
-    def text() -> str:
+    def read_string() -> str:
         nonlocal position
         (length,) = struct.unpack_from(">I", raw, position)
-        start, position = position + 4, position + 4 + length
+        start = position + 4
+        position = position + 4 + length
         if position > len(raw):
             raise SpdyError("a header reaches beyond its block")
         return raw[start:position].decode("utf-8", "replace")
 
     try:
         (count,) = struct.unpack_from(">I", raw)
-        return {text(): text() for _ in range(count)}  # each name comes before its value
+        return {read_string(): read_string() for _ in range(count)}  # each name comes before its value
     except struct.error as error:
         raise SpdyError("a header block is truncated") from error

@@ -14,14 +14,15 @@ class ClientConnection(SpdyConnection):
     _next_id = 1
 
     def open_stream(self, headers: Mapping[str, str]) -> int:
-        stream_id, self._next_id = self._next_id, self._next_id + 2
+        stream_id = self._next_id
+        self._next_id = self._next_id + 2
         self._open.add(stream_id)
         block = struct.pack(">I", len(headers))
         for name, value in headers.items():
             for text in (name.lower().encode(), value.encode()):
                 block += struct.pack(">I", len(text)) + text
         packed = self._deflate.compress(block) + self._deflate.flush(zlib.Z_SYNC_FLUSH)
-        self._control(SYN_STREAM, 0, struct.pack(">IIBB", stream_id, 0, 0, 0) + packed)
+        self._queue_control_frame(SYN_STREAM, 0, struct.pack(">IIBB", stream_id, 0, 0, 0) + packed)
         return stream_id
 
 

@@ -8,7 +8,7 @@ from serving.streaming.pipes import READ_SIZE, BytePipe
 from serving.streaming.spdy import PROTOCOL_ERROR, SpdyConnection, SpdyError, StreamData, StreamOpened, StreamReset
 
 
-class Input:
+class InputBuffer:
     """A bounded buffer of unread stream input. End of file needs no room, so that nothing before it is lost."""
 
     def __init__(self) -> None:
@@ -33,52 +33,53 @@ class SpdyStream:
     """One stream, whose two directions end independently."""
 
     def __init__(self, session: "SpdySession", stream_id: int, headers: Mapping[str, str]) -> None:
-        self._session, self.stream_id = session, stream_id
+        self._session = session
+        self.stream_id = stream_id
         self.headers = dict(headers)
-        self.incoming = Input()
+        self.incoming = InputBuffer()
         #: Set when the peer wants nothing more in either direction.
         self.was_reset = asyncio.Event()
         #: Set by the peer's first frame on a stream that we have opened.
         self.was_accepted = asyncio.Event()
         #: Whether the peer has sent FIN. If reading ends without it, the stream was reset or the connection lost.
         self.is_complete = False
-        self._ended = self._finished = False
+        self._read_closed = self._write_closed = False
 
     async def read(self) -> bytes:
         """The next bytes; empty when the peer has finished."""
-        if self._ended:
+        if self._read_closed:
             return b""
         data = await self.incoming.read()
         if not data:
-            self._ended = True
-            self._forget()
+            self._read_closed = True
+            self._remove_if_closed()
         return data
 
     async def write(self, data: bytes) -> None:
         """Sends data. Raises ConnectionError if the peer has gone, so that a command with endless output stops."""
-        if self._finished:
+        if self._write_closed:
             return
         self._session.connection.send(self.stream_id, data)
         if not await self._session.flush():
             raise ConnectionResetError("the client has gone")
 
     async def finish(self) -> None:
-        if self._finished:
+        if self._write_closed:
             return
-        self._finished = True
+        self._write_closed = True
         self._session.connection.send(self.stream_id, b"", fin=True)
         await self._session.flush()
-        self._forget()
+        self._remove_if_closed()
 
     async def reset(self) -> None:
-        self._finished = self._ended = True
+        self._write_closed = self._read_closed = True
         self._session.connection.reset(self.stream_id, PROTOCOL_ERROR)
         await self._session.flush()
-        self._forget()
+        self._remove_if_closed()
 
-    def _forget(self) -> None:
-        if self._ended and self._finished:
-            self._session.forget(self.stream_id)
+    def _remove_if_closed(self) -> None:
+        if self._read_closed and self._write_closed:
+            self._session.remove_stream(self.stream_id)
 
 
 class SpdySession:
@@ -113,9 +114,9 @@ class SpdySession:
     async def accept(self) -> SpdyStream | None:
         return await self._accepted.get()
 
-    def forget(self, stream_id: int) -> None:
+    def remove_stream(self, stream_id: int) -> None:
         self._streams.pop(stream_id, None)
-        self.connection.closed(stream_id)
+        self.connection.remove_stream(stream_id)
 
     async def flush(self) -> bool:
         """Sends the queued frames; returns False if the peer has gone."""
@@ -144,16 +145,16 @@ class SpdySession:
                 await self.flush()
                 await self._accepted.put(stream)
             case StreamData(stream_id, data, finished):
-                if found := self._streams.get(stream_id):
-                    found.was_accepted.set()
-                    await found.incoming.put(data)
+                if target := self._streams.get(stream_id):
+                    target.was_accepted.set()
+                    await target.incoming.put(data)
                     if finished:
-                        found.is_complete = True
-                        found.incoming.end()
+                        target.is_complete = True
+                        target.incoming.end()
             case StreamReset(stream_id, _):
-                if found := self._streams.get(stream_id):
-                    found.was_reset.set()
-                    found.incoming.end()
+                if target := self._streams.get(stream_id):
+                    target.was_reset.set()
+                    target.incoming.end()
 
 
 def put_newest(queue: asyncio.Queue[Any], item: Any) -> None:

@@ -17,7 +17,7 @@ from skiff.cluster.config.settings import Layout, SettingsError
 
 Context = TypeVar("Context", contravariant=True)
 #: Prints a line of progress.
-Say = Callable[[str], None]
+Reporter = Callable[[str], None]
 LOCK_TIMEOUT_SECONDS = 600.0
 POLL_SECONDS = 0.1
 #: The lock files that this process holds.
@@ -43,7 +43,7 @@ def run(phases: Iterable[Phase[Context]], context: Context) -> None:
 
 
 @contextmanager
-def lock(layout: Layout, say: Say) -> Iterator[None]:
+def lock(layout: Layout, report: Reporter) -> Iterator[None]:
     """Waits until no other command is changing this node, and excludes others. Raises SettingsError on a timeout."""
     clock = SystemClock()
     deadline = None
@@ -53,7 +53,7 @@ def lock(layout: Layout, say: Say) -> Iterator[None]:
                 yield
                 return
         if deadline is None:
-            say("waiting for another skiff command that is changing this node")
+            report("waiting for another skiff command that is changing this node")
             deadline = clock.monotonic() + LOCK_TIMEOUT_SECONDS
         elif clock.monotonic() >= deadline:
             raise SettingsError(f"another skiff command still holds {layout.command_lock}; `lslocks` shows its PID")

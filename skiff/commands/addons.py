@@ -20,9 +20,9 @@ from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.host import preflight
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, stop
-from skiff.commands.token import ask, control_plane
-from skiff.ctl.printing.columns import show
+from skiff.commands.conventions import STATE_DIR, fail
+from skiff.commands.token import call_api, require_control_plane
+from skiff.ctl.printing.columns import print_table
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,44 +35,44 @@ class Addon:
 
     purpose: str
     collection: str = ""
-    is_ours: Callable[[Obj], bool] = lambda _: False
+    is_builtin: Callable[[Obj], bool] = lambda _: False
     add: Callable[[RestClient], Awaitable[int]] | None = None
     #: Removes what the classes needed.
-    finish: Callable[[RestClient], Awaitable[None]] | None = None
+    cleanup: Callable[[RestClient], Awaitable[None]] | None = None
 
     async def classes(self, client: RestClient) -> list[str]:
-        found = await client.find(self.collection) or {"items": []}  # the CRD may be missing
-        return [one["metadata"]["name"] for one in found["items"] if self.is_ours(one)]
+        listing = await client.find(self.collection) or {"items": []}  # the CRD may be missing
+        return [item["metadata"]["name"] for item in listing["items"] if self.is_builtin(item)]
 
     async def remove(self, client: RestClient) -> list[str]:
-        found = await self.classes(client)
-        for name in found:
+        names = await self.classes(client)
+        for name in names:
             await client.delete(f"{self.collection}/{name}")
-        if self.finish is not None:
-            await self.finish(client)
-        return found
+        if self.cleanup is not None:
+            await self.cleanup(client)
+        return names
 
 
 ADDONS = {
     "gateway": Addon(
         "Gateways of class `skiff`",
         gateway_api.CLASSES,
-        lambda one: one["spec"]["controllerName"] == GATEWAY_CONTROLLER,
-        gateway_api.add,
+        lambda item: item["spec"]["controllerName"] == GATEWAY_CONTROLLER,
+        gateway_api.install,
         gateway_api.remove,
     ),
     # Users may add more classes for it, such as `nginx`. While any exists, it binds ports 80 and 443 on the nodes.
     "ingress": Addon(
         "Ingresses of class `skiff`",
         INGRESS_CLASSES,
-        lambda one: (one.get("spec") or {}).get("controller") == INGRESS_CONTROLLER,
+        lambda item: (item.get("spec") or {}).get("controller") == INGRESS_CONTROLLER,
         bootstrap_objects.add_ingress_class,
     ),
     "load-balancer": Addon("addresses for Services of type LoadBalancer"),
     "storage": Addon(
         "volumes of class `standard`",
         STORAGE_CLASSES,
-        lambda one: one["metadata"]["name"] == "standard",
+        lambda item: item["metadata"]["name"] == "standard",
         bootstrap_objects.add_storage_class,
     ),
 }
@@ -88,12 +88,12 @@ def addons() -> None:
 @STATE_DIR
 def list_addons(state_dir: Path) -> None:
     """List the add-ons and whether they are enabled."""
-    layout, wanted = control_plane(state_dir)
+    layout, node = require_control_plane(state_dir)
     rows = []
     for name, addon in ADDONS.items():
-        is_on = bool(ask(layout, addon.classes)) if addon.collection else name not in wanted.disabled_addons
-        rows.append((name, "enabled" if is_on else "disabled", addon.purpose))
-    show([("NAME", "STATUS", "SERVES"), *rows])
+        is_enabled = bool(call_api(layout, addon.classes)) if addon.collection else name not in node.disabled_addons
+        rows.append((name, "enabled" if is_enabled else "disabled", addon.purpose))
+    print_table([("NAME", "STATUS", "SERVES"), *rows])
 
 
 @addons.command("enable")
@@ -101,12 +101,12 @@ def list_addons(state_dir: Path) -> None:
 @STATE_DIR
 def enable(name: str, state_dir: Path) -> None:
     """Enable an add-on."""
-    layout, wanted = control_plane(state_dir)
+    layout, node = require_control_plane(state_dir)
     addon = ADDONS[name]
     if addon.add is not None:
-        ask(layout, addon.add)
+        call_api(layout, addon.add)
     else:
-        _switch(layout, wanted, tuple(one for one in wanted.disabled_addons if one != name))
+        _set_disabled(layout, node, tuple(item for item in node.disabled_addons if item != name))
     click.echo(f"{name} is enabled.")
 
 
@@ -115,20 +115,20 @@ def enable(name: str, state_dir: Path) -> None:
 @STATE_DIR
 def disable(name: str, state_dir: Path) -> None:
     """Disable an add-on, for example to install your own. It stays disabled across `skiff up`."""
-    layout, wanted = control_plane(state_dir)
+    layout, node = require_control_plane(state_dir)
     addon = ADDONS[name]
     if addon.collection:
-        for one in ask(layout, addon.remove):
-            click.echo(f"Class {one} is deleted.")
+        for item in call_api(layout, addon.remove):
+            click.echo(f"Class {item} is deleted.")
     else:
-        _switch(layout, wanted, tuple(sorted({*wanted.disabled_addons, name})))
+        _set_disabled(layout, node, tuple(sorted({*node.disabled_addons, name})))
     click.echo(f"{name} is disabled; `skiff addons enable {name}` re-enables it.")
 
 
-def _switch(layout: Layout, node: ClusterSettings, disabled: tuple[str, ...]) -> None:
+def _set_disabled(layout: Layout, node: ClusterSettings, disabled: tuple[str, ...]) -> None:
     """Changes this control-plane node's settings, and restarts the controller_manager if it runs."""
     if os.geteuid() != 0:
-        stop(f"this needs root; run {preflight.as_root('addons')} …")
+        fail(f"this needs root; run {preflight.sudo_command('addons')} …")
     if disabled == node.disabled_addons:
         return
     settings.save(layout.settings, msgspec.structs.replace(node, disabled_addons=disabled))

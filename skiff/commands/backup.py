@@ -17,18 +17,18 @@ from kubeclient.kubeconfig import KubeConfigError
 from skiff.cluster import workflow
 from skiff.cluster.backup import archive, catalog, datastore, journal, retention, schedules, worker_passwords
 from skiff.cluster.backup.node_backup import BackupRun
-from skiff.cluster.backup.restic import INCOMPLETE, Access, Restic, read_password
+from skiff.cluster.backup.restic import INCOMPLETE, RepositoryAccess, Restic, read_password
 from skiff.cluster.backup.schedules import RepositorySchedule, backup_lock
 from skiff.cluster.config import schedule, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import storage
 from skiff.cluster.supervisor import launch
-from skiff.cluster.workflow import Say
-from skiff.commands.conventions import STATE_DIR, Progress, stop
-from skiff.commands.token import control_plane, seconds_of
-from skiff.ctl.printing.columns import show
+from skiff.cluster.workflow import Reporter
+from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.token import parse_duration_flag, require_control_plane
+from skiff.ctl.printing.columns import print_table
 
-SHORTEST_SECONDS = 300.0
+MIN_INTERVAL_SECONDS = 300.0
 REPOSITORY = click.option(
     "--repository",
     default="",
@@ -85,90 +85,94 @@ def backup(
     skiff backup --every 6h --keep 28 /backups
     skiff backup --repository /mnt/nas/skiff --password-file pw --every 24h
     """
-    layout, say = Layout.of(state_dir), Progress(SystemClock()).say
+    layout = Layout.of(state_dir)
+    report = Progress(SystemClock()).report
     modes = sum(map(bool, (every, lists, now, worker)))
     if modes > 1 or (file and (repository or lists or now or worker)) or (now and repository):
-        stop("these options cannot be combined; see `skiff backup --help`", 2)
+        fail("these options cannot be combined; see `skiff backup --help`", 2)
     try:
         if worker is not None:
             click.echo(worker_passwords.derive(read_password(password_file), worker))
         elif now:
-            exit_if_incomplete("backup", _run_repository_schedule(layout, say))
+            exit_if_incomplete("backup", _run_repository_schedule(layout, report))
         elif repository and every == "never":
-            with backup_lock(layout, say):
+            with backup_lock(layout, report):
                 layout.backup_repository.unlink(missing_ok=True)
             click.echo("Scheduled backups to the repository are off; existing backups stay.")
         elif repository and lists:
-            _list_repository(Restic(Access.of(repository, password_file), None, say))
+            _list_repository(Restic(RepositoryAccess.from_flags(repository, password_file), None, report))
         elif repository:
-            _use_repository(layout, Access.of(repository, password_file), every, keep, say)
+            _use_repository(layout, RepositoryAccess.from_flags(repository, password_file), every, keep, report)
         elif lists:
             _list_files(layout)
         elif every:
-            _schedule_files(layout, file, every, keep, say)
+            _schedule_files(layout, file, every, keep, report)
         elif scheduled:
-            _run_file_schedule(*control_plane(state_dir), say)
+            _run_file_schedule(*require_control_plane(state_dir), report)
         else:
-            _write_file(*control_plane(state_dir), file, say)
+            _write_file(*require_control_plane(state_dir), file, report)
     except OSError as error:
-        stop(f"{file or 'the backup'} cannot be written: {error}")
+        fail(f"{file or 'the backup'} cannot be written: {error}")
 
 
 def exit_if_incomplete(operation: str, problems: list[str]) -> None:
     if problems:
-        stop("\n  ".join([f"the {operation} is incomplete:", *problems]), INCOMPLETE)
+        fail("\n  ".join([f"the {operation} is incomplete:", *problems]), INCOMPLETE)
 
 
-def _write_file(layout: Layout, config: ClusterSettings, file: Path | None, say: Say) -> None:
+def _write_file(layout: Layout, config: ClusterSettings, file: Path | None, report: Reporter) -> None:
     if file is None or file.is_dir():
-        stop("pass a file name or --repository; see `skiff backup --help`", 2)
+        fail("pass a file name or --repository; see `skiff backup --help`", 2)
     make_directories(file.absolute().parent)
-    if datastore.save(config, layout, file, say).volumes:
-        say("warning: a backup file does not include volume data; use --repository for that")
-    say(f"wrote {file}; store it securely, since it contains the cluster's keys")
+    if datastore.save(config, layout, file, report).volumes:
+        report("warning: a backup file does not include volume data; use --repository for that")
+    report(f"wrote {file}; store it securely, since it contains the cluster's keys")
 
 
-def _run_file_schedule(layout: Layout, config: ClusterSettings, say: Say) -> None:
-    planned, clock = config.backup_schedule(layout), SystemClock()
+def _run_file_schedule(layout: Layout, config: ClusterSettings, report: Reporter) -> None:
+    planned = config.backup_schedule(layout)
+    clock = SystemClock()
     if planned is None:
-        stop("scheduled backups are off; --every turns them on")
+        fail("scheduled backups are off; --every turns them on")
     directory = Path(planned.folder)
-    with backup_lock(layout, say):
+    with backup_lock(layout, report):
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         for leftover in schedule.leftovers(planned):
             journal.remove(leftover)
         # The snapshot and the archive exist at the same time, and the datastore must still be able to write.
         shares_disk = directory.stat().st_dev == layout.state.stat().st_dev
         if shares_disk and shutil.disk_usage(directory).free < 3 * disk_usage(layout.etcd)[0]:
-            stop(f"too little free space for a backup in {directory}; free some, or choose another with --every")
-        _write_file(layout, config, schedule.file_for(planned, clock.now()), say)
+            fail(f"too little free space for a backup in {directory}; free some, or choose another with --every")
+        _write_file(layout, config, schedule.backup_path(planned, clock.now()), report)
         retention.rotate_files(planned, clock.now())
 
 
-def _interval(every: str) -> float:
-    seconds = seconds_of("--every", every, 2)
-    if seconds < SHORTEST_SECONDS:
-        stop("--every: the minimum interval is 5m", 2)
+def _parse_interval(every: str) -> float:
+    seconds = parse_duration_flag("--every", every, 2)
+    if seconds < MIN_INTERVAL_SECONDS:
+        fail("--every: the minimum interval is 5m", 2)
     return seconds
 
 
-def _schedule_files(layout: Layout, directory: Path | None, every: str, keep: int, say: Say) -> None:
-    with workflow.lock(layout, say):
-        _, config = control_plane(layout.state)
+def _schedule_files(layout: Layout, directory: Path | None, every: str, keep: int, report: Reporter) -> None:
+    with workflow.lock(layout, report):
+        _, config = require_control_plane(layout.state)
         planned = None
         if every != "never":
             name = os.path.abspath(directory) if directory else ""
-            planned = schedule.Backups(folder=name, node=config.node_name, every_seconds=_interval(every), keep=keep)
+            planned = schedule.BackupSchedule(
+                folder=name, node=config.node_name, every_seconds=_parse_interval(every), keep=keep
+            )
             if directory is not None and directory.is_file():
-                stop("--every: pass a directory, not a file; see `skiff backup --help`", 2)
+                fail("--every: pass a directory, not a file; see `skiff backup --help`", 2)
             (directory or layout.auto_backups).mkdir(mode=0o700, parents=True, exist_ok=True)
         settings.save(layout.settings, msgspec.structs.replace(config, backups=planned, default_backups=False))
         _reload_schedules(layout)
     if planned is None:
         click.echo("Scheduled backup files are off; existing backups stay.")
     else:
-        place = planned.folder or layout.auto_backups
-        click.echo(f"Backing up every {every} to {place}; the last {keep} are kept; see `skiff status`.")
+        location = planned.folder or layout.auto_backups
+        click.echo(f"Backing up every {every} to {location}; the last {keep} are kept; see `skiff status`.")
 
 
 def _reload_schedules(layout: Layout) -> None:
@@ -177,37 +181,38 @@ def _reload_schedules(layout: Layout) -> None:
         asyncio.run(launch.replace_supervisor(layout, SystemClock()))
 
 
-def _use_repository(layout: Layout, access: Access, every: str, keep: int, say: Say) -> None:
-    config, restic = settings.of(layout), Restic(access, layout.backup_cache / "restic", say)
+def _use_repository(layout: Layout, access: RepositoryAccess, every: str, keep: int, report: Reporter) -> None:
+    config = settings.require(layout)
+    restic = Restic(access, layout.backup_cache / "restic", report)
     worker_passwords.check_owner(access.password, config.role, config.node_name)
-    interval = _interval(every) if every else 0.0
+    interval = _parse_interval(every) if every else 0.0
     if Path(access.location).is_relative_to(storage.volumes_directory(layout)):
-        stop("--repository: it must not be inside the volumes directory", 2)
-    with backup_lock(layout, say):
+        fail("--repository: it must not be inside the volumes directory", 2)
+    with backup_lock(layout, report):
         if not interval:
-            run = BackupRun(config, layout, restic, say)
-            say(f"backup {run.run()[:8]} is in {access}")
+            run = BackupRun(config, layout, restic, report)
+            report(f"backup {run.run()[:8]} is in {access}")
             return exit_if_incomplete("backup", run.problems)
         worker_passwords.check_contents(access.password, catalog.parse(restic.snapshots(create=True)))
         schedules.save(layout, RepositorySchedule(access=access, every_seconds=interval, keep=keep))
-    say(f"scheduled every {every}; the last {keep} are kept; the first one runs now")
+    report(f"scheduled every {every}; the last {keep} are kept; the first one runs now")
     try:
-        exit_if_incomplete("backup", _run_repository_schedule(layout, say))
+        exit_if_incomplete("backup", _run_repository_schedule(layout, report))
     finally:
-        with workflow.lock(layout, say):
+        with workflow.lock(layout, report):
             _reload_schedules(layout)
 
 
-def _run_repository_schedule(layout: Layout, say: Say) -> list[str]:
+def _run_repository_schedule(layout: Layout, report: Reporter) -> list[str]:
     """Backs up and rotates, and records the outcome for `skiff status`. Returns what the backup lacks."""
-    config = settings.of(layout)
-    with backup_lock(layout, say):
+    config = settings.require(layout)
+    with backup_lock(layout, report):
         planned = schedules.load(layout)
         if planned is None:
-            stop("--now: this node has no schedule; create one with --repository and --every")
+            fail("--now: this node has no schedule; create one with --repository and --every")
         try:
-            run = BackupRun(config, layout, Restic(planned.access, layout.backup_cache / "restic", say), say)
-            say(f"backup {run.run(planned.every_seconds)[:8]} is in {planned.access}")
+            run = BackupRun(config, layout, Restic(planned.access, layout.backup_cache / "restic", report), report)
+            report(f"backup {run.run(planned.every_seconds)[:8]} is in {planned.access}")
             planned = msgspec.structs.replace(planned, last=SystemClock().now(), problems=tuple(run.problems))
             schedules.save(layout, planned)
             run.rotate(planned.keep)
@@ -218,9 +223,10 @@ def _run_repository_schedule(layout: Layout, say: Say) -> list[str]:
 
 
 def _list_files(layout: Layout) -> None:
-    directories, rows = {layout.auto_backups}, []
+    directories = {layout.auto_backups}
+    rows = []
     with suppress(SettingsError):  # backups are needed most when the settings are damaged
-        if planned := settings.of(layout).backup_schedule(layout):
+        if planned := settings.require(layout).backup_schedule(layout):
             directories.add(Path(planned.folder))
     for path in sorted(path for directory in directories for path in directory.glob("skiff-*.tar")):
         try:
@@ -228,20 +234,20 @@ def _list_files(layout: Layout) -> None:
             rows.append((str(path), summary.cluster_id[:8] or "-", ",".join(sorted(summary.defects)) or "-"))
         except archive.ArchiveError:
             rows.append((str(path), "-", "damaged"))
-    show([("FILE", "CLUSTER", "NOTES"), *rows])
+    print_table([("FILE", "CLUSTER", "NOTES"), *rows])
 
 
 def _list_repository(restic: Restic) -> None:
     rows = [
         (
-            found.id[:8],
-            timestamps.format(found.time),
-            found.cluster_id[:8],
-            found.node,
-            "yes" if found.has_datastore else "no",
-            ",".join(sorted(found.defects)) or "-",
-            ",".join(sorted(found.volumes.values())) or "-",
+            entry.id[:8],
+            timestamps.format(entry.time),
+            entry.cluster_id[:8],
+            entry.node,
+            "yes" if entry.has_datastore else "no",
+            ",".join(sorted(entry.defects)) or "-",
+            ",".join(sorted(entry.volumes.values())) or "-",
         )
-        for found in catalog.parse(restic.snapshots())
+        for entry in catalog.parse(restic.snapshots())
     ]
-    show([("SNAPSHOT", "TIME", "CLUSTER", "NODE", "DATASTORE", "NOTES", "VOLUMES"), *rows])
+    print_table([("SNAPSHOT", "TIME", "CLUSTER", "NODE", "DATASTORE", "NOTES", "VOLUMES"), *rows])

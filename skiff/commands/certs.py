@@ -19,9 +19,9 @@ from skiff.cluster.pki import ca_rotation, certificates, encryption, external_et
 from skiff.cluster.pki.certificates import RENEW_DAYS
 from skiff.cluster.pki.rotation_record import Rotation
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, Progress, stop
-from skiff.commands.token import control_plane, seconds_of
-from skiff.ctl.printing.columns import show
+from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.token import parse_duration_flag, require_control_plane
+from skiff.ctl.printing.columns import print_table
 
 TIMEOUT = click.option("--timeout", default="5m", show_default=True, help="How long to wait for a node in each step.")
 
@@ -38,8 +38,8 @@ def certs_show(state_dir: Path) -> None:
     layout = Layout.of(state_dir)
     rows = [(e.name, e.subject, f"{e.days:.0f}d") for e in certificates.expiries(layout, SystemClock())]
     if not rows:
-        stop(f"there are no certificates in {layout.pki}; `skiff up` creates them")
-    show([("CERTIFICATE", "SUBJECT", "EXPIRES IN"), *rows])
+        fail(f"there are no certificates in {layout.pki}; `skiff up` creates them")
+    print_table([("CERTIFICATE", "SUBJECT", "EXPIRES IN"), *rows])
 
 
 @certs.command("store")
@@ -55,11 +55,11 @@ def certs_store(directory: Path, addresses: tuple[str, ...]) -> None:
         try:
             ipaddress.ip_address(address)
         except ValueError as error:
-            stop(f"ADDRESS: {error}")
-    made = external_etcd.make(directory, addresses, SystemClock())
-    for written in made:
+            fail(f"ADDRESS: {error}")
+    written_files = external_etcd.generate(directory, addresses, SystemClock())
+    for written in written_files:
         click.echo(written)
-    if not made:
+    if not written_files:
         click.echo(f"The certificates in {directory} are valid for at least {RENEW_DAYS:.0f} days; nothing to renew.")
 
 
@@ -73,22 +73,22 @@ def certs_renew(state_dir: Path, due: bool) -> None:
     remove` or `skiff certs rotate-ca`.
     """
     layout = Layout.of(state_dir)
-    wanted = settings.of(layout)
+    node = settings.require(layout)
     # After an interruption no file may be due, while components still use the old certificates.
-    renews_all = not due or layout.renewal.exists()
-    write_private(layout.renewal, b"")
-    if wanted.role == "worker":  # the kubelet renews its own
-        renewed = asyncio.run(worker_certificates.renew(wanted, layout, SystemClock(), force=renews_all))
+    renews_all = not due or layout.renewal_marker.exists()
+    write_private(layout.renewal_marker, b"")
+    if node.role == "worker":  # the kubelet renews its own
+        renewed = asyncio.run(worker_certificates.renew(node, layout, SystemClock(), force=renews_all))
     else:
-        renewed = certificates.ensure(wanted, layout, SystemClock(), renew=renews_all)
+        renewed = certificates.ensure(node, layout, SystemClock(), renew=renews_all)
     for name in renewed:
         click.echo(name)
     if restarted := launch.restart_readers(layout, renewed):
         click.echo(f"\nRestarted with new certificates: {', '.join(restarted)}.")
-    layout.renewal.unlink(missing_ok=True)
+    layout.renewal_marker.unlink(missing_ok=True)
     # Also if nothing was due, since the last attempt may have failed.
-    if failed := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
-        stop("; ".join(failed))
+    if errors := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
+        fail("; ".join(errors))
 
 
 @certs.command("rotate-ca")
@@ -103,19 +103,20 @@ def certs_rotate_ca(state_dir: Path, timeout: str, grace_period: str, skip_node:
     Run it on one control-plane node, and again after an interruption. If a CA has already expired, run it on all
     control-plane nodes at the same time.
     """
-    layout, wanted = control_plane(state_dir)
-    step_seconds, grace_seconds = _step_timeout(timeout), seconds_of("--grace-period", grace_period)
+    layout, node = require_control_plane(state_dir)
+    step_seconds = _step_timeout(timeout)
+    grace_seconds = parse_duration_flag("--grace-period", grace_period)
     if not yes:
         click.confirm(
             "All kubeconfigs and tokens that are used outside the cluster stop working. Continue?", abort=True
         )
     clock = SystemClock()
-    say = Progress(clock).say
-    _start_with_expired_cas(wanted, layout, say)
-    rotation = _rotate(Coordinator("ca", wanted, layout, clock, say, step_seconds, grace_seconds, skip_node))
+    report = Progress(clock).report
+    _start_with_expired_cas(node, layout, report)
+    rotation = _rotate(Coordinator("ca", node, layout, clock, report, step_seconds, grace_seconds, skip_node))
     click.echo("\nThe CAs and the ServiceAccount key are replaced, and the old ones are no longer accepted.")
     click.echo("Hand out new kubeconfigs with `skiff kubeconfig`, and make a new backup.")
-    if wanted.etcd_servers:
+    if node.etcd_servers:
         click.echo("The CA of the external etcd is unchanged.")
     for name in rotation.skipped:
         click.echo(f"{name} must join again: run `skiff token create --node-name {name}` here, and its output there.")
@@ -129,10 +130,10 @@ def certs_rotate_encryption_key(state_dir: Path, timeout: str) -> None:
 
     Run it on one control-plane node, and again after an interruption.
     """
-    layout, wanted = control_plane(state_dir)
-    encryption.check_rotatable(wanted, layout)
+    layout, node = require_control_plane(state_dir)
+    encryption.check_rotatable(node, layout)
     clock = SystemClock()
-    _rotate(Coordinator("encryption-key", wanted, layout, clock, Progress(clock).say, _step_timeout(timeout)))
+    _rotate(Coordinator("encryption-key", node, layout, clock, Progress(clock).report, _step_timeout(timeout)))
     click.echo("\nAll Secrets are encrypted with the new key. Make a new backup: earlier ones do not contain it.")
 
 
@@ -141,43 +142,44 @@ def certs_rotate_encryption_key(state_dir: Path, timeout: str) -> None:
 def certs_sync(state_dir: Path) -> None:
     """Apply revocations and this node's step of a key rotation. The supervisor runs it."""
     layout = Layout.of(state_dir)
-    wanted = settings.of(layout)
+    node = settings.require(layout)
     with workflow.try_lock(layout.run / "certs-sync.lock") as acquired:
         if not acquired:
-            stop("another `skiff certs sync` is running")
+            fail("another `skiff certs sync` is running")
         try:
-            asyncio.run(rotation_node.sync(wanted, layout, SystemClock()))
+            asyncio.run(rotation_node.sync(node, layout, SystemClock()))
         except failures() as error:
-            stop(f"credentials could not be synchronized: {error}")
-    if failed := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
-        click.echo("; ".join(failed), err=True)
+            fail(f"credentials could not be synchronized: {error}")
+    if errors := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
+        click.echo("; ".join(errors), err=True)
 
 
 def _step_timeout(text: str) -> float:
-    return seconds_of("--timeout", text) or float("inf")
+    return parse_duration_flag("--timeout", text) or float("inf")
 
 
 def _rotate(coordinator: Coordinator) -> Rotation:
     if not launch.supervisor_pid(coordinator.layout):
-        stop("this node is not running; `skiff up` starts it")
+        fail("this node is not running; `skiff up` starts it")
     try:
         return asyncio.run(coordinator.run())
     except KeyboardInterrupt:
-        stop(f"interrupted; run `skiff certs rotate-{coordinator.kind}` again to complete the rotation", 130)
+        fail(f"interrupted; run `skiff certs rotate-{coordinator.kind}` again to complete the rotation", 130)
 
 
-def _start_with_expired_cas(wanted: ClusterSettings, layout: Layout, say: workflow.Say) -> None:
+def _start_with_expired_cas(node: ClusterSettings, layout: Layout, report: workflow.Reporter) -> None:
     """Makes expired CAs valid for a while, and starts the node with them. Does nothing if none has expired."""
-    clock, marker = SystemClock(), layout.pki / ca_rotation.RESTART_NEEDED
+    clock = SystemClock()
+    marker = layout.pki / ca_rotation.RESTART_NEEDED
     if expired := ca_rotation.extend_expired(layout, clock):
-        say(f"expired CAs are valid again for {ca_rotation.EXTENSION_DAYS} days: {', '.join(expired)}")
+        report(f"expired CAs are valid again for {ca_rotation.EXTENSION_DAYS} days: {', '.join(expired)}")
     if not marker.exists():
         return
-    say("starting this node; if there are other control-plane nodes, run this command there now")
-    with workflow.lock(layout, say):
+    report("starting this node; if there are other control-plane nodes, run this command there now")
+    with workflow.lock(layout, report):
         asyncio.run(launch.stop_supervisor(layout))  # the components have loaded the expired CAs; pods keep running
         try:
-            startup.start_node(wanted, layout, say, wait=False)
+            startup.start_node(node, layout, report, wait=False)
         except SettingsError as error:
-            stop(f"{error}\nRun `skiff certs rotate-ca` on all control-plane nodes at the same time")
+            fail(f"{error}\nRun `skiff certs rotate-ca` on all control-plane nodes at the same time")
     marker.unlink(missing_ok=True)

@@ -19,33 +19,33 @@ class Progress:
         self._clock = clock
         self._start = clock.monotonic()
 
-    def say(self, text: str) -> None:
+    def report(self, text: str) -> None:
         click.echo(f"{self._clock.monotonic() - self._start:6.1f} s  {text}")
 
 
-def stop(sentence: str, code: int = 1) -> NoReturn:
+def fail(message: str, code: int = 1) -> NoReturn:
     """Prints an error and exits. The message should name the problem and the fix."""
-    click.echo(f"skiff: {sentence}", err=True)
+    click.echo(f"skiff: {message}", err=True)
     sys.exit(code)
 
 
-def _may_be_used(context: click.Context, _option: click.Parameter, directory: Path) -> Path:
+def _check_state_dir_access(context: click.Context, _option: click.Parameter, directory: Path) -> Path:
     """Exits with a clear error if only root can use or create the state directory."""
-    directory = status.as_started(directory)
+    directory = status.canonical_state_dir(directory)
     if context.command.name in ("up", "join", "doctor"):
         return directory  # these commands explain why they need root
     # Without permission to look into a directory, `exists` of a path below it is False.
     nearest = next(
-        (each for each in (directory.absolute(), *directory.absolute().parents) if os.path.exists(each)), directory
+        (path for path in (directory.absolute(), *directory.absolute().parents) if os.path.exists(path)), directory
     )
     if not os.access(nearest, os.R_OK | os.W_OK | os.X_OK):
         from skiff.cluster.host import preflight
 
         if nearest == directory.absolute() or not os.access(nearest, os.X_OK):
-            stop(f"the cluster in {directory} belongs to root; run {preflight.as_root()}")
+            fail(f"the cluster in {directory} belongs to root; run {preflight.sudo_command()}")
         if context.command.name == "restore":
-            stop(f"creating {directory} needs root; run {preflight.as_root()}")
-        stop(f"there is no cluster in {directory}; `skiff up` creates one")
+            fail(f"creating {directory} needs root; run {preflight.sudo_command()}")
+        fail(f"there is no cluster in {directory}; `skiff up` creates one")
     return directory
 
 
@@ -56,11 +56,11 @@ STATE_DIR = click.option(
     show_default=True,
     envvar="SKIFF_STATE_DIR",
     show_envvar=True,
-    callback=_may_be_used,
+    callback=_check_state_dir_access,
     help="Directory that holds this node's state.",
 )
 
-ENTRANCE = click.option(
+EXTERNAL_SERVER = click.option(
     "--server",
     default="",
     envvar="SKIFF_ENTRANCE",

@@ -11,8 +11,8 @@ from apimachinery import timestamps
 from apimachinery.errors import tolerate
 from component_base.clock import SystemClock
 from kubeclient.rest import RestClient
-from skiff.commands.conventions import ENTRANCE, STATE_DIR, stop
-from skiff.commands.token import ask, control_plane, seconds_of
+from skiff.commands.conventions import EXTERNAL_SERVER, STATE_DIR, fail
+from skiff.commands.token import call_api, parse_duration_flag, require_control_plane
 
 ACCOUNTS = "/api/v1/namespaces/{}/serviceaccounts"
 BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
@@ -21,12 +21,12 @@ NAMESPACE = "kube-system"
 PREFIX = "dashboard-admin"
 LABEL, EXPIRES = "skiff.dev/dashboard-login", "skiff.dev/expires"
 #: The TokenRequest API's minimum lifetime.
-SHORTEST_SECONDS = 600
+MIN_TTL_SECONDS = 600
 
 
 @click.command(short_help="Print the dashboard URL and a login token.")
 @STATE_DIR
-@ENTRANCE
+@EXTERNAL_SERVER
 @click.option(
     "--account", default="", metavar="NAMESPACE/NAME", help="ServiceAccount to use. Default: a temporary admin."
 )
@@ -37,37 +37,39 @@ def dashboard(state_dir: Path, server: str, account: str, ttl: str) -> None:
     By default, the token has cluster-admin permissions and is revoked when this command exits. With --account, it stays
     valid until it expires.
     """
-    layout, wanted = control_plane(state_dir)
+    layout, node = require_control_plane(state_dir)
     namespace, _, name = account.partition("/")
     if account and not (namespace and name):
-        stop(f"--account: {account!r} is not of the form NAMESPACE/NAME")
-    seconds = int(seconds_of("--ttl", ttl))
-    if seconds < SHORTEST_SECONDS:
-        stop("--ttl: must be at least 10m")
-    said = f"Open {server or wanted.server}/ui/ and log in with this token:\n"
+        fail(f"--account: {account!r} is not of the form NAMESPACE/NAME")
+    ttl_seconds = int(parse_duration_flag("--ttl", ttl))
+    if ttl_seconds < MIN_TTL_SECONDS:
+        fail("--ttl: must be at least 10m")
+    instructions = f"Open {server or node.server}/ui/ and log in with this token:\n"
     if account:
-        click.echo(f"{said}\n{ask(layout, lambda client: token_for(client, seconds, namespace, name))}")
+        click.echo(
+            f"{instructions}\n{call_api(layout, lambda client: request_token(client, ttl_seconds, namespace, name))}"
+        )
         return
-    ended = threading.Event()
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):  # a closed terminal ends the login, too
-        signal.signal(number, lambda *_: ended.set())
+    stopped = threading.Event()
+    for signum in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):  # a closed terminal ends the login, too
+        signal.signal(signum, lambda *_: stopped.set())
     name = f"{PREFIX}-{secrets.token_hex(4)}"
     try:
-        token = ask(layout, lambda client: lend(client, name, seconds))
-        click.echo(f"{said}\n{token}\n\nPress Ctrl-C to revoke the token.")
-        ended.wait(seconds)
+        token = call_api(layout, lambda client: create_temporary_admin(client, name, ttl_seconds))
+        click.echo(f"{instructions}\n{token}\n\nPress Ctrl-C to revoke the token.")
+        stopped.wait(ttl_seconds)
     finally:
-        ask(layout, lambda client: take_back(client, name))
+        call_api(layout, lambda client: delete_temporary_admin(client, name))
 
 
-async def token_for(client: RestClient, seconds: int, namespace: str, name: str) -> str:
+async def request_token(client: RestClient, ttl_seconds: int, namespace: str, name: str) -> str:
     """Returns a token for a ServiceAccount. Raises StatusError."""
-    spec = {"spec": {"expirationSeconds": seconds}}
-    made = await client.create(f"{ACCOUNTS.format(namespace)}/{name}/token", spec)
-    return made["status"]["token"]
+    spec = {"spec": {"expirationSeconds": ttl_seconds}}
+    response = await client.create(f"{ACCOUNTS.format(namespace)}/{name}/token", spec)
+    return response["status"]["token"]
 
 
-async def lend(client: RestClient, name: str, seconds: int) -> str:
+async def create_temporary_admin(client: RestClient, name: str, ttl_seconds: int) -> str:
     """Creates a cluster-admin ServiceAccount and returns a token for it.
 
     Deletes expired ones that killed commands left behind.
@@ -75,20 +77,20 @@ async def lend(client: RestClient, name: str, seconds: int) -> str:
     now = SystemClock().now()
     for collection in (BINDINGS, ACCOUNTS.format(NAMESPACE)):
         # Select by label: users may have ServiceAccounts with the same names.
-        for found in (await client.get(collection, {"labelSelector": LABEL}))["items"]:
-            if timestamps.parse_or((found["metadata"].get("annotations") or {}).get(EXPIRES), 0.0) < now:
+        for obj in (await client.get(collection, {"labelSelector": LABEL}))["items"]:
+            if timestamps.parse_or((obj["metadata"].get("annotations") or {}).get(EXPIRES), 0.0) < now:
                 with tolerate(404):
-                    await client.delete(f"{collection}/{found['metadata']['name']}")
-    expires = timestamps.format(now + seconds)
+                    await client.delete(f"{collection}/{obj['metadata']['name']}")
+    expires = timestamps.format(now + ttl_seconds)
     metadata = {"name": name, "labels": {LABEL: ""}, "annotations": {EXPIRES: expires}}
     role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"}
     subject = {"kind": "ServiceAccount", "name": name, "namespace": NAMESPACE}
     await client.create(ACCOUNTS.format(NAMESPACE), {"metadata": metadata})
     await client.create(BINDINGS, {"metadata": metadata, "roleRef": role, "subjects": [subject]})
-    return await token_for(client, seconds, NAMESPACE, name)
+    return await request_token(client, ttl_seconds, NAMESPACE, name)
 
 
-async def take_back(client: RestClient, name: str) -> None:
+async def delete_temporary_admin(client: RestClient, name: str) -> None:
     """Deletes the ServiceAccount and its binding, which invalidates its token."""
     for collection in (BINDINGS, ACCOUNTS.format(NAMESPACE)):
         with tolerate(404):

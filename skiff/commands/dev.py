@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 
 from component_base.clock import SystemClock
-from skiff.commands.conventions import Progress, stop
+from skiff.commands.conventions import Progress, fail
 from skiff.testing.cluster import Cluster, ClusterError
 from skiff.testing.host import Host
 
@@ -42,13 +42,13 @@ def dev(nodes: int, command: tuple[str, ...]) -> None:
                 cluster.nodes(nodes - 1)
             cluster.play(cpu="1m", memory="1Mi")  # so that there are metrics, as in a cluster of `skiff up`
         except (ClusterError, OSError) as error:
-            stop(f"cannot start the cluster: {str(error) or type(error).__name__}. {host.last_words()}")
+            fail(f"cannot start the cluster: {str(error) or type(error).__name__}. {host.last_words()}")
         if command:
             try:
                 sys.exit(subprocess.call(command, env={**os.environ, "KUBECONFIG": str(cluster.kubeconfig)}))
             except OSError as error:
-                stop(f"{command[0]} cannot be run: {error.strerror}", 127)
-        progress.say(f"{cluster.server} is ready, with {nodes} node{'s' * (nodes > 1)}. In another shell:")
+                fail(f"{command[0]} cannot be run: {error.strerror}", 127)
+        progress.report(f"{cluster.server} is ready, with {nodes} node{'s' * (nodes > 1)}. In another shell:")
         lessons = f"{Path(sys.executable).with_name('skiffctl')} learn page  # exercises, and the dashboard"
         click.echo(f"\n  export KUBECONFIG={cluster.kubeconfig}\n  kubectl get nodes\n  {lessons}\n\nCtrl-C stops it.")
         signal.pause()

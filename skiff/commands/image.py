@@ -17,42 +17,42 @@ from component_base.rpc import RpcError
 from cri_shim.images.built_in import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
 from cri_shim.images.dockerfile_build import Builder, BuildError
 from cri_shim.images.image_load import ArchiveError
-from cri_shim.images.image_store import Images, open_images
+from cri_shim.images.image_store import ImageStore, open_images
 from cri_shim.images.registry_types import RegistryError
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout
-from skiff.commands.conventions import STATE_DIR, stop
-from skiff.ctl.printing.columns import show
+from skiff.commands.conventions import STATE_DIR, fail
+from skiff.ctl.printing.columns import print_table
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
+class ImageStoreOpener:
     """A callable that opens this node's image store."""
 
     layout: Layout
     mirrors: Mapping[str, str]
 
-    def __call__(self) -> AbstractAsyncContextManager[Images]:
+    def __call__(self) -> AbstractAsyncContextManager[ImageStore]:
         return open_images(f"unix://{self.layout.containerd_socket}", mirrors=self.mirrors)
 
 
-def on_images(work: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
+def with_image_store(handler: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
     """Decorates an async command to receive an ImageStoreOpener as its first argument."""
 
     @STATE_DIR
-    @wraps(work)
-    def command(state_dir: Path, **given: Any) -> None:
+    @wraps(handler)
+    def command(state_dir: Path, **options: Any) -> None:
         layout = Layout.of(state_dir)
-        wanted = settings.load(layout.settings)
-        if wanted is not None and wanted.container_runtime == "docker":
-            stop("this node uses Docker's images: use `docker build`, `docker load` and `docker images`")
-        mirrors = wanted.registry_mirrors if wanted is not None else {}
+        node = settings.load(layout.settings)
+        if node is not None and node.container_runtime == "docker":
+            fail("this node uses Docker's images: use `docker build`, `docker load` and `docker images`")
+        mirrors = node.registry_mirrors if node is not None else {}
         try:
-            asyncio.run(work(Opened(layout, mirrors), **given))
+            asyncio.run(handler(ImageStoreOpener(layout, mirrors), **options))
         except RpcError as error:
-            stop(f"containerd does not respond ({error.message}); check `skiff status`")
+            fail(f"containerd does not respond ({error.message}); check `skiff status`")
         except (ArchiveError, BuildError, NoBusyboxError, RegistryError, OSError, ValueError) as error:
-            stop(str(error))
+            fail(str(error))
 
     return command
 
@@ -68,14 +68,14 @@ def image() -> None:
 @image.command("load", short_help="Load `docker save` archives or OCI layouts.")
 @click.argument("archives", nargs=-1, required=True, type=click.Path(exists=True, allow_dash=True, path_type=Path))
 @click.option("--name", default="", help="Name for the image. Without a tag, the archive's tag is kept.")
-@on_images
-async def load(opened: Opened, archives: tuple[Path, ...], name: str) -> None:
+@with_image_store
+async def load(opened: ImageStoreOpener, archives: tuple[Path, ...], name: str) -> None:
     """Load all images from archives or OCI layout directories, and print their names. `-` reads from stdin.
 
     An OCI layout may contain only a tag, such as `v1.0`. The image then gets the file's name: app.tar gives app:v1.0.
     """
     if name and len(archives) > 1:
-        stop("--name is for one archive; load them one by one")
+        fail("--name is for one archive; load them one by one")
     async with opened() as images:
         for archive in archives:
             with tempfile.NamedTemporaryFile(prefix="image-") as copy:
@@ -101,9 +101,9 @@ async def load(opened: Opened, archives: tuple[Path, ...], name: str) -> None:
     help="Path of the Dockerfile. Default: CONTEXT/Dockerfile.",
 )
 @click.option("--build-arg", "build_args", multiple=True, metavar="NAME=VALUE", help="Set an ARG; can be repeated.")
-@on_images
+@with_image_store
 async def build(
-    opened: Opened, arguments: tuple[str, ...], tag: str, dockerfile: Path | None, build_args: tuple[str, ...]
+    opened: ImageStoreOpener, arguments: tuple[str, ...], tag: str, dockerfile: Path | None, build_args: tuple[str, ...]
 ) -> None:
     """Build an image into this node's containerd and print its name.
 
@@ -117,12 +117,12 @@ async def build(
         return
     *options, context = arguments
     if not tag:
-        stop("-t NAME is required, for example -t skiff.local/app:1")
+        fail("-t NAME is required, for example -t skiff.local/app:1")
     layout = opened.layout
     builder = Builder(layout.builds, layout.builds_run, layout.containerd_root, opened.mirrors)
     file = dockerfile or Path(context, "Dockerfile")
     if not await asyncio.to_thread(file.exists):
-        stop(f"there is no Dockerfile in {context}; pass one with -f, and put the context directory last")
+        fail(f"there is no Dockerfile in {context}; pass one with -f, and put the context directory last")
     async with opened() as images:
         names = await builder.build(images, tag, file, context, build_args, options)
     for name in names:
@@ -131,8 +131,8 @@ async def build(
 
 @image.command("pull", short_help="Pull images from a registry.")
 @click.argument("names", nargs=-1, required=True)
-@on_images
-async def pull(opened: Opened, names: tuple[str, ...]) -> None:
+@with_image_store
+async def pull(opened: ImageStoreOpener, names: tuple[str, ...]) -> None:
     """Pull images as the kubelet does, with the mirrors of `skiff up --registry-mirror`, and print their ids."""
     async with opened() as images:
         for name in names:
@@ -141,13 +141,13 @@ async def pull(opened: Opened, names: tuple[str, ...]) -> None:
 
 @image.command("rm", short_help="Remove images from this node.")
 @click.argument("names", nargs=-1, required=True)
-@on_images
-async def remove(opened: Opened, names: tuple[str, ...]) -> None:
+@with_image_store
+async def remove(opened: ImageStoreOpener, names: tuple[str, ...]) -> None:
     """Remove images with all their tags. Containers that use them continue to run."""
     async with opened() as images:
         missing = [name for name in names if not await images.remove(name)]
     if missing:
-        stop(f"image not found on this node: {', '.join(missing)}; see `skiff image list`")
+        fail(f"image not found on this node: {', '.join(missing)}; see `skiff image list`")
 
 
 @image.command("prune", short_help="Delete the build cache.")
@@ -158,19 +158,19 @@ def prune(state_dir: Path) -> None:
     try:
         freed = Builder(layout.builds, layout.builds_run, layout.containerd_root, {}).prune()
     except (BuildError, OSError) as error:
-        stop(f"cannot discard the build cache: {error}")
+        fail(f"cannot discard the build cache: {error}")
     click.echo(f"Freed {freed / 1e6:.1f} MB of build cache.")
 
 
 @image.command("list", short_help="List this node's images.")
-@on_images
-async def list_images(opened: Opened) -> None:
+@with_image_store
+async def list_images(opened: ImageStoreOpener) -> None:
     """List the images of this node with their sizes."""
     async with opened() as images:
-        found = await images.all()
+        infos = await images.all()
     rows = [
         (tag, info.id.removeprefix("sha256:")[:12], f"{info.size / 1e6:.1f} MB")
-        for info in found
+        for info in infos
         for tag in (info.tags or ["<none>"])
     ]
-    show([("IMAGE", "ID", "SIZE"), *sorted(rows)])
+    print_table([("IMAGE", "ID", "SIZE"), *sorted(rows)])

@@ -7,7 +7,7 @@ import click
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.host import preflight, systemd
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, stop
+from skiff.commands.conventions import STATE_DIR, fail
 
 
 @click.command(short_help="Install a systemd unit that starts this node at boot.")
@@ -19,17 +19,17 @@ def install(state_dir: Path) -> None:
     `skiff up` and `skiff down`.
     """
     layout = Layout.of(state_dir)
-    preflight.need_root("installing a systemd unit needs root")
+    preflight.require_root("installing a systemd unit needs root")
     if not layout.settings.exists():
-        stop(f"there is no cluster in {layout.state} to start; run `skiff up` or `skiff join` first")
+        fail(f"there is no cluster in {layout.state} to start; run `skiff up` or `skiff join` first")
     try:
         systemd.install(layout)
-        if systemd.systemd_runs() and launch.supervisor_pid(layout):
+        if systemd.is_booted() and launch.supervisor_pid(layout):
             systemd.start(wait=True)  # adopts the running components without a restart
     except OSError as error:
-        stop(f"{error.filename} cannot be written: {error.strerror}")
-    click.echo(f"{systemd.FOLDER / systemd.UNIT} starts this node at boot.")
-    if not systemd.systemd_runs():
+        fail(f"{error.filename} cannot be written: {error.strerror}")
+    click.echo(f"{systemd.UNIT_DIRECTORY / systemd.UNIT} starts this node at boot.")
+    if not systemd.is_booted():
         click.echo("systemd is not running; the unit takes effect at the next boot with systemd.")
 
 
@@ -37,7 +37,7 @@ def install(state_dir: Path) -> None:
 @STATE_DIR
 def uninstall(state_dir: Path) -> None:
     """Remove skiff.service. The node keeps running, and its data are kept."""
-    preflight.need_root("removing a systemd unit needs root")
+    preflight.require_root("removing a systemd unit needs root")
     removed = systemd.uninstall(Layout.of(state_dir))
     click.echo(
         f"{systemd.UNIT} is removed." if removed else "This cluster does not start at boot; nothing was changed."

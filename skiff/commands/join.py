@@ -14,8 +14,8 @@ from skiff.cluster.host import preflight
 from skiff.cluster.phases.join import JoinOptions, join_node
 from skiff.cluster.phases.startup import start_node
 from skiff.cluster.pki.shared_keys import check_key
-from skiff.commands.conventions import STATE_DIR, Progress, stop
-from skiff.commands.up import EXTRA_CONFIG, NODE_IP, PODS, REGISTRY_MIRROR, check_extra_flags, extra_flags
+from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR, check_extra_flags, parse_extra_config
 
 
 @click.command(short_help="Join a cluster as a worker or control-plane node.")
@@ -28,7 +28,7 @@ from skiff.commands.up import EXTRA_CONFIG, NODE_IP, PODS, REGISTRY_MIRROR, chec
     "--certificate-key", default="", help="Key that decrypts the shared CAs, from `skiff token create --control-plane`."
 )
 @click.option("--node-name", help="Name of this node. Default: the hostname.")
-@click.option("--node-ip", help=NODE_IP)
+@click.option("--node-ip", help=NODE_IP_HELP)
 @STATE_DIR
 @PODS
 @REGISTRY_MIRROR
@@ -55,7 +55,8 @@ def join(
     datastore is lost, damaged or outdated, it replaces the etcd member and keeps the volumes.
     """
     clock = SystemClock()
-    progress, layout = Progress(clock), Layout.of(state_dir)
+    progress = Progress(clock)
+    layout = Layout.of(state_dir)
     try:
         settings.check_mirrors({registry: url for registry, url in registry_mirrors.items() if url})
         if pods is False and not control_plane:
@@ -63,23 +64,23 @@ def join(
         if control_plane:
             check_key(certificate_key)
         elif certificate_key:
-            raise SettingsError(
-                "--certificate-key: requires --control-plane"
-            )
-        given: dict[str, Any] = {"registry_mirrors": registry_mirrors} if registry_mirrors else {}
+            raise SettingsError("--certificate-key: requires --control-plane")
+        overrides: dict[str, Any] = {"registry_mirrors": registry_mirrors} if registry_mirrors else {}
         if extra:  # checked before the cluster knows of this host
-            given["extra_config"] = extra_flags(extra)
-            like = ClusterSettings(node_name="", role="control-plane" if control_plane else "worker", **given)
-            check_extra_flags(like.extra_config, plan.processes(like, layout))
+            overrides["extra_config"] = parse_extra_config(extra)
+            provisional = ClusterSettings(
+                node_name="", role="control-plane" if control_plane else "worker", **overrides
+            )
+            check_extra_flags(provisional.extra_config, plan.processes(provisional, layout))
         options = JoinOptions(server, token, ca_hash, node_name, node_ip, certificate_key, pods is not False, ca_data)
-        preflight.need_root("joining a cluster needs root, for containers and network")
-        with workflow.lock(layout, progress.say):
-            wanted = join_node(layout, options, clock, progress.say)
-            wanted = settings.merge(wanted, msgspec.structs.replace(wanted, **given), frozenset(given))
-            start_node(wanted, layout, progress.say, wait)
+        preflight.require_root("joining a cluster needs root, for containers and network")
+        with workflow.lock(layout, progress.report):
+            node = join_node(layout, options, clock, progress.report)
+            node = settings.merge(node, msgspec.structs.replace(node, **overrides), frozenset(overrides))
+            start_node(node, layout, progress.report, wait)
     except KeyboardInterrupt:
-        stop("interrupted; started components keep running: see `skiff status`, or run `skiff down`", 130)
-    if wanted.role == "worker":
-        click.echo(f"\nThis host is node {wanted.node_name} of {wanted.server}.")
+        fail("interrupted; started components keep running: see `skiff status`, or run `skiff down`", 130)
+    if node.role == "worker":
+        click.echo(f"\nThis host is node {node.node_name} of {node.server}.")
     else:
-        click.echo(f"\nThis host is control-plane node {wanted.node_name}; its apiserver is {wanted.server}.")
+        click.echo(f"\nThis host is control-plane node {node.node_name}; its apiserver is {node.server}.")

@@ -16,14 +16,14 @@ from skiff.cluster.config import user_kubeconfig
 from skiff.cluster.config.settings import SettingsError
 from skiff.cluster.pki import certificates, revocation, user_credentials
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import ENTRANCE, STATE_DIR, stop
-from skiff.commands.token import ask, control_plane, seconds_of
-from skiff.ctl.printing.columns import show
+from skiff.commands.conventions import EXTERNAL_SERVER, STATE_DIR, fail
+from skiff.commands.token import call_api, parse_duration_flag, require_control_plane
+from skiff.ctl.printing.columns import print_table
 
 
 @click.group(short_help="Print, issue, list and revoke kubeconfigs.", invoke_without_command=True)
 @STATE_DIR
-@ENTRANCE
+@EXTERNAL_SERVER
 @click.option("--user", metavar="NAME", help="Issue a new kubeconfig for this user; requires --role.")
 @click.option("--role", metavar="NAME", help="A ClusterRole such as view, edit or admin, or a Role in --namespace.")
 @click.option("--namespace", "-n", metavar="NAME", help="Limit the role to this namespace. Default: the whole cluster.")
@@ -51,12 +51,12 @@ def kubeconfig(
         raise click.UsageError("a new kubeconfig requires both --user and --role")
     if namespace == "":  # an unset shell variable must not grant the whole cluster
         raise click.UsageError("--namespace is empty; leave it out to grant the role in the whole cluster")
-    layout, settings = control_plane(state_dir)
+    layout, settings = require_control_plane(state_dir)
     if user and role:
-        seconds = seconds_of("--ttl", "8760h" if ttl is None else ttl)
+        seconds = parse_duration_flag("--ttl", "8760h" if ttl is None else ttl)
         if not 0 < seconds <= CA_DAYS * 86400:
-            stop(f"--ttl: must be more than 0 and at most {CA_DAYS * 24}h")
-        issued, pair = ask(
+            fail(f"--ttl: must be more than 0 and at most {CA_DAYS * 24}h")
+        issued, pair = call_api(
             layout,
             lambda client: user_credentials.issue(client, layout, user, role, namespace or "", seconds, SystemClock()),
         )
@@ -67,7 +67,7 @@ def kubeconfig(
         expires = timestamps.format(issued.expires)
         click.echo(f"Valid until {expires}. To revoke it: skiff kubeconfig revoke {issued.id}", err=True)
     elif (content := user_kubeconfig.read(layout.admin_kubeconfig)) is None:
-        stop(f"{layout.admin_kubeconfig} is missing; `skiff up` creates it")
+        fail(f"{layout.admin_kubeconfig} is missing; `skiff up` creates it")
     for cluster in content["clusters"]:
         cluster["cluster"]["server"] = server or settings.server
     click.echo(yaml.safe_dump(content, sort_keys=False), nl=False)
@@ -77,14 +77,17 @@ def kubeconfig(
 @STATE_DIR
 def kubeconfig_list(state_dir: Path) -> None:
     """List the kubeconfigs that were issued with --user."""
-    layout, _ = control_plane(state_dir)
-    revoked = ask(layout, lambda client: revocation.synchronize(client, layout))
-    ca_bundle, now = (layout.pki / "ca.crt").read_bytes(), SystemClock().now()
+    layout, _ = require_control_plane(state_dir)
+    revoked = call_api(layout, lambda client: revocation.synchronize(client, layout))
+    ca_bundle = (layout.pki / "ca.crt").read_bytes()
+    now = SystemClock().now()
     rows = [("ID", "USER", "ROLE", "NAMESPACE", "EXPIRES", "STATUS")]
-    for one in ask(layout, user_credentials.records):
-        status = one.status(revoked, ca_bundle, now)
-        rows.append((one.id, one.user, one.role, one.namespace or "<all>", timestamps.format(one.expires), status))
-    show(rows)
+    for entry in call_api(layout, user_credentials.records):
+        status = entry.status(revoked, ca_bundle, now)
+        rows.append(
+            (entry.id, entry.user, entry.role, entry.namespace or "<all>", timestamps.format(entry.expires), status)
+        )
+    print_table(rows)
 
 
 @kubeconfig.command("revoke")
@@ -100,14 +103,16 @@ def kubeconfig_revoke(state_dir: Path, identifier: str | None, user: str | None,
     if bool(identifier) == bool(user):
         raise click.UsageError("pass either an ID from `skiff kubeconfig list`, or --user")
     if user == SUPER_ADMIN:
-        stop(f"{SUPER_ADMIN} cannot be revoked; `skiff certs rotate-ca` replaces it")
+        fail(f"{SUPER_ADMIN} cannot be revoked; `skiff certs rotate-ca` replaces it")
     if user and user != ADMIN:
         user_credentials.check_user(user)
-    layout, settings = control_plane(state_dir)
+    layout, settings = require_control_plane(state_dir)
     clock = SystemClock()
 
     async def revoke(client: RestClient) -> None:
-        matching = [one for one in await user_credentials.records(client) if one.id == identifier or one.user == user]
+        matching = [
+            entry for entry in await user_credentials.records(client) if entry.id == identifier or entry.user == user
+        ]
         if user and (matching or force or user == ADMIN):
             await revocation.revoke_users(client, layout, [user], clock)
         elif matching:
@@ -115,13 +120,13 @@ def kubeconfig_revoke(state_dir: Path, identifier: str | None, user: str | None,
         else:
             hint = ", and --force revokes certificates that were issued in another way" if user else ""
             raise SettingsError(f"no kubeconfig matches {user or identifier}; `skiff kubeconfig list` shows them{hint}")
-        for one in matching:
-            await user_credentials.unbind(client, one)
+        for entry in matching:
+            await user_credentials.unbind(client, entry)
 
-    ask(layout, revoke)
+    call_api(layout, revoke)
     click.echo(f"all certificates of {user} are revoked" if user else f"kubeconfig {identifier} is revoked")
     if user == ADMIN:
         launch.restart_readers(layout, certificates.ensure(settings, layout, clock))
-        if failed := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
-            stop("; ".join(failed))
+        if errors := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
+            fail("; ".join(errors))
         click.echo(f"{layout.admin_kubeconfig} has a new certificate; `skiff kubeconfig` prints it for other machines")

@@ -18,8 +18,8 @@ from skiff.cluster.host import preflight, storage, systemd
 from skiff.cluster.membership import leaders
 from skiff.cluster.pki import certificates
 from skiff.cluster.supervisor import launch, status
-from skiff.commands.conventions import STATE_DIR, stop
-from skiff.ctl.printing.columns import show
+from skiff.commands.conventions import STATE_DIR, fail
+from skiff.ctl.printing.columns import print_table
 
 
 @click.command("status", short_help="Show the status of this node's components.")
@@ -29,13 +29,14 @@ def show_status(state_dir: Path) -> None:
 
     Exit code 0 when every component is ready.
     """
-    layout, clock = Layout.of(state_dir), SystemClock()
+    layout = Layout.of(state_dir)
+    clock = SystemClock()
     current = status.read(layout.status)
     if current is None:
         storage.check(layout)
         if layout.settings.exists():
-            stop(f"the cluster in {layout.state} has not run since this host started; `skiff up` starts it")
-        stop(f"there is no cluster in {layout.state}; `skiff up` creates one")
+            fail(f"the cluster in {layout.state} has not run since this host started; `skiff up` starts it")
+        fail(f"there is no cluster in {layout.state}; `skiff up` creates one")
     alive = launch.supervisor_pid(layout) != 0
     now = clock.now()
     rows = []
@@ -43,32 +44,37 @@ def show_status(state_dir: Path) -> None:
         running = status.is_running(process.pid, process.argv)
         state = process.state if running or process.state in ("waiting", "backoff", "stopped") else "exited"
         # Without a supervisor, the time at which a process ended is unknown.
-        since = ages.human(now - process.since) if process.since and state != "exited" else "-"
+        since = ages.human_duration(now - process.since) if process.since and state != "exited" else "-"
         rows.append(
             (process.name, state, str(process.pid or "-"), since, str(process.restarts), process.last_exit or "-")
         )
-    show([("COMPONENT", "STATE", "PID", "FOR", "RESTARTS", "LAST EXIT"), *rows])
-    wanted = settings.load(layout.settings)
+    print_table([("COMPONENT", "STATE", "PID", "FOR", "RESTARTS", "LAST EXIT"), *rows])
+    node = settings.load(layout.settings)
     # Only control-plane nodes can query the datastore. If this one is stopped, only others know the leaders.
-    if wanted is not None and wanted.role == "control-plane":
-        found = [one for one in asyncio.run(leaders.find(wanted, layout)) if alive or one.name != leaders.UNKNOWN]
-        if found:
+    if node is not None and node.role == "control-plane":
+        known_leaders = [
+            leader for leader in asyncio.run(leaders.find(node, layout)) if alive or leader.name != leaders.UNKNOWN
+        ]
+        if known_leaders:
             click.echo()
-            show(
-                [("COMPONENT", "LEADER", "REMARK"), *((each.service, each.name, each.remark or "-") for each in found)]
+            print_table(
+                [
+                    ("COMPONENT", "LEADER", "REMARK"),
+                    *((leader.component, leader.name, leader.remark or "-") for leader in known_leaders),
+                ]
             )
     for expiry in certificates.expiries(layout, clock)[:1]:
         click.echo(f"\nThe first certificate to expire is {expiry.name}, in {expiry.days:.0f} days.")
-    for finding in schedules.inspect(wanted, layout, now) if wanted is not None else ():
-        click.echo(f"{finding.subject.capitalize()}: {finding.detail}{'' if finding.ok else f'; {finding.advice}'}.")
+    for finding in schedules.inspect(node, layout, now) if node is not None else ():
+        click.echo(f"{finding.subject.capitalize()}: {finding.detail}{'' if finding.ok else f'; {finding.hint}'}.")
     for finding in health.inspect_node(layout):
         if finding.fatal:
-            stop(finding.advice)
-        click.echo(f"Warning: {finding.detail}. {finding.advice}.")
+            fail(finding.hint)
+        click.echo(f"Warning: {finding.detail}. {finding.hint}.")
     if rows and not alive and all(row[1] == "stopped" for row in rows):
-        stop("the cluster is stopped; `skiff up` starts it again")
+        fail("the cluster is stopped; `skiff up` starts it again")
     if not alive:
-        stop("the supervisor is not running, so nothing is restarted; run `skiff up`")
+        fail("the supervisor is not running, so nothing is restarted; run `skiff up`")
     if any(row[1] != "ready" for row in rows):
         raise SystemExit(1)
 
@@ -82,21 +88,21 @@ def doctor(state_dir: Path) -> None:
     """
     layout = Layout.of(state_dir)
     try:
-        wanted = settings.load(layout.settings)
+        node = settings.load(layout.settings)
     except PermissionError:  # Root's umask decides whether others may read the settings.
-        stop(f"the cluster in {state_dir} belongs to root; run {preflight.as_root()}")
-    found = preflight.inspect_host(wanted is None or wanted.pods)
-    if wanted is not None and os.access(layout.pki, os.R_OK):
-        found += health.inspect_cluster(wanted, layout, SystemClock())
-        found += schedules.inspect(wanted, layout, SystemClock().now())
+        fail(f"the cluster in {state_dir} belongs to root; run {preflight.sudo_command()}")
+    findings = preflight.inspect_host(node is None or node.pods)
+    if node is not None and os.access(layout.pki, os.R_OK):
+        findings += health.inspect_cluster(node, layout, SystemClock())
+        findings += schedules.inspect(node, layout, SystemClock().now())
     if os.geteuid() == 0:
-        found += health.inspect_node(layout)
-    for finding in found:
+        findings += health.inspect_node(layout)
+    for finding in findings:
         mark = "ok  " if finding.ok else ("FAIL" if finding.fatal else "warn")
         click.echo(f"{mark}  {finding.subject}: {finding.detail}")
         if not finding.ok:
-            click.echo(f"      {finding.advice}")
-    raise SystemExit(1 if any(one.fatal and not one.ok for one in found) else 0)
+            click.echo(f"      {finding.hint}")
+    raise SystemExit(1 if any(result.fatal and not result.ok for result in findings) else 0)
 
 
 @click.command(short_help="Print a component's log.")
@@ -107,13 +113,13 @@ def doctor(state_dir: Path) -> None:
 def logs(service: str, state_dir: Path, follow: bool, lines: int) -> None:
     """Print the log of COMPONENT, which is a name from `skiff status` or `supervisor`."""
     layout = Layout.of(state_dir)
-    if service == "supervisor" and systemd.is_in_charge(layout):
+    if service == "supervisor" and systemd.is_unit_active(layout):
         command = ["journalctl", f"--unit={systemd.UNIT}", f"--lines={lines}", "--no-pager"]
         raise SystemExit(subprocess.run([*command, *(["--follow"] if follow else [])], check=False).returncode)
-    path = layout.log_of(service)
+    path = layout.log_path(service)
     if "/" in service or not path.exists():
-        have = ", ".join(sorted(p.stem for p in layout.logs.glob("*.log"))) or "none yet"
-        stop(f"no log for {service!r}; available: {have}")
+        available = ", ".join(sorted(p.stem for p in layout.logs.glob("*.log"))) or "none yet"
+        fail(f"no log for {service!r}; available: {available}")
     command = ["tail", "-n", str(lines), *(["-F"] if follow else []), str(path)]
     code = subprocess.run(command, check=False).returncode
     raise SystemExit(0 if code == -signal.SIGPIPE else code)

@@ -6,25 +6,25 @@ from pathlib import Path
 
 import click
 
-from apimachinery.conditions import is_true
+from apimachinery.conditions import is_condition_true
 from apimachinery.errors import tolerate
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubeclient.rest import RestClient
 from skiff.cluster import workflow
 from skiff.cluster.addons.manifests import CLUSTER_SETTINGS
-from skiff.cluster.config.settings import PURGE, SettingsError
+from skiff.cluster.config.settings import DELETE_HINT, SettingsError
 from skiff.cluster.membership import etcd_members, quorum, versions
 from skiff.cluster.pki import config_maps, revocation
-from skiff.commands.conventions import STATE_DIR, Progress, stop
+from skiff.commands.conventions import STATE_DIR, Progress, fail
 from skiff.commands.down import YES
-from skiff.commands.token import ask, control_plane
+from skiff.commands.token import call_api, require_control_plane
 
-STILL_RUNNING = f"run {PURGE} on that node, or pass --force to lock it out"
-WORKER_HOLDS = """
+STILL_RUNNING = f"run {DELETE_HINT} on that node, or pass --force to lock it out"
+WORKER_REMOVED_NOTICE = """
 If {name} is compromised, replace the Secrets of its pods and the TLS keys of Ingresses and Gateways, and delete
 the join tokens that `skiff token list` shows. Revoke its access to the backup storage, too."""
-CONTROL_PLANE_HOLDS = """
+CONTROL_PLANE_REMOVED_NOTICE = """
 {name} still holds the CA keys, administrators' kubeconfigs, the ServiceAccount key, the encryption key and its copy of
 the datastore: whoever has its disk controls this cluster. If it is compromised, run `skiff certs rotate-ca`,
 then `skiff certs rotate-encryption-key`, and replace the contents of all Secrets. Before that, move the backups out of
@@ -44,13 +44,13 @@ def node_alone(state_dir: Path, yes: bool) -> None:
 
     Changes that this control-plane node had not received are lost. Choose the control-plane node that was up last.
     """
-    layout, wanted = control_plane(state_dir)
+    layout, config = require_control_plane(state_dir)
     clock = SystemClock()
     if not yes:
         click.confirm("The other control-plane nodes must never restart with their old data. Continue?", abort=True)
-    say = Progress(clock).say
-    with workflow.lock(layout, say):
-        asyncio.run(quorum.force_new_cluster(wanted, layout, clock, say))
+    report = Progress(clock).report
+    with workflow.lock(layout, report):
+        asyncio.run(quorum.force_new_cluster(config, layout, clock, report))
     click.echo("\nRun `skiff node remove NAME` for each lost node, then add control-plane nodes again.")
 
 
@@ -63,40 +63,40 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
 
     It can only come back with a join token. If a control-plane node was lost while it joined, NAME is its address.
     """
-    layout, wanted = control_plane(state_dir)
-    if name == wanted.node_name:
-        stop(f"cannot remove the local node; use {PURGE} instead")
+    layout, config = require_control_plane(state_dir)
+    if name == config.node_name:
+        fail(f"cannot remove the local node; use {DELETE_HINT} instead")
     if not re.fullmatch(r"[a-z0-9:][a-z0-9.:-]*", name):
-        stop(f"{name!r} is not a node name; `kubectl get nodes` shows them")
+        fail(f"{name!r} is not a node name; `kubectl get nodes` shows them")
     was_member = False
-    if not wanted.etcd_servers:
+    if not config.etcd_servers:
         try:
-            was_member = asyncio.run(etcd_members.forget(wanted, layout, name, force))
+            was_member = asyncio.run(etcd_members.remove_lost_member(config, layout, name, force))
         except RpcError as error:
-            stop(f"cannot remove etcd member {name}: {error.message}")
+            fail(f"cannot remove etcd member {name}: {error.message}")
         except etcd_members.MemberAliveError:
-            stop(f"{name} is a running control-plane node; {STILL_RUNNING}")
+            fail(f"{name} is a running control-plane node; {STILL_RUNNING}")
         if was_member:
             click.echo(f"removed etcd member {name}")
 
     async def remove(client: RestClient) -> None:
         path = f"/api/v1/nodes/{name}"
-        found = await client.find(path)
+        node_object = await client.find(path)
         was_control_plane = was_member or versions.PREFIX + name in await config_maps.read(client, CLUSTER_SETTINGS)
-        if not (found or was_control_plane or force):
+        if not (node_object or was_control_plane or force):
             raise SettingsError(
                 f"{name} is not a node of this cluster; see `kubectl get nodes`. --force locks out a node that "
                 "was deleted earlier"
             )
-        if found and is_true(found, "Ready") and not (was_member or force):
+        if node_object and is_condition_true(node_object, "Ready") and not (was_member or force):
             raise SettingsError(f"{name} is Ready; {STILL_RUNNING}")
         # First, so that the node cannot register again, and a repeated command still finds it.
         await revocation.revoke_node(client, layout, name, SystemClock())
         click.echo(f"the node credentials of {name} are revoked")
-        await versions.forget(client, name)
+        await versions.remove(client, name)
         with tolerate(404):
             await client.delete(path)
             click.echo(f"node {name} is deleted; its pods go to other nodes")
-        click.echo((CONTROL_PLANE_HOLDS if was_control_plane else WORKER_HOLDS).format(name=name))
+        click.echo((CONTROL_PLANE_REMOVED_NOTICE if was_control_plane else WORKER_REMOVED_NOTICE).format(name=name))
 
-    ask(layout, remove)
+    call_api(layout, remove)

@@ -10,14 +10,14 @@ import click
 
 from component_base.clock import SystemClock
 from skiff.cluster import workflow
-from skiff.cluster.backup.restic import Access
+from skiff.cluster.backup.restic import RepositoryAccess
 from skiff.cluster.backup.schedules import backup_lock
 from skiff.cluster.config.settings import DEFAULT_STATE, Layout
 from skiff.cluster.host import preflight
 from skiff.cluster.phases import restore as phases
 from skiff.cluster.supervisor import launch
 from skiff.commands.backup import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
-from skiff.commands.conventions import STATE_DIR, Progress, stop
+from skiff.commands.conventions import STATE_DIR, Progress, fail
 
 
 @dataclass(frozen=True)
@@ -30,7 +30,7 @@ class Prompts:
     def replace_datastore(self, description: str) -> None:
         click.echo(description)
         if not self.yes and not confirm("Continue?", "--yes"):
-            stop("nothing was changed")
+            fail("nothing was changed")
 
     def overwrite_volumes(self, claims: Sequence[str]) -> bool:
         if self.overwrite is not None:
@@ -45,7 +45,7 @@ def confirm(question: str, flags: str) -> bool:
         return click.confirm(question)
     except click.Abort:
         click.echo()
-        stop(f"nothing was changed, since this needs confirmation; pass {flags}")
+        fail(f"nothing was changed, since this needs confirmation; pass {flags}")
 
 
 @click.command(short_help="Restore the cluster, volumes or a namespace.")
@@ -62,9 +62,7 @@ def confirm(question: str, flags: str) -> bool:
     default=None,
     help="What to do with volumes that exist on this node and in the backup. Default: prompt.",
 )
-@click.option(
-    "--restore-keys", is_flag=True, help="Use the backup's CAs and keys even if this node still has its own."
-)
+@click.option("--restore-keys", is_flag=True, help="Use the backup's CAs and keys even if this node still has its own.")
 @click.option("--node-ip", default="", help="IP address of this node. Default: the previous one, if still assigned.")
 @click.option(
     "--volumes-dir",
@@ -86,27 +84,28 @@ def restore(
     The current datastore is moved aside, not deleted. Volume data are only overwritten after confirmation. If the
     command is interrupted, run it again. With several control-plane nodes, run `skiff down` on the others first.
     """
-    layout, say = Layout.of(state_dir), Progress(SystemClock()).say
+    layout = Layout.of(state_dir)
+    report = Progress(SystemClock()).report
     if namespace == "":  # an unset shell variable must not restore the whole cluster
-        stop("--namespace: the name is empty", 2)
+        fail("--namespace: the name is empty", 2)
     if flags["file"] and repository:
-        stop("pass either a file or --repository", 2)
+        fail("pass either a file or --repository", 2)
     if not repository and (flags["snapshot"] or flags["volumes_only"] or overwrite):
-        stop("--snapshot, --volumes-only and --overwrite-volumes need --repository; a file has no volumes", 2)
+        fail("--snapshot, --volumes-only and --overwrite-volumes need --repository; a file has no volumes", 2)
     if (namespace or flags["volumes_only"]) and (flags["node_ip"] or flags["volumes_dir"] or flags["restore_keys"]):
-        stop("--node-ip, --volumes-dir and --restore-keys are for restoring the whole cluster", 2)
+        fail("--node-ip, --volumes-dir and --restore-keys are for restoring the whole cluster", 2)
     try:
-        access = Access.of(repository, password_file) if repository else None
+        access = RepositoryAccess.from_flags(repository, password_file) if repository else None
         options = phases.Options(repository=access, namespace=namespace or "", **flags)
-        with backup_lock(layout, say) if layout.run.exists() else nullcontext(), workflow.lock(layout, say):
-            problems = phases.run(layout, options, Prompts(yes, overwrite), say)
+        with backup_lock(layout, report) if layout.run.exists() else nullcontext(), workflow.lock(layout, report):
+            problems = phases.run(layout, options, Prompts(yes, overwrite), report)
     except OSError as error:
-        stop(f"cannot restore to {layout.state}: {error}")
+        fail(f"cannot restore to {layout.state}: {error}")
     exit_if_incomplete("restore", problems)
-    say("restored")
+    report("restored")
     if not launch.supervisor_pid(layout):
-        where = "" if layout.state == DEFAULT_STATE else f" --state-dir={layout.state}"
-        click.echo(f"\nStart the node: {preflight.as_root(f'up{where}')}")
+        state_flag = "" if layout.state == DEFAULT_STATE else f" --state-dir={layout.state}"
+        click.echo(f"\nStart the node: {preflight.sudo_command(f'up{state_flag}')}")
         if not options.volumes_only:
             click.echo(
                 "After a restore of the datastore, other control-plane nodes must join again; they keep their volumes."

@@ -5,11 +5,11 @@ from pathlib import Path
 import click
 
 from apimachinery import Obj
-from component_base.hosts import authority
+from component_base.hosts import join_host_port
 from kubeclient.rest import RestClient
-from skiff.commands.conventions import STATE_DIR, stop
-from skiff.commands.token import ask, control_plane
-from skiff.ctl.printing.columns import show
+from skiff.commands.conventions import STATE_DIR, fail
+from skiff.commands.token import call_api, require_control_plane
+from skiff.ctl.printing.columns import print_table
 
 
 @click.command(short_help="Print the URLs of a Service.")
@@ -23,43 +23,43 @@ def service(name: str, state_dir: Path, namespace: str, only_urls: bool, https: 
 
     Uses its load balancer address, else its node port, else its cluster IP, which only nodes can reach.
     """
-    layout, _ = control_plane(state_dir)
+    layout, _ = require_control_plane(state_dir)
 
     async def read(client: RestClient) -> tuple[Obj, list[Obj]]:
-        found = await client.get(f"/api/v1/namespaces/{namespace}/services/{name}")
-        return found, (await client.get("/api/v1/nodes"))["items"]
+        service_object = await client.get(f"/api/v1/namespaces/{namespace}/services/{name}")
+        return service_object, (await client.get("/api/v1/nodes"))["items"]
 
-    places = places_of(*ask(layout, read))
-    if not places:
-        stop(f"Service {namespace}/{name} has no address: it is headless or of type ExternalName")
+    endpoints = service_addresses(*call_api(layout, read))
+    if not endpoints:
+        fail(f"Service {namespace}/{name} has no address: it is headless or of type ExternalName")
     scheme = "https" if https else "http"
-    rows = [(port, f"{scheme}://{address}") for port, address in places]
+    rows = [(port, f"{scheme}://{address}") for port, address in endpoints]
     if only_urls:
         click.echo("\n".join(url for _, url in rows))
     else:
-        show([("PORT", "URL"), *rows])
+        print_table([("PORT", "URL"), *rows])
 
 
-def places_of(found: Obj, nodes: list[Obj]) -> list[tuple[str, str]]:
+def service_addresses(service_object: Obj, nodes: list[Obj]) -> list[tuple[str, str]]:
     """Returns (port name, `ADDRESS:PORT`) for each TCP port, preferring the load balancer, then a node port, then the
     cluster IP.
     """
-    spec = found["spec"]
-    balancer = ((found.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-    outside = next((one.get("ip") or one.get("hostname") for one in balancer), None)
-    addresses = [one for node in nodes for one in (node.get("status") or {}).get("addresses") or ()]
-    node = next((one["address"] for one in addresses if one["type"] == "InternalIP"), "")
-    places = []
+    spec = service_object["spec"]
+    balancer = ((service_object.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
+    external = next((entry.get("ip") or entry.get("hostname") for entry in balancer), None)
+    addresses = [entry for node in nodes for entry in (node.get("status") or {}).get("addresses") or ()]
+    node = next((entry["address"] for entry in addresses if entry["type"] == "InternalIP"), "")
+    endpoints = []
     for port in spec.get("ports") or ():
         if port.get("protocol", "TCP") != "TCP":
             continue
-        if outside:
-            address = authority(outside, port["port"])
+        if external:
+            address = join_host_port(external, port["port"])
         elif port.get("nodePort") and node:
-            address = authority(node, port["nodePort"])
+            address = join_host_port(node, port["nodePort"])
         elif spec.get("clusterIP") not in (None, "", "None"):
-            address = authority(spec["clusterIP"], port["port"])
+            address = join_host_port(spec["clusterIP"], port["port"])
         else:
             continue
-        places.append((f"{port.get('name') or port['port']}", address))
-    return places
+        endpoints.append((f"{port.get('name') or port['port']}", address))
+    return endpoints

@@ -28,19 +28,19 @@ from skiff.cluster.phases import startup
 from skiff.cluster.pki import encryption, external_etcd
 from skiff.cluster.pki.bootstrap_tokens import parse_ttl
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, Progress, stop
+from skiff.commands.conventions import STATE_DIR, Progress, fail
 
 #: Seconds for --history.
-SHORTEST_HISTORY, LONGEST_HISTORY = 60, 86_400
+MIN_HISTORY_SECONDS, MAX_HISTORY_SECONDS = 60, 86_400
 #: Only a checkout has it.
 SAMPLE = Path(__file__).parents[2] / "deploy/samples/hello.yaml"
 
 
-def _mirrors(_context: click.Context, _option: click.Parameter, given: tuple[str, ...]) -> dict[str, str]:
-    for one in given:
-        if "=" not in one:
-            raise click.BadParameter(f"{one!r} must look like docker.io=https://mirror.example:5000")
-    return dict(one.split("=", 1) for one in given)
+def _parse_mirrors(_context: click.Context, _option: click.Parameter, values: tuple[str, ...]) -> dict[str, str]:
+    for value in values:
+        if "=" not in value:
+            raise click.BadParameter(f"{value!r} must look like docker.io=https://mirror.example:5000")
+    return dict(value.split("=", 1) for value in values)
 
 
 REGISTRY_MIRROR = click.option(
@@ -48,7 +48,7 @@ REGISTRY_MIRROR = click.option(
     "registry_mirrors",
     multiple=True,
     metavar="HOST=URL",
-    callback=_mirrors,
+    callback=_parse_mirrors,
     help="Pull this node's images of registry HOST from URL instead; may be repeated. `HOST=` removes the mirror.",
 )
 EXTRA_CONFIG = click.option(
@@ -58,7 +58,7 @@ EXTRA_CONFIG = click.option(
     metavar="COMPONENT.FLAG=VALUE",
     help="Pass an extra flag to a component; may be repeated. Persists until replaced; '' removes all extra flags.",
 )
-NODE_IP = (
+NODE_IP_HELP = (
     "IP address of this node, or one of each IP family; it is waited for and never replaced. By default, or with "
     "`auto`: the source address of the route to --server, or of the default route."
 )
@@ -72,7 +72,7 @@ PODS = click.option(
 @click.command(short_help="Create or start the cluster on this host.")
 @STATE_DIR
 @click.option("--node-name", help="Name of this node. Default: the hostname.")
-@click.option("--node-ip", help=NODE_IP)
+@click.option("--node-ip", help=NODE_IP_HELP)
 @click.option("--service-cidr", help="Service CIDR, or two for dual-stack. Default: 10.96.0.0/16.")
 @click.option("--pod-cidr", help="Pod CIDR, or two for dual-stack. Default: 10.244.0.0/16.")
 @click.option("--cluster-domain", help="DNS domain of the cluster. Default: cluster.local.")
@@ -161,58 +161,61 @@ def up(
 
     The components run in the background under a supervisor. The command returns when the cluster is ready.
     """
-    clock, layout = SystemClock(), Layout.of(state_dir)
+    clock = SystemClock()
+    layout = Layout.of(state_dir)
     progress = Progress(clock)
     # The other flags have the names of settings.
-    given: dict[str, object] = {name: value for name, value in flags.items() if value not in (None, (), {})}
+    overrides: dict[str, object] = {name: value for name, value in flags.items() if value not in (None, (), {})}
     if etcd_servers:
-        given["etcd_servers"] = tuple(etcd_servers.split(","))
+        overrides["etcd_servers"] = tuple(etcd_servers.split(","))
     if load_balancer_pool is not None:
-        given["load_balancer_pool"] = tuple(filter(None, map(str.strip, load_balancer_pool.split(","))))
+        overrides["load_balancer_pool"] = tuple(filter(None, map(str.strip, load_balancer_pool.split(","))))
     try:
         if history is not None:
-            given["history"] = kept_history(history)
+            overrides["history"] = parse_history(history)
         if extra:
-            given["extra_config"] = extra_flags(extra)
+            overrides["extra_config"] = parse_extra_config(extra)
         if etcd_certificates is not None:
-            given["etcd_certificates"] = True
+            overrides["etcd_certificates"] = True
         if flags["container_runtime"] == "docker" and (socket := docker_socket(os.environ.get("DOCKER_HOST", ""))):
-            given["docker_socket"] = socket
-        preflight.need_root("starting a cluster needs root, for containers and network")
-        asyncio.run(startup.await_address(layout, flags["node_ip"] or "", foreground, clock, progress.say))
+            overrides["docker_socket"] = socket
+        preflight.require_root("starting a cluster needs root, for containers and network")
+        asyncio.run(startup.await_address(layout, flags["node_ip"] or "", foreground, clock, progress.report))
         # The holder of the lock may be waiting for the unit or the supervisor.
-        with nullcontext() if foreground or launch.is_supervised(layout) else workflow.lock(layout, progress.say):
-            wanted = decide(layout, given, apiserver_port)
+        with nullcontext() if foreground or launch.is_supervised(layout) else workflow.lock(layout, progress.report):
+            node = resolve_settings(layout, overrides, apiserver_port)
             if accept_storage_changes:
                 startup.accept_storage_changes(layout)
-            _start(startup.Start(wanted, layout, progress.say, wait), etcd_certificates, foreground)
-        if wanted.role == "worker":
-            click.echo(f"\nThis host is node {wanted.node_name} of {wanted.server}.")
+            _start(startup.StartContext(node, layout, progress.report, wait), etcd_certificates, foreground)
+        if node.role == "worker":
+            click.echo(f"\nThis host is node {node.node_name} of {node.server}.")
             return
         if write_context:
-            ours = user_kubeconfig.read(layout.admin_kubeconfig)
-            assert ours is not None, "it has just been used"
-            for path in user_kubeconfig.paths_of_user(os.environ):
-                user_kubeconfig.write(path, user_kubeconfig.add_context(user_kubeconfig.read(path), ours, CONTEXT))
-                progress.say(f"context `{CONTEXT}` in {path}")
+            admin_config = user_kubeconfig.read(layout.admin_kubeconfig)
+            assert admin_config is not None, "it has just been used"
+            for path in user_kubeconfig.user_paths(os.environ):
+                user_kubeconfig.write(
+                    path, user_kubeconfig.add_context(user_kubeconfig.read(path), admin_config, CONTEXT)
+                )
+                progress.report(f"context `{CONTEXT}` in {path}")
     except RpcError as error:
-        stop(f"--container-runtime=docker: {error.message}")
+        fail(f"--container-runtime=docker: {error.message}")
     except KeyboardInterrupt:
-        stop("interrupted; started components keep running: see `skiff status`, or run `skiff down`", 130)
-    say_what_next(write_context, layout)
+        fail("interrupted; started components keep running: see `skiff status`, or run `skiff down`", 130)
+    print_next_steps(write_context, layout)
 
 
-def _start(run: startup.Start, etcd_certificates: Path | None, foreground: bool) -> None:
-    workflow.run(startup.PREFLIGHT, run)
-    if run.node.container_runtime == "docker":
-        asyncio.run(check_docker(run.node.docker_socket))
+def _start(context: startup.StartContext, etcd_certificates: Path | None, foreground: bool) -> None:
+    workflow.run(startup.PREFLIGHT, context)
+    if context.node.container_runtime == "docker":
+        asyncio.run(check_docker(context.node.docker_socket))
     if etcd_certificates is not None:
-        external_etcd.keep(run.layout, etcd_certificates)
-    encryption.take_over(run.layout, run.node)
+        external_etcd.import_certificates(context.layout, etcd_certificates)
+    encryption.adopt_custom_config(context.layout, context.node)
     if foreground:
-        workflow.run(startup.PREPARE, run)
-        launch.become_supervisor(run.layout, run.clock)
-    workflow.run(startup.UP, run)
+        workflow.run(startup.PREPARE, context)
+        launch.become_supervisor(context.layout, context.clock)
+    workflow.run(startup.UP, context)
 
 
 def docker_socket(address: str) -> str | None:
@@ -221,33 +224,32 @@ def docker_socket(address: str) -> str | None:
     Raises SettingsError for a remote address.
     """
     if address and not address.startswith("unix:///"):
-        raise SettingsError(
-            f"DOCKER_HOST: {address!r} is not a unix:/// address, and pods need a local Docker daemon"
-        )
+        raise SettingsError(f"DOCKER_HOST: {address!r} is not a unix:/// address, and pods need a local Docker daemon")
     return address.removeprefix("unix://") or None
 
 
-def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None) -> ClusterSettings:
+def resolve_settings(layout: Layout, overrides: dict[str, object], apiserver_port: int | None) -> ClusterSettings:
     """Merges the flags into the stored settings. Raises SettingsError before anything is changed."""
     check_finished(layout)
     existing = settings.load(layout.settings)
-    preflight.need_tools(bool(given.get("pods", existing is None or existing.pods)))
+    preflight.require_tools(bool(overrides.get("pods", existing is None or existing.pods)))
     ports = existing.ports if existing else settings.Ports()
-    if given.get("profile") == "hardened":
-        given.setdefault("classic_tokens", False)
-    addresses, changed = str(given.pop("node_ip", "")), {*given}
+    if overrides.get("profile") == "hardened":
+        overrides.setdefault("classic_tokens", False)
+    addresses = str(overrides.pop("node_ip", ""))
+    changed = {*overrides}
     if apiserver_port is not None:
         ports = msgspec.structs.replace(ports, apiserver=apiserver_port)
         changed.add("ports")
     # The long-lived token is for trying things out on a single host. A node without pods is meant for a multi-node
     # cluster.
-    alone = {"classic_tokens": bool(given.get("pods", True))}
-    fields = {"node_name": os.uname().nodename.lower(), "ports": ports, "etcd_exposed": False, **alone, **given}
-    wanted = ClusterSettings(**fields)  # type: ignore[arg-type]
-    merged = cidrs.choose(settings.merge(existing, wanted, frozenset(changed)), existing, changed, click.echo)
+    defaults = {"classic_tokens": bool(overrides.get("pods", True))}
+    fields = {"node_name": os.uname().nodename.lower(), "ports": ports, "etcd_exposed": False, **defaults, **overrides}
+    node = ClusterSettings(**fields)  # type: ignore[arg-type]
+    merged = cidrs.choose(settings.merge(existing, node, frozenset(changed)), existing, changed, click.echo)
     node_ip.check_reachable_from_pods(addresses, merged.pods, existing)
     merged = node_ip.select(merged, addresses)
-    if "extra_config" in given or "profile" in given or launch.stale(layout):
+    if "extra_config" in overrides or "profile" in overrides or launch.stale_components(layout):
         check_extra_flags(merged.extra_config, plan.processes(merged, layout), launch.supervisor_pid(layout) != 0)
     if existing is None and merged.volumes_dir:
         volume_data.check_dedicated(Path(merged.volumes_dir))
@@ -257,16 +259,16 @@ def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None)
     return msgspec.structs.replace(merged, server=merged.url(merged.ports.apiserver))
 
 
-def extra_flags(entries: Sequence[str]) -> dict[str, str]:
+def parse_extra_config(entries: Sequence[str]) -> dict[str, str]:
     """`COMPONENT.FLAG` -> value. Empty entries are ignored, so a single empty one removes all earlier settings."""
-    found = {}
+    parsed = {}
     for entry in filter(None, entries):
         name, equals, value = entry.partition("=")
-        service, dot, flag = name.partition(".")
-        if not (service and dot and flag.strip("-") and equals):
+        component, dot, flag = name.partition(".")
+        if not (component and dot and flag.strip("-") and equals):
             raise SettingsError(f"--extra-config: {entry!r} must look like apiserver.audit-log-path=/var/log/audit.log")
-        found[f"{service}.{flag.lstrip('-')}"] = value
-    return found
+        parsed[f"{component}.{flag.lstrip('-')}"] = value
+    return parsed
 
 
 def check_extra_flags(extra: Mapping[str, str], processes: Sequence[plan.Process], is_running: bool = False) -> None:
@@ -281,31 +283,29 @@ def check_extra_flags(extra: Mapping[str, str], processes: Sequence[plan.Process
     for name, process in known.items():
         if any(entry.startswith(f"{name}.") for entry in extra):
             # With --help, a component validates the preceding flags and exits. Run it in /, as the supervisor will.
-            ask = "--check" if is_running and name == "apiserver" else "--help"
-            asked = subprocess.run([*process.argv, ask], capture_output=True, text=True, check=False, cwd="/")
-            if asked.returncode != 0:
-                raise SettingsError(f"--extra-config: {asked.stderr.strip()}")
-            click.echo(asked.stderr, nl=False, err=True)
+            check_flag = "--check" if is_running and name == "apiserver" else "--help"
+            result = subprocess.run([*process.argv, check_flag], capture_output=True, text=True, check=False, cwd="/")
+            if result.returncode != 0:
+                raise SettingsError(f"--extra-config: {result.stderr.strip()}")
+            click.echo(result.stderr, nl=False, err=True)
 
 
-def kept_history(text: str) -> float:
+def parse_history(text: str) -> float:
     """Returns --history in seconds, and prints its memory cost. Raises SettingsError."""
     try:
         seconds = parse_ttl(text)
     except ValueError:
         seconds = 0.0
-    if not SHORTEST_HISTORY <= seconds <= LONGEST_HISTORY:
+    if not MIN_HISTORY_SECONDS <= seconds <= MAX_HISTORY_SECONDS:
         raise SettingsError(f"--history: {text!r} is not between 1m and 24h; 5m is the default")
-    click.echo(
-        f"The datastore keeps history for {text} to twice that long, using 4 MB of memory per 1000 writes."
-    )
+    click.echo(f"The datastore keeps history for {text} to twice that long, using 4 MB of memory per 1000 writes.")
     return seconds
 
 
-def say_what_next(with_context: bool, layout: Layout) -> None:
+def print_next_steps(with_context: bool, layout: Layout) -> None:
     prefix = "" if with_context else f"KUBECONFIG={layout.admin_kubeconfig} "
-    where = "" if layout.state == DEFAULT_STATE else f" --state-dir={layout.state}"
-    status = f"{preflight.program()} status{where}"
+    state_flag = "" if layout.state == DEFAULT_STATE else f" --state-dir={layout.state}"
+    status = f"{preflight.executable_command()} status{state_flag}"
     client = "kubectl"
     if shutil.which(client) is None:
         client = str(Path(sys.executable).with_name("skiffctl"))

@@ -15,7 +15,7 @@ from skiff.cluster.membership import etcd_exposure, identity, versions
 from skiff.cluster.phases import post_start, startup
 from skiff.cluster.phases.upgrade import RolledBackError, Upgrade
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, Progress, stop
+from skiff.commands.conventions import STATE_DIR, Progress, fail
 
 
 @click.command(short_help="Upgrade the running node to this version.")
@@ -26,47 +26,48 @@ def upgrade(state_dir: Path) -> None:
     Install the new version alongside the old one and run its `skiff upgrade` on each control-plane node, then on each
     worker. If a component does not become ready, the upgrade is rolled back. Pods keep running.
     """
-    preflight.need_root("upgrading needs root")
-    clock, layout = SystemClock(), Layout.of(state_dir)
+    preflight.require_root("upgrading needs root")
+    clock = SystemClock()
+    layout = Layout.of(state_dir)
     progress = Progress(clock)
     try:
-        wanted = settings.of(layout)
+        node = settings.require(layout)
         if not launch.supervisor_pid(layout):
-            stop("this node is not running, so there is nothing to upgrade; `skiff up` starts this version")
-        preflight.need_tools(wanted.pods)  # a new version may need additional binaries
-        with workflow.lock(layout, progress.say):
+            fail("this node is not running, so there is nothing to upgrade; `skiff up` starts this version")
+        preflight.require_tools(node.pods)  # a new version may need additional binaries
+        with workflow.lock(layout, progress.report):
             storage.check(layout)
             startup.record_node(layout)
             storage.accept(layout)
-            asyncio.run(change(wanted, layout, clock, progress))
+            asyncio.run(upgrade_node(node, layout, clock, progress))
     except RolledBackError as error:
         # The earlier version restores its objects and files, which this version may have changed.
-        again = ("-m", "skiff", "up", "--no-kubeconfig", "--no-wait", f"--state-dir={layout.state}")
-        subprocess.run([str(error), *again], cwd="/", stdout=subprocess.DEVNULL, check=False)
-        stop("the upgrade failed (see above) and was rolled back to the previous version")
+        up_args = ("-m", "skiff", "up", "--no-kubeconfig", "--no-wait", f"--state-dir={layout.state}")
+        subprocess.run([str(error), *up_args], cwd="/", stdout=subprocess.DEVNULL, check=False)
+        fail("the upgrade failed (see above) and was rolled back to the previous version")
     except KeyboardInterrupt:
-        stop("interrupted; run it again to complete it", 130)
-    progress.say("upgrade complete")
+        fail("interrupted; run it again to complete it", 130)
+    progress.report("upgrade complete")
 
 
-async def change(node: ClusterSettings, layout: Layout, clock: Clock, progress: Progress) -> None:
+async def upgrade_node(node: ClusterSettings, layout: Layout, clock: Clock, progress: Progress) -> None:
     """Upgrades the components, the systemd unit and the recorded version. Raises SettingsError, RolledBackError."""
     if node.role == "worker":
         await versions.check_control_plane(node, layout)
     planned = plan.processes(node, layout)
-    changing = Upgrade(planned, layout, clock, progress.say)
-    await startup.prepare(node, layout, clock, progress.say)
+    rollout = Upgrade(planned, layout, clock, progress.report)
+    await startup.prepare(node, layout, clock, progress.report)
 
-    async def after(name: str) -> None:
+    async def on_upgraded(name: str) -> None:
         if name == "apiserver":  # the components that follow may need permissions that they did not need before
             ready = asyncio.Event()
             ready.set()
-            await post_start.write_bootstrap_objects(node, layout, ready, progress.say)
+            await post_start.write_bootstrap_objects(node, layout, ready, progress.report)
 
-    await changing.run(after)
+    await rollout.run(on_upgraded)
     if systemd.is_installed(layout):
         systemd.install(layout)
     if node.role == "control-plane":
         await post_start.record_version(node, layout)
     await identity.record(node, layout)
-    await etcd_exposure.migrate(layout, clock, progress.say)
+    await etcd_exposure.migrate(layout, clock, progress.report)

@@ -24,9 +24,9 @@ from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.host import storage
 from skiff.cluster.phases import startup, teardown
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, Progress, stop
+from skiff.commands.conventions import STATE_DIR, Progress, fail
 from skiff.commands.restore import confirm
-from skiff.ctl.printing.columns import show
+from skiff.ctl.printing.columns import print_table
 from skiff.ctl.printing.documents import to_yaml
 
 YES = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
@@ -38,7 +38,7 @@ def volumes() -> None:
 
 
 def _open(layout: Layout) -> StandardVolumes:
-    settings.of(layout)
+    settings.require(layout)
     journal.check_finished(layout)
     return StandardVolumes(storage.volumes_directory(layout))
 
@@ -48,12 +48,13 @@ def _open(layout: Layout) -> StandardVolumes:
 def list_volumes(state_dir: Path) -> None:
     """List volumes, including deleted ones."""
     local = _open(Layout.of(state_dir))
-    found = [(name, "present", local.directory / name) for name in local.names()]
-    found += [(old.volume, f"{old.reason} {timestamps.format(old.time)}", old.path) for old in local.trashed()]
+    entries = [(name, "present", local.directory / name) for name in local.names()]
+    entries += [(old.volume, f"{old.reason} {timestamps.format(old.time)}", old.path) for old in local.trashed()]
     rows = [
-        (str(local.claim(name)), state, f"{disk_usage(path)[0] / 1e6:.1f} MB", str(path)) for name, state, path in found
+        (str(local.claim(name)), state, f"{disk_usage(path)[0] / 1e6:.1f} MB", str(path))
+        for name, state, path in entries
     ]
-    show([("PVC", "STATE", "SIZE", "PATH"), *rows])
+    print_table([("PVC", "STATE", "SIZE", "PATH"), *rows])
 
 
 @volumes.command()
@@ -64,7 +65,7 @@ def purge(state_dir: Path, yes: bool) -> None:
     local = _open(Layout.of(state_dir))
     entries = local.trashed()
     if entries and not yes and not confirm(f"Permanently remove {len(entries)} deleted volumes?", "--yes"):
-        stop("nothing was removed")
+        fail("nothing was removed")
     click.echo(f"Volumes removed: {len(local.purge(entries.__contains__))}")
 
 
@@ -78,11 +79,12 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
     NAME is a PVC or PATH from `skiff volumes list`. On a worker, this prints the objects for `kubectl apply -f -`.
     """
     layout = Layout.of(state_dir)
-    local, config = _open(layout), settings.of(layout)
+    local = _open(layout)
+    config = settings.require(layout)
     volume, entry = _find(local, name)
     namespace, _, claim_name = (new_claim or str(local.claim(volume))).partition("/")
     if dns1123_label(namespace) or dns1123_subdomain(claim_name):
-        stop("name the new PVC with --as NAMESPACE/PVC", 2)
+        fail("name the new PVC with --as NAMESPACE/PVC", 2)
     claim = msgspec.structs.replace(local.claim(volume), namespace=namespace, name=claim_name)
     if entry is not None and (entry.reason != DELETED or volume in local.names()):
         volume = f"pvc-{uuid.uuid4()}"
@@ -98,7 +100,9 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
         if live_claim and live_claim["spec"].get("volumeName") != volume:
             raise SettingsError(f"PVC {claim} exists with another volume; delete it first, or pass --as")
         live = await client.find(f"{VOLUMES}/{volume}")
-        if live and (str(ClaimRecord.of(live)) != str(claim) or live["status"].get("phase") in ("Released", "Failed")):
+        if live and (
+            str(ClaimRecord.from_pv(live)) != str(claim) or live["status"].get("phase") in ("Released", "Failed")
+        ):
             raise SettingsError(f"PersistentVolume {volume} still exists; see `kubectl describe pv {volume}`")
         recover()
         for collection, body in objects.items():
@@ -110,7 +114,7 @@ def undelete(name: str, new_claim: str, state_dir: Path) -> None:
         click.echo("Create these objects with `kubectl apply -f -`:", err=True)
         click.echo("---\n".join(map(to_yaml, objects.values())), nl=False)
     else:
-        inventory.call(config, layout, create)
+        inventory.call_api(config, layout, create)
         click.echo(f"PVC {claim} has the data in {local.directory / volume}.")
 
 
@@ -124,13 +128,14 @@ def _find(local: StandardVolumes, name: str) -> tuple[str, TrashEntry | None]:
     found = [(entry.volume, entry) for entry in local.trashed() if matches(entry.volume, entry.path)]
     found = found or [(volume, None) for volume in local.names() if matches(volume, local.directory / volume)]
     if len(found) != 1:
-        stop(f"{len(found)} volumes of this node match {name!r}; pass a PATH from `skiff volumes list`")
+        fail(f"{len(found)} volumes of this node match {name!r}; pass a PATH from `skiff volumes list`")
     return found[0]
 
 
 def _manifests(path: Path, claim: ClaimRecord, node: str) -> dict[str, Obj]:
     """Returns a namespace, and a PersistentVolume and PVC that are reserved for each other, by API collection."""
-    reference, size = {"namespace": claim.namespace, "name": claim.name}, {"storage": claim.size}
+    reference = {"namespace": claim.namespace, "name": claim.name}
+    size = {"storage": claim.size}
     shared = {"accessModes": ["ReadWriteOnce"], "storageClassName": claim.storage_class}
     return {
         "/api/v1/namespaces": {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": claim.namespace}},
@@ -162,26 +167,27 @@ def _manifests(path: Path, claim: ClaimRecord, node: str) -> dict[str, Obj]:
 @YES
 def move(directory: Path, state_dir: Path, yes: bool) -> None:
     """Move this node's volumes to DIRECTORY, where new ones are then created. A running node is stopped meanwhile."""
-    layout, say = Layout.of(state_dir), Progress(SystemClock()).say
+    layout = Layout.of(state_dir)
+    report = Progress(SystemClock()).report
     directory = Path(os.path.abspath(directory))
-    settings.of(layout)
+    settings.require(layout)
     was_running = launch.supervisor_pid(layout) != 0
     if was_running and not yes and not confirm("This stops the node and its pods meanwhile. Continue?", "--yes"):
-        stop("nothing was moved")
-    with backup_lock(layout, say), workflow.lock(layout, say):
+        fail("nothing was moved")
+    with backup_lock(layout, report), workflow.lock(layout, report):
         try:
-            _relocate(layout, directory, say)
+            _relocate(layout, directory, report)
         except OSError as error:
-            stop(f"the volumes stay where they were: {error}; `skiff up` starts the node")
-        say(f"the volumes are in {directory}")
+            fail(f"the volumes stay where they were: {error}; `skiff up` starts the node")
+        report(f"the volumes are in {directory}")
         if was_running:
-            startup.start_node(settings.of(layout), layout, say)
+            startup.start_node(settings.require(layout), layout, report)
 
 
-def _relocate(layout: Layout, directory: Path, say: workflow.Say) -> None:
+def _relocate(layout: Layout, directory: Path, report: workflow.Reporter) -> None:
     def finish() -> None:
         setting = "" if directory == layout.default_volumes else str(directory)
-        settings.save(layout.settings, msgspec.structs.replace(settings.of(layout), volumes_dir=setting))
+        settings.save(layout.settings, msgspec.structs.replace(settings.require(layout), volumes_dir=setting))
         storage.accept(layout)
         journal.remove(directory / volume_data.STAGING)
 
@@ -196,8 +202,8 @@ def _relocate(layout: Layout, directory: Path, say: workflow.Say) -> None:
     volume_data.check_new_directory(old, directory, layout)
     with volume_data.staging_directory(directory, layout) as staging:
         if node_state.has_run(layout):
-            teardown.stop_node(layout, say)
-        moves = volume_data.relocate(old, staging, say)
+            teardown.stop_node(layout, report)
+        moves = volume_data.relocate(old, staging, report)
         journal.complete(
             layout, journal.begin(layout, f"skiff volumes move {directory}", str(directory), moves), finish
         )

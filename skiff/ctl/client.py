@@ -11,21 +11,21 @@ from component_base.clock import Clock
 from kubeclient.exec_credentials import ExecAuthClient
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestResponse
-from skiff.ctl.session import Flags, seconds
+from skiff.ctl.session import Flags, parse_seconds
 
 _WARNING = re.compile(r'299 \S+ "((?:[^"\\]|\\.)*)"')
-SHOW_REQUESTS = 6
+LOG_REQUESTS_VERBOSITY = 6
 
 
 class Client(ExecAuthClient):
     def __init__(self, config: KubeConfig, flags: Flags, clock: Clock) -> None:
         super().__init__(config, user_agent="skiffctl/0.1", clock=clock)
         self._flags = flags
-        self._shown: set[str] = set()
+        self._printed_warnings: set[str] = set()
         if flags.request_timeout and flags.request_timeout != "0":
-            self.request_seconds = seconds(flags.request_timeout)
+            self.read_timeout = parse_seconds(flags.request_timeout)
 
-    def identity(self) -> dict[str, str]:
+    def auth_headers(self) -> dict[str, str]:
         """The headers with the user's identity, for connections outside of this client."""
         return self._headers()
 
@@ -40,23 +40,23 @@ class Client(ExecAuthClient):
             headers[f"Impersonate-Extra-{quote(key)}"] = value
         for number, group in enumerate(self._flags.as_group):  # vary the case to repeat a header in a dict
             name = "impersonate-group"
-            headers["".join(c.upper() if number >> place & 1 else c for place, c in enumerate(name))] = group
+            headers["".join(c.upper() if number >> index & 1 else c for index, c in enumerate(name))] = group
         return headers
 
-    async def request(self, method: str, path: str, **more: Any) -> RestResponse:
-        if (self._flags.verbosity or 0) >= SHOW_REQUESTS:
-            query = urlencode(more.get("params") or {})
+    async def request(self, method: str, path: str, **kwargs: Any) -> RestResponse:
+        if (self._flags.verbosity or 0) >= LOG_REQUESTS_VERBOSITY:
+            query = urlencode(kwargs.get("params") or {})
             click.echo(f"{method} {self.config.server}{path}{'?' * bool(query)}{query}", err=True)
         try:
-            response = await super().request(method, path, **more)
+            response = await super().request(method, path, **kwargs)
         except StatusError as error:
-            place = re.search("/namespaces/([^/]+)/.", path)
-            if place and f'"{place[1]}"' not in error.message:
-                error.add_note(f"namespace {place[1]}")
+            namespace_match = re.search("/namespaces/([^/]+)/.", path)
+            if namespace_match and f'"{namespace_match[1]}"' not in error.message:
+                error.add_note(f"namespace {namespace_match[1]}")
             raise
         for warning in response.warnings:
             for text in _WARNING.findall(warning):
-                if text not in self._shown:
-                    self._shown.add(text)
+                if text not in self._printed_warnings:
+                    self._printed_warnings.add(text)
                     click.echo("Warning: " + re.sub(r"\\(.)", r"\1", text), err=True)
         return response

@@ -33,18 +33,18 @@ def normalize_arguments(arguments: Sequence[str], options: Sequence[click.Parame
     switches = [option for option in options if isinstance(option, click.Option) and option.is_flag]
     flags = {name: option for option in switches for name in option.opts}
     with_value = {name for option in options if not getattr(option, "is_flag", True) for name in option.opts}
-    given: list[str] = []
-    for place, word in enumerate(arguments):
-        if word == "--":
-            return [*given, *arguments[place:]]
-        name, equals, value = word.partition("=")
+    normalized: list[str] = []
+    for index, arg in enumerate(arguments):
+        if arg == "--":
+            return [*normalized, *arguments[index:]]
+        name, equals, value = arg.partition("=")
         if equals and name in flags and value.lower() in ("true", "false", "1", "0"):
-            given += [name] if value.lower() in ("true", "1") else flags[name].secondary_opts[:1]
+            normalized += [name] if value.lower() in ("true", "1") else flags[name].secondary_opts[:1]
         elif equals and len(name) == 2 and name in with_value:
-            given += [name, value]
+            normalized += [name, value]
         else:
-            given.append(word)
-    return given
+            normalized.append(arg)
+    return normalized
 
 
 def connection_options(hidden: bool) -> list[click.Option]:
@@ -87,8 +87,8 @@ def connection_options(hidden: bool) -> list[click.Option]:
 class Command(click.Command):
     """A command whose function gets a Session as its first argument, and may be a coroutine function."""
 
-    def __init__(self, *args: Any, **more: Any) -> None:
-        super().__init__(*args, **more)
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
         taken = {name for option in self.params for name in option.opts}
         shared = [option for option in connection_options(hidden=True) if not taken & set(option.opts)]
         self.params = [*self.params, *shared]
@@ -98,26 +98,26 @@ class Command(click.Command):
         return super().parse_args(ctx, normalize_arguments(args, self.params))
 
     def invoke(self, ctx: click.Context) -> Any:
-        return call(self.callback, ctx)
+        return invoke_with_session(self.callback, ctx)
 
 
-def call(callback: Callable[..., Any] | None, ctx: click.Context) -> Any:
+def invoke_with_session(callback: Callable[..., Any] | None, ctx: click.Context) -> Any:
     """Runs a command's function with a session that is closed afterwards."""
     from skiff.ctl.session import Flags, Session
 
     assert callback is not None
-    own = {**ctx.params}
-    session = Session(Flags.collect(ctx, own))
+    params = {**ctx.params}
+    session = Session(Flags.collect(ctx, params))
 
-    async def within() -> Any:
+    async def run_and_close() -> Any:
         try:
-            return await callback(session, **own)
+            return await callback(session, **params)
         finally:
             await session.close()
 
-    answer = asyncio.run(within()) if inspect.iscoroutinefunction(callback) else callback(session, **own)
-    session.failures.end()
-    return answer
+    result = asyncio.run(run_and_close()) if inspect.iscoroutinefunction(callback) else callback(session, **params)
+    session.failures.raise_if_failed()
+    return result
 
 
 class CommandGroup(click.Group):
@@ -129,23 +129,29 @@ class CommandGroup(click.Group):
         *,
         entries: Mapping[str, CommandEntry] | None = None,
         shows_connection: bool = False,
-        **more: Any,
+        **kwargs: Any,
     ) -> None:
-        more.setdefault("context_settings", {"help_option_names": ["-h", "--help"]})
-        super().__init__(name, **more)
+        kwargs.setdefault("context_settings", {"help_option_names": ["-h", "--help"]})
+        super().__init__(name, **kwargs)
         self._entries = dict(entries or {})
-        self._alone, self.callback = self.callback, None  # click would call it before each subcommand, too
+        self._default_callback, self.callback = self.callback, None  # click would call it before each subcommand, too
         self.params = [*self.params, *connection_options(hidden=not shows_connection)]
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        words = normalize_arguments(args, self.params)
-        super().parse_args(ctx, words.copy())
-        if self._alone and ctx._protected_args:  # in `create --dry-run=client job`, the flag is that of `job`
-            ctx.args[:0] = words[: -len(ctx.args) - 1]
+        normalized = normalize_arguments(args, self.params)
+        super().parse_args(ctx, normalized.copy())
+        if (
+            self._default_callback and ctx._protected_args
+        ):  # in `create --dry-run=client job`, the flag is that of `job`
+            ctx.args[:0] = normalized[: -len(ctx.args) - 1]
         return ctx.args
 
     def invoke(self, ctx: click.Context) -> Any:
-        return call(self._alone, ctx) if self._alone and not ctx._protected_args else super().invoke(ctx)
+        return (
+            invoke_with_session(self._default_callback, ctx)
+            if self._default_callback and not ctx._protected_args
+            else super().invoke(ctx)
+        )
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return [*self._entries, *super().list_commands(ctx)]
@@ -159,8 +165,8 @@ class CommandGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if self.get_command(ctx, args[0]) is None and not args[0].startswith("-"):
-            near = difflib.get_close_matches(args[0], self.list_commands(ctx), n=3, cutoff=0.5)
-            hint = "\n\nDid you mean this?\n" + "".join(f"\t{name}\n" for name in near) if near else ""
+            suggestions = difflib.get_close_matches(args[0], self.list_commands(ctx), n=3, cutoff=0.5)
+            hint = "\n\nDid you mean this?\n" + "".join(f"\t{name}\n" for name in suggestions) if suggestions else ""
             raise click.UsageError(f'unknown command "{args[0]}" for "{ctx.command_path}"{hint}', ctx)
         return super().resolve_command(ctx, args)
 

@@ -10,39 +10,41 @@ import click
 import httpx
 
 from apimachinery import Obj
-from apimachinery.content_cache import same
+from apimachinery.content_cache import json_equal
 from apimachinery.errors import StatusError
-from skiff.ctl.failures import CommandError, lines
-from skiff.ctl.manifests import documents
+from skiff.ctl.failures import CommandError, format_error
+from skiff.ctl.manifests import parse_documents
 from skiff.ctl.printing.documents import to_yaml
 
-_HEAD = "# Lines beginning with # are ignored, and an empty file aborts the edit. An error reopens this file.\n#\n"
+_HEADER = "# Lines beginning with # are ignored, and an empty file aborts the edit. An error reopens this file.\n#\n"
 
 
-async def edit_object(before: Obj, use: Callable[[Obj], Awaitable[Any]]) -> None:
+async def edit_object(before: Obj, submit: Callable[[Obj], Awaitable[Any]]) -> None:
     """Opens an object in $EDITOR and passes the result to `submit`.
 
     If that fails, reopens the editor with the error on top.
     """
-    text, remark = to_yaml(before), ""
+    text = to_yaml(before)
+    error_text = ""
     while True:
-        shown = _HEAD + "".join(f"# {line}\n" for line in remark.splitlines()) + text
-        answer = click.edit(shown, os.environ.get("KUBE_EDITOR") or None, extension=".yaml", require_save=False) or ""
-        body = "".join(line for line in answer.splitlines(True) if not line.startswith("#"))
-        is_given_up, text = remark and body == text, body
+        content = _HEADER + "".join(f"# {line}\n" for line in error_text.splitlines()) + text
+        edited = click.edit(content, os.environ.get("KUBE_EDITOR") or None, extension=".yaml", require_save=False) or ""
+        body = "".join(line for line in edited.splitlines(True) if not line.startswith("#"))
+        unchanged_after_error = error_text and body == text
+        text = body
         try:
-            if is_given_up:
+            if unchanged_after_error:
                 raise CommandError("Edit cancelled, no valid changes were saved.")
-            after = next(iter(documents(body, "the edited file")), None)
-            if after is None or same(after, before):
-                why = "saved file was empty" if after is None else "no changes made"
-                click.echo(f"Edit cancelled, {why}.", err=True)
+            after = next(iter(parse_documents(body, "the edited file")), None)
+            if after is None or json_equal(after, before):
+                reason = "saved file was empty" if after is None else "no changes made"
+                click.echo(f"Edit cancelled, {reason}.", err=True)
                 return
-            await use(after)
+            await submit(after)
             return
         except (StatusError, CommandError, httpx.TransportError) as error:
-            remark = "\n".join(lines(error) or ())
-            if is_given_up or not (sys.stdin.isatty() and sys.stdout.isatty()):
+            error_text = "\n".join(format_error(error) or ())
+            if unchanged_after_error or not (sys.stdin.isatty() and sys.stdout.isatty()):
                 with NamedTemporaryFile("w", prefix="skiffctl-edit-", suffix=".yaml", delete=False) as copy:
                     copy.write(body)
                 click.echo(f'A copy of your changes has been stored to "{copy.name}"', err=True)

@@ -27,51 +27,52 @@ class ErrorCollector:
     the command, `raise_if_failed` raises `AlreadyReportedError` if there was any.
     """
 
-    met, place = False, ""
+    has_errors, source = False, ""
 
-    def at(self, place: str) -> "ErrorCollector":
-        self.place = place
+    def at(self, source: str) -> "ErrorCollector":
+        self.source = source
         return self
 
     def __enter__(self) -> None: ...
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> bool:
-        told = isinstance(error, StatusError | CommandError | UnknownResourceError) and self.tell(error)
-        self.place = ""
-        return told
+        handled = isinstance(error, StatusError | CommandError | UnknownResourceError) and self.report(error)
+        self.source = ""
+        return handled
 
-    def tell(self, error: Exception) -> bool:
-        self.met = True
-        if self.place:
-            error.add_note(self.place)
-        for line in lines(error) or ():
+    def report(self, error: Exception) -> bool:
+        self.has_errors = True
+        if self.source:
+            error.add_note(self.source)
+        for line in format_error(error) or ():
             click.echo(line, err=True)
         return True
 
-    def end(self) -> None:
-        if self.met:
+    def raise_if_failed(self) -> None:
+        if self.has_errors:
             raise AlreadyReportedError
 
 
-def lines(error: BaseException) -> list[str] | None:
+def format_error(error: BaseException) -> list[str] | None:
     """Formats an error for stderr, with its notes on the last line. Returns None for an unexpected error, which is a
     bug.
     """
-    found, notes = _lines(error), getattr(error, "__notes__", ())
-    return [*found, f"  in {', '.join(reversed(notes))}"] if found and notes else found
+    formatted = _format_by_type(error)
+    notes = getattr(error, "__notes__", ())
+    return [*formatted, f"  in {', '.join(reversed(notes))}"] if formatted and notes else formatted
 
 
-def _lines(error: BaseException) -> list[str] | None:
+def _format_by_type(error: BaseException) -> list[str] | None:
     if isinstance(error, BaseExceptionGroup):
-        return lines(error.exceptions[0])
+        return format_error(error.exceptions[0])
     if isinstance(error, StatusError):
-        return status_lines(error)
+        return format_status_error(error)
     if isinstance(error, AlreadyReportedError):
         return []
     if isinstance(error, click.ClickException):
         return [f"error: {error.format_message()}"]
     if isinstance(error, httpx.TransportError):
-        return [transport_line(error)]
+        return [format_transport_error(error)]
     if isinstance(error, TimeoutError):
         return ["error: timed out waiting for the condition"]
     if isinstance(error, CommandError | KubeConfigError | UnknownResourceError | OSError | ValueError):
@@ -79,36 +80,37 @@ def _lines(error: BaseException) -> list[str] | None:
     return None
 
 
-def status_lines(error: StatusError) -> list[str]:
+def format_status_error(error: StatusError) -> list[str]:
     if error.code == 401:
         return [f"error: You must be logged in to the server ({error.message or 'Unauthorized'})"]
     if error.reason == "Invalid" and error.details is not None:
-        return _invalid(error)
+        return _format_invalid(error)
     reason = f" ({error.reason})" if error.reason else ""
     return [f"Error from server{reason}: {error.message}"]
 
 
-def _invalid(error: StatusError) -> list[str]:
-    details, start = error.details or {}, "The request is invalid"
+def _format_invalid(error: StatusError) -> list[str]:
+    details = error.details or {}
+    prefix = "The request is invalid"
     causes = list(dict.fromkeys(f"{cause.get('field', '')}: {cause.get('message', '')}" for cause in error.causes))
     if details.get("kind") or details.get("name"):
-        start = f'The {details.get("kind", "")} "{details.get("name", "")}" is invalid'
+        prefix = f'The {details.get("kind", "")} "{details.get("name", "")}" is invalid'
     elif error.message and not causes:
         causes = [error.message]
     if len(causes) < 2:
-        return [": ".join([start, *causes])]
-    return [f"{start}: ", *(f"* {cause}" for cause in causes)]
+        return [": ".join([prefix, *causes])]
+    return [f"{prefix}: ", *(f"* {cause}" for cause in causes)]
 
 
-def transport_line(error: httpx.TransportError) -> str:
+def format_transport_error(error: httpx.TransportError) -> str:
     try:
         url = error.request.url
-        place = f"{url.host}:{url.port or (443 if url.scheme == 'https' else 80)}"
+        address = f"{url.host}:{url.port or (443 if url.scheme == 'https' else 80)}"
     except RuntimeError:
-        place = "?"
-    is_refused = any(words in str(error) for words in ("refused", "Connect call failed", "attempts failed"))
+        address = "?"
+    is_refused = any(phrase in str(error) for phrase in ("refused", "Connect call failed", "attempts failed"))
     if isinstance(error, httpx.ConnectError) and is_refused and "certificate" not in str(error).lower():
-        return f"The connection to the server {place} was refused - did you specify the right host or port?"
+        return f"The connection to the server {address} was refused - did you specify the right host or port?"
     if isinstance(error, httpx.TimeoutException):
-        return f"Unable to connect to the server: {place} timed out"
-    return f"Unable to connect to the server: {place}: {str(error) or type(error).__name__}"
+        return f"Unable to connect to the server: {address} timed out"
+    return f"Unable to connect to the server: {address}: {str(error) or type(error).__name__}"

@@ -10,9 +10,9 @@ from websockets.asyncio.client import ClientConnection
 from websockets.exceptions import ConnectionClosed, ConnectionClosedOK
 from websockets.typing import Subprotocol
 
-from component_base.task_groups import side_tasks
+from component_base.task_groups import background_tasks
 from serving.byte_streams import Connection
-from serving.streaming.pipes import PIECE, write
+from serving.streaming.pipes import MESSAGE_CHUNK_BYTES, write
 from serving.streaming.port_forward import HALF_CLOSE, TUNNEL_PROTOCOL
 from serving.streaming.spdy_client import ClientSession
 from skiff.ctl.failures import CommandError
@@ -68,7 +68,7 @@ async def _over_spdy(
 
     async def upload() -> None:
         await data.was_accepted.wait()  # Go's SPDY library drops earlier data
-        while chunk := await reader.read(PIECE):
+        while chunk := await reader.read(MESSAGE_CHUNK_BYTES):
             await data.write(chunk)
         await data.finish()
 
@@ -78,7 +78,7 @@ async def _over_spdy(
         if not errors.is_complete and not errors.was_reset.is_set():
             raise CommandError("lost connection to pod")
 
-    async with side_tasks() as start:
+    async with background_tasks() as start:
         start(session.run())
         start(upload())
         outcome = start(check_errors())
@@ -94,11 +94,11 @@ async def _over_spdy(
 async def _over_channels(socket: ClientConnection, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     async def upload() -> None:
         with contextlib.suppress(ConnectionClosed):  # the loop below reports it
-            while chunk := await reader.read(PIECE):
+            while chunk := await reader.read(MESSAGE_CHUNK_BYTES):
                 await socket.send(frame(STDIN, chunk))
 
-    begun = set()
-    async with side_tasks() as start:
+    initialized_channels = set()
+    async with background_tasks() as start:
         uploading = start(upload())
         while True:
             was_uploaded = uploading.done()
@@ -113,8 +113,8 @@ async def _over_channels(socket: ClientConnection, reader: asyncio.StreamReader,
                         f"the pod was silent for {IDLE_SECONDS:g} s after the client's last byte"
                     ) from None
                 continue
-            if channel not in begun:  # the first message of each channel repeats the port
-                begun.add(channel)
+            if channel not in initialized_channels:  # the first message of each channel repeats the port
+                initialized_channels.add(channel)
             elif channel != STDIN:
                 raise CommandError(data.decode(errors="replace"))
             else:

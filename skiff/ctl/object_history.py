@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
 from skiff.ctl.failures import CommandError
-from skiff.ctl.session import Session, seconds
+from skiff.ctl.session import Session, parse_seconds
 from skiff.ctl.targets import ObjectTarget, items_of
 
 #: Seconds since 1970, and the newest revision then; oldest first.
@@ -36,38 +36,38 @@ async def revision_at(session: Session, text: str) -> str:
     """Resolves `-5m`, `14:05`, `2026-01-31T14:05:00Z` or a revision number to a revision. Raises CommandError."""
     if text.isdigit():
         return text
-    wanted = time_of(text, session.now())
-    known = await revision_times(session)
-    place = bisect_right([time for time, _ in known], wanted) - 1
-    if place < 0:
-        begin = timestamps.format(known[0][0])
-        raise CommandError(f"the datastore's history begins at {begin}: `skiff up --history` keeps more")
-    return str(known[place][1])
+    timestamp = parse_time(text, session.now())
+    marks = await revision_times(session)
+    index = bisect_right([time for time, _ in marks], timestamp) - 1
+    if index < 0:
+        earliest = timestamps.format(marks[0][0])
+        raise CommandError(f"the datastore's history begins at {earliest}: `skiff up --history` keeps more")
+    return str(marks[index][1])
 
 
 async def time_at(session: Session, revision: str) -> float:
     """Returns the approximate time of a revision, or the current time if `/revisions` is unavailable."""
     try:
-        known = await revision_times(session)
+        marks = await revision_times(session)
     except CommandError:
         return session.now()
-    return next((time for time, newest in known if newest >= int(revision)), session.now())
+    return next((time for time, newest in marks if newest >= int(revision)), session.now())
 
 
-def time_of(text: str, now: float) -> float:
+def parse_time(text: str, now: float) -> float:
     """Parses an --at value into Unix time. A time without a date is its latest occurrence in the local time zone."""
     if re.fullmatch(r"\d\d:\d\d(:\d\d)?", text):
         today = datetime.fromtimestamp(now).astimezone()
         hours, minutes, *rest = map(int, text.split(":"))
-        found = today.replace(hour=hours, minute=minutes, second=rest[0] if rest else 0, microsecond=0).timestamp()
-        return found if found <= now else found - 86_400
+        timestamp = today.replace(hour=hours, minute=minutes, second=rest[0] if rest else 0, microsecond=0).timestamp()
+        return timestamp if timestamp <= now else timestamp - 86_400
     if re.match(r"\d{4}-", text):
         try:
-            found_date = datetime.fromisoformat(text)
+            parsed = datetime.fromisoformat(text)
         except ValueError:
             raise CommandError(f"--at: {text!r} is not a time; use the format 2026-01-31T14:05:00Z") from None
-        return (found_date if found_date.tzinfo else found_date.replace(tzinfo=UTC)).timestamp()
-    return now - abs(seconds(text))
+        return (parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)).timestamp()
+    return now - abs(parse_seconds(text))
 
 
 def exact_revision_params(revision: str) -> dict[str, str]:
@@ -88,14 +88,14 @@ async def changes(session: Session, target: ObjectTarget) -> AsyncIterator[tuple
     """Yields an object's history, newest first, as (ADDED, MODIFIED or DELETED, object after, object before). The last
     event type is "" if earlier versions were compacted.
     """
-    present = await version_at(session, target, "")
-    known = await _remembered(session, target, present)
-    if not known:
-        known = [("MODIFIED", present)] if present else await _deletion(session, target)
-    for (kind, new), (_, before) in itertools.pairwise(reversed(known)):
-        yield kind, new, before
-    for kind, new in known[:1]:
-        while kind != "ADDED":
+    current = await version_at(session, target, "")
+    events = await _events_from_watch_cache(session, target, current)
+    if not events:
+        events = [("MODIFIED", current)] if current else await _find_deletion(session, target)
+    for (event_type, new), (_, before) in itertools.pairwise(reversed(events)):
+        yield event_type, new, before
+    for event_type, new in events[:1]:
+        while event_type != "ADDED":
             try:
                 old = await version_at(session, target, str(int(new["metadata"]["resourceVersion"]) - 1))
             except StatusError as error:
@@ -105,41 +105,47 @@ async def changes(session: Session, target: ObjectTarget) -> AsyncIterator[tuple
                 return
             if old is None:
                 break
-            yield kind, new, old
-            kind, new = "MODIFIED", old
+            yield event_type, new, old
+            event_type = "MODIFIED"
+            new = old
         yield "ADDED", new, None
 
 
-async def _remembered(
-    session: Session, target: ObjectTarget, present: Obj | None, since: str = "1"
+async def _events_from_watch_cache(
+    session: Session, target: ObjectTarget, current: Obj | None, since: str = "1"
 ) -> list[tuple[str, Obj]]:
     """Returns the object's recent events from the server's watch cache, oldest first. Includes short-lived objects."""
     query = {"fieldSelector": f"metadata.name={target.name}", "resourceVersion": since, "timeoutSeconds": "1"}
-    found: list[tuple[str, Obj]] = []
+    events: list[tuple[str, Obj]] = []
     with contextlib.suppress(StatusError):  # some may list objects, but not watch them
         async for event in session.client.watch(target.path.rpartition("/")[0], query):
             obj = json.loads(event.object)
             if event.type == "ERROR":  # `too old resource version: 1 (250)` names the oldest cached one
-                first = re.search(r"\((\d+)\)$", obj["message"])
-                return await _remembered(session, target, present, first[1]) if first and first[1] != since else []
-            found.append((event.type, obj))
-            if present and obj["metadata"]["resourceVersion"] == present["metadata"]["resourceVersion"]:
+                oldest = re.search(r"\((\d+)\)$", obj["message"])
+                return (
+                    await _events_from_watch_cache(session, target, current, oldest[1])
+                    if oldest and oldest[1] != since
+                    else []
+                )
+            events.append((event.type, obj))
+            if current and obj["metadata"]["resourceVersion"] == current["metadata"]["resourceVersion"]:
                 break
-    return found
+    return events
 
 
-async def _deletion(session: Session, target: ObjectTarget) -> list[tuple[str, Obj]]:
+async def _find_deletion(session: Session, target: ObjectTarget) -> list[tuple[str, Obj]]:
     """Finds an older DELETED event by bisection. Empty if the object existed at none of the recorded revisions."""
-    gone = 0
-    for _, there in reversed(await revision_times(session)):
-        found = await version_at(session, target, str(there))
-        while found and gone - there > 1:  # marks are ten seconds apart
-            middle = (gone + there) // 2
+    absent_at = 0
+    for _, present_at in reversed(await revision_times(session)):
+        found = await version_at(session, target, str(present_at))
+        while found and absent_at - present_at > 1:  # marks are ten seconds apart
+            middle = (absent_at + present_at) // 2
             if later := await version_at(session, target, str(middle)):
-                found, there = later, middle
+                found = later
+                present_at = middle
             else:
-                gone = middle
+                absent_at = middle
         if found:
-            return [("DELETED", {**found, "metadata": {**found["metadata"], "resourceVersion": str(gone)}})]
-        gone = there
+            return [("DELETED", {**found, "metadata": {**found["metadata"], "resourceVersion": str(absent_at)}})]
+        absent_at = present_at
     return []

@@ -11,62 +11,64 @@ import click
 from click import Argument, Option
 
 from skiff.ctl.command_line import Command, CommandEntry, CommandGroup
-from skiff.ctl.printing.formats import FORMATS, printer
+from skiff.ctl.printing.formats import FORMATS, get_printer
 
 
-def _how(ctx: click.Context, option: click.Parameter, value: Any) -> None:
+def _store_printer_option(ctx: click.Context, option: click.Parameter, value: Any) -> None:
     """Stores an eagerly parsed option in the context, for -o and the printers."""
     ctx.meta[str(option.name)] = value
 
 
-def _format(ctx: click.Context, option: click.Parameter, value: str) -> str:
+def _validate_output(ctx: click.Context, option: click.Parameter, value: str) -> str:
     """Folds `--template=X` into `-o go-template=X`, and validates the format before anything is changed.
 
     Raises CommandError.
     """
     if template := ctx.meta["template"]:
         value = f"{value or 'go-template'}={template}"
-    printer(value)
+    get_printer(value)
     return value
 
 
-def split_commas(ctx: click.Context, option: click.Parameter, words: tuple[str, ...]) -> list[str]:
+def split_commas(ctx: click.Context, option: click.Parameter, values: tuple[str, ...]) -> list[str]:
     """Splits comma-separated option values, as in `-f a.yaml,b.yaml`; a click callback."""
-    return [one for word in words for one in word.split(",") if one]
+    return [item for value in values for item in value.split(",") if item]
 
 
-def names(type_: str = "") -> Callable[[click.Context, click.Parameter, str], list[str]]:
+def name_completer(type_: str = "") -> Callable[[click.Context, click.Parameter, str], list[str]]:
     """Returns a shell completer for object names of the given or already typed resource, or else for resource types."""
 
-    def complete(ctx: click.Context, argument: click.Parameter, begun: str) -> list[str]:
+    def complete(ctx: click.Context, argument: click.Parameter, prefix: str) -> list[str]:
         from skiff.ctl.__main__ import run
 
         os.environ.pop("_SKIFFCTL_COMPLETE", None)  # otherwise the nested run would also do completion
         kind = type_ or next(iter(ctx.params.get(str(argument.name)) or ()), "")
-        place = ctx.params.get("namespace") or ctx.find_root().params.get("namespace") or ""
-        words = ["get", kind, f"-n={place}"] if kind else ["api-resources"]
-        with redirect_stdout(StringIO()) as said, redirect_stderr(StringIO()):
-            run([*words, "-o=name"])
-        found = (line.rpartition("/")[2] for line in said.getvalue().split())
-        return [one for one in found if one.startswith(begun)]
+        namespace = ctx.params.get("namespace") or ctx.find_root().params.get("namespace") or ""
+        args = ["get", kind, f"-n={namespace}"] if kind else ["api-resources"]
+        with redirect_stdout(StringIO()) as output, redirect_stderr(StringIO()):
+            run([*args, "-o=name"])
+        candidates = (line.rpartition("/")[2] for line in output.getvalue().split())
+        return [candidate for candidate in candidates if candidate.startswith(prefix)]
 
     return complete
 
 
-def _bare(words: str, bare: str, about: str) -> tuple[Option]:
+def _choice_option(spec: str, flag_value: str, help_text: str) -> tuple[Option]:
     """Builds a choice option from "--NAME DEFAULT CHOICE...", where `a=b` maps a to b.
 
     Without a value, it means `flag_value`.
     """
-    name, usual, *others = words.split()
-    meanings = dict(word.partition("=")[::2] for word in (usual, *others))
-    more: dict[str, Any] = {"type": click.Choice(list(meanings), case_sensitive=False), "flag_value": bare}
-    more["callback"] = lambda ctx, option, value: meanings[value] or value
-    return (Option([name], default=usual.partition("=")[0], is_flag=False, help=about, **more),)
+    name, default, *others = spec.split()
+    aliases = dict(choice.partition("=")[::2] for choice in (default, *others))
+    kwargs: dict[str, Any] = {"type": click.Choice(list(aliases), case_sensitive=False), "flag_value": flag_value}
+    kwargs["callback"] = lambda ctx, option, value: aliases[value] or value
+    return (Option([name], default=default.partition("=")[0], is_flag=False, help=help_text, **kwargs),)
 
 
-_SHARED: dict[str, tuple[click.Parameter, ...]] = {
-    "words": (Argument(["words"], nargs=-1, shell_complete=names(), metavar="TYPE[,TYPE] [NAME…] | TYPE/NAME…"),),
+_SHARED_OPTIONS: dict[str, tuple[click.Parameter, ...]] = {
+    "words": (
+        Argument(["words"], nargs=-1, shell_complete=name_completer(), metavar="TYPE[,TYPE] [NAME…] | TYPE/NAME…"),
+    ),
     "files": (
         Option(
             ["-f", "--filename"],
@@ -84,37 +86,51 @@ _SHARED: dict[str, tuple[click.Parameter, ...]] = {
     "local": (Option(["--local"], is_flag=True, help="Print the result without contacting the server."),),
     "all": (Option(["--all", "all_"], is_flag=True, help="Select all objects of the given type."),),
     "output": (
-        Option(["-o", "--output"], default="", metavar="FORMAT", callback=_format, help=f"Output format: {FORMATS}."),
+        Option(
+            ["-o", "--output"],
+            default="",
+            metavar="FORMAT",
+            callback=_validate_output,
+            help=f"Output format: {FORMATS}.",
+        ),
         Option(
             ["--template"],
             default="",
             is_eager=True,
             expose_value=False,
-            callback=_how,
+            callback=_store_printer_option,
             help="Template for -o go-template or -o jsonpath.",
         ),
         *(
-            Option([word], is_flag=True, is_eager=True, expose_value=False, callback=_how, default=usual, help=about)
-            for word, usual, about in (
+            Option(
+                [flag],
+                is_flag=True,
+                is_eager=True,
+                expose_value=False,
+                callback=_store_printer_option,
+                default=default,
+                help=text,
+            )
+            for flag, default, text in (
                 ("--show-managed-fields", False, "Include metadata.managedFields in the output."),
                 ("--allow-missing-template-keys/--no-missing", True, "Ignore missing fields in templates."),
             )
         ),
     ),
     "no-headers": (Option(["--no-headers"], is_flag=True, help="Do not print column headers."),),
-    "dry-run": _bare(
+    "dry-run": _choice_option(
         "--dry-run none client server true=client false=none",
         "client",
         "client: only print the result. server: send the request without persisting it.",
     ),
     "manager": (Option(["--field-manager"], default="", help="Manager name for tracking field ownership."),),
-    "validate": _bare(
+    "validate": _choice_option(
         "--validate strict=Strict warn=Warn ignore=Ignore true=Strict false=Ignore",
         "strict",
         "Field validation: reject (strict), warn about or ignore unknown fields.",
     ),
     "save-config": (Option(["--save-config"], is_flag=True, help="Save the configuration for a later `apply`."),),
-    "cascade": _bare(
+    "cascade": _choice_option(
         "--cascade background=Background foreground=Foreground orphan=Orphan true=Background false=Orphan",
         "background",
         "How to delete dependents, such as a ReplicaSet's pods; orphan keeps them.",
@@ -140,24 +156,26 @@ _SHARED: dict[str, tuple[click.Parameter, ...]] = {
 CREATE_OPTIONS = "output dry-run manager validate save-config"
 
 
-def _params(function: Callable[..., Any], names: str) -> list[click.Parameter]:
+def _collect_params(function: Callable[..., Any], names: str) -> list[click.Parameter]:
     # Decorators leave their options here, the last one first. The help begins with the command's own.
     own = vars(function).pop("__click_params__", [])
-    return [*reversed(own), *(one for name in names.split() for one in _SHARED[name])]
+    return [*reversed(own), *(param for name in names.split() for param in _SHARED_OPTIONS[name])]
 
 
 def command(
-    names: str, options: str = "", above: CommandGroup | None = None, summary: str = ""
+    names: str, options: str = "", parent: CommandGroup | None = None, summary: str = ""
 ) -> Callable[[Callable[..., Any]], Command]:
     """Declares a command by its name and synonyms, with shared options; its help is `summary` or the docstring."""
 
     def declare(function: Callable[..., Any]) -> Command:
-        name, *synonyms = names.split()
-        made = Command(name, callback=function, params=_params(function, options), help=summary or function.__doc__)
-        if above is not None:
-            for known in (name, *synonyms):
-                above.add_command(made, known)
-        return made
+        name, *aliases = names.split()
+        new_command = Command(
+            name, callback=function, params=_collect_params(function, options), help=summary or function.__doc__
+        )
+        if parent is not None:
+            for alias in (name, *aliases):
+                parent.add_command(new_command, alias)
+        return new_command
 
     return declare
 
@@ -166,5 +184,5 @@ def group(
     name: str, options: str, entries: Mapping[str, CommandEntry] | None = None
 ) -> Callable[[Callable[..., Any]], CommandGroup]:
     """Declares a command with subcommands. `entries` are imported lazily."""
-    made = partial(CommandGroup, name, entries=entries, invoke_without_command=True)
-    return lambda function: made(callback=function, params=_params(function, options), help=function.__doc__)
+    factory = partial(CommandGroup, name, entries=entries, invoke_without_command=True)
+    return lambda function: factory(callback=function, params=_collect_params(function, options), help=function.__doc__)

@@ -5,8 +5,8 @@ from apimachinery import Obj
 
 def controller_of(obj: Obj) -> Obj:
     """The reference to the owner that controls an object; empty if there is none."""
-    return next((one for one in obj["metadata"].get("ownerReferences") or () if one.get("controller")), {})
+    return next((ref for ref in obj["metadata"].get("ownerReferences") or () if ref.get("controller")), {})
 
 
-def owned(objects: list[Obj] | None, owner: Obj) -> list[Obj]:
-    return [one for one in objects or () if controller_of(one).get("uid") == owner["metadata"]["uid"]]
+def controlled_by(objects: list[Obj] | None, owner: Obj) -> list[Obj]:
+    return [obj for obj in objects or () if controller_of(obj).get("uid") == owner["metadata"]["uid"]]

@@ -4,27 +4,27 @@ from typing import Any
 
 import click
 
-from apimachinery.conditions import is_true
+from apimachinery.conditions import is_condition_true
 from apimachinery.selectors import from_label_selector
 from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, list_objects, of_type, parse
+from skiff.ctl.targets import ObjectTarget, list_objects, parse_targets, target_for_resource
 
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
-_LISTS = ("containers", "initContainers", "ephemeralContainers")
+_CONTAINER_FIELDS = ("containers", "initContainers", "ephemeralContainers")
 
 
 def selector_of(obj: dict[str, Any]) -> str:
     """The selector for the pods of a workload or a service. Raises CommandError if it has none."""
     spec = obj.get("spec") or {}
-    found = spec.get("selector")
-    if not found:
+    selector = spec.get("selector")
+    if not selector:
         raise CommandError(
             f"cannot tell which pods belong to {obj.get('kind')} {obj['metadata']['name']}: it has no selector"
         )
-    if "matchLabels" not in found and "matchExpressions" not in found:
-        found = {"matchLabels": found}
-    return str(from_label_selector(found))
+    if "matchLabels" not in selector and "matchExpressions" not in selector:
+        selector = {"matchLabels": selector}
+    return str(from_label_selector(selector))
 
 
 async def pods_of(session: Session, target: ObjectTarget) -> list[dict[str, Any]]:
@@ -34,20 +34,20 @@ async def pods_of(session: Session, target: ObjectTarget) -> list[dict[str, Any]
     obj = await session.client.get(target.path)
     if obj["kind"] == "CronJob":
         raise CommandError("a CronJob has no pods of its own: name one of its jobs")
-    found = await list_objects(session, await of_type(session, "pods", target.namespace), selector_of(obj))
-    found.sort(key=lambda pod: ("deletionTimestamp" in pod["metadata"], pod["metadata"]["creationTimestamp"]))
-    return sorted(found, key=lambda pod: (pod["status"].get("phase") != "Running", not is_true(pod, "Ready")))
+    pods = await list_objects(session, await target_for_resource(session, "pods", target.namespace), selector_of(obj))
+    pods.sort(key=lambda pod: ("deletionTimestamp" in pod["metadata"], pod["metadata"]["creationTimestamp"]))
+    return sorted(pods, key=lambda pod: (pod["status"].get("phase") != "Running", not is_condition_true(pod, "Ready")))
 
 
-async def pod_named(session: Session, word: str) -> dict[str, Any]:
+async def resolve_pod(session: Session, reference: str) -> dict[str, Any]:
     """The pod called `NAME`, or the best pod of `TYPE/NAME`. Raises CommandError if there is none."""
-    if word and "/" not in word:
-        return await session.client.get(f"/api/v1/namespaces/{session.namespace}/pods/{word}")
-    target = parse([word], await session.catalog(), session.namespace)[0]
-    found = await pods_of(session, target)
-    if not found:
+    if reference and "/" not in reference:
+        return await session.client.get(f"/api/v1/namespaces/{session.namespace}/pods/{reference}")
+    target = parse_targets([reference], await session.rest_mapper(), session.namespace)[0]
+    pods = await pods_of(session, target)
+    if not pods:
         raise CommandError(f"timed out waiting for the condition: {target} has no pods")
-    return found[0]
+    return pods[0]
 
 
 def containers(pod: dict[str, Any]) -> dict[str, dict[str, Any]]:
@@ -57,19 +57,19 @@ def containers(pod: dict[str, Any]) -> dict[str, dict[str, Any]]:
     return {container["name"]: container for name in order for container in spec.get(name) or ()}
 
 
-def container_named(pod: dict[str, Any], name: str, quiet: bool = False) -> str:
+def resolve_container(pod: dict[str, Any], name: str, quiet: bool = False) -> str:
     """Returns `name`, or the pod's default container with a notice if there are several. Raises CommandError."""
     spec = pod.get("spec") or {}
     if name:
         if name not in containers(pod):
             raise CommandError(f"container {name} not found in pod {pod['metadata']['name']}")
         return name
-    usual = [container["name"] for container in spec.get("containers") or ()]
-    chosen = (pod["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)
-    if chosen in usual:
-        return str(chosen)
+    regular = [container["name"] for container in spec.get("containers") or ()]
+    annotated = (pod["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)
+    if annotated in regular:
+        return str(annotated)
     if len(containers(pod)) > 1 and not quiet:
         types = {"initContainers": " (init)", "ephemeralContainers": " (ephem)"}
-        names = [c["name"] + types.get(kind, "") for kind in _LISTS for c in spec.get(kind) or ()]
-        click.echo(f'Defaulted container "{usual[0]}" out of: {", ".join(names)}', err=True)
-    return str(usual[0])
+        names = [c["name"] + types.get(kind, "") for kind in _CONTAINER_FIELDS for c in spec.get(kind) or ()]
+        click.echo(f'Defaulted container "{regular[0]}" out of: {", ".join(names)}', err=True)
+    return str(regular[0])

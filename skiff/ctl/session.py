@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from kubeclient.rest_mapper import RESTMapper
     from skiff.ctl.client import Client
 
-_FILES = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
+_PATH_FIELDS = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,19 +48,21 @@ class Flags:
     verbosity: int | None = None
 
     @classmethod
-    def collect(cls, ctx: click.Context, own: dict[str, Any]) -> "Flags":
+    def collect(cls, ctx: click.Context, params: dict[str, Any]) -> "Flags":
         """Extracts the global flags from a command's parameters, falling back to those of its parent groups."""
-        found: dict[str, Any] = {}
+        values: dict[str, Any] = {}
         for field in fields(cls):
-            value, above = own.pop(field.name, None), ctx.parent
-            while value in (None, ()) and above is not None:
-                value, above = above.params.get(field.name), above.parent
+            value = params.pop(field.name, None)
+            parent = ctx.parent
+            while value in (None, ()) and parent is not None:
+                value = parent.params.get(field.name)
+                parent = parent.parent
             if value not in (None, ()):  # `config` clears what is given as empty or false
-                found[field.name] = value
-        return cls(**found)
+                values[field.name] = value
+        return cls(**values)
 
 
-def seconds(text: str) -> float:
+def parse_seconds(text: str) -> float:
     """Parses `90`, `90s`, `1m30s`. Raises a usage error for other texts."""
     try:
         return float(text) if re.fullmatch(r"-?\d+(\.\d+)?", text) else parse_duration(text)
@@ -72,12 +74,12 @@ def kubeconfig_paths(flags: Flags) -> list[Path]:
     """The files, most important first: --kubeconfig, or those in $KUBECONFIG, or ~/.kube/config."""
     if flags.kubeconfig:
         return [Path(flags.kubeconfig)]
-    if named := [Path(part) for part in os.environ.get("KUBECONFIG", "").split(os.pathsep) if part]:
-        return named
+    if paths := [Path(part) for part in os.environ.get("KUBECONFIG", "").split(os.pathsep) if part]:
+        return paths
     return [Path.home() / ".kube" / "config"]
 
 
-def merged_document(flags: Flags) -> dict[str, Any]:
+def load_merged_kubeconfig(flags: Flags) -> dict[str, Any]:
     """Merges all kubeconfig files; the first entry with a given name wins. Only the --kubeconfig file must exist."""
     merged: dict[str, Any] = {}
     for path in kubeconfig_paths(flags):
@@ -85,15 +87,15 @@ def merged_document(flags: Flags) -> dict[str, Any]:
             raise KubeConfigError(f"kubeconfig {path} does not exist")
         document = user_kubeconfig.read(path) or {}
         for plural, singular in (("clusters", "cluster"), ("contexts", "context"), ("users", "user")):
-            have = merged.setdefault(plural, [])
-            known = {entry.get("name") for entry in have}
+            entries = merged.setdefault(plural, [])
+            known = {entry.get("name") for entry in entries}
             for entry in document.get(plural) or ():
                 body = entry.get(singular) or {}
-                body |= {key: str(path.parent.absolute() / body[key]) for key in _FILES if body.get(key)}
+                body |= {key: str(path.parent.absolute() / body[key]) for key in _PATH_FIELDS if body.get(key)}
                 if os.sep in str((body.get("exec") or {}).get("command")):
                     body["exec"]["command"] = str(path.parent.absolute() / body["exec"]["command"])
                 if entry.get("name") not in known:
-                    have.append(entry)
+                    entries.append(entry)
         if document.get("current-context"):
             merged.setdefault("current-context", document["current-context"])
     return merged
@@ -106,35 +108,36 @@ class Session:
         self.flags = flags
         self.clock = SystemClock()
         self.failures = ErrorCollector()
-        self._catalog: RESTMapper | None = None
+        self._rest_mapper: RESTMapper | None = None
 
     @cached_property
     def config(self) -> KubeConfig:
         """The kubeconfig with flag overrides applied. Raises KubeConfigError if no server is configured."""
-        flags, more = self.flags, dict[str, Any]()
+        flags = self.flags
+        overrides = dict[str, Any]()
         if flags.server:
-            more |= {"server": flags.server.rstrip("/"), "others": None}
+            overrides |= {"server": flags.server.rstrip("/"), "others": None}
         if flags.token:
-            more |= {"token": flags.token, "client_certificate": None, "client_key": None, "login": None}
+            overrides |= {"token": flags.token, "client_certificate": None, "client_key": None, "login": None}
         for name, field in (("certificate_authority", "ca"), ("client_certificate", ""), ("client_key", "")):
             if path := getattr(flags, name):
-                more[field or name] = Path(path).read_bytes()
-        more |= {"tls_server_name": flags.tls_server_name} if flags.tls_server_name else {}
-        more |= {"insecure": True} if flags.insecure_skip_tls_verify else {}
-        config = replace(self._chosen(), **more)
+                overrides[field or name] = Path(path).read_bytes()
+        overrides |= {"tls_server_name": flags.tls_server_name} if flags.tls_server_name else {}
+        overrides |= {"insecure": True} if flags.insecure_skip_tls_verify else {}
+        config = replace(self._load_config(), **overrides)
         return replace(config, proxy=flags.proxy_url or config.proxy or from_environment(config.server, os.environ))
 
-    def _chosen(self) -> KubeConfig:
+    def _load_config(self) -> KubeConfig:
         flags = self.flags
-        document = merged_document(flags)
+        document = load_merged_kubeconfig(flags)
         if not document.get("clusters") and not flags.kubeconfig:
             if flags.server:
                 return KubeConfig(flags.server.rstrip("/"))
             if os.environ.get("KUBERNETES_SERVICE_HOST"):
                 return KubeConfig.in_cluster()
-            looked = ", ".join(map(str, kubeconfig_paths(flags)))
-            advice = "set $KUBECONFIG or use --kubeconfig; `skiff dev` starts a temporary cluster"
-            raise KubeConfigError(f"there is no kubeconfig at {looked}; {advice}")
+            searched = ", ".join(map(str, kubeconfig_paths(flags)))
+            hint = "set $KUBECONFIG or use --kubeconfig; `skiff dev` starts a temporary cluster"
+            raise KubeConfigError(f"there is no kubeconfig at {searched}; {hint}")
         path = kubeconfig_paths(flags)[0]
         if flags.cluster or flags.user:
             name = flags.context or document.get("current-context") or ""
@@ -145,7 +148,7 @@ class Session:
 
         from kubeclient import exec_credentials
 
-        return KubeConfig.of(document, path, flags.context, exec_credentials.run_exec_plugin)
+        return KubeConfig.from_document(document, path, flags.context, exec_credentials.run_exec_plugin)
 
     @property
     def namespace(self) -> str:
@@ -157,13 +160,13 @@ class Session:
 
         return Client(self.config, self.flags, self.clock)
 
-    async def catalog(self, anew: bool = False) -> "RESTMapper":
-        if self._catalog is None or anew:
-            from kubeclient.discovery import documents
-            from kubeclient.rest_mapper import catalog
+    async def rest_mapper(self, refresh: bool = False) -> "RESTMapper":
+        if self._rest_mapper is None or refresh:
+            from kubeclient.discovery import fetch_documents
+            from kubeclient.rest_mapper import build_rest_mapper
 
-            self._catalog = catalog(await documents(self.client))
-        return self._catalog
+            self._rest_mapper = build_rest_mapper(await fetch_documents(self.client))
+        return self._rest_mapper
 
     async def close(self) -> None:
         if "client" in vars(self):

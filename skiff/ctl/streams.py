@@ -24,7 +24,7 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus, WebSocketExce
 from websockets.typing import Subprotocol
 
 from apimachinery import Obj
-from component_base.task_groups import side_tasks
+from component_base.task_groups import background_tasks
 from kubeclient.rest import error_from_response
 from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Session
@@ -46,25 +46,25 @@ class StreamOptions:
     stderr: bool = True
     tty: bool = False
 
-    def query(self, container: str, words: Sequence[str] = ()) -> str:
-        pairs = [*(("command", word) for word in words), ("container", container), ("stdout", "true")]
+    def query(self, container: str, command: Sequence[str] = ()) -> str:
+        pairs = [*(("command", arg) for arg in command), ("container", container), ("stdout", "true")]
         return urlencode(pairs + [(name, "true") for name in ("stdin", "stderr", "tty") if getattr(self, name)])
 
 
 async def run_remote_stream(
-    session: Session, path: str, wish: StreamOptions, output: IO[bytes] | None = None, data: IO[bytes] | None = None
+    session: Session, path: str, options: StreamOptions, output: IO[bytes] | None = None, data: IO[bytes] | None = None
 ) -> tuple[int, str]:
     """Runs an exec or attach session and returns the exit code and a message. `output` and `data` replace stdout and
     stdin.
     """
     loop = asyncio.get_running_loop()
     async with open_websocket(session, path, V5, V4) as socket:
-        with _raw_terminal(wish.tty and data is None):
-            async with side_tasks() as start:
-                if wish.tty:
+        with _raw_terminal(options.tty and data is None):
+            async with background_tasks() as start:
+                if options.tty:
                     loop.add_signal_handler(signal.SIGWINCH, lambda: start(_resize(socket)))
                     await _resize(socket)
-                if wish.stdin:
+                if options.stdin:
                     start(_send(socket, data))
                 try:
                     result = await _receive(socket, output or sys.stdout.buffer)
@@ -84,7 +84,7 @@ class _Connection(ClientConnection):
 @contextlib.asynccontextmanager
 async def open_websocket(session: Session, path: str, *protocols: Subprotocol) -> AsyncIterator[ClientConnection]:
     client = session.client
-    config = await client.fresh()
+    config = await client.refresh_credentials()
     url = "ws" + config.server.removeprefix("http") + path
     stage = "unable to upgrade connection"
     try:
@@ -93,7 +93,7 @@ async def open_websocket(session: Session, path: str, *protocols: Subprotocol) -
             ssl=config.ssl_context() if url.startswith("wss") else None,
             server_hostname=(config.tls_server_name or urlsplit(url).hostname) if url.startswith("wss") else None,
             create_connection=_Connection,
-            additional_headers={**client.identity(), _PROTOCOL_HEADER: ", ".join(protocols)},
+            additional_headers={**client.auth_headers(), _PROTOCOL_HEADER: ", ".join(protocols)},
             max_size=_MAX_MESSAGE,
             proxy=config.proxy,
             compression=None,
@@ -105,28 +105,28 @@ async def open_websocket(session: Session, path: str, *protocols: Subprotocol) -
             except BaseException:  # a closing handshake would wait behind data that nobody reads any more
                 socket.transport.abort()
                 raise
-    except InvalidStatus as refused:
-        if refused.response.status_code == 401:
-            await client.fresh(config)  # refresh the credentials for the next connection
-        raise error_from_response(refused.response.status_code, bytes(refused.response.body or b"")) from None
+    except InvalidStatus as rejection:
+        if rejection.response.status_code == 401:
+            await client.refresh_credentials(config)  # refresh the credentials for the next connection
+        raise error_from_response(rejection.response.status_code, bytes(rejection.response.body or b"")) from None
     except (WebSocketException, OSError) as error:
         raise CommandError(f"{stage}: {error}") from None
 
 
 async def _receive(socket: ClientConnection, output: IO[bytes]) -> tuple[int, str]:
     sinks = {STDOUT: output, STDERR: sys.stderr.buffer}
-    ended = None
+    result = None
     try:
         async for message in socket:
             channel, data = parse(message)
             if channel == ERROR and data:
-                ended = exit_code(json.loads(data))
+                result = exit_code(json.loads(data))
             elif (sink := sinks.get(channel)) is not None and data:
                 sink.write(data)
                 sink.flush()
     except ConnectionClosed as closed:
-        return ended or (1, f"the connection ended: {closed}")
-    return ended or (1, "the connection ended before the exit code arrived; the output may be incomplete")
+        return result or (1, f"the connection ended: {closed}")
+    return result or (1, "the connection ended before the exit code arrived; the output may be incomplete")
 
 
 async def _resize(socket: ClientConnection) -> None:
@@ -141,7 +141,7 @@ async def _send(socket: ClientConnection, data: IO[bytes] | None) -> None:
             while chunk := await asyncio.to_thread(data.read, _CHUNK):
                 await socket.send(frame(STDIN, chunk))
         else:
-            async for keys in _typed():
+            async for keys in _read_stdin():
                 await socket.send(frame(STDIN, keys))
         if socket.subprotocol == V5:
             await socket.send(END_OF_INPUT)
@@ -173,12 +173,12 @@ def exit_code(status: Obj) -> tuple[int, str]:
 
 
 @contextlib.contextmanager
-def _raw_terminal(wanted: bool) -> Iterator[None]:
+def _raw_terminal(enabled: bool) -> Iterator[None]:
     """Puts the terminal in raw mode, so that single keys, including ^C, are forwarded.
 
     Does nothing if stdin is not a TTY.
     """
-    if not wanted or not sys.stdin.isatty():
+    if not enabled or not sys.stdin.isatty():
         yield
         return
     descriptor = sys.stdin.fileno()
@@ -190,7 +190,7 @@ def _raw_terminal(wanted: bool) -> Iterator[None]:
         termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
 
 
-async def _typed() -> AsyncIterator[bytes]:
+async def _read_stdin() -> AsyncIterator[bytes]:
     """Standard input as it arrives, until its end. A thread reads it, since it may be a file, a pipe or a terminal."""
     loop = asyncio.get_running_loop()
     queue: asyncio.Queue[bytes | OSError] = asyncio.Queue(8)

@@ -14,14 +14,14 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from kubeclient.discovery import Resource
-from kubeclient.rest import JSON_PATCH, MERGE, STRATEGIC, error_from_response
+from kubeclient.rest import JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH, error_from_response
 from kubeclient.rest_mapper import RESTMapper
 from skiff.ctl.failures import CommandError
 from skiff.ctl.manifests import load
 from skiff.ctl.session import Session
 
-CHUNK = 500
-_PAUSE = 0.5
+PAGE_SIZE = 500
+_RETRY_SECONDS = 0.5
 #: Status codes of a busy or restarting server, or of a proxy in front of it.
 _TRANSIENT_CODES = (429, 502, 503, 504)
 
@@ -36,7 +36,7 @@ class ObjectTarget:
     namespace: str
     name: str = ""
     #: The object, if it was found by a list.
-    seen: Obj | None = field(default=None, compare=False)
+    cached: Obj | None = field(default=None, compare=False)
 
     @property
     def path(self) -> str:
@@ -45,18 +45,20 @@ class ObjectTarget:
     def __str__(self) -> str:
         return f"{self.type.prefix}/{self.name}"
 
-    def below(self, subresource: str) -> "ObjectTarget":
+    def with_subresource(self, subresource: str) -> "ObjectTarget":
         """Returns the target for a subresource, or this target if `subresource` is empty."""
-        return replace(self, name=f"{self.name}/{subresource}", seen=None) if subresource else self
+        return replace(self, name=f"{self.name}/{subresource}", cached=None) if subresource else self
 
 
-def parse(words: Sequence[str], catalog: RESTMapper, namespace: str, default_type: str = "") -> list[ObjectTarget]:
+def parse_targets(
+    args: Sequence[str], mapper: RESTMapper, namespace: str, default_type: str = ""
+) -> list[ObjectTarget]:
     """Parses `TYPE NAME…` or `TYPE/NAME…` arguments into targets. Raises `CommandError` for bad syntax,
     `UnknownResourceError` for an unknown type.
     """
-    if not all(words):
+    if not all(args):
         raise CommandError("resource name may not be empty")
-    if not words:
+    if not args:
         raise CommandError(
             "You must specify the type of resource to get. See 'skiffctl api-resources' for the supported types."
         )
@@ -65,27 +67,27 @@ def parse(words: Sequence[str], catalog: RESTMapper, namespace: str, default_typ
         return ObjectTarget(type_, namespace if type_.namespaced else "", name)
 
     if default_type:
-        words = [word if "/" in word else f"{default_type}/{word}" for word in words]
-    if any("/" in word for word in words):
-        found = []
-        for word in words:
-            kind, slash, name = word.partition("/")
+        args = [arg if "/" in arg else f"{default_type}/{arg}" for arg in args]
+    if any("/" in arg for arg in args):
+        resolved = []
+        for arg in args:
+            kind, slash, name = arg.partition("/")
             if not slash:
                 raise CommandError(
                     f"there is no need to specify a resource type as a separate argument when passing "
                     f"arguments in resource/name form (e.g. 'skiffctl get resource/<name>' instead of "
-                    f"'skiffctl get resource resource/<name>'): {word}"
+                    f"'skiffctl get resource resource/<name>'): {arg}"
                 )
             if not name or "/" in name:
                 raise CommandError("arguments in resource/name form must have a single resource and name")
-            found += [target(catalog.find(one), name) for one in kind.split(",")]
-        return found
-    types = [type_ for word in words[0].split(",") for type_ in catalog.category(word) or [catalog.find(word)]]
-    return [target(type_, name) for type_ in types for name in words[1:] or [""]]
+            resolved += [target(mapper.find(item), name) for item in kind.split(",")]
+        return resolved
+    types = [type_ for arg in args[0].split(",") for type_ in mapper.in_category(arg) or [mapper.find(arg)]]
+    return [target(type_, name) for type_ in types for name in args[1:] or [""]]
 
 
-async def resolve(session: Session, words: Sequence[str], *, everywhere: bool = False) -> list[ObjectTarget]:
-    return parse(words, await session.catalog(), "" if everywhere else session.namespace)
+async def resolve(session: Session, args: Sequence[str], *, everywhere: bool = False) -> list[ObjectTarget]:
+    return parse_targets(args, await session.rest_mapper(), "" if everywhere else session.namespace)
 
 
 async def list_objects(
@@ -94,11 +96,11 @@ async def list_objects(
     """The objects of a target, each with its apiVersion and kind; raises StatusError for a missing one."""
     if target.name:
         return [await session.client.get(target.path)]
-    every = pages(session, target.path, query(selector, field_selector), {})
-    return [item async for page in every for item in items_of(page, target.type)]
+    responses = list_pages(session, target.path, list_params(selector, field_selector), {})
+    return [item async for page in responses for item in items_of(page, target.type)]
 
 
-async def pages(
+async def list_pages(
     session: Session, path: str, params: dict[str, str], state: dict[str, str], accept: str = "application/json"
 ) -> AsyncIterator[Obj]:
     """Yields the pages of a list. `state` selects a past resourceVersion; the continue token replaces it after the
@@ -106,25 +108,25 @@ async def pages(
     """
     while True:
         yield (page := msgspec.json.decode(await session.client.get_bytes(path, params | state, accept)))
-        if not (more := (page.get("metadata") or {}).get("continue")):
+        if not (token := (page.get("metadata") or {}).get("continue")):
             return
-        state = {"continue": more}
+        state = {"continue": token}
 
 
 def items_of(listing: Obj, type_: Resource) -> list[Obj]:
     return [{"apiVersion": type_.api_version, "kind": type_.kind, **item} for item in listing.get("items") or ()]
 
 
-async def of_type(session: Session, word: str, place: str = "", name: str = "") -> ObjectTarget:
-    type_ = (await session.catalog()).find(word)
-    return ObjectTarget(type_, place if type_.namespaced else "", name)
+async def target_for_resource(session: Session, resource: str, namespace: str = "", name: str = "") -> ObjectTarget:
+    type_ = (await session.rest_mapper()).find(resource)
+    return ObjectTarget(type_, namespace if type_.namespaced else "", name)
 
 
 async def list_if_allowed(
-    session: Session, word: str, place: str = "", name: str = "", labels: str = "", fields: str = ""
+    session: Session, resource: str, namespace: str = "", name: str = "", labels: str = "", fields: str = ""
 ) -> list[Obj] | None:
     """Lists objects. Returns an empty list if none exist, and None if the user may not read them."""
-    target = await of_type(session, word, place, name)
+    target = await target_for_resource(session, resource, namespace, name)
     try:
         return await list_objects(session, target, labels, fields)
     except StatusError as error:
@@ -135,40 +137,49 @@ async def events_of(session: Session, obj: Obj, fields: str = "") -> list[Obj] |
     metadata = obj["metadata"]
     # In events about nodes the uid is the node's name.
     uid = "" if obj["kind"] == "Node" else f",involvedObject.uid={metadata.get('uid', '')}"
-    about = f"involvedObject.name={metadata['name']},involvedObject.kind={obj['kind']}{uid}{fields}"
-    return await list_if_allowed(session, "events", metadata.get("namespace", ""), fields=about)
+    selector = f"involvedObject.name={metadata['name']},involvedObject.kind={obj['kind']}{uid}{fields}"
+    return await list_if_allowed(session, "events", metadata.get("namespace", ""), fields=selector)
 
 
-def query(selector: str = "", field_selector: str = "") -> dict[str, str]:
-    params = {"limit": str(CHUNK), "labelSelector": selector, "fieldSelector": field_selector}
+def list_params(selector: str = "", field_selector: str = "") -> dict[str, str]:
+    params = {"limit": str(PAGE_SIZE), "labelSelector": selector, "fieldSelector": field_selector}
     return {name: value for name, value in params.items() if value}
 
 
-def lasting(dry_run: str, manager: str = "", validation: str = "") -> dict[str, str]:
+def write_params(dry_run: str, manager: str = "", validation: str = "") -> dict[str, str]:
     """Returns the dryRun, fieldManager and fieldValidation query parameters of a write."""
     params = {"dryRun": "All" if dry_run == "server" else "", "fieldManager": manager, "fieldValidation": validation}
     return {name: value for name, value in params.items() if value}
 
 
-def delete_options(given: Mapping[str, Any]) -> Obj:
+def delete_options(flags: Mapping[str, Any]) -> Obj:
     """The options of a deletion, from --cascade and --grace-period."""
-    options = {"kind": "DeleteOptions", "apiVersion": "v1", "propagationPolicy": given["cascade"]}
-    return options | ({"gracePeriodSeconds": given["grace_period"]} if given["grace_period"] >= 0 else {})
+    options = {"kind": "DeleteOptions", "apiVersion": "v1", "propagationPolicy": flags["cascade"]}
+    return options | ({"gracePeriodSeconds": flags["grace_period"]} if flags["grace_period"] >= 0 else {})
 
 
 async def patch_object(
-    session: Session, target: ObjectTarget, before: Obj, patch: Any, given: Mapping[str, Any], kind: str = MERGE
+    session: Session,
+    target: ObjectTarget,
+    before: Obj,
+    patch: Any,
+    options: Mapping[str, Any],
+    patch_type: str = MERGE_PATCH,
 ) -> Obj:
     """Patches an object and returns the result; computed locally with --dry-run=client or --local."""
-    if given["dry_run"] != "client" and not given.get("local"):
-        manager = given.get("field_manager") or "-".join(click.get_current_context().command_path.split()[:2])
-        params = lasting(given["dry_run"], manager, given.get("validate", ""))
-        return await session.client.patch(target.path, patch, kind, params)
+    if options["dry_run"] != "client" and not options.get("local"):
+        manager = options.get("field_manager") or "-".join(click.get_current_context().command_path.split()[:2])
+        params = write_params(options["dry_run"], manager, options.get("validate", ""))
+        return await session.client.patch(target.path, patch, patch_type, params)
     from apimachinery.patch import json_patch, merge_patch, strategic
 
-    if kind == JSON_PATCH:
+    if patch_type == JSON_PATCH:
         return dict(json_patch.apply(before, patch))
-    return strategic.apply(before, patch, target.type) if kind == STRATEGIC else dict(merge_patch.apply(before, patch))
+    return (
+        strategic.apply(before, patch, target.type)
+        if patch_type == STRATEGIC_MERGE_PATCH
+        else dict(merge_patch.apply(before, patch))
+    )
 
 
 def for_creation(obj: Obj) -> Obj:
@@ -177,75 +188,81 @@ def for_creation(obj: Obj) -> Obj:
     return {**obj, "metadata": metadata}
 
 
-async def at(session: Session, obj: Obj, is_new: bool = False) -> ObjectTarget:
+async def target_for_manifest(session: Session, obj: Obj, is_new: bool = False) -> ObjectTarget:
     """Returns the target that a manifest refers to. Unless `is_new`, raises `CommandError` if it has no name, which
     would select all objects of its type.
     """
-    type_ = (await session.catalog()).of_kind(str(obj.get("apiVersion") or ""), str(obj.get("kind") or ""))
+    type_ = (await session.rest_mapper()).for_kind(str(obj.get("apiVersion") or ""), str(obj.get("kind") or ""))
     metadata = obj.get("metadata") or {}
-    own, wanted = type_.namespaced and metadata.get("namespace"), session.flags.namespace
-    if own and wanted and own != wanted:
+    declared = type_.namespaced and metadata.get("namespace")
+    requested = session.flags.namespace
+    if declared and requested and declared != requested:
         raise CommandError(
-            f'the namespace from the provided object "{own}" does not match the namespace "{wanted}". You must pass '
-            f"'--namespace={own}' to perform this operation."
+            f'the namespace from the provided object "{declared}" does not match the namespace "{requested}". '
+            f"You must pass "
+            f"'--namespace={declared}' to perform this operation."
         )
     if not metadata.get("name") and not is_new:
         raise CommandError(f"a {type_.kind} has no metadata.name; generateName only works with `create`")
-    place = (own or session.namespace) if type_.namespaced else ""
-    return ObjectTarget(type_, place, str(metadata.get("name") or ""))
+    namespace = (declared or session.namespace) if type_.namespaced else ""
+    return ObjectTarget(type_, namespace, str(metadata.get("name") or ""))
 
 
-def manifests(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[tuple[str, Obj]]:
+def load_manifests(session: Session, options: Mapping[str, Any], allow_empty: bool = False) -> list[tuple[str, Obj]]:
     """Loads the manifests given by -f or -k, reporting and skipping invalid documents."""
-    selector = given.get("selector", "")
-    return load(given["filename"], given["recursive"], given["kustomize"], selector, session.failures, may_be_none)
+    selector = options.get("selector", "")
+    return load(
+        options["filename"], options["recursive"], options["kustomize"], selector, session.failures, allow_empty
+    )
 
 
-async def resolve_targets(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[ObjectTarget]:
+async def resolve_targets(
+    session: Session, options: Mapping[str, Any], allow_empty: bool = False
+) -> list[ObjectTarget]:
     """Returns the targets named by manifests or arguments. A target without a name means all objects of its type."""
-    if given.get("filename") or given.get("kustomize"):
-        if given.get("words"):
-            raise CommandError(f"cannot combine files and names: {given['words'][0]}; each file needs its own -f")
-        found = []
-        for place, obj in manifests(session, given, may_be_none):
-            with session.failures.at(place):
-                found.append(await at(session, obj))
-        return found
-    found = await resolve(session, given["words"], everywhere=given.get("everywhere", False))
-    if any(one.name for one in found) and any(map(given.get, ("selector", "field_selector", "all_"))):
+    if options.get("filename") or options.get("kustomize"):
+        if options.get("words"):
+            raise CommandError(f"cannot combine files and names: {options['words'][0]}; each file needs its own -f")
+        resolved = []
+        for source, obj in load_manifests(session, options, allow_empty):
+            with session.failures.at(source):
+                resolved.append(await target_for_manifest(session, obj))
+        return resolved
+    resolved = await resolve(session, options["words"], everywhere=options.get("everywhere", False))
+    if any(item.name for item in resolved) and any(map(options.get, ("selector", "field_selector", "all_"))):
         raise CommandError("name cannot be provided when a selector is specified")
-    return found
+    return resolved
 
 
-async def select_targets(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[ObjectTarget]:
+async def select_targets(session: Session, options: Mapping[str, Any], allow_empty: bool = False) -> list[ObjectTarget]:
     """The objects by name, file, label, or all. Raises CommandError if none of these is given."""
-    found = await resolve_targets(session, given, may_be_none)
-    if given.get("filename") or given.get("kustomize") or any(one.name for one in found):
-        return found
-    selectors = given.get("selector", ""), given.get("field_selector", "")
-    if not (any(selectors) or given.get("all_") or given.get("list_")):
+    resolved = await resolve_targets(session, options, allow_empty)
+    if options.get("filename") or options.get("kustomize") or any(item.name for item in resolved):
+        return resolved
+    selectors = options.get("selector", ""), options.get("field_selector", "")
+    if not (any(selectors) or options.get("all_") or options.get("list_")):
         raise CommandError("resource(s) were provided, but no name was specified")
     targets = [
-        ObjectTarget(one.type, obj["metadata"].get("namespace", ""), obj["metadata"]["name"], obj)
-        for one in found
-        for obj in await list_objects(session, one, *selectors)
+        ObjectTarget(item.type, obj["metadata"].get("namespace", ""), obj["metadata"]["name"], obj)
+        for item in resolved
+        for obj in await list_objects(session, item, *selectors)
     ]
-    if not targets and not may_be_none:
+    if not targets and not allow_empty:
         raise CommandError("no objects passed to " + str(click.get_current_context().info_name))
     return targets
 
 
-async def fetch_selected(session: Session, given: Mapping[str, Any]) -> AsyncIterator[tuple[ObjectTarget, Obj]]:
+async def fetch_selected(session: Session, options: Mapping[str, Any]) -> AsyncIterator[tuple[ObjectTarget, Obj]]:
     """Yields the selected objects, or their --subresource, from the server; with --local, from the files."""
-    if not given.get("local"):
-        for one in await select_targets(session, given, may_be_none=True):
-            target = one.below(given.get("subresource", ""))
+    if not options.get("local"):
+        for item in await select_targets(session, options, allow_empty=True):
+            target = item.with_subresource(options.get("subresource", ""))
             with session.failures:  # only of this request: the caller's errors do not come here
-                yield target, target.seen or await session.client.get(target.path)
+                yield target, target.cached or await session.client.get(target.path)
         return
-    if not given["filename"] and not given["kustomize"]:
+    if not options["filename"] and not options["kustomize"]:
         raise CommandError("--local requires -f or -k")
-    for _, obj in manifests(session, given):
+    for _, obj in load_manifests(session, options):
         group, _, version = obj["apiVersion"].rpartition("/")
         type_ = Resource(group, version, "", obj["kind"], False, ())
         yield ObjectTarget(type_, "", obj["metadata"].get("name", "")), obj
@@ -270,7 +287,7 @@ async def watch_after_list(
                 yield event.type, obj
 
 
-async def versions(session: Session, target: ObjectTarget) -> AsyncIterator[Obj | None]:
+async def watch_object(session: Session, target: ObjectTarget) -> AsyncIterator[Obj | None]:
     """Each state of an object from now on; None when it does not exist. Reconnects as often as necessary."""
     collection = target.type.path(target.namespace)
     params = {"fieldSelector": f"metadata.name={target.name}"}
@@ -279,17 +296,17 @@ async def versions(session: Session, target: ObjectTarget) -> AsyncIterator[Obj 
         try:
             listing = await session.client.get(collection, params)
             yield next(iter(items_of(listing, target.type)), None)
-            async for kind, obj in watch_after_list(session, collection, params, listing):
-                yield None if kind == "DELETED" else obj
+            async for event_type, obj in watch_after_list(session, collection, params, listing):
+                yield None if event_type == "DELETED" else obj
         except (httpx.TransportError, StatusError) as error:
             if isinstance(error, StatusError) and error.code not in _TRANSIENT_CODES and listing is None:
                 raise  # a user who may list but not watch falls back to polling
-            await session.clock.sleep(_PAUSE)
+            await session.clock.sleep(_RETRY_SECONDS)
 
 
 async def wait_for_deletion(session: Session, target: ObjectTarget, uid: str = "") -> None:
     """Returns when the object is gone, or was replaced by a new one of the same name."""
     with tolerate(403, 404, 405):  # a user who may delete but not read it cannot wait; 404: its kind is gone, too
-        async for obj in versions(session, target):
+        async for obj in watch_object(session, target):
             if obj is None or (uid and obj["metadata"].get("uid") != uid):
                 return

@@ -9,7 +9,7 @@ import json
 from typing import Any
 
 from apimachinery import Obj
-from apimachinery.content_cache import same
+from apimachinery.content_cache import json_equal
 from apimachinery.patch.strategic import field_of
 from apimachinery.schema.nodes import Field, ListNode, SchemaNode
 
@@ -41,16 +41,17 @@ def strategic_patch(original: Obj, modified: Obj, current: Obj, node: SchemaNode
     patch: Obj = {}
     for key, value in modified.items():
         field = field_of(node, key)
-        have, before = current.get(key), original.get(key)
+        live = current.get(key)
+        before = original.get(key)
         if value is None:  # null clears the field; in a merge patch, kubectl sends it only once
-            if have is not None and (type(node) is not SchemaNode or original.get(key, have) is not None):
+            if live is not None and (type(node) is not SchemaNode or original.get(key, live) is not None):
                 patch[key] = None
-        elif isinstance(value, dict) and isinstance(have, dict) and "replace" not in field.strategies:
-            if below := _below(before if isinstance(before, dict) else {}, value, have, field.node, field):
-                patch[key] = below
-        elif isinstance(value, list) and isinstance(have, list) and "merge" in field.strategies:
-            patch |= _list(key, before if isinstance(before, list) else [], value, have, field)
-        elif not same(have, value) and not (have is None and not value and field.drops_zero):
+        elif isinstance(value, dict) and isinstance(live, dict) and "replace" not in field.strategies:
+            if nested := _diff_map(before if isinstance(before, dict) else {}, value, live, field.node, field):
+                patch[key] = nested
+        elif isinstance(value, list) and isinstance(live, list) and "merge" in field.strategies:
+            patch |= _diff_list(key, before if isinstance(before, list) else [], value, live, field)
+        elif not json_equal(live, value) and not (live is None and not value and field.omit_empty):
             patch[key] = value
     for key in original:
         if key not in modified and key in current:
@@ -58,49 +59,57 @@ def strategic_patch(original: Obj, modified: Obj, current: Obj, node: SchemaNode
     return patch
 
 
-def _below(before: Obj, value: Obj, have: Obj, node: SchemaNode, field: Field) -> Obj:
-    patch = strategic_patch(before, value, have, node)
-    if "retainKeys" in field.strategies and value and (patch or have.keys() - value.keys()):
+def _diff_map(before: Obj, value: Obj, live: Obj, node: SchemaNode, field: Field) -> Obj:
+    patch = strategic_patch(before, value, live, node)
+    if "retainKeys" in field.strategies and value and (patch or live.keys() - value.keys()):
         patch["$retainKeys"] = sorted(value)
     return patch
 
 
-def _list(key: str, before: list[Any], value: list[Any], have: list[Any], field: Field) -> Obj:
+def _diff_list(key: str, before: list[Any], value: list[Any], live: list[Any], field: Field) -> Obj:
     """The entries for one list: changed elements, deletions and the order."""
     merge_key = field.merge_key
     if not merge_key:
-        added = [one for one in value if one not in have]
-        gone = [one for one in before if one not in value and one in have]
+        added = [item for item in value if item not in live]
+        removed = [item for item in before if item not in value and item in live]
         patch: Obj = {key: added} if added else {}
-        if gone:
-            patch[f"$deleteFromPrimitiveList/{key}"] = gone
-        if patch or value != [one for one in have if one in value]:
+        if removed:
+            patch[f"$deleteFromPrimitiveList/{key}"] = removed
+        if patch or value != [item for item in live if item in value]:
             patch[f"$setElementOrder/{key}"] = value
         return patch
-    if not all(isinstance(one, dict) and merge_key in one for one in (*value, *before, *have)):
-        return {key: value} if value != have else {}
-    known, earlier, wanted = (_by_key(one, merge_key) for one in (have, before, value))
+    if not all(isinstance(item, dict) and merge_key in item for item in (*value, *before, *live)):
+        return {key: value} if value != live else {}
+    live_by_key, original_by_key, desired_by_key = (_by_key(item, merge_key) for item in (live, before, value))
     element = field.node.element if isinstance(field.node, ListNode) else SchemaNode()
     changes: list[Obj] = []
-    for place, one in wanted.items():
-        if place not in known:
-            changes.append(one)
-        elif change := _below(earlier.get(place, {}), one, known[place], element, field):
-            changes.append({merge_key: one[merge_key], **change})
-    names = {one[merge_key] for one in value}
+    for item_key, item in desired_by_key.items():
+        if item_key not in live_by_key:
+            changes.append(item)
+        elif change := _diff_map(original_by_key.get(item_key, {}), item, live_by_key[item_key], element, field):
+            changes.append({merge_key: item[merge_key], **change})
+    names = {item[merge_key] for item in value}
     changes += [
-        {"$patch": "delete", merge_key: name} for name, _ in earlier if name not in names and (name, 0) in known
+        {"$patch": "delete", merge_key: name}
+        for name, _ in original_by_key
+        if name not in names and (name, 0) in live_by_key
     ]
-    order = [one[merge_key] for one in have if one[merge_key] in names]
-    if not changes and order == [one[merge_key] for one in value]:
+    order = [item[merge_key] for item in live if item[merge_key] in names]
+    if not changes and order == [item[merge_key] for item in value]:
         return {}
-    if any(number for _, number in earlier | wanted):  # a patch cannot address elements with duplicate keys
-        theirs = [one for place, one in known.items() if place not in earlier and place not in wanted]
-        return {key: [{"$patch": "replace"}, *value, *theirs]}
-    return {f"$setElementOrder/{key}": [{merge_key: one[merge_key]} for one in value], key: changes}
+    if any(
+        number for _, number in original_by_key | desired_by_key
+    ):  # a patch cannot address elements with duplicate keys
+        unmanaged = [
+            item
+            for item_key, item in live_by_key.items()
+            if item_key not in original_by_key and item_key not in desired_by_key
+        ]
+        return {key: [{"$patch": "replace"}, *value, *unmanaged]}
+    return {f"$setElementOrder/{key}": [{merge_key: item[merge_key]} for item in value], key: changes}
 
 
 def _by_key(elements: list[Obj], merge_key: str) -> dict[tuple[Any, int], Obj]:
     """Indexes elements by (merge key, occurrence), since keys can repeat: port 53 may be listed for UDP and TCP."""
-    keys = [one[merge_key] for one in elements]
-    return {(key, keys[:place].count(key)): elements[place] for place, key in enumerate(keys)}
+    keys = [item[merge_key] for item in elements]
+    return {(key, keys[:index].count(key)): elements[index] for index, key in enumerate(keys)}

@@ -37,7 +37,9 @@ class KubeconfigCluster(Cluster):
 
     def __init__(self, kubeconfig: Obj, namespace: str) -> None:
         """The namespace becomes that of the kubeconfig's current context, too."""
-        config = KubeConfig.of(kubeconfig, Path("kubeconfig"), ask=exec_credentials.run_exec_plugin)
+        config = KubeConfig.from_document(
+            kubeconfig, Path("kubeconfig"), run_exec_plugin=exec_credentials.run_exec_plugin
+        )
         self.document = copy.deepcopy(kubeconfig)
         self.context(self.document)["namespace"] = self.namespace = namespace
         self._checks = []
@@ -54,8 +56,10 @@ class KubeconfigCluster(Cluster):
     @staticmethod
     def context(kubeconfig: Obj) -> Obj:
         """Returns the kubeconfig's current context."""
-        chosen = (one["context"] for one in kubeconfig["contexts"] if one["name"] == kubeconfig["current-context"])
-        return next(chosen)
+        matching = (
+            entry["context"] for entry in kubeconfig["contexts"] if entry["name"] == kubeconfig["current-context"]
+        )
+        return next(matching)
 
     def _call(self, method: str, /, **arguments: Any) -> Any:
         call = getattr(self._objects, method, None)
@@ -68,11 +72,11 @@ class KubeconfigCluster(Cluster):
         except (ObjectRefused, TimeoutError) as error:
             raise LessonError(str(error) or type(error).__name__) from None
 
-    def limited(self) -> "KubeconfigCluster":
+    def restricted_client(self) -> "KubeconfigCluster":
         """Returns a client with a one-hour token of the ServiceAccount for untrusted lessons."""
         path = f"/api/v1/namespaces/{self.namespace}/serviceaccounts/stranger/token"
-        made = self._runner.run(self._client.create(path, {"spec": {"expirationSeconds": 3600}}))
-        users = [{"name": "stranger", "user": {"token": made["status"]["token"]}}]
+        response = self._runner.run(self._client.create(path, {"spec": {"expirationSeconds": 3600}}))
+        users = [{"name": "stranger", "user": {"token": response["status"]["token"]}}]
         kubeconfig = {**copy.deepcopy(self.document), "users": users}
         self.context(kubeconfig)["user"] = "stranger"
         return KubeconfigCluster(kubeconfig, self.namespace)
@@ -83,9 +87,9 @@ class LessonEnvironment:
 
     def __init__(self, lesson: Lesson, kubeconfig: Obj, is_trusted: bool) -> None:
         self.lesson = lesson
-        self.namespace = f"learn-{lesson.folder.name}"
+        self.namespace = f"learn-{lesson.directory.name}"
         #: A client with the learner's permissions.
-        self.own = KubeconfigCluster(kubeconfig, self.namespace)
+        self.learner_client = KubeconfigCluster(kubeconfig, self.namespace)
         self._is_trusted = is_trusted
 
     @property
@@ -93,25 +97,25 @@ class LessonEnvironment:
         """The client that the lesson may use. An untrusted lesson gets a new token each time, since deleting the
         namespace invalidates it.
         """
-        return self.own if self._is_trusted else self.own.limited()
+        return self.learner_client if self._is_trusted else self.learner_client.restricted_client()
 
-    def make_namespace(self) -> None:
+    def create_namespace(self) -> None:
         # Pods that violate `baseline` could take over their node, and so the cluster.
         labels = {} if self._is_trusted else {"pod-security.kubernetes.io/enforce": "baseline"}
         metadata = {"name": self.namespace, "labels": labels}
-        self.own.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+        self.learner_client.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
 
     def open(self) -> None:
         """Creates the namespace and runs the lesson's setup."""
-        self.make_namespace()
+        self.create_namespace()
         if not self._is_trusted:
-            self.own.apply(UNTRUSTED_LESSON_RBAC)
-        if (objects := self.lesson.folder / "scene.yaml").exists():
+            self.learner_client.apply(UNTRUSTED_LESSON_RBAC)
+        if (objects := self.lesson.directory / "scene.yaml").exists():
             self.cluster.apply(objects)
-        if (commands := self.lesson.folder / "scene.sh").exists():
-            self.play(commands.read_text())
+        if (commands := self.lesson.directory / "scene.sh").exists():
+            self.run_commands(commands.read_text())
 
-    def play(self, commands: str) -> None:
+    def run_commands(self, commands: str) -> None:
         """Runs shell commands against the lesson's namespace. Uses skiffctl if kubectl is not installed."""
         with tempfile.TemporaryDirectory() as name:
             directory = Path(name)
@@ -119,50 +123,52 @@ class LessonEnvironment:
             (directory / "kubectl").write_text(f'#!/bin/sh\nexec {sys.executable} -P -m skiff.ctl "$@"\n')
             (directory / "kubectl").chmod(0o700)
             path = pathsep.join((environ["PATH"], name, str(Path(sys.executable).parent)))  # the last one has `skiff`
-            found = {"KUBECONFIG": f"{directory}/kubeconfig", "PATH": path}
+            variables = {"KUBECONFIG": f"{directory}/kubeconfig", "PATH": path}
             command = ["sh", "-ec", commands]
-            done = subprocess.run(command, cwd=directory, env={**environ, **found}, capture_output=True, text=True)
-        if done.returncode:
+            result = subprocess.run(
+                command, cwd=directory, env={**environ, **variables}, capture_output=True, text=True
+            )
+        if result.returncode:
             raise InvalidLessonError(
-                f"{self.namespace}: a command has failed: {done.stderr.strip() or done.stdout.strip()}"
+                f"{self.namespace}: a command has failed: {result.stderr.strip() or result.stdout.strip()}"
             )
 
-    def close(self, is_rehearsal: bool = False) -> None:
+    def close(self, strict: bool = False) -> None:
         """Runs the lesson's cleanup commands, deletes its namespace, and waits until it is gone."""
-        there = self.own.get(namespace := f"namespace/{self.namespace}")
+        exists = self.learner_client.get(namespace := f"namespace/{self.namespace}")
         # An untrusted lesson's permissions were deleted with the namespace.
-        if (there or self._is_trusted) and (commands := self.lesson.commands("Tidy up")):
+        if (exists or self._is_trusted) and (commands := self.lesson.commands("Tidy up")):
             try:
-                self.play(commands)
+                self.run_commands(commands)
             except InvalidLessonError as error:  # a learner without that permission must still be able to quit
-                if is_rehearsal:
+                if strict:
                     raise
                 click.echo(f"Warning: cleanup may be incomplete in {error}", err=True)
-        if there:
-            self.own.delete(namespace)
-            self.own.wait(namespace, "deleted", REMOVAL_SECONDS)
+        if exists:
+            self.learner_client.delete(namespace)
+            self.learner_client.wait(namespace, "deleted", REMOVAL_SECONDS)
 
-    def rehearse(self, tested: Cluster | None) -> None:
+    def self_test(self, test_cluster: Cluster | None) -> None:
         """Tests a lesson. Raises `InvalidLessonError` if its check passes right after setup, or fails after the
         solution.
 
         The clock of `test_cluster`, if given, is advanced instead of sleeping.
         """
 
-        def rest(seconds: int) -> None:
-            if tested is None:
+        def let_time_pass(seconds: int) -> None:
+            if test_cluster is None:
                 time.sleep(seconds + SETTLE_SECONDS)
             else:
-                tested.settle()
-                tested.advance(seconds=seconds)
+                test_cluster.settle()
+                test_cluster.advance(seconds=seconds)
 
         self.open()
-        rest(0)
-        if not self.lesson.judge(self.cluster)[1]:
+        let_time_pass(0)
+        if not self.lesson.run_check(self.cluster)[1]:
             raise InvalidLessonError(f"{self.namespace}: the check passes before the solution is applied")
-        self.play(self.lesson.commands("Solution"))
+        self.run_commands(self.lesson.commands("Solution"))
         for seconds in (0, 20, 100):  # the last one for back-offs, and what controllers do every minute
-            rest(seconds)
-            if not (missing := self.lesson.judge(self.cluster)[1]):
-                return self.close(is_rehearsal=True)
+            let_time_pass(seconds)
+            if not (missing := self.lesson.run_check(self.cluster)[1]):
+                return self.close(strict=True)
         raise InvalidLessonError(f"{self.namespace}: the check does not accept the solution: {missing[0]}")

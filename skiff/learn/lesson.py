@@ -30,50 +30,50 @@ class InvalidLessonError(ValueError):
 
 @dataclass(frozen=True)
 class Lesson:
-    folder: Path
+    directory: Path
     title: str
     task: str
     #: By heading: Look, Hints, Solution, and if there are any Needs and Tidy up.
     parts: Mapping[str, str]
 
     @classmethod
-    def read(cls, folder: Path) -> "Lesson":
+    def read(cls, directory: Path) -> "Lesson":
         """Loads a lesson from its directory. Raises `InvalidLessonError`."""
-        if not (folder / "lesson.md").exists():
-            raise InvalidLessonError(f"{folder} is not a lesson: it has no lesson.md")
-        head, *parts = (folder / "lesson.md").read_text().split("\n## ")
+        if not (directory / "lesson.md").exists():
+            raise InvalidLessonError(f"{directory} is not a lesson: it has no lesson.md")
+        head, *parts = (directory / "lesson.md").read_text().split("\n## ")
         title, _, task = head.removeprefix("# ").partition("\n")
-        named = {name: text.strip() for name, _, text in (part.partition("\n") for part in parts)}
-        if lacking := {"Look", "Hints", "Solution"} - named.keys():
-            raise InvalidLessonError(f"{folder / 'lesson.md'} has no section ## {min(lacking)}")
-        return cls(folder, title, task.strip(), named)
+        sections = {name: text.strip() for name, _, text in (part.partition("\n") for part in parts)}
+        if missing := {"Look", "Hints", "Solution"} - sections.keys():
+            raise InvalidLessonError(f"{directory / 'lesson.md'} has no section ## {min(missing)}")
+        return cls(directory, title, task.strip(), sections)
 
     @property
-    def is_ours(self) -> bool:
-        return self.folder.parent == LESSONS_DIRECTORY
+    def is_builtin(self) -> bool:
+        return self.directory.parent == LESSONS_DIRECTORY
 
     def commands(self, part: str) -> str:
         """Returns the shell commands in a section's code blocks."""
         return "\n".join(re.findall(r"^```\w*\n(.*?)^```$", self.parts.get(part, ""), re.MULTILINE | re.DOTALL))
 
-    def lacks(self, cluster: Cluster) -> str:
+    def missing_prerequisite(self, cluster: Cluster) -> str:
         """Returns a prerequisite that the cluster or host is missing, or "" if the lesson can start."""
         for need in self.parts.get("Needs", "").split():
             if need != "containers" and shutil.which(need) is None:
                 return f"the program {need}"
-            if need == "containers" and "solo:" in str(cluster.list("nodes")):
+            if need == "containers" and "simcluster:" in str(cluster.list("nodes")):
                 return "real containers, which a cluster of `skiff up` has"
         return ""
 
-    def judge(self, cluster: Cluster) -> tuple[list[str], list[str]]:
+    def run_check(self, cluster: Cluster) -> tuple[list[str], list[str]]:
         """Runs the lesson's check and returns its met and unmet goals. Goals that depend on an unmet goal may be in
         neither list.
         """
-        reached: list[str] = []
+        met: list[str] = []
         missing: list[str] = []
 
         def goal(is_reached: object, text: str, fact: str = "") -> None:
-            (reached if is_reached else missing).append(text if is_reached else f"{text} {fact}".strip())
+            (met if is_reached else missing).append(text if is_reached else f"{text} {fact}".strip())
 
         def need(what: str) -> Obj | None:
             kind, _, name = what.partition("/")
@@ -81,8 +81,8 @@ class Lesson:
             return found
 
         try:
-            runpy.run_path(str(self.folder / "check.py"), {"cluster": cluster, "goal": goal, "need": need})
+            runpy.run_path(str(self.directory / "check.py"), {"cluster": cluster, "goal": goal, "need": need})
         except (ClusterError, LookupError, TypeError, AttributeError, ValueError) as error:
             if not missing:
                 missing.append(f"All objects and fields that the check reads exist ({type(error).__name__}: {error}).")
-        return reached, missing
+        return met, missing

@@ -8,7 +8,7 @@
         cluster.advance(hours=24)
 
 The apiserver, its store, the controllers and the scheduler are the real ones and run in a separate process (the package
-`solo`); nodes are played. See `docs/testing.md`. This package imports only the standard library and pytest, so it
+`simcluster`); nodes are played. See `docs/testing.md`. This package imports only the standard library and pytest, so it
 cannot conflict with the libraries of the tested code.
 """
 

@@ -94,7 +94,8 @@ class Cluster:
         self.kubeconfig.chmod(0o600)  # it may have existed
         self.kubeconfig.write_text(_kubeconfig(place))
         #: Certificate and key of a server on 127.0.0.1 or localhost, for webhooks in the test's process.
-        self.certificate, self.key = folder / "tls.crt", folder / "tls.key"
+        self.certificate = folder / "tls.crt"
+        self.key = folder / "tls.key"
         self.certificate.write_text(place["server.crt"])
         self.key.write_text(place["server.key"])
         #: The `caBundle` for the configuration of these webhooks.
@@ -251,7 +252,8 @@ class Cluster:
         What a later call says takes precedence; what it leaves out stays. Pods that run already follow, too.
         """
         if crash_after is not None:
-            fate, after = "CrashLoopBackOff", crash_after
+            fate = "CrashLoopBackOff"
+            after = crash_after
         said = {
             "fate": fate,
             "after": after,

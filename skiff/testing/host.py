@@ -58,7 +58,16 @@ class Host:
             listener.bind(str(self._address))
             listener.listen(64)
             return subprocess.Popen(
-                [sys.executable, "-P", "-S", "-m", "solo", str(listener.fileno()), str(self._folder), *installed()],
+                [
+                    sys.executable,
+                    "-P",
+                    "-S",
+                    "-m",
+                    "simcluster",
+                    str(listener.fileno()),
+                    str(self._folder),
+                    *installed(),
+                ],
                 stdin=until,
                 stdout=log,
                 stderr=log,

@@ -17,31 +17,31 @@ from playwright.sync_api import Browser, BrowserContext, Page, sync_playwright
 
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.commands.dashboard import lend, take_back
-from tests.browser.played_kubelet import played_kubelet
+from skiff.commands.dashboard import create_temporary_admin, delete_temporary_admin
+from tests.browser.fake_kubelet import run_fake_kubelet
 from tests.integration.cluster_parts import ApiServer, Certificates, caught_up, start_apiserver, start_store
 
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 T = TypeVar("T")
 #: Time limit for the page, on a machine that also does other work.
-PATIENCE_MS = 20_000
+TIMEOUT_MS = 20_000
 
 
 class Shop:
     """`api` acts as the admin; `token(account)` returns a token to log in as an account of the namespace `shop`."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self._stack = ExitStack()
-        self._folder = folder
-        self.certificates = Certificates.create(folder / "pki")
-        self._store = self._stack.enter_context(start_store(folder))
+        self._directory = directory
+        self.certificates = Certificates.create(directory / "pki")
+        self._store = self._stack.enter_context(start_store(directory))
         self.server = self._start(0)
         self.api = self._stack.enter_context(self.server.http())
-        self._kubelet = self._stack.enter_context(played_kubelet(folder))
+        self._kubelet = self._stack.enter_context(run_fake_kubelet(directory))
 
     def _start(self, port: int) -> ApiServer:
         flags = ("--authorization-mode=RBAC", "--endpoint-reconciler-type=none")
-        server = start_apiserver(self._folder, self._store.url, *flags, certificates=self.certificates, port=port)
+        server = start_apiserver(self._directory, self._store.url, *flags, certificates=self.certificates, port=port)
         self._stack.callback(server.stop)
         return server
 
@@ -53,8 +53,8 @@ class Shop:
         self._stack.close()
 
     def create(self, path: str, name: str, **fields: Any) -> None:
-        answer = self.api.post(path, json={"metadata": {"name": name}, **fields})
-        assert answer.status_code == 201, answer.text
+        response = self.api.post(path, json={"metadata": {"name": name}, **fields})
+        assert response.status_code == 201, response.text
 
     def fill(self) -> None:
         self.create("/api/v1/nodes", "node-1")
@@ -78,8 +78,8 @@ class Shop:
 
     def patch(self, path: str, change: dict[str, Any]) -> None:
         headers = {"content-type": "application/merge-patch+json"}
-        answer = self.api.patch(path, json=change, headers=headers)
-        assert answer.status_code == 200, answer.text
+        response = self.api.patch(path, json=change, headers=headers)
+        assert response.status_code == 200, response.text
 
     def pod(self, namespace: str, name: str) -> None:
         """A running pod."""
@@ -92,19 +92,19 @@ class Shop:
         )
 
     def token(self, account: str) -> str:
-        answer = self.api.post(f"/api/v1/namespaces/shop/serviceaccounts/{account}/token", json={"spec": {}})
-        token: str = answer.json()["status"]["token"]
+        response = self.api.post(f"/api/v1/namespaces/shop/serviceaccounts/{account}/token", json={"spec": {}})
+        token: str = response.json()["status"]["token"]
         return token
 
     def admin_token(self, name: str) -> str:
         """Creates a token as `skiff dashboard` does."""
-        return self._ask(lambda client: lend(client, name, 600))
+        return self._call_api(lambda client: create_temporary_admin(client, name, 600))
 
     def end_login(self, name: str) -> None:
         """What `skiff dashboard` does at its end."""
-        self._ask(lambda client: take_back(client, name))
+        self._call_api(lambda client: delete_temporary_admin(client, name))
 
-    def _ask(self, question: Callable[[RestClient], Awaitable[T]]) -> T:
+    def _call_api(self, question: Callable[[RestClient], Awaitable[T]]) -> T:
         async def ask() -> T:
             client = RestClient(KubeConfig.load(self.server.kubeconfig()), "test")
             try:
@@ -118,12 +118,12 @@ class Shop:
 
 @pytest.fixture(scope="session")
 def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
-    made = Shop(tmp_path_factory.mktemp("shop"))
+    created = Shop(tmp_path_factory.mktemp("shop"))
     try:
-        made.fill()
-        yield made
+        created.fill()
+        yield created
     finally:
-        made.close()
+        created.close()
 
 
 @pytest.fixture(scope="module")
@@ -141,10 +141,10 @@ def browser() -> Iterator[Browser]:
 
 @pytest.fixture
 def context(browser: Browser, shop: Shop) -> Iterator[BrowserContext]:
-    made = browser.new_context(ignore_https_errors=True, base_url=shop.server.url, reduced_motion="reduce")
-    made.set_default_timeout(PATIENCE_MS)
-    yield made
-    made.close()
+    created = browser.new_context(ignore_https_errors=True, base_url=shop.server.url, reduced_motion="reduce")
+    created.set_default_timeout(TIMEOUT_MS)
+    yield created
+    created.close()
 
 
 @pytest.fixture

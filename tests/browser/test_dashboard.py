@@ -9,16 +9,16 @@ from typing import Any
 from playwright.sync_api import Browser, Page, Route, expect
 
 from component_base.pki import CertificateAuthority
-from tests.browser.conftest import PATIENCE_MS, Shop, log_in
-from tests.integration.apiserver.custom_kinds import collection, crontab, definition, establish, version
+from tests.browser.conftest import TIMEOUT_MS, Shop, log_in
+from tests.integration.apiserver.crd_helpers import collection, crontab, definition, establish, version
 from tests.manual_clock import ManualClock
 
-expect.set_options(timeout=PATIENCE_MS)
+expect.set_options(timeout=TIMEOUT_MS)
 
 
-def test_who_may_view_one_namespace_sees_that_and_nothing_else(page: Page, shop: Shop) -> None:
-    answers: list[str] = []
-    page.on("response", lambda answer: answers.append(answer.url) if answer.ok else None)
+def test_namespace_viewer_sees_only_that_namespace(page: Page, shop: Shop) -> None:
+    responses: list[str] = []
+    page.on("response", lambda answer: responses.append(answer.url) if answer.ok else None)
     log_in(page, shop, "viewer")
     expect(page.get_by_role("alert")).to_contain_text("Choose a namespace")
     expect(page.get_by_text("This could not be read.")).to_be_visible()  # not: everything is running
@@ -36,19 +36,19 @@ def test_who_may_view_one_namespace_sees_that_and_nothing_else(page: Page, shop:
         page.goto(f"/ui/{place}")
         expect(page.get_by_role("alert")).to_contain_text("forbidden")
         expect(page.get_by_text("bank-web", exact=True)).to_have_count(0)
-    assert not [url for url in answers if re.search(r"/(secrets|nodes|namespaces/bank)\b", url)]
+    assert not [url for url in responses if re.search(r"/(secrets|nodes|namespaces/bank)\b", url)]
     page.get_by_role("button", name="See the past").click()
     expect(page.get_by_text('cannot get path "/revisions"')).to_be_visible()
 
 
-def test_a_token_that_nobody_knows(page: Page, shop: Shop) -> None:
+def test_unknown_token_is_rejected(page: Page, shop: Shop) -> None:
     page.goto("/ui/")
     page.get_by_label("Token").fill("no.such.token")
     page.get_by_role("button", name="Log in").click()
     expect(page.get_by_role("alert")).to_contain_text("does not know this token")
 
 
-def test_the_token_lies_nowhere_that_scripts_can_read(page: Page, shop: Shop) -> None:
+def test_token_is_not_readable_by_scripts(page: Page, shop: Shop) -> None:
     seen: list[str] = []
     page.on("request", lambda request: seen.append(request.url))
     log_in(page, shop, "viewer", "#!/pods?namespace=shop")
@@ -87,7 +87,7 @@ def test_a_pod_with_its_logs_and_yaml(page: Page, shop: Shop) -> None:
     expect(page.get_by_label("YAML", exact=True).last).to_contain_text("nodeName: node-1")
 
 
-def test_pods_and_workloads_say_what_is_wrong(page: Page, shop: Shop) -> None:
+def test_pods_and_workloads_show_errors(page: Page, shop: Shop) -> None:
     meta, image = {"name": "lost", "labels": {"app": "lost"}}, {"containers": [{"name": "web", "image": "web:1"}]}
     shop.create("/api/v1/namespaces/shop/pods", "lost", metadata=meta, spec={"nodeName": "node-1", **image})
     spec = {"selector": {"matchLabels": meta["labels"]}, "template": {"metadata": meta, "spec": image}}
@@ -113,7 +113,7 @@ def test_pods_and_workloads_say_what_is_wrong(page: Page, shop: Shop) -> None:
     shop.api.delete("/api/v1/namespaces/shop/pods/lost", params={"gracePeriodSeconds": 0})
 
 
-def test_secrets_are_masked_until_somebody_asks(page: Page, shop: Shop) -> None:
+def test_secrets_are_masked_until_revealed(page: Page, shop: Shop) -> None:
     values = {"word": "b3BlbiBzaG9w"}
     note = {"kubectl.kubernetes.io/last-applied-configuration": json.dumps({"data": values})}
     shop.patch("/api/v1/namespaces/shop/secrets/key", {"metadata": {"annotations": note}})
@@ -130,7 +130,7 @@ def test_secrets_are_masked_until_somebody_asks(page: Page, shop: Shop) -> None:
     expect(text).to_contain_text(f"word: {values['word']}")
 
 
-def test_custom_kinds_that_are_newer_than_the_page(page: Page, shop: Shop) -> None:
+def test_crds_created_after_page_load(page: Page, shop: Shop) -> None:
     page.goto("/ui/#!/overview?namespace=shop")
     page.get_by_label("Token").fill(shop.admin_token("dashboard-admin-3"))
     page.get_by_role("button", name="Log in").click()
@@ -139,8 +139,8 @@ def test_custom_kinds_that_are_newer_than_the_page(page: Page, shop: Shop) -> No
     group = establish(shop.api, definition(version() | {"schema": anything, "selectableFields": []}))
     # Here are an object and a map where other kinds have a word and a list.
     odd = {"spec": {"cron": "at noon", "schedule": {"every": "day"}}, "status": {"conditions": {"ready": True}}}
-    made = shop.api.post(collection(group, "shop"), json=crontab(group, "lunch") | odd)
-    assert made.status_code == 201, made.text
+    created = shop.api.post(collection(group, "shop"), json=crontab(group, "lunch") | odd)
+    assert created.status_code == 201, created.text
     shop.patch(f"{collection(group, 'shop')}/lunch/status", {"status": odd["status"]})
 
     page.get_by_role("link", name="More kinds").click()
@@ -151,7 +151,7 @@ def test_custom_kinds_that_are_newer_than_the_page(page: Page, shop: Shop) -> No
     expect(page.get_by_text("About", exact=True)).to_be_visible()
 
 
-def test_the_command_makes_a_token_that_may_do_everything_until_it_ends(page: Page, shop: Shop) -> None:
+def test_command_creates_admin_token_valid_until_exit(page: Page, shop: Shop) -> None:
     page.goto("/ui/#!/nodes")
     page.get_by_label("Token").fill(shop.admin_token("dashboard-admin-short"))
     page.get_by_role("button", name="Log in").click()
@@ -162,7 +162,7 @@ def test_the_command_makes_a_token_that_may_do_everything_until_it_ends(page: Pa
     expect(page.get_by_role("link", name="node-1")).to_have_count(0)
 
 
-def test_in_the_place_of_the_service_that_people_know(browser: Browser, shop: Shop) -> None:
+def test_dashboard_is_served_at_upstream_service_url(browser: Browser, shop: Shop) -> None:
     """`kubectl proxy` authenticates for the browser; here the browser has a client certificate instead."""
     certificate, key = shop.certificates.user("admin", ["system:masters"])
     identity: Any = {"origin": shop.server.url, "certPath": certificate, "keyPath": key}
@@ -242,7 +242,7 @@ def test_search_needs_only_the_keyboard_and_fits_a_phone(page: Page, shop: Shop)
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
 
 
-def test_who_may_delete_pods_is_read_from_roles_and_bindings(page: Page, shop: Shop) -> None:
+def test_who_can_is_computed_from_rbac(page: Page, shop: Shop) -> None:
     page.goto("/ui/#!/who-may?namespace=shop")
     page.get_by_label("Token").fill(shop.admin_token("dashboard-admin-1"))
     page.get_by_role("button", name="Log in").click()
@@ -252,7 +252,7 @@ def test_who_may_delete_pods_is_read_from_roles_and_bindings(page: Page, shop: S
     expect(rows.filter(has_text="viewer")).to_have_count(0)
 
 
-def test_the_map_shows_who_writes_and_one_pods_way(page: Page, shop: Shop) -> None:
+def test_map_shows_writers_and_pod_timeline(page: Page, shop: Shop) -> None:
     page.goto("/ui/#!/map?namespace=shop")
     page.get_by_label("Token").fill(shop.admin_token("dashboard-admin-2"))
     page.get_by_role("button", name="Log in").click()
@@ -262,13 +262,13 @@ def test_the_map_shows_who_writes_and_one_pods_way(page: Page, shop: Shop) -> No
     expect(page.get_by_text("creates the Pod walker")).to_be_visible()
 
 
-def test_the_map_is_not_for_everybody_but_the_way_of_own_pods_is(page: Page, shop: Shop) -> None:
+def test_map_is_restricted_but_own_pod_timeline_is_not(page: Page, shop: Shop) -> None:
     log_in(page, shop, "viewer", "#!/map?namespace=shop")
     expect(page.get_by_role("alert")).to_contain_text('cannot get path "/debug/traffic"')
     expect(page.get_by_text("From apply to Ready")).to_be_visible()
 
 
-def test_the_past_is_shown_and_cannot_be_changed(page: Page, shop: Shop) -> None:
+def test_history_view_is_read_only(page: Page, shop: Shop) -> None:
     shop.pod("shop", "ephemeral")
     path = "/api/v1/namespaces/shop/pods"
     before = shop.api.get(path).json()["metadata"]["resourceVersion"]
@@ -287,7 +287,7 @@ def test_the_past_is_shown_and_cannot_be_changed(page: Page, shop: Shop) -> None
     expect(page.get_by_role("button", name="Apply")).to_be_disabled()
 
 
-def test_a_revision_that_the_store_no_longer_has(page: Page, shop: Shop) -> None:
+def test_history_view_of_compacted_revision(page: Page, shop: Shop) -> None:
     gone = {"kind": "Status", "status": "Failure", "reason": "Expired", "code": 410, "message": "too old"}
     page.route("**/pods?*resourceVersion=7*", lambda route: route.fulfill(status=410, json=gone))
     log_in(page, shop, "owner", "#!/pods?namespace=shop&at=7")
@@ -296,7 +296,7 @@ def test_a_revision_that_the_store_no_longer_has(page: Page, shop: Shop) -> None
     expect(page.get_by_role("link", name="shop-web")).to_be_visible()
 
 
-def test_the_keyboard_goes_on_in_the_page_that_it_opened(page: Page, shop: Shop) -> None:
+def test_keyboard_focus_follows_navigation(page: Page, shop: Shop) -> None:
     log_in(page, shop, "viewer", "#!/overview?namespace=shop")
     page.get_by_role("link", name="Pods", exact=True).press("Enter")
     expect(page.get_by_role("link", name="shop-web")).to_be_visible()
@@ -350,8 +350,8 @@ def test_selected_workloads_are_restarted_and_deleted_together(page: Page, shop:
         shop.api.delete(f"/api/v1/namespaces/shop/pods/{name}", params={"gracePeriodSeconds": 0})
 
 
-def test_an_ingress_says_what_it_lacks(page: Page, shop: Shop) -> None:
-    pair = CertificateAuthority.create("past", 30, ManualClock(1_600_000_000)).pair()
+def test_ingress_shows_missing_dependencies(page: Page, shop: Shop) -> None:
+    pair = CertificateAuthority.create("past", 30, ManualClock(1_600_000_000)).key_pair()
     data = {"tls.crt": pair.certificate.decode(), "tls.key": pair.key.decode()}
     shop.create("/api/v1/namespaces/shop/secrets", "old", type="kubernetes.io/tls", stringData=data)
     shop.create("/api/v1/namespaces/shop/services", "web", spec={"ports": [{"port": 80}]})
@@ -370,7 +370,7 @@ def test_an_ingress_says_what_it_lacks(page: Page, shop: Shop) -> None:
         expect(page.get_by_text(text)).to_be_visible()
 
 
-def test_pods_are_sorted_by_what_they_use(page: Page, shop: Shop) -> None:
+def test_pods_are_sorted_by_usage(page: Page, shop: Shop) -> None:
     shop.pod("shop", "idle")
     usage = {"shop-web": "900Mi", "idle": "1Gi"}
     items = [

@@ -12,9 +12,9 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 from skiff.testing import Cluster
-from tests.browser.conftest import PATIENCE_MS
+from tests.browser.conftest import TIMEOUT_MS
 
-expect.set_options(timeout=PATIENCE_MS)
+expect.set_options(timeout=TIMEOUT_MS)
 
 
 @pytest.fixture
@@ -30,7 +30,7 @@ def address(cluster: Cluster, tmp_path: Path) -> Iterator[str]:
 
 def test_a_lesson_is_done_in_the_browser(browser: Browser, cluster: Cluster, address: str) -> None:
     page = browser.new_page()
-    page.set_default_timeout(PATIENCE_MS)
+    page.set_default_timeout(TIMEOUT_MS)
     guessed = page.request.get(address.replace("/ui/", "x/ui/"))
     assert guessed.status == 404, "another page cannot guess the address"
     page.goto(address)

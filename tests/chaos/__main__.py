@@ -16,11 +16,11 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from lab.cluster import Lab
-from lab.hosts import Lan
-from lab.installations import installation
 from tests.chaos import masters, stores, workers
 from tests.chaos.writing import Writing
+from tools.lab.cluster import Lab
+from tools.lab.hosts import Lan
+from tools.lab.installations import get_installation
 
 PROGRAMS = ("nft", "haproxy", "containerd", "etcdctl")
 PARTS = ("masters", "stores", "workers")
@@ -28,11 +28,11 @@ PARTS = ("masters", "stores", "workers")
 
 @contextmanager
 def running(name: str, count: str) -> Iterator[Lab]:
-    folder = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    lab = Lab(installation(name, count), folder, Lan("skiff-chaos", "10.89.94"), partial(print, file=sys.stderr))
+    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
+    lab = Lab(get_installation(name, count), directory, Lan("skiff-chaos", "10.89.94"), partial(print, file=sys.stderr))
     try:
         lab.connect()
-        lab.make()
+        lab.create()
         yield lab
     finally:
         lab.remove()
@@ -46,15 +46,15 @@ def main(name: str, only: str = "") -> int:
     if only and only not in PARTS:
         print(f"ONLY={only}: there are {', '.join(PARTS)}", file=sys.stderr)
         return 1
-    wanted = {only} if only else set(PARTS)
+    expected = {only} if only else set(PARTS)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # which removes the lab
-    with running(name, os.environ.get("WORKERS") or ("" if "workers" in wanted else "0")) as lab:
-        if "workers" in wanted and lab.workers:
+    with running(name, os.environ.get("WORKERS") or ("" if "workers" in expected else "0")) as lab:
+        if "workers" in expected and lab.workers:
             workers.break_all(lab)
         writing = Writing(lab)
-        if "stores" in wanted and lab.stores:
+        if "stores" in expected and lab.etcd_hosts:
             stores.break_all(writing)
-        if "masters" in wanted:
+        if "masters" in expected:
             masters.break_all(writing)
     return 0
 

@@ -18,10 +18,10 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from lab.hosts import Host
 from tests.integration.masters.clients import ROOT, eventually
+from tools.lab.hosts import Host
 
-ASK_SECONDS, PATIENCE_SECONDS = 0.05, 1.0
+ASK_SECONDS, TIMEOUT_SECONDS = 0.05, 1.0
 FEW = 5
 
 
@@ -45,13 +45,13 @@ async def name(server: str, wanted: str) -> bool:
         return (await loop.sock_recv(asking, 512))[6:8] != b"\0\0"
 
 
-async def ask(once: Callable[[], Awaitable[bool]]) -> None:
+async def probe_forever(once: Callable[[], Awaitable[bool]]) -> None:
     """Every 50 ms, whether the last question was answered or not."""
 
     async def noted() -> None:
         began, answered = time.monotonic(), False
         try:
-            async with asyncio.timeout(PATIENCE_SECONDS):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 answered = await once()
         except OSError:
             pass
@@ -63,13 +63,13 @@ async def ask(once: Callable[[], Awaitable[bool]]) -> None:
             await asyncio.sleep(ASK_SECONDS)
 
 
-def run_again_and_again(command: Sequence[str]) -> None:
+def run_repeatedly(command: Sequence[str]) -> None:
     while True:
         began = time.monotonic()
         print(began, int(subprocess.run(command, capture_output=True, check=False).returncode == 0), flush=True)
 
 
-def asked(log: Path) -> list[tuple[float, bool]]:
+def read_results(log: Path) -> list[tuple[float, bool]]:
     """Returns the start time and success of each request, in order."""
     lines = log.read_text().rpartition("\n")[0].splitlines()
     return sorted((float(began), answered == "1") for began, answered in (line.split() for line in lines))
@@ -87,19 +87,19 @@ def failing(questions: Sequence[tuple[float, bool]]) -> list[float]:
     return [part[-1][0] for part in parts if sum(not answered for _, answered in part) >= 3]
 
 
-def answers_since(log: Path, moment: float = 0) -> int:
-    return sum(answered for began, answered in asked(log) if began > moment)
+def successes_since(log: Path, moment: float = 0) -> int:
+    return sum(answered for began, answered in read_results(log) if began > moment)
 
 
 @contextmanager
 def client(host: Host, label: str, *words: str | Path) -> Iterator[Path]:
     """Asks from this host; yields the log when there were answers."""
-    log = host.folder / f"asking-{label}.log"
+    log = host.directory / f"asking-{label}.log"
     with log.open("wb") as output:
         command = host.command(sys.executable, "-m", "tests.chaos.asking", *words)
         process = subprocess.Popen(command, stdout=output, stderr=subprocess.DEVNULL, cwd=ROOT)
     try:
-        eventually(lambda: answers_since(log) >= FEW, f"answers to {label}")
+        eventually(lambda: successes_since(log) >= FEW, f"answers to {label}")
         yield log
     finally:
         process.kill()
@@ -109,6 +109,6 @@ def client(host: Host, label: str, *words: str | Path) -> Iterator[Path]:
 if __name__ == "__main__":
     kind, *given = sys.argv[1:]
     if kind == "command":
-        run_again_and_again(given)
+        run_repeatedly(given)
     else:
-        asyncio.run(ask(partial(http, *given) if kind == "http" else partial(name, *given)))
+        asyncio.run(probe_forever(partial(http, *given) if kind == "http" else partial(name, *given)))

@@ -13,18 +13,18 @@ import sys
 import time
 from pathlib import Path
 
-from lab.cluster import Lab
 from tests.e2e.cluster import kubectls
 from tests.integration.masters.clients import ROOT, SKIFFCTL
+from tools.lab.cluster import Lab
 
 
 def start_kubectl(lab: Lab, prefix: str) -> tuple[subprocess.Popen[bytes], Path]:
     """Returns the process and its log. Without a kubectl on this machine, skiffctl does the same."""
-    runs_on = lab.entrance
-    kubeconfig = runs_on.folder / "balanced.conf"
+    runs_on = lab.api_host
+    kubeconfig = runs_on.directory / "balanced.conf"
     lab.write_kubeconfig(kubeconfig)
     program = kubectls()[-1] if kubectls() else SKIFFCTL
-    log = runs_on.folder / f"{prefix}.log"
+    log = runs_on.directory / f"{prefix}.log"
     command = runs_on.command(sys.executable, "-m", "tests.chaos.balanced", program, kubeconfig, prefix)
     with log.open("wb") as output:
         return subprocess.Popen(command, stdout=output, stderr=subprocess.DEVNULL, cwd=ROOT, process_group=0), log

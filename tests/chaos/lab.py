@@ -46,11 +46,11 @@ class Node:
         _quiet("ip", "netns", "delete", self.namespace)
         _quiet("ip", "link", "delete", self.link)
 
-    def deaf_to(self, *others: Node) -> None:
+    def drop_inbound_from(self, *others: Node) -> None:
         for other in others:
             self._rule("-A", "INPUT", "-s", other.address)
 
-    def dumb_to(self, *others: Node) -> None:
+    def drop_outbound_to(self, *others: Node) -> None:
         for other in others:
             self._rule("-A", "OUTPUT", "-d", other.address)
 
@@ -68,18 +68,18 @@ class Node:
 
 
 class Lab:
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.nodes = [Node(number) for number in (1, 2, 3, 4)]
-        self.credentials = Credentials(folder, [HERE, *(node.address for node in self.nodes)])
+        self.credentials = Credentials(directory, [HERE, *(node.address for node in self.nodes)])
         self.members: list[MemberProcess] = []
 
-    def member(self, number: int, folder: Path | None = None, flags: Sequence[str] = ()) -> MemberProcess:
+    def member(self, number: int, directory: Path | None = None, flags: Sequence[str] = ()) -> MemberProcess:
         node = self.nodes[number - 1]
         form = "--peer-thread=off" if number == 3 else "--peer-thread=on"  # both, whatever cores the machine has
-        made = MemberProcess.make(f"m{number}", folder or self.folder, self.credentials, form, *flags)
-        made.host, made.prefix = node.address, ("ip", "netns", "exec", node.namespace)
-        return made
+        created = MemberProcess.make(f"m{number}", directory or self.directory, self.credentials, form, *flags)
+        created.host, created.prefix = node.address, ("ip", "netns", "exec", node.namespace)
+        return created
 
     def node(self, member: MemberProcess) -> Node:
         return next(node for node in self.nodes if node.address == member.host)
@@ -98,9 +98,9 @@ class Lab:
 
 
 @contextmanager
-def laboratory(folder: Path) -> Iterator[Lab]:
+def laboratory(directory: Path) -> Iterator[Lab]:
     """Removes what an earlier run left behind."""
-    lab = Lab(folder)
+    lab = Lab(directory)
     _sweep(lab)
     run("ip", "link", "add", BRIDGE, "type", "bridge")
     run("ip", "addr", "add", f"{HERE}/24", "dev", BRIDGE)

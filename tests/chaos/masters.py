@@ -8,8 +8,8 @@ import signal
 import time
 from collections.abc import Sequence
 
-from lab.hosts import Host, ip
 from tests.chaos.writing import Writing
+from tools.lab.hosts import Host, ip
 
 SERVICES = ("apiserver", "etcd", "controller_manager", "scheduler", "kube_proxy")
 
@@ -26,26 +26,26 @@ def leader(masters: Sequence[Host]) -> Host:
 
 def break_all(writing: Writing) -> None:
     lab = writing.lab
-    stacked = not lab.stores
+    stacked = not lab.etcd_hosts
     writing.begin("on the master that leads " + ("the store" if stacked else "the controllers"))
-    writing.measure("nothing happens for a while", leader(lab.masters), lambda: time.sleep(5))
+    writing.measure("nothing happens for a while", leader(lab.control_planes), lambda: time.sleep(5))
     for service in SERVICES:
-        struck = leader(lab.masters)
+        struck = leader(lab.control_planes)
         if service in struck.pids():
             writing.measure(f"`{service}` is killed", struck, lambda: os.kill(struck.pids()[service], signal.SIGKILL))  # noqa: B023
             writing.settle()
-    if len(lab.masters) > 1:
+    if len(lab.control_planes) > 1:
         lose_one(writing)
         if stacked:
-            lose_the_majority(writing)
+            lose_quorum(writing)
 
 
 def lose_one(writing: Writing) -> None:
     lab = writing.lab
 
     def parted() -> tuple[Host, list[Host]]:
-        struck = leader(lab.masters)
-        return struck, [host for host in lab.masters if host is not struck]
+        struck = leader(lab.control_planes)
+        return struck, [host for host in lab.control_planes if host is not struck]
 
     struck, others = parted()
     writing.measure("a master stops at once", struck, struck.lose_power, others)
@@ -59,15 +59,15 @@ def lose_one(writing: Writing) -> None:
     writing.settle()
 
     struck, others = parted()
-    away = [*others, *lab.stores]
-    what = "a master is cut off from the others" + (" and the store" if lab.stores else "")
-    writing.measure(f"{what}, not from clients", struck, lambda: _part(struck, away), others)
+    away = [*others, *lab.etcd_hosts]
+    what = "a master is cut off from the others" + (" and the store" if lab.etcd_hosts else "")
+    writing.measure(f"{what}, not from clients", struck, lambda: _partition(struck, away), others)
     struck.run("nft", "delete table inet chaos")
     writing.settle()
 
 
-def lose_the_majority(writing: Writing) -> None:
-    left, *lost = writing.lab.masters
+def lose_quorum(writing: Writing) -> None:
+    left, *lost = writing.lab.control_planes
 
     def recover() -> None:
         for host in lost:
@@ -77,7 +77,7 @@ def lose_the_majority(writing: Writing) -> None:
     writing.measure("two of three are lost; `skiff node alone`", lost[0], recover, [left])
 
 
-def _part(host: Host, others: Sequence[Host]) -> None:
+def _partition(host: Host, others: Sequence[Host]) -> None:
     addresses = ", ".join(other.address for other in others)
     chain = "{ type filter hook %s priority -300; ip %s { %s } drop; }"
     chains = f"chain in {chain % ('input', 'saddr', addresses)}; chain out {chain % ('output', 'daddr', addresses)}"

@@ -7,24 +7,24 @@ import subprocess
 import time
 from dataclasses import replace
 
-from lab import store
-from lab.cluster import Lab
-from lab.hosts import Host, ip
 from tests.chaos.writing import Writing
 from tests.integration.masters.clients import eventually
+from tools.lab import store
+from tools.lab.cluster import Lab
+from tools.lab.hosts import Host, ip
 
 
 def break_all(writing: Writing) -> None:
     lab = writing.lab
     writing.begin("in the store outside")
     writing.measure("nothing happens for a while", None, lambda: time.sleep(5))
-    if len(lab.stores) == 1:
+    if len(lab.etcd_hosts) == 1:
         writing.measure(
-            "its only member is killed, and started again", None, lambda: _kill_and_start(lab, lab.stores[0])
+            "its only member is killed, and started again", None, lambda: _kill_and_start(lab, lab.etcd_hosts[0])
         )
         return
     lost = leader(lab)
-    writing.measure("its leader is killed", None, lambda: lost.end("etcd", signal.SIGKILL))
+    writing.measure("its leader is killed", None, lambda: lost.stop("etcd", signal.SIGKILL))
     _start(lab, lost)
 
     lost = leader(lab)
@@ -39,8 +39,12 @@ def leader(lab: Lab) -> Host:
     """Waits until all members answer, and agree."""
 
     def leaders() -> list[Host]:
-        said = [_status(lab, host) for host in lab.stores]
-        return [host for host, words in zip(lab.stores, said, strict=True) if "true" in words[4:5]] if all(said) else []
+        output = [_status(lab, host) for host in lab.etcd_hosts]
+        return (
+            [host for host, words in zip(lab.etcd_hosts, output, strict=True) if "true" in words[4:5]]
+            if all(output)
+            else []
+        )
 
     eventually(lambda: len(leaders()) == 1, "a leader of all members")
     return leaders()[0]
@@ -55,31 +59,31 @@ def _status(lab: Lab, host: Host) -> list[str]:
 
 
 def _start(lab: Lab, host: Host) -> None:
-    store.start(host, lab.certificates, lab.stores, lab.made.program)
+    store.start(host, lab.certificates, lab.etcd_hosts, lab.topology.etcd_binary)
 
 
 def _kill_and_start(lab: Lab, host: Host) -> None:
-    host.end("etcd", signal.SIGKILL)
+    host.stop("etcd", signal.SIGKILL)
     _start(lab, host)
 
 
 def move(lab: Lab) -> None:
     """As docs/masters.md and docs/store-operations.md say."""
-    moved = [replace(host, number=host.number + 40) for host in lab.stores]
+    moved = [replace(host, number=host.number + 40) for host in lab.etcd_hosts]
     store.make_certificates(lab.certificates, moved)
-    _tell_masters(lab, f"{store.urls(lab.stores)},{store.urls(moved)}")
-    for host in lab.stores:
+    _update_etcd_servers(lab, f"{store.client_urls(lab.etcd_hosts)},{store.client_urls(moved)}")
+    for host in lab.etcd_hosts:
         _, identifier, *_ = _status(lab, host)
         url = f"https://{lab.lan.net}.{host.number + 40}:2380"
         store.etcdctl(lab.certificates, [host], "member", "update", identifier, f"--peer-urls={url}")
-        host.end("etcd")
-        new = host.move(host.number + 40)
+        host.stop("etcd")
+        new = host.change_address(host.number + 40)
         lab.hosts[lab.hosts.index(host)] = new
         _start(lab, new)
         eventually(lambda new=new: bool(_status(lab, new)), f"an answer of {new.name}")  # type: ignore[misc]
-    _tell_masters(lab, store.urls(lab.stores))
+    _update_etcd_servers(lab, store.client_urls(lab.etcd_hosts))
 
 
-def _tell_masters(lab: Lab, urls: str) -> None:
-    for host in lab.masters:
+def _update_etcd_servers(lab: Lab, urls: str) -> None:
+    for host in lab.control_planes:
         host.skiff("up", "--no-kubeconfig", f"--etcd-servers={urls}")

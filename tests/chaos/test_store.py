@@ -25,7 +25,7 @@ from tests.integration.etcd_raft.test_crashes import leader_of
 
 KILLS = int(os.environ.get("CHAOS_KILLS") or 200)
 RESUMES_WITHIN = 2.0
-PATIENCE = 30.0
+TIMEOUT = 30.0
 FLAGS = ("--snapshot-count=200", "--snapshot-catchup-entries=20")
 
 pytestmark = [
@@ -37,9 +37,9 @@ pytestmark = [
 
 @pytest.fixture
 def lab(tmp_path: Path) -> Iterator[Lab]:
-    with laboratory(tmp_path) as made:
-        made.members = [made.member(number, flags=FLAGS) for number in (1, 2, 3)]
-        yield made
+    with laboratory(tmp_path) as created:
+        created.members = [created.member(number, flags=FLAGS) for number in (1, 2, 3)]
+        yield created
 
 
 async def started(lab: Lab) -> None:
@@ -58,11 +58,11 @@ async def test_the_leader_killed_again_and_again_loses_nothing_and_writes_resume
     pauses: list[float] = []
     async with Load(lab.members, seeded(1)) as load:
         for _ in range(KILLS):
-            await load.answered_since(now(), PATIENCE)
+            await load.answered_since(now(), TIMEOUT)
             victim = await leader_of(lab.members)
             moment = now()
             victim.kill()
-            pauses.append(await load.answered_since(moment, PATIENCE))
+            pauses.append(await load.answered_since(moment, TIMEOUT))
             victim.start(lab.cluster)
             await victim.ready()
     chronicle = await load.judge(*lab.members)
@@ -83,30 +83,30 @@ async def test_partitions_of_every_kind(lab: Lab, reads: tuple[str, ...]) -> Non
     await started(lab)
     async with Load(lab.members, seeded(2)) as load:
         for kind in ("both", "deaf", "dumb", "follower deaf", "follower dumb", "unplugged"):
-            await load.answered_since(now(), PATIENCE)
+            await load.answered_since(now(), TIMEOUT)
             leader = await leader_of(lab.members)
             member = leader if "follower" not in kind else next(m for m in lab.members if m is not leader)
             node, others = lab.node(member), lab.others(member)
             if kind == "unplugged":
                 node.unplug()
             if kind in ("both", "deaf", "follower deaf"):
-                node.deaf_to(*others)
+                node.drop_inbound_from(*others)
             if kind in ("both", "dumb", "follower dumb"):
-                node.dumb_to(*others)
-            await load.answered_since(now(), PATIENCE)
+                node.drop_outbound_to(*others)
+            await load.answered_since(now(), TIMEOUT)
             await asyncio.sleep(4.0)
             lab.heal()
             for each in lab.members:
                 await each.ready()
         for node in lab.nodes[:3]:
-            node.deaf_to(*(other for other in lab.nodes if other is not node))
+            node.drop_inbound_from(*(other for other in lab.nodes if other is not node))
         await asyncio.sleep(5.0)
         lab.heal()
-        await load.answered_since(now(), PATIENCE)
+        await load.answered_since(now(), TIMEOUT)
     await load.judge(*lab.members)
 
 
-async def test_members_that_stand_still_and_a_cluster_that_starts_cold(lab: Lab) -> None:
+async def test_paused_members_and_cold_start(lab: Lab) -> None:
     await started(lab)
     async with Load(lab.members, seeded(3)) as load:
         for _ in range(5):
@@ -115,23 +115,23 @@ async def test_members_that_stand_still_and_a_cluster_that_starts_cold(lab: Lab)
             sleeper.process.send_signal(signal.SIGSTOP)
             await asyncio.sleep(4.0)
             sleeper.process.send_signal(signal.SIGCONT)
-            await load.answered_since(now(), PATIENCE)
+            await load.answered_since(now(), TIMEOUT)
         for _ in range(5):
             for member in lab.members:
                 member.kill()
             for member in lab.members:
                 member.start(lab.cluster)
-            await load.answered_since(now(), PATIENCE)
+            await load.answered_since(now(), TIMEOUT)
     await load.judge(*lab.members)
 
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    folder = tmp_path / "small"
-    folder.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=80m", "tmpfs", str(folder)], check=True)
-    yield folder
-    subprocess.run(["umount", "-l", str(folder)], check=True)
+    directory = tmp_path / "small"
+    directory.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=80m", "tmpfs", str(directory)], check=True)
+    yield directory
+    subprocess.run(["umount", "-l", str(directory)], check=True)
 
 
 async def test_a_full_disk_and_a_failing_one_stop_their_member_only(lab: Lab, small_disk: Path) -> None:
@@ -140,13 +140,13 @@ async def test_a_full_disk_and_a_failing_one_stop_their_member_only(lab: Lab, sm
     member = lab.members[0]
     ballast = small_disk / "ballast"
     async with Load(lab.members, seeded(4), writers=8, pause=0.0) as load:
-        await load.answered_since(now(), PATIENCE)
+        await load.answered_since(now(), TIMEOUT)
         _fill(ballast)
         large = asyncio.ensure_future(load.write_much(lab.members[1]))
         assert member.process is not None
         assert await asyncio.to_thread(member.ended) == 1
         assert "No space left on device" in member.log
-        await load.answered_since(now(), PATIENCE)
+        await load.answered_since(now(), TIMEOUT)
         large.cancel()
         await asyncio.wait([large])
         ballast.unlink(missing_ok=True)
@@ -158,7 +158,7 @@ async def test_a_full_disk_and_a_failing_one_stop_their_member_only(lab: Lab, sm
         member.start(lab.cluster)
         assert await asyncio.to_thread(member.ended) == 1
         assert "cannot write the log" in member.log
-        await load.answered_since(now(), PATIENCE)
+        await load.answered_since(now(), TIMEOUT)
         member.environment = {}
         member.start(lab.cluster)
         await member.ready()
@@ -172,26 +172,26 @@ def _fill(file: Path) -> None:
             pass
 
 
-async def test_a_wiped_member_is_refused_and_replaced_while_writes_go_on(lab: Lab) -> None:
+async def test_wiped_member_is_rejected_and_replaced_under_load(lab: Lab) -> None:
     await started(lab)
     async with Load(lab.members, seeded(5)) as load:
-        await load.answered_since(now(), PATIENCE)
-        lost, asked = lab.members[2], lab.members[0]
+        await load.answered_since(now(), TIMEOUT)
+        lost, requested = lab.members[2], lab.members[0]
         lost.kill()
-        shutil.rmtree(lost.folder / lost.name)
+        shutil.rmtree(lost.directory / lost.name)
         lost.start(lab.cluster)
         assert await asyncio.to_thread(lost.ended) == 1
         assert "belongs to a running cluster already" in lost.log
-        listed = (await asyncio.to_thread(asked.etcdctl, "member", "list")).splitlines()
+        listed = (await asyncio.to_thread(requested.etcdctl, "member", "list")).splitlines()
         gone = next(line.split(",")[0] for line in listed if lost.peer_url in line)
-        await asyncio.to_thread(asked.etcdctl, "member", "remove", gone)
+        await asyncio.to_thread(requested.etcdctl, "member", "remove", gone)
         new = lab.member(4, flags=FLAGS)
-        await asyncio.to_thread(asked.etcdctl, "member", "add", new.name, f"--peer-urls={new.peer_url}")
+        await asyncio.to_thread(requested.etcdctl, "member", "add", new.name, f"--peer-urls={new.peer_url}")
         lab.members[2] = new
         load.members[:] = lab.members
         new.start(lab.cluster, state="existing")
         await new.ready()
-        await load.answered_since(now(), PATIENCE)
+        await load.answered_since(now(), TIMEOUT)
     assert load.given_up == 0
     await load.judge(*lab.members)
 

@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import Any
 
 from cri_shim.images.built_in import TOOLBOX_IMAGE
-from lab.cluster import Lab
-from lab.hosts import Host, ip
-from tests.chaos.asking import FEW, answers_since, asked, client, failing, longest_gap
+from tests.chaos.asking import FEW, client, failing, longest_gap, read_results, successes_since
 from tests.e2e.cluster import kubectls
 from tests.integration.masters.clients import SKIFFCTL, eventually, get
+from tools.lab.cluster import Lab
+from tools.lab.hosts import Host, ip
 
 SERVICES = ("kubelet", "cri_shim", "containerd", "kube_proxy", "cluster_dns")
 DNS = "10.96.0.10"
@@ -62,10 +62,10 @@ def workload(kind: str, name: str, script: str, node: Host, notes: Path, **more:
         "affinity": {"nodeAffinity": preferred},
     }
     template = {"metadata": {"labels": labels}, "spec": spec}
-    made = {"replicas": 1, "selector": {"matchLabels": own}, "template": template}
+    created = {"replicas": 1, "selector": {"matchLabels": own}, "template": template}
     if kind == "StatefulSet":
-        made["serviceName"] = name
-    return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": made}
+        created["serviceName"] = name
+    return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": created}
 
 
 def service(name: str, selector: dict[str, str]) -> dict[str, Any]:
@@ -79,7 +79,7 @@ def service(name: str, selector: dict[str, str]) -> dict[str, Any]:
 
 
 def break_all(lab: Lab) -> None:
-    notes = lab.folder / "notes"
+    notes = lab.directory / "notes"
     notes.mkdir()
     deploy(lab, notes)
     kill_services(lab)
@@ -90,24 +90,24 @@ def break_all(lab: Lab) -> None:
 
 def parted(lab: Lab) -> tuple[Host, Host]:
     """The worker that is struck, and a host that is not, where the clients are."""
-    return lab.workers[0], (*lab.workers, *lab.masters)[1]
+    return lab.workers[0], (*lab.workers, *lab.control_planes)[1]
 
 
 def deploy(lab: Lab, notes: Path) -> None:
     lost, left = parted(lab)
-    wanted = {
+    expected = {
         "far": workload("Deployment", "far", SERVE, lost, notes, readinessProbe=PROBE, livenessProbe=PROBE),
         "db": workload("StatefulSet", "db", NOTE, lost, notes),
     }
     services = [service("far", {"app": "far"}), service("all", {"group": "all"})]
     if left in lab.workers:
-        wanted["near"] = workload("Deployment", "near", SERVE, left, notes)
+        expected["near"] = workload("Deployment", "near", SERVE, left, notes)
         services.append(service("near", {"app": "near"}))
-    file = lab.folder / "objects.json"
-    file.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [*wanted.values(), *services]}))
-    master = lab.masters[0]
+    file = lab.directory / "objects.json"
+    file.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": [*expected.values(), *services]}))
+    master = lab.control_planes[0]
     master.run(SKIFFCTL, "apply", f"--kubeconfig={master.kubeconfigs / 'admin.conf'}", "-f", file)
-    for app in wanted:
+    for app in expected:
         node = left.name if app == "near" else lost.name
         eventually(lambda app=app, node=node: nodes_of(lab, app) == [node], f"pod of {app}")  # type: ignore[misc]
 
@@ -122,7 +122,9 @@ def nodes_of(lab: Lab, app: str) -> list[str]:
 
 
 def pods(lab: Lab, app: str) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = json.loads(get(lab.masters[0], "pods", f"--selector=app={app}", "-o=json"))["items"]
+    found: list[dict[str, Any]] = json.loads(get(lab.control_planes[0], "pods", f"--selector=app={app}", "-o=json"))[
+        "items"
+    ]
     return found
 
 
@@ -131,7 +133,7 @@ def _readiness(pod: dict[str, Any]) -> dict[str, Any]:
 
 
 def address(lab: Lab, service: str) -> str:
-    found: str = json.loads(get(lab.masters[0], "service", service, "-o=json"))["spec"]["clusterIP"]
+    found: str = json.loads(get(lab.control_planes[0], "service", service, "-o=json"))["spec"]["clusterIP"]
     return found
 
 
@@ -142,7 +144,7 @@ def kill_services(lab: Lab) -> None:
         "\n| killed on a worker | its pod does not answer a Service's clients for | its pods find no names for ", end=""
     )
     print("| a new `kubectl exec` waits | an open one | probes of its pods |\n|---|---|---|---|---|---|", flush=True)
-    lab.write_kubeconfig(kubeconfig := lab.folder / "admin.conf")
+    lab.write_kubeconfig(kubeconfig := lab.directory / "admin.conf")
     program = kubectls()[-1] if kubectls() else SKIFFCTL
     for killed in ("", *SERVICES):
         (pod,) = pods(lab, "far")
@@ -161,11 +163,11 @@ def kill_services(lab: Lab) -> None:
             time.sleep(5)
             eventually(lambda: struck.skiff("status", check=False).returncode == 0, f"the return of {killed}")
             ended = time.monotonic()
-            eventually(lambda: all(answers_since(log, ended) >= FEW for log in logs), f"answers after {killed}")  # noqa: B023
+            eventually(lambda: all(successes_since(log, ended) >= FEW for log in logs), f"answers after {killed}")  # noqa: B023
             session = "goes on" if opened.poll() is None else "ends"
             opened.kill()
             opened.wait()
-        waits = " | ".join(f"{longest_gap(asked(log), began):.1f} s" for log in logs)
+        waits = " | ".join(f"{longest_gap(read_results(log), began):.1f} s" for log in logs)
         what = f"`{killed}`" if killed else "nothing"
         print(f"| {what} | {waits} | {session} | {_probed(pod, pods(lab, 'far'))} |", flush=True)
 
@@ -188,7 +190,7 @@ def instances(notes: Path) -> dict[str, tuple[float, float]]:
     return {instance: (found[0], found[-1]) for instance, found in times.items()}
 
 
-def twice(ran: Sequence[tuple[float, float]]) -> float:
+def overlap_seconds(ran: Sequence[tuple[float, float]]) -> float:
     """For how many seconds two of them ran at once."""
     ordered = sorted(ran)
     return sum(max(0.0, min(one[1], next_[1]) - next_[0]) for one, next_ in itertools.pairwise(ordered))
@@ -210,21 +212,21 @@ def lose_a_worker(lab: Lab, notes: Path) -> None:
             lambda: len(instances(notes)) == before + 1 and bool(nodes_of(lab, "db")), "the replacement of db-0", 180
         )
         time.sleep(5)
-    last_failure = max(failing(asked(asking_all)), default=cut)
+    last_failure = max(failing(read_results(asking_all)), default=cut)
     ran = sorted(instances(notes).values())
     print("\n| a worker loses its network, and gets it back after a minute | |\n|---|---|")
-    print(f"| a Service's pods on other nodes do not answer for | {longest_gap(asked(asking_near)):.1f} s |")
+    print(f"| a Service's pods on other nodes do not answer for | {longest_gap(read_results(asking_near)):.1f} s |")
     print(f"| the last request goes to a lost pod after | {last_failure - cut:.0f} s |")
-    print(f"| a StatefulSet's pod runs twice for | {twice(ran):.1f} s |")
+    print(f"| a StatefulSet's pod runs twice for | {overlap_seconds(ran):.1f} s |")
     print(f"| it runs again, after the network is back, in | {ran[-1][0] - healed:.0f} s |", flush=True)
 
 
 def move_all(lab: Lab) -> None:
     lab.stop()
-    lab.take_network("10.89.95")
+    lab.set_network("10.89.95")
     lab.connect()
     began = time.monotonic()
-    lab.bring_back()
+    lab.restart()
     _, elsewhere = parted(lab)
     with client(elsewhere, "far", "http", address(lab, "far")), client(elsewhere, "all", "http", address(lab, "all")):
         took = time.monotonic() - began

@@ -9,10 +9,10 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from lab.cluster import Lab
-from lab.hosts import Host
 from tests.chaos import balanced
 from tests.integration.masters.clients import ENOUGH, acknowledged, client, eventually, stored
+from tools.lab.cluster import Lab
+from tools.lab.hosts import Host
 
 #: Enough for kubectl, which takes longer.
 FEW = 4
@@ -38,9 +38,9 @@ class Writing:
 
         A client whose master is lost goes on at another one.
         """
-        masters = self.lab.masters
+        masters = self.lab.control_planes
         self._runs += 1
-        clients = self.lab.entrance
+        clients = self.lab.api_host
         running = {host.name: client(host, clients, f"run{self._runs}") for host in masters}
         running["kubectl"] = balanced.start_kubectl(self.lab, f"run{self._runs}-kubectl")
         logs = {name: log for name, (_, log) in running.items()}
@@ -67,16 +67,16 @@ class Writing:
         own = f"{waits.pop(struck.name):.1f} s" if struck else "–"
         kubectl_waits = waits.pop("kubectl")
         others = f"{max(waits.values()):.1f} s" if waits else "–"
-        lost = max(len(self.acknowledged - _told_by(host)) for host in (after or masters))
+        lost = max(len(self.acknowledged - _names_served_by(host)) for host in (after or masters))
         print(f"| {what} | {own} | {others} | {kubectl_waits:.1f} s | {lost} |", flush=True)
 
     def settle(self) -> None:
         """Returns when all services of all masters are ready."""
-        for host in self.lab.masters:
+        for host in self.lab.control_planes:
             eventually(lambda host=host: host.skiff("status", check=False).returncode == 0, f"{host.name}", 180)  # type: ignore[misc]
 
 
-def _told_by(host: Host) -> set[str]:
+def _names_served_by(host: Host) -> set[str]:
     """The names that this master returns, once its apiserver runs again."""
     for _ in range(60):
         try:

@@ -21,7 +21,7 @@ from typing import Any
 
 import pytest
 
-from lab.hosts import cut_power
+from tools.lab.hosts import cut_power
 
 ROOT = Path(__file__).resolve().parents[2]
 SKIFF = Path(sys.executable).parent / "skiff"
@@ -32,9 +32,9 @@ NODE_IPS = {4: "10.89.77.1/24", 6: "fd89:77::1/64"}
 NODE_IP = NODE_IPS[VERSIONS[0]].partition("/")[0]
 SERVICE_CIDRS, POD_CIDRS = {4: "10.96.0.0/16", 6: "fd00:10:96::/112"}, {4: "10.244.0.0/16", 6: "fd00:10:244::/56"}
 #: How much longer the tests wait than on a machine of today.
-PATIENCE = int(os.environ.get("SKIFF_TEST_PATIENCE", "1"))
+TIMEOUT = int(os.environ.get("SKIFF_TEST_PATIENCE", "1"))
 log = logging.getLogger(__name__)
-KUBECTL_FOLDERS = ("/usr/lib/google-cloud-sdk/bin", "/usr/local/bin", "/usr/bin", "/snap/bin")
+KUBECTL_DIRECTORIES = ("/usr/lib/google-cloud-sdk/bin", "/usr/local/bin", "/usr/bin", "/snap/bin")
 
 
 def need(condition: bool, sentence: str) -> None:
@@ -49,8 +49,8 @@ def need(condition: bool, sentence: str) -> None:
 def kubectls() -> list[Path]:
     """The oldest and the newest kubectl on this machine; one, if there is only one."""
     found: dict[tuple[int, ...], Path] = {}
-    for folder in KUBECTL_FOLDERS:
-        for path in Path(folder).glob("kubectl.1.*"):
+    for directory in KUBECTL_DIRECTORIES:
+        for path in Path(directory).glob("kubectl.1.*"):
             found[tuple(int(part) for part in path.name.split(".")[1:])] = path
     ordered = [found[version] for version in sorted(found)]
     if not ordered and (plain := shutil.which("kubectl")):
@@ -62,13 +62,13 @@ def kubectls() -> list[Path]:
 class Cluster:
     """`run` executes in the cluster's network namespace."""
 
-    folder: Path
+    directory: Path
     namespace: str = "skiff-e2e"
     environment: dict[str, str] = field(default_factory=dict)
 
     @property
     def kubeconfig(self) -> Path:
-        return self.folder / "kubeconfig" / "admin.conf"
+        return self.directory / "kubeconfig" / "admin.conf"
 
     @property
     def prefix(self) -> list[str]:
@@ -81,12 +81,12 @@ class Cluster:
     def run(
         self, *command: str | Path, check: bool = True, timeout: float = 120, **more: Any
     ) -> subprocess.CompletedProcess[str]:
-        words = [re.sub(r"(?<=^--timeout=)\d+", lambda found: str(int(found[0]) * PATIENCE), str(w)) for w in command]
+        words = [re.sub(r"(?<=^--timeout=)\d+", lambda found: str(int(found[0]) * TIMEOUT), str(w)) for w in command]
         result = subprocess.run(
             self.words(words),
             capture_output=True,
             text=True,
-            timeout=timeout * PATIENCE,
+            timeout=timeout * TIMEOUT,
             env={**os.environ, "KUBECONFIG": str(self.kubeconfig), **self.environment},
             check=False,
             **more,
@@ -104,7 +104,7 @@ class Cluster:
         )
 
     def skiff(self, *arguments: str, check: bool = True, timeout: float = 180) -> subprocess.CompletedProcess[str]:
-        return self.run(SKIFF, *arguments, f"--state-dir={self.folder}", check=check, timeout=timeout)
+        return self.run(SKIFF, *arguments, f"--state-dir={self.directory}", check=check, timeout=timeout)
 
     def up(self) -> str:
         log.info("skiff up")
@@ -136,15 +136,15 @@ class Cluster:
     def remove(self) -> None:
         self.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
         self.remove_network()
-        shutil.rmtree(self.folder.parent, ignore_errors=True)
+        shutil.rmtree(self.directory.parent, ignore_errors=True)
 
     def pids(self) -> dict[str, int]:
         """Process ids by service, from the supervisor's status file."""
-        noted = json.loads((self.folder / "run" / "status.json").read_text())
+        noted = json.loads((self.directory / "run" / "status.json").read_text())
         return {p["name"]: p["pid"] for p in noted["processes"] if p["state"] == "ready"}
 
     def lose_power(self) -> None:
-        cut_power(self.folder)
+        cut_power(self.directory)
 
     def state(self) -> str:
         """The nodes and the latest events, for a failure's report."""
@@ -162,7 +162,7 @@ class Cluster:
     def logs(self) -> str:
         """The last lines of every log, for a report."""
         parts = []
-        for path in sorted((self.folder / "log").glob("*.log")):
+        for path in sorted((self.directory / "log").glob("*.log")):
             lines = path.read_text(errors="replace").splitlines()[-15:]
             parts.append(f"== {path.name}\n" + "\n".join(lines))
         return "\n".join(parts)
@@ -197,7 +197,7 @@ def eventually(condition: Callable[[], Any], what: str, seconds: float = 90, pau
     reason.
     """
     log.info("until %s", what)
-    end = time.monotonic() + seconds * PATIENCE
+    end = time.monotonic() + seconds * TIMEOUT
     last: object = None
     while time.monotonic() < end:
         try:
@@ -206,11 +206,11 @@ def eventually(condition: Callable[[], Any], what: str, seconds: float = 90, pau
                 return last
         except (AssertionError, subprocess.SubprocessError, OSError, ValueError, KeyError, IndexError) as error:
             last = error
-        time.sleep(pause * PATIENCE)  # questions keep a slow machine from its work
-    raise AssertionError(f"{what} did not happen within {seconds * PATIENCE} s; last: {last}")
+        time.sleep(pause * TIMEOUT)  # questions keep a slow machine from its work
+    raise AssertionError(f"{what} did not happen within {seconds * TIMEOUT} s; last: {last}")
 
 
-def answers(kubectl: Kubectl, namespace: str, pod: str, url: str, times: int) -> set[str]:
+def fetch_responses(kubectl: Kubectl, namespace: str, pod: str, url: str, times: int) -> set[str]:
     """The answers to `times` requests from inside a pod."""
     script = f"for i in $(seq {times}); do wget -qO- {url}; done"
     return set(kubectl("exec", "-n", namespace, pod, "--", "sh", "-c", script).stdout.split("\n")) - {""}

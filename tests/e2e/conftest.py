@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import PATIENCE, Cluster, Kubectl, kubectls, need
+from tests.e2e.cluster import TIMEOUT, Cluster, Kubectl, kubectls, need
 from tests.e2e.machine import Machine
 
 _numbers = itertools.count(1)
@@ -46,7 +46,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if "tests/e2e" in str(item.path):
             item.add_marker(pytest.mark.root)
             if item.get_closest_marker("timeout") is None:
-                item.add_marker(pytest.mark.timeout(300 * PATIENCE))
+                item.add_marker(pytest.mark.timeout(300 * TIMEOUT))
 
 
 @pytest.fixture(scope="session")
@@ -55,18 +55,18 @@ def cluster() -> Iterator[Cluster]:
     for tool in ("containerd", "runc", "nft", "ip", "nsenter"):
         need(shutil.which(tool) is not None, f"{tool} is missing; `make setup` installs it")
     # A short path, since paths of unix sockets are limited to 108 bytes.
-    folder = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    folder.chmod(0o711)  # pods with users of their own pass through it
+    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
+    directory.chmod(0o711)  # pods with users of their own pass through it
     kind = Machine if os.environ.get("SKIFF_TEST_VM") else Cluster
-    made = kind(
-        folder / "s", os.environ.get("SKIFF_E2E_NAMESPACE", f"skiff-e2e{os.environ.get('PYTEST_XDIST_WORKER', '')}")
+    created = kind(
+        directory / "s", os.environ.get("SKIFF_E2E_NAMESPACE", f"skiff-e2e{os.environ.get('PYTEST_XDIST_WORKER', '')}")
     )
     try:
-        made.make_network()
-        made.up()
-        yield made
+        created.make_network()
+        created.up()
+        yield created
     finally:
-        made.remove()
+        created.remove()
 
 
 @pytest.fixture(params=kubectls() or [Path("kubectl")], ids=lambda path: path.name)

@@ -57,7 +57,7 @@ class Machine(Cluster):
         if self.process is not None:
             self.process.terminate()
             self.process.wait()
-        shutil.rmtree(self.folder.parent, ignore_errors=True)
+        shutil.rmtree(self.directory.parent, ignore_errors=True)
 
     def words(self, command: Sequence[str]) -> list[str]:
         if Path(command[0]).name.startswith("kubectl"):
@@ -89,10 +89,10 @@ class Machine(Cluster):
             self.booted()
         log.info("make up")
         # Twice, since the controllers that a node needs may end and start again if an emulated machine is too busy.
-        said = self.inside("make up || make up")
+        output = self.inside("make up || make up")
         self.kubeconfig.parent.mkdir(parents=True, exist_ok=True)
         self.kubeconfig.write_text(self.inside(f"skiff kubeconfig --server=https://127.0.0.1:{API}"))
-        return said
+        return output
 
     def logs(self) -> str:
         return self.inside("skiff status; tail -n 15 /var/log/skiff/*.log", check=False)

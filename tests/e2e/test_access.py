@@ -38,7 +38,7 @@ def test_the_classic_recipe_lists_the_paths_of_the_api(kubectl: Kubectl) -> None
     assert {"/api", "/apis/apps/v1", "/version"} <= set(json.loads(body)["paths"])
 
 
-def test_that_account_reads_but_changes_nothing_and_sees_no_secrets(kubectl: Kubectl) -> None:
+def test_default_account_is_read_only_without_secrets(kubectl: Kubectl) -> None:
     assert follow_recipe(kubectl, "/api/v1/namespaces/default/pods")[0] == 200
     code, body = follow_recipe(kubectl, "/api/v1/namespaces/kube-system/secrets")
     assert code == 403
@@ -47,19 +47,19 @@ def test_that_account_reads_but_changes_nothing_and_sees_no_secrets(kubectl: Kub
     )
 
 
-def test_without_a_token_one_is_anonymous_and_forbidden(cluster: Cluster, newest: Kubectl) -> None:
+def test_request_without_token_is_anonymous_and_forbidden(cluster: Cluster, newest: Kubectl) -> None:
     code, body = plain(cluster, newest)
     assert code == 403
     assert 'User "system:anonymous" cannot get path "/"' in json.loads(body)["message"]
 
 
-def test_a_wrong_token_is_refused(cluster: Cluster, newest: Kubectl) -> None:
+def test_invalid_token_is_rejected(cluster: Cluster, newest: Kubectl) -> None:
     code, body = plain(cluster, newest, "Authorization: Bearer wrong")
     assert code == 401
     assert json.loads(body)["reason"] == "Unauthorized"
 
 
-def test_every_service_has_an_identity_of_its_own(newest: Kubectl) -> None:
+def test_every_component_has_its_own_identity(newest: Kubectl) -> None:
     """No service is in system:masters, so the test can check the rights of each."""
     for user, verb, resource, allowed in (
         ("system:kube-scheduler", "create", "pods --subresource=binding", "yes"),
@@ -73,8 +73,8 @@ def test_every_service_has_an_identity_of_its_own(newest: Kubectl) -> None:
         ("system:node-agent:e2e", "get", "secrets", "no"),
     ):
         them = (f"--as={user}", *(("--as-group=system:node-agents",) if "agent" in user else ()))
-        answer = newest("auth", "can-i", verb, *resource.split(), *them, "-A", check=False).stdout.strip()
-        assert answer == allowed, (user, verb, resource)
+        response = newest("auth", "can-i", verb, *resource.split(), *them, "-A", check=False).stdout.strip()
+        assert response == allowed, (user, verb, resource)
 
 
 @pytest.mark.parametrize("port", [10257, 10259])
@@ -84,16 +84,16 @@ def test_controller_manager_and_scheduler_know_the_clients_of_the_apiserver(newe
     assert "# HELP" in newest(*there, "get", "--raw=/metrics").stdout
 
 
-def test_what_all_clients_trust_has_not_signed_the_kubelets_certificate(cluster: Cluster, newest: Kubectl) -> None:
+def test_kubelet_certificate_is_not_signed_by_cluster_ca(cluster: Cluster, newest: Kubectl) -> None:
     address = f"https://{NODE_IP}:10250/healthz"
-    for authority, answered in (("ca", False), ("kubelet-ca", True)):
-        file = cluster.folder / "pki" / f"{authority}.crt"
+    for ca, answered in (("ca", False), ("kubelet-ca", True)):
+        file = cluster.directory / "pki" / f"{ca}.crt"
         assert (cluster.run("curl", "-s", "--cacert", file, address, check=False).returncode == 0) is answered
     given = newest("get", "configmap", "-n=kube-system", "kubelet-serving-ca", "-o=jsonpath={.data.ca\\.crt}").stdout
-    assert given == (cluster.folder / "pki" / "kubelet-ca.crt").read_text()
+    assert given == (cluster.directory / "pki" / "kubelet-ca.crt").read_text()
 
 
-def test_neighbours_reach_what_asks_who_they_are_and_no_more(cluster: Cluster) -> None:
+def test_only_authenticated_ports_are_exposed(cluster: Cluster) -> None:
     """The streaming server only listens on the node's loopback. Without `--metrics=pods`, which this cluster has, the
     metrics do, too. They need a right.
     """
@@ -108,13 +108,13 @@ def test_neighbours_reach_what_asks_who_they_are_and_no_more(cluster: Cluster) -
     metrics = {ports.proxy_metrics, ports.controller_manager, ports.scheduler}
     assert open_ports == with_credentials | only_health | only_pods_and_nodes | metrics
     for port in metrics:
-        asked = ("curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", f"https://{NODE_IP}:{port}/metrics")
-        assert cluster.run(*asked).stdout in ("401", "403")
+        requested = ("curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", f"https://{NODE_IP}:{port}/metrics")
+        assert cluster.run(*requested).stdout in ("401", "403")
 
 
 @pytest.mark.parametrize("directory", ["containerd", "cri-shim/containers", "cri-shim/records"])
 def test_the_data_of_containers_is_closed_to_local_users(cluster: Cluster, directory: str) -> None:
-    assert (cluster.folder / directory).stat().st_mode & 0o077 == 0
+    assert (cluster.directory / directory).stat().st_mode & 0o077 == 0
 
 
 def test_the_control_plane_and_dns_run_as_distinct_users_without_each_others_keys(cluster: Cluster) -> None:
@@ -129,4 +129,6 @@ def test_the_control_plane_and_dns_run_as_distinct_users_without_each_others_key
         ("pki/etcd/ca.key", set()),
         ("kubeconfig/admin.conf", set()),
     ):
-        assert {name for name in names if Path(f"{processes[name]}/root{cluster.folder}/{file}").exists()} == expected
+        assert {
+            name for name in names if Path(f"{processes[name]}/root{cluster.directory}/{file}").exists()
+        } == expected

@@ -37,7 +37,7 @@ spec:
 """
 
 
-def test_one_pod_becomes_five_and_one_again(newest: Kubectl, namespace: str, tmp_path: Path) -> None:
+def test_hpa_scales_up_and_down(newest: Kubectl, namespace: str, tmp_path: Path) -> None:
     tmp_path.chmod(0o755)
     (tmp_path / "there").touch()
     newest("apply", "-n", namespace, "-f", "-", input=WORKER.replace("FOLDER", str(tmp_path)))
@@ -48,6 +48,6 @@ def test_one_pod_becomes_five_and_one_again(newest: Kubectl, namespace: str, tmp
     eventually(lambda: size() == "5", "work for ten makes five", seconds=180)
     (tmp_path / "there").unlink()
     eventually(lambda: size() == "1", "without work one is left", seconds=120)
-    told = newest("describe", "hpa", "worker", "-n", namespace).stdout
-    assert "New size: 1; reason: All metrics below target" in told
-    print(told[told.index("Events:") :])
+    reported = newest("describe", "hpa", "worker", "-n", namespace).stdout
+    assert "New size: 1; reason: All metrics below target" in reported
+    print(reported[reported.index("Events:") :])

@@ -18,7 +18,7 @@ POD = {
 }
 
 
-def post(cluster: Cluster, path: str, body: bytes, folder: Path, *headers: str) -> tuple[int, dict[str, object]]:
+def post(cluster: Cluster, path: str, body: bytes, directory: Path, *headers: str) -> tuple[int, dict[str, object]]:
     """A raw request with the admin's certificate."""
     import base64
 
@@ -26,13 +26,13 @@ def post(cluster: Cluster, path: str, body: bytes, folder: Path, *headers: str) 
 
     content = yaml.safe_load(cluster.kubeconfig.read_text())
     user, server = content["users"][0]["user"], content["clusters"][0]["cluster"]["server"]
-    pair = folder / "pair.pem"
+    pair = directory / "pair.pem"
     pair.write_bytes(base64.b64decode(user["client-certificate-data"]) + base64.b64decode(user["client-key-data"]))
-    (folder / "body").write_bytes(body)
+    (directory / "body").write_bytes(body)
     arguments = [part for header in headers or ("Content-Type: application/json",) for part in ("-H", header)]
     result = cluster.run(
         "curl", "-sk", "-w", "\n%{http_code}", "--cert", pair, "-X", "POST", "--data-binary",
-        f"@{folder / 'body'}", *arguments, server + path,
+        f"@{directory / 'body'}", *arguments, server + path,
     )  # fmt: skip
     text, _, code = result.stdout.rpartition("\n")
     return int(code), json.loads(text)
@@ -41,7 +41,7 @@ def post(cluster: Cluster, path: str, body: bytes, folder: Path, *headers: str) 
 PODS = "/api/v1/namespaces/default/pods"
 
 
-def test_what_is_no_json_is_refused(cluster: Cluster, tmp_path: Path, newest: Kubectl) -> None:
+def test_invalid_json_is_rejected(cluster: Cluster, tmp_path: Path, newest: Kubectl) -> None:
     code, status = post(cluster, PODS, b'{"kind": "Pod"', tmp_path)
     assert (code, status["reason"]) == (400, "BadRequest")
 
@@ -53,7 +53,7 @@ def test_a_wrong_type_names_its_field(cluster: Cluster, tmp_path: Path, newest: 
     assert "activeDeadlineSeconds" in str(status["message"])
 
 
-def test_a_body_over_three_megabytes_is_refused(cluster: Cluster, tmp_path: Path, newest: Kubectl) -> None:
+def test_body_over_three_megabytes_is_rejected(cluster: Cluster, tmp_path: Path, newest: Kubectl) -> None:
     body = {**POD, "metadata": {"name": "p", "annotations": {"a": "x" * (3 << 20)}}}
     code, status = post(cluster, PODS, json.dumps(body).encode(), tmp_path)
     assert (code, status["reason"]) == (413, "RequestEntityTooLarge")
@@ -66,7 +66,7 @@ def test_a_name_that_is_too_long_names_the_rule(newest: Kubectl) -> None:
     assert "metadata.name: Invalid value" in result.stderr
 
 
-def test_unknown_fields_by_the_validation_asked_for(newest: Kubectl, namespace: str) -> None:
+def test_unknown_fields_follow_field_validation(newest: Kubectl, namespace: str) -> None:
     body = json.dumps({**POD, "spec": {**POD["spec"], "nonsense": 1}})  # type: ignore[dict-item]
     arguments = ("create", "-n", namespace, "-f", "-")
     strict = newest(*arguments, "--validate=strict", input=body, check=False)
@@ -79,13 +79,13 @@ def test_unknown_fields_by_the_validation_asked_for(newest: Kubectl, namespace: 
     assert newest.json("get", "pods", "-n", namespace)["items"] == []
 
 
-def test_malformed_yaml_is_the_clients_business_and_says_where(newest: Kubectl) -> None:
+def test_malformed_yaml_fails_client_side_with_location(newest: Kubectl) -> None:
     result = newest("apply", "-f", "-", input="a: [1, 2\nb: 3", check=False)
     assert result.returncode != 0
     assert "yaml: line" in result.stderr
 
 
-def test_what_may_not_change_says_so(newest: Kubectl, namespace: str) -> None:
+def test_immutable_field_change_is_rejected(newest: Kubectl, namespace: str) -> None:
     newest("create", "deployment", "d", "-n", namespace, "--image=skiff.local/toolbox:latest", "--replicas=0")
     patch = '{"spec":{"selector":{"matchLabels":{"app":"other"}}}}'
     result = newest("patch", "deployment", "d", "-n", namespace, "-p", patch, check=False)
@@ -106,15 +106,15 @@ def test_a_bad_flag_is_named_by_every_service(cluster: Cluster, module: str) -> 
 
 def test_a_port_in_use_is_named(cluster: Cluster) -> None:
     """A second cluster in the same network finds the first one's ports taken."""
-    with tempfile.TemporaryDirectory(prefix="sk", dir="/tmp") as folder:
-        flags = (f"--state-dir={folder}/s", "--node-ip=10.89.77.1", "--no-kubeconfig")
+    with tempfile.TemporaryDirectory(prefix="sk", dir="/tmp") as directory:
+        flags = (f"--state-dir={directory}/s", "--node-ip=10.89.77.1", "--no-kubeconfig")
         result = cluster.run(SKIFF, "up", *flags, check=False)
     assert result.returncode == 1
     assert "is not free: Address already in use" in result.stderr
     assert "Traceback" not in result.stderr
 
 
-def test_containerd_missing_is_one_sentence(cluster: Cluster, tmp_path: Path) -> None:
+def test_missing_containerd_gives_short_error(cluster: Cluster, tmp_path: Path) -> None:
     cluster_environment = {"PATH": str(tmp_path)}
     result = cluster.run(
         "env", f"PATH={cluster_environment['PATH']}", SKIFF, "up", f"--state-dir={tmp_path / 's'}", check=False
@@ -124,7 +124,7 @@ def test_containerd_missing_is_one_sentence(cluster: Cluster, tmp_path: Path) ->
     assert not (tmp_path / "s").exists()
 
 
-def test_not_root_is_one_sentence(cluster: Cluster, tmp_path: Path) -> None:
+def test_non_root_user_gets_short_error(cluster: Cluster, tmp_path: Path) -> None:
     """Imports the modules as root and runs them as `nobody`, who may not be able to read the interpreter's files."""
     program = (
         "import os, sys; from skiff.__main__ import main; import skiff.commands.up; os.setuid(65534); "

@@ -8,7 +8,7 @@ from tests.e2e.cluster import NODE_IP, SKIFF, Cluster, Kubectl, eventually
 from tests.e2e.test_healing import SERVICES
 
 
-def test_status_names_every_service_and_the_next_certificate_to_end(cluster: Cluster) -> None:
+def test_status_lists_components_and_next_certificate_expiry(cluster: Cluster) -> None:
     shown = eventually(lambda: cluster.skiff("status").stdout, "all services are ready")
     assert [line.split()[0] for line in shown.splitlines()[1 : len(SERVICES) + 1]] == [
         "etcd",
@@ -36,7 +36,7 @@ def test_doctor_finds_this_host_and_its_cluster_fit(cluster: Cluster) -> None:
     assert "FAIL" not in shown
 
 
-def test_logs_of_a_service_and_of_none(cluster: Cluster) -> None:
+def test_logs_of_known_and_unknown_component(cluster: Cluster) -> None:
     assert "registered node e2e" in cluster.skiff("logs", "kubelet", "--lines=100000").stdout
     wrong = cluster.skiff("logs", "nothing", check=False)
     assert wrong.returncode == 1
@@ -44,19 +44,21 @@ def test_logs_of_a_service_and_of_none(cluster: Cluster) -> None:
 
 
 def test_certificates_are_renewed_while_the_cluster_runs(cluster: Cluster, newest: Kubectl) -> None:
-    before = (cluster.folder / "pki" / "apiserver.crt").read_bytes()
+    before = (cluster.directory / "pki" / "apiserver.crt").read_bytes()
     assert "kubelet-server" in cluster.skiff("certs", "show").stdout
     old = cluster.pids()
     renewed = cluster.skiff("certs", "renew").stdout
     assert "apiserver" in renewed.split()
-    assert "Restarted with new certificates: controller_manager, scheduler, kubelet, kube_proxy, cluster_dns." in renewed
-    assert (cluster.folder / "pki" / "apiserver.crt").read_bytes() != before
+    assert (
+        "Restarted with new certificates: controller_manager, scheduler, kubelet, kube_proxy, cluster_dns." in renewed
+    )
+    assert (cluster.directory / "pki" / "apiserver.crt").read_bytes() != before
     stay = {"etcd", "apiserver", "containerd", "cri_shim"}
     eventually(lambda: started_again(cluster, old) == old.keys() - stay, "all others are ready again")
     assert newest("get", "nodes").returncode == 0
 
 
-def test_an_addon_steps_aside_and_comes_back(cluster: Cluster) -> None:
+def test_addon_is_disabled_and_enabled(cluster: Cluster) -> None:
     def shown() -> str:
         return next(
             line.split()[1] for line in cluster.skiff("addons", "list").stdout.splitlines() if "Ingress" in line
@@ -77,7 +79,7 @@ def test_images_of_the_node(cluster: Cluster, tmp_path: Path) -> None:
     assert "is not a tar file" in wrong.stderr
     assert "Traceback" not in wrong.stderr
     with (tmp_path / "archive.tar").open() as pipe:
-        load = (SKIFF, "image", "load", "-", f"--state-dir={cluster.folder}")
+        load = (SKIFF, "image", "load", "-", f"--state-dir={cluster.directory}")
         assert "is not a tar file" in cluster.run(*load, check=False, stdin=pipe).stderr
 
 
@@ -97,8 +99,8 @@ def test_a_running_cluster_takes_up_an_audit_policy(cluster: Cluster, newest: Ku
     wrong = cluster.skiff("up", f"--extra-config=apiserver.authentication-config={policy}", check=False)
     assert "it must be apiserver.config.k8s.io/v1, Kind=AuthenticationConfiguration" in wrong.stderr
     assert cluster.pids() == before
-    said = cluster.skiff("up", "--no-kubeconfig", *(f"--extra-config={flag}" for flag in flags)).stdout
-    assert "new flags for apiserver\n" in said
+    output = cluster.skiff("up", "--no-kubeconfig", *(f"--extra-config={flag}" for flag in flags)).stdout
+    assert "new flags for apiserver\n" in output
     # Leaders that could not renew their lease in the meantime exit, as upstream's do.
     assert {"apiserver"} <= started_again(cluster, before) <= {"apiserver", "scheduler", "controller_manager"}
     newest("get", "configmaps", "-n", "kube-public")
@@ -109,12 +111,12 @@ def test_a_running_cluster_takes_up_an_audit_policy(cluster: Cluster, newest: Ku
     )
 
 
-def test_a_mistyped_flag_is_one_sentence(cluster: Cluster) -> None:
+def test_mistyped_flag_gives_short_error(cluster: Cluster) -> None:
     wrong = cluster.skiff("up", "--frob", check=False)
     assert (wrong.returncode, wrong.stderr) == (2, "skiff: No such option '--frob'; see `skiff up --help`\n")
 
 
-def test_what_is_fixed_cannot_be_changed(cluster: Cluster) -> None:
+def test_immutable_settings_cannot_be_changed(cluster: Cluster) -> None:
     result = cluster.skiff("up", "--no-kubeconfig", "--service-cidr=10.97.0.0/16", check=False)
     assert result.returncode == 1
     assert "--service-cidr: this cluster has 10.96.0.0/16" in result.stderr

@@ -30,7 +30,7 @@ def run(*command: str, check: bool = True, **more: object) -> str:
     return str(done.stdout)
 
 
-def rights() -> list[str]:
+def privilege_flags() -> list[str]:
     """`--privileged`, or the page's flags without it where the engine lacks a capability."""
     if run("docker", "run", "--rm", "--privileged", "--entrypoint=echo", IMAGE, "allowed", check=False):
         return ["--privileged"]
@@ -49,7 +49,7 @@ def container() -> Iterator[str]:
     run("docker", "rm", "-fv", *NAMES, check=False)
     began = time.monotonic()
     ports = ("-p", "16443:6443", "-p", "16080:80", "-p", "18080:8080", "-e", f"SKIFF_ENTRANCE={SERVER}")
-    run("docker", "run", "-d", "--name", NAMES[0], *rights(), *ports, "-v", "skiff-try:/var/lib/skiff", IMAGE)
+    run("docker", "run", "-d", "--name", NAMES[0], *privilege_flags(), *ports, "-v", "skiff-try:/var/lib/skiff", IMAGE)
     try:
         with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
             file.write(run("docker", "exec", NAMES[0], "skiff", "kubeconfig"))
@@ -81,7 +81,7 @@ def test_one_container_is_a_cluster(container: str) -> None:
         loaded = run("docker", "exec", "-i", NAMES[0], "skiff", "image", "load", "-", stdin=saved.stdout)
     assert "skiff-try-image" in loaded
 
-    run("docker", "run", "-d", "--name", NAMES[1], *rights(), IMAGE, "joins")
+    run("docker", "run", "-d", "--name", NAMES[1], *privilege_flags(), IMAGE, "joins")
     run("docker", "exec", NAMES[1], *run("docker", "exec", NAMES[0], "skiff", "token", "create").split())
     assert run(*kubectl, "get", "nodes").count(" Ready ") == 2
 

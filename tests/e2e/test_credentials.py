@@ -22,15 +22,15 @@ from pathlib import Path
 import pytest
 
 from component_base.pki import spki_hash
-from lab.hosts import SKIFF, Host, Lan, connect, disconnect
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.pki import certificates, rotation_record
 from skiff.cluster.pki.rotation_record import Phase
-from tests.e2e.cluster import PATIENCE, kubectls
+from tests.e2e.cluster import TIMEOUT, kubectls
 from tests.expired_pki import expire
 from tests.integration.masters import clients
+from tools.lab.hosts import SKIFF, Host, Lan, connect, disconnect
 
-pytestmark = pytest.mark.timeout(1200 * PATIENCE)
+pytestmark = pytest.mark.timeout(1200 * TIMEOUT)
 
 ROTATE = ("certs", "rotate-ca", "--yes", "--grace-period=1s")
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -39,7 +39,7 @@ PODS = ("on-cp1", "on-w1")
 
 
 def eventually(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + 300 * PATIENCE
+    deadline = time.monotonic() + 300 * TIMEOUT
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(0.5)
@@ -116,7 +116,7 @@ def finish(host: Host, *words: str) -> str:
 
 
 def etcdctl(host: Host, pki: Path, *words: str) -> subprocess.CompletedProcess[bytes]:
-    tls = f"--cacert={host.folder}/pki/etcd/ca.crt", f"--cert={pki}/etcd/peer.crt", f"--key={pki}/etcd/peer.key"
+    tls = f"--cacert={host.directory}/pki/etcd/ca.crt", f"--cert={pki}/etcd/peer.crt", f"--key={pki}/etcd/peer.key"
     command = host.command("etcdctl", "--endpoints=https://127.0.0.1:2379", *tls, *words)
     return subprocess.run(command, capture_output=True, check=False)
 
@@ -152,11 +152,11 @@ def nodes() -> Iterator[Nodes]:
     directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
     lan = Lan("skiff-credentials", "10.89.94")
     hosts = [Host(name, number, directory / name, lan) for number, name in enumerate(("cp1", "cp2", "cp3", "w1"), 1)]
-    made = Nodes(directory, hosts[:3], hosts[3])
+    created = Nodes(directory, hosts[:3], hosts[3])
     try:
         connect(hosts)
-        populate(made)
-        yield made
+        populate(created)
+        yield created
     finally:
         for host in hosts:
             host.lose_power()
@@ -201,7 +201,7 @@ def test_a_lost_admin_kubeconfig_is_denied_and_its_session_terminated(nodes: Nod
 
 def test_the_cas_are_rotated_in_spite_of_a_killed_command_and_a_power_loss(nodes: Nodes) -> None:
     first, second, third = nodes.control_plane
-    old_pki = Path(shutil.copytree(first.folder / "pki", nodes.directory / "old-pki", dirs_exist_ok=True))
+    old_pki = Path(shutil.copytree(first.directory / "pki", nodes.directory / "old-pki", dirs_exist_ok=True))
     old_ca, containers = (old_pki / "ca.crt").read_text(), nodes.containers()
     old = [
         nodes.copy("old-super-admin.conf", first.kubeconfigs / "super-admin.conf"),
@@ -214,7 +214,7 @@ def test_the_cas_are_rotated_in_spite_of_a_killed_command_and_a_power_loss(nodes
     with writing(nodes) as acknowledged:
         with subprocess.Popen(first.command(SKIFF, *ROTATE)) as command:
             try:
-                state = Layout.of(second.folder)
+                state = Layout.of(second.directory)
                 eventually(lambda: rotation_record.local_state(state).written is Phase.SWITCH, "cp2 to switch")
             finally:
                 command.kill()
@@ -227,16 +227,16 @@ def test_the_cas_are_rotated_in_spite_of_a_killed_command_and_a_power_loss(nodes
 
     assert acknowledged <= clients.stored(first)
     for name in KEYS:
-        (key,) = {(host.folder / "pki" / name).read_bytes() for host in nodes.control_plane}
+        (key,) = {(host.directory / "pki" / name).read_bytes() for host in nodes.control_plane}
         assert key != (old_pki / name).read_bytes()
     assert [nodes.verdicts(config) for config in old] == [{"denied"}] * len(old)
     for host in nodes.control_plane:
-        assert etcdctl(host, host.folder / "pki", "get", "key").returncode == 0
+        assert etcdctl(host, host.directory / "pki", "get", "key").returncode == 0
         assert etcdctl(host, old_pki, "get", "key").returncode != 0
     trusted = nodes.kubectl(
         "get", "cm", "-n=kube-system", "extension-apiserver-authentication", "-o=jsonpath={.data.*}"
     )
-    current = {spki_hash((first.folder / "pki" / name).read_bytes()) for name in ("ca.crt", "front-proxy-ca.crt")}
+    current = {spki_hash((first.directory / "pki" / name).read_bytes()) for name in ("ca.crt", "front-proxy-ca.crt")}
     assert set(map(spki_hash, certificates.pem_blocks(trusted.encode()))) == current
     # Clients in pods read their token again, but keep the CA that they read at their start.
     tokens = [nodes.kubectl("exec", pod, "--", "cat", f"{ACCOUNT}/token") for pod in PODS]
@@ -250,14 +250,14 @@ def test_the_cas_are_rotated_in_spite_of_a_killed_command_and_a_power_loss(nodes
 
 def test_the_encryption_key_is_rotated_without_the_ca(nodes: Nodes) -> None:
     def keys_in_use() -> set[bytes]:
-        stored = etcdctl(nodes.first, nodes.first.folder / "pki", "get", "--prefix", "/registry/secrets/").stdout
+        stored = etcdctl(nodes.first, nodes.first.directory / "pki", "get", "--prefix", "/registry/secrets/").stdout
         return set(re.findall(rb"k8s:enc:aesgcm:v1:([^:]+):", stored))
 
-    (before,), ca = keys_in_use(), (nodes.first.folder / "pki/ca.key").read_bytes()
+    (before,), ca = keys_in_use(), (nodes.first.directory / "pki/ca.key").read_bytes()
     finish(nodes.control_plane[1], "certs", "rotate-encryption-key")
     (after,) = keys_in_use()
     assert after != before
-    assert (nodes.first.folder / "pki/ca.key").read_bytes() == ca
+    assert (nodes.first.directory / "pki/ca.key").read_bytes() == ca
     for host in nodes.control_plane:
         assert base64.b64decode(clients.get(host, "secret", "password", "-o=jsonpath={.data.value}")) == b"swordfish"
 
@@ -266,7 +266,7 @@ def test_a_removed_worker_is_denied_also_after_its_name_has_joined_again(nodes: 
     worker = nodes.worker
     stolen = [nodes.copy(f"stolen-{name}", worker.kubeconfigs / name) for name in ("kubelet.conf", "kube-proxy.conf")]
     token = nodes.kubectl("exec", "on-w1", "--", "cat", f"{ACCOUNT}/token")
-    stolen.append(nodes.with_token("stolen-pod.conf", (worker.folder / "pki/ca.crt").read_text(), token))
+    stolen.append(nodes.with_token("stolen-pod.conf", (worker.directory / "pki/ca.crt").read_text(), token))
     assert all(nodes.verdicts(config) == {"accepted"} for config in stolen)
     assert "--force" in nodes.first.skiff("node", "remove", "w1", check=False).stderr
     finish(nodes.first, "node", "remove", "w1", "--force")
@@ -294,10 +294,10 @@ def test_a_removed_control_plane_node_joins_again(nodes: Nodes) -> None:
 
 def test_a_rotation_does_not_begin_while_a_worker_is_down(nodes: Nodes) -> None:
     nodes.worker.skiff("down")
-    before = (nodes.first.folder / "pki/ca.crt").read_bytes()
+    before = (nodes.first.directory / "pki/ca.crt").read_bytes()
     failed = nodes.first.skiff(*ROTATE, "--timeout=20s", check=False).stderr
     assert "w1 within 20 s. Nothing was changed" in failed
-    assert (nodes.first.folder / "pki/ca.crt").read_bytes() == before
+    assert (nodes.first.directory / "pki/ca.crt").read_bytes() == before
     assert "cp2 is not a worker" in nodes.first.skiff(*ROTATE, "--skip-node=cp2", check=False).stderr
     nodes.first.skiff("token", "create")
 
@@ -306,7 +306,7 @@ def test_expired_cas_are_rotated_and_the_worker_joins_again(nodes: Nodes) -> Non
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda host: host.skiff("down"), (nodes.worker, *nodes.control_plane)))
         for host in nodes.control_plane:
-            expire(Layout.of(host.folder))
+            expire(Layout.of(host.directory))
         failed = nodes.first.skiff("up", "--no-kubeconfig", check=False).stderr
         assert "run `skiff certs rotate-ca`" in failed
         assert "Traceback" not in failed
@@ -331,5 +331,5 @@ def test_a_backup_from_before_all_rotations_is_restored(nodes: Nodes) -> None:
     assert nodes.secret("password", "value") == "swordfish"
     assert nodes.verdicts(revoked) == {"denied"}
     eventually(lambda: bool(nodes.secret("long-lived", "token")), "a new token")
-    ca = (first.folder / "pki/ca.crt").read_text()
+    ca = (first.directory / "pki/ca.crt").read_text()
     assert nodes.verdicts(nodes.with_token("pod.conf", ca, nodes.secret("long-lived", "token"))) == {"accepted"}

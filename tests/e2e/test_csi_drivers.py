@@ -50,38 +50,38 @@ ENTRYPOINT ["/{program}"]
 """
 
 
-def make_image(cluster: Cluster, name: str, folder: Path) -> None:
+def make_image(cluster: Cluster, name: str, directory: Path) -> None:
     program = name.rpartition("/")[2].partition(":")[0]
-    folder.mkdir()
-    shutil.copy(SOURCES / PROGRAMS[program] / "bin" / program, folder)
+    directory.mkdir()
+    shutil.copy(SOURCES / PROGRAMS[program] / "bin" / program, directory)
     if program == "hostpathplugin":  # these two are more than busybox has
         for tool in ("losetup", "findmnt"):
-            _copy_with_libraries(str(shutil.which(tool)), folder)
-    (folder / "Dockerfile").write_text(DOCKERFILE.format(program=program))
+            _copy_with_libraries(str(shutil.which(tool)), directory)
+    (directory / "Dockerfile").write_text(DOCKERFILE.format(program=program))
     # The programs have up to 70 MB, which takes minutes on a busy machine.
-    cluster.run(SKIFF, "image", "build", folder, f"--tag={name}", f"--state-dir={cluster.folder}", timeout=600)
+    cluster.run(SKIFF, "image", "build", directory, f"--tag={name}", f"--state-dir={cluster.directory}", timeout=600)
 
 
-def _copy_with_libraries(program: str, folder: Path) -> None:
+def _copy_with_libraries(program: str, directory: Path) -> None:
     listing = subprocess.run(["ldd", program], check=True, capture_output=True, text=True).stdout
     for path in (program, *re.findall(r"(/\S+) \(0x", listing)):
-        (folder / path[1:]).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(path, folder / path[1:])
+        (directory / path[1:]).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(path, directory / path[1:])
 
 
-def install(cluster: Cluster, kubectl: Kubectl, folder: Path) -> None:
+def install(cluster: Cluster, kubectl: Kubectl, directory: Path) -> None:
     """As the driver's `deploy.sh` does, which gets the same files from the network."""
     crds = sorted((SNAPSHOTTER / "client/config/crd").glob("snapshot.storage*.yaml"))
     kubectl("apply", *(f"--filename={file}" for file in (*crds, *(SOURCES / name for name in RIGHTS))))
     controller = (SNAPSHOTTER / "deploy/kubernetes/snapshot-controller/setup-snapshot-controller.yaml").read_text()
     names = ("driverinfo", "plugin", "snapshotclass")
     files = [controller, *((DEPLOY / f"csi-hostpath-{name}.yaml").read_text() for name in names)]
-    text = "\n---\n".join(files).replace("/var/lib/kubelet", str(cluster.folder / "kubelet"))
-    text = text.replace("/var/lib/csi-hostpath-data", str(folder / "data"))
+    text = "\n---\n".join(files).replace("/var/lib/kubelet", str(cluster.directory / "kubelet"))
+    text = text.replace("/var/lib/csi-hostpath-data", str(directory / "data"))
     objects = [one for one in yaml.safe_load_all(text) if one]
     images = {container["image"] for one in objects for container in containers(one)}
     for number, image in enumerate(sorted(images)):
-        make_image(cluster, image, folder / str(number))
+        make_image(cluster, image, directory / str(number))
     example = (SOURCES / "csi-driver-host-path/examples/csi-storageclass.yaml").read_text()
     kubectl("apply", "-f", "-", input=yaml.safe_dump_all([*objects, yaml.safe_load(example)]))
     kubectl("rollout", "status", "statefulset/csi-hostpathplugin", "--timeout=120s")
@@ -101,11 +101,11 @@ def installed(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Non
 
 def claim(name: str, size: str = "64Mi", source: tuple[str, str] | None = None, **spec: Any) -> dict[str, Any]:
     """`source`: (kind, name) of what the volume is to be filled from."""
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, **spec}
+    expected = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, **spec}
     if source is not None:
         group = "snapshot.storage.k8s.io" if source[0] == "VolumeSnapshot" else ""
-        wanted["dataSource"] = {"apiGroup": group, "kind": source[0], "name": source[1]}
-    body = {"storageClassName": "csi-hostpath-sc", **wanted}
+        expected["dataSource"] = {"apiGroup": group, "kind": source[0], "name": source[1]}
+    body = {"storageClassName": "csi-hostpath-sc", **expected}
     return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": body}
 
 
@@ -123,7 +123,7 @@ def of(claim: str) -> dict[str, Any]:
     return {"persistentVolumeClaim": {"claimName": claim}}
 
 
-class Bench:
+class CsiHarness:
     def __init__(self, kubectl: Kubectl, namespace: str) -> None:
         self.kubectl = kubectl
         self.namespace = namespace
@@ -147,11 +147,11 @@ class Bench:
 
 
 @pytest.fixture
-def bench(installed: None, newest: Kubectl, namespace: str) -> Bench:
-    return Bench(newest, namespace)
+def bench(installed: None, newest: Kubectl, namespace: str) -> CsiHarness:
+    return CsiHarness(newest, namespace)
 
 
-def test_a_volume_is_made_shared_grown_copied_and_removed(bench: Bench) -> None:
+def test_volume_is_provisioned_shared_expanded_cloned_and_deleted(bench: CsiHarness) -> None:
     bench.apply(claim("data"), pod("writer", "echo kept > /data/file", of("data")))
     bench.ready("writer")
     bench.apply(pod("reader", "cat /data/file", of("data")), claim("copy", source=("PersistentVolumeClaim", "data")))
@@ -168,7 +168,7 @@ def test_a_volume_is_made_shared_grown_copied_and_removed(bench: Bench) -> None:
     assert "FailedMount" not in bench.kubectl("get", "events", "-n", bench.namespace).stdout
 
 
-def test_a_snapshot_becomes_a_volume(bench: Bench) -> None:
+def test_a_snapshot_becomes_a_volume(bench: CsiHarness) -> None:
     bench.apply(claim("data"), pod("writer", "echo before > /data/file; sync", of("data")))
     bench.ready("writer")
     source = {"volumeSnapshotClassName": "csi-hostpath-snapclass", "source": {"persistentVolumeClaimName": "data"}}
@@ -181,7 +181,7 @@ def test_a_snapshot_becomes_a_volume(bench: Bench) -> None:
     assert bench.inside("reader", "cat", "/data/file") == "before\n"
 
 
-def test_a_raw_device(bench: Bench) -> None:
+def test_a_raw_device(bench: CsiHarness) -> None:
     device = {"volumeDevices": [{"name": "data", "devicePath": "/dev/raw"}]}
     bench.apply(claim("raw", volumeMode="Block"), pod("writer", "echo kept > /dev/raw; sync", of("raw"), **device))
     bench.ready("writer")
@@ -191,7 +191,7 @@ def test_a_raw_device(bench: Bench) -> None:
     assert bench.inside("reader", "head", "-c5", "/dev/raw") == "kept\n"
 
 
-def test_volumes_that_belong_to_a_pod(bench: Bench) -> None:
+def test_volumes_that_belong_to_a_pod(bench: CsiHarness) -> None:
     template = {"volumeClaimTemplate": {"spec": claim("x")["spec"]}}
     bench.apply(pod("inline", "touch /data/file", {"csi": {"driver": DRIVER}}))
     bench.apply(pod("generic", "touch /data/file", {"ephemeral": template}))
@@ -200,7 +200,7 @@ def test_volumes_that_belong_to_a_pod(bench: Bench) -> None:
     eventually(lambda: not bench.kubectl.json("get", "pvc", "-n", bench.namespace)["items"], "the claim goes, too")
 
 
-def test_a_driver_that_starts_again_finds_its_volumes(bench: Bench) -> None:
+def test_a_driver_that_starts_again_finds_its_volumes(bench: CsiHarness) -> None:
     bench.apply(claim("data"), pod("writer", "echo kept > /data/file", of("data")))
     bench.ready("writer")
     bench.kubectl("delete", "pod", "csi-hostpathplugin-0")

@@ -20,7 +20,7 @@ from playwright.sync_api import Browser, Error, Page, expect, sync_playwright
 from kubeclient.kubeconfig import KubeConfig
 from tests.e2e.cluster import SKIFF, Cluster, Kubectl, eventually, need
 
-PATIENCE_MS = 90_000
+TIMEOUT_MS = 90_000
 PICTURES = os.environ.get("SKIFF_PICTURES", "")
 GROUP = "shop.example.com"
 WIDGETS: dict[str, Any] = {
@@ -61,7 +61,7 @@ def browser(cluster: Cluster, tmp_path: Path) -> Iterator[Browser]:
 @pytest.fixture
 def token(cluster: Cluster) -> Iterator[str]:
     """That of `skiff dashboard`, which ends with the command."""
-    command = cluster.popen(SKIFF, "dashboard", f"--state-dir={cluster.folder}", stdout=subprocess.PIPE)
+    command = cluster.popen(SKIFF, "dashboard", f"--state-dir={cluster.directory}", stdout=subprocess.PIPE)
     assert command.stdout is not None
     try:
         yield next(line.strip() for line in command.stdout if line.startswith("ey"))
@@ -74,7 +74,7 @@ def visit(browser: Browser, cluster: Cluster, token: str, place: str, **options:
     """Logs in."""
     server = KubeConfig.load(cluster.kubeconfig).server
     context = browser.new_context(ignore_https_errors=True, base_url=server, **options)
-    context.set_default_timeout(PATIENCE_MS)
+    context.set_default_timeout(TIMEOUT_MS)
     page = context.new_page()
     go(page, place)
     page.get_by_label("Token").fill(token)
@@ -111,7 +111,7 @@ def choose(page: Page, place: str, action: str) -> None:
 def test_every_button_on_a_real_cluster(
     browser: Browser, cluster: Cluster, newest: Kubectl, namespace: str, token: str
 ) -> None:
-    expect.set_options(timeout=PATIENCE_MS)
+    expect.set_options(timeout=TIMEOUT_MS)
     page = visit(browser, cluster, token, f"map?namespace={namespace}", viewport={"width": 1280, "height": 860})
     expect(page.get_by_role("button", name="kubelet on e2e")).to_be_visible()
 

@@ -22,10 +22,10 @@ import pytest
 import yaml
 
 from cri_shim.images.built_in import TOOLBOX_IMAGE
-from lab.hosts import COMMAND_SECONDS, SKIFF, Host, Lan, connect, disconnect
 from skiff.cluster.config.settings import Layout
-from tests.e2e.cluster import PATIENCE, eventually, kubectls
+from tests.e2e.cluster import TIMEOUT, eventually, kubectls
 from tests.e2e.test_backup import APPLICATION
+from tools.lab.hosts import COMMAND_TIMEOUT, SKIFF, Host, Lan, connect, disconnect
 
 pytestmark = pytest.mark.timeout(3600)
 TOOLS = Path(os.environ.get("SKIFF_TEST_BACKUP", ""))
@@ -69,7 +69,7 @@ def hosts() -> Iterator[list[Host]]:
         for host in found:
             host.lose_power()
         for host in found:
-            if Layout.of(host.folder).settings.exists():
+            if Layout.of(host.directory).settings.exists():
                 host.skiff("delete", "--yes", "--grace-period=0", check=False)
         disconnect(found)
         shutil.rmtree(directory, ignore_errors=True)
@@ -78,7 +78,7 @@ def hosts() -> Iterator[list[Host]]:
 def skiff(host: Host, *words: str, code: int = 0) -> str:
     """Runs a command and returns its output, which is also shown as it appears."""
     print(f"{host.name}$ skiff {words[0]}", flush=True)
-    command, output = host.command("timeout", str(COMMAND_SECONDS * PATIENCE), SKIFF, *words), ""
+    command, output = host.command("timeout", str(COMMAND_TIMEOUT * TIMEOUT), SKIFF, *words), ""
     with subprocess.Popen(command, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT, text=True) as process:
         for line in process.stdout or ():
             print(line, end="", flush=True)
@@ -105,17 +105,17 @@ def shell(host: Host, script: str, namespace: str = "default") -> str:
 
 
 def repository_flags(host: Host, location: object) -> tuple[str, str]:
-    return f"--repository={location}", f"--password-file={host.folder.parent / 'password'}"
+    return f"--repository={location}", f"--password-file={host.directory.parent / 'password'}"
 
 
 def start_s3(host: Host) -> str:
     """Returns the location of a repository on a SeaweedFS that requires the credentials in the environment."""
     keys = {"accessKey": os.environ["AWS_ACCESS_KEY_ID"], "secretKey": os.environ["AWS_SECRET_ACCESS_KEY"]}
     identity = {"name": "backup", "credentials": [keys], "actions": ["Admin", "Read", "Write", "List"]}
-    host.folder.mkdir()
-    (config := host.folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
+    host.directory.mkdir()
+    (config := host.directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
     sizes = "-master.volumeSizeLimitMB=256", "-volume.max=40"
-    flags = f"-dir={host.folder}", f"-ip={host.address}", "-s3", f"-s3.config={config}", *sizes
+    flags = f"-dir={host.directory}", f"-ip={host.address}", "-s3", f"-s3.config={config}", *sizes
     host.start("weed", TOOLS / "bin/weed", "server", *flags)
     url = f"http://{host.address}:8333"
     eventually(lambda: "AccessDenied" in host.run("curl", "-s", "--noproxy", "*", f"{url}/backups"), "S3 responds")
@@ -169,9 +169,9 @@ def test_postgresql_moves_to_another_host_through_s3(
         added = re.findall(r"([\d.]+) MB are new", skiff(old, "backup", "--now"))
     assert 0 < sum(map(float, added)) < 100, "the second backup is incremental"
     skiff(old, "delete", "--yes")
-    assert not old.folder.exists()
+    assert not old.directory.exists()
 
-    (new.folder / "lost+found").mkdir(parents=True)
+    (new.directory / "lost+found").mkdir(parents=True)
     assert skiff(new, "backup", "--list", *repository).count("default/data-app-0") == 1
     assert "wrong password" in skiff(new, "restore", repository[0], f"--password-file={__file__}", code=1)
     skiff(new, "restore", *repository)
@@ -197,7 +197,7 @@ def join(control_plane: Host, node: Host, *token_flags: str) -> None:
 
 def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[Host]) -> None:
     first, second, third, worker = hosts
-    repository = repository_flags(first, first.folder.parent / "repository")
+    repository = repository_flags(first, first.directory.parent / "repository")
     skiff(first, "up", "--no-kubeconfig", own_cgroup(first))
     for host in (second, third):
         join(first, host, "--control-plane")
@@ -207,7 +207,7 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
     skiff(second, "backup", *repository, code=3)
     assert "PVC d/data-app-0 on node d has no current backup" in skiff(first, "backup", *repository, code=3)
     assert "--worker-password d" in skiff(worker, "backup", *repository, code=1)
-    password = first.folder.parent / "worker-password"
+    password = first.directory.parent / "worker-password"
     password.write_text(first.skiff("backup", "--worker-password=d", repository[1]).stdout)
     as_worker = repository[0], f"--password-file={password}"
     skiff(worker, "backup", *as_worker)
@@ -235,7 +235,7 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
 
 def test_one_node_survives_a_killed_restore_a_deletion_and_two_moves(hosts: list[Host]) -> None:
     host = hosts[0]
-    layout, disk = Layout.of(host.folder), host.folder.parent / "disk"
+    layout, disk = Layout.of(host.directory), host.directory.parent / "disk"
     skiff(host, "up", "--no-kubeconfig", own_cgroup(host))
     skiff(host, "backup", "--scheduled")
     deploy(host, host)
@@ -259,7 +259,7 @@ def test_one_node_survives_a_killed_restore_a_deletion_and_two_moves(hosts: list
     skiff(host, "restore")
     assert (layout.pki / "ca.crt").read_bytes() == rotated
 
-    host = hosts[0] = replace(host, folder=host.folder.rename(host.folder.with_name("moved")))
+    host = hosts[0] = replace(host, directory=host.directory.rename(host.directory.with_name("moved")))
     skiff(host, "up", "--no-kubeconfig")
     assert shell(host, "echo $PASSWORD $(cat /data/file)", "a") == "hush saved"
 

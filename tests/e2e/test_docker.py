@@ -19,15 +19,15 @@ class Engine:
     """A Docker Engine with a folder of its own, in the network namespace of the cluster that uses it."""
 
     cluster: Cluster
-    folder: Path
+    directory: Path
     process: subprocess.Popen[str] = field(init=False)
 
     def start(self) -> None:
-        folder = self.folder
-        folders = (f"--data-root={folder}/root", f"--exec-root={folder}/run", f"--pidfile={folder}/pid")
-        flags = (f"--host=unix://{folder}/docker.sock", "--bridge=none", "--iptables=false")
-        with open(folder / "log", "ab") as log:
-            self.process = self.cluster.popen("dockerd", *folders, *flags, stdout=log, stderr=log)
+        directory = self.directory
+        directories = (f"--data-root={directory}/root", f"--exec-root={directory}/run", f"--pidfile={directory}/pid")
+        flags = (f"--host=unix://{directory}/docker.sock", "--bridge=none", "--iptables=false")
+        with open(directory / "log", "ab") as log:
+            self.process = self.cluster.popen("dockerd", *directories, *flags, stdout=log, stderr=log)
         eventually(lambda: self.cluster.run("docker", "info"), "Docker answers")
 
     def stop(self) -> None:
@@ -38,30 +38,32 @@ class Engine:
 @pytest.fixture
 def engine() -> Iterator[Engine]:
     need(shutil.which("dockerd") is not None, "there is no dockerd; Debian's package docker.io has it")
-    folder = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    environment = {"DOCKER_HOST": f"unix://{folder}/d/docker.sock", "DOCKER_BUILDKIT": "0"}
-    made = Engine(Cluster(folder / "s", "skiff-docker", environment), folder / "d")
-    made.cluster.make_network()
-    made.folder.mkdir()
+    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
+    environment = {"DOCKER_HOST": f"unix://{directory}/d/docker.sock", "DOCKER_BUILDKIT": "0"}
+    created = Engine(Cluster(directory / "s", "skiff-docker", environment), directory / "d")
+    created.cluster.make_network()
+    created.directory.mkdir()
     try:
-        made.start()
-        yield made
+        created.start()
+        yield created
     finally:
-        made.stop()
-        made.cluster.remove_network()
-        shutil.rmtree(folder, ignore_errors=True)
+        created.stop()
+        created.cluster.remove_network()
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 @pytest.fixture
 def docker(engine: Engine) -> Iterator[Cluster]:
     """A cluster whose pods run on `engine`."""
-    made = engine.cluster
+    created = engine.cluster
     try:
-        made.skiff("up", f"--node-ip={NODE_IP}", "--node-name=whale", "--no-kubeconfig", "--container-runtime=docker")
-        yield made
+        created.skiff(
+            "up", f"--node-ip={NODE_IP}", "--node-name=whale", "--no-kubeconfig", "--container-runtime=docker"
+        )
+        yield created
     finally:
-        made.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
-        left = made.run("docker", "ps", "--all", "--quiet", check=False).stdout
+        created.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
+        left = created.run("docker", "ps", "--all", "--quiet", check=False).stdout
     assert not left, "containers are left after `skiff down --purge`"
 
 

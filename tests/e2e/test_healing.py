@@ -135,12 +135,12 @@ def test_one_start_brings_everything_back_after_a_loss_of_power(
     """Processes, mounts, sockets, network devices and firewall rules are gone; then systemd runs the unit's line."""
     before = {pod["metadata"]["name"] for pod in ready_pods(newest, application)}
     cluster.lose_power()
-    host_mounts.unmount(Layout.of(cluster.folder))
-    shutil.rmtree(cluster.folder / "run")
+    host_mounts.unmount(Layout.of(cluster.directory))
+    shutil.rmtree(cluster.directory / "run")
     cluster.make_network()
-    start = re.search("^ExecStart=(.*)", systemd.text(Layout.of(cluster.folder)), re.MULTILINE)
+    start = re.search("^ExecStart=(.*)", systemd.render_unit(Layout.of(cluster.directory)), re.MULTILINE)
     assert start is not None
-    with (cluster.folder / "log" / "supervisor.log").open("a") as log:
+    with (cluster.directory / "log" / "supervisor.log").open("a") as log:
         cluster.popen(*start[1].split(), stdout=log, stderr=log)
     eventually(lambda: cluster.skiff("status"), "all services are ready", 120)
     eventually(lambda: len(ready_pods(newest, application)) == 2, "the application is back", 120)
@@ -148,7 +148,7 @@ def test_one_start_brings_everything_back_after_a_loss_of_power(
     assert {pod["metadata"]["name"] for pod in newest.pods(application, "app=web")} == before
 
 
-def test_a_stateful_set_keeps_its_rows_until_its_claim_goes(cluster: Cluster, newest: Kubectl, namespace: str) -> None:
+def test_stateful_set_keeps_data_until_pvc_deletion(cluster: Cluster, newest: Kubectl, namespace: str) -> None:
     newest("apply", "-n", namespace, "-f", "-", input=database())
     newest("rollout", "status", "-n", namespace, "statefulset/db", "--timeout=90s")
     newest("exec", "-n", namespace, "db-0", "--", "sh", "-c", "echo one >> /rows/table")
@@ -166,10 +166,10 @@ def test_a_stateful_set_keeps_its_rows_until_its_claim_goes(cluster: Cluster, ne
 
     assert eventually(rows, "the database is back", 120) == "one\n"
     volume = newest.json("get", "pvc", "rows-db-0", "-n", namespace)["spec"]["volumeName"]
-    folder = Path(newest.json("get", "pv", volume)["spec"]["local"]["path"])
-    assert (folder / "table").read_text() == "one\n"
+    directory = Path(newest.json("get", "pv", volume)["spec"]["local"]["path"])
+    assert (directory / "table").read_text() == "one\n"
     newest("delete", "-n", namespace, "statefulset/db", "pvc/rows-db-0", "--timeout=90s")
     newest("wait", "--for=delete", f"pv/{volume}", "--timeout=90s")
-    assert not folder.exists()
+    assert not directory.exists()
     node = newest.json("get", "node", "e2e")
     assert not [key for key in node["metadata"]["annotations"] if volume in key]

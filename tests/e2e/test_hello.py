@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from component_base.hosts import authority
-from tests.e2e.cluster import NODE_IP, ROOT, VERSIONS, Kubectl, answers, eventually, is_ready
+from component_base.hosts import join_host_port
+from tests.e2e.cluster import NODE_IP, ROOT, VERSIONS, Kubectl, eventually, fetch_responses, is_ready
 
 SAMPLE = ROOT / "deploy" / "samples" / "hello.yaml"
 
@@ -35,12 +35,16 @@ def test_an_application_is_reached_by_name_address_node_port_and_gateway(kubectl
     names = {f"hello from {pod['metadata']['name']}" for pod in pods}
     first = pods[0]["metadata"]["name"]
     url = f"http://hello.{hello}.svc.cluster.local"
-    eventually(lambda: answers(kubectl, hello, first, url, 30) == names, "all three answer")
-    assert answers(kubectl, hello, first, "http://hello", 3) <= names
+    eventually(lambda: fetch_responses(kubectl, hello, first, url, 30) == names, "all three answer")
+    assert fetch_responses(kubectl, hello, first, "http://hello", 3) <= names
     service = kubectl.json("get", "service", "hello", "-n", hello)
-    assert answers(kubectl, hello, first, f"http://{authority(service['spec']['clusterIP'], 80)}", 3) <= names
+    assert (
+        fetch_responses(kubectl, hello, first, f"http://{join_host_port(service['spec']['clusterIP'], 80)}", 3) <= names
+    )
     port = service["spec"]["ports"][0]["nodePort"]
-    seen = {kubectl.cluster.run("curl", "-s", f"http://{authority(NODE_IP, port)}").stdout.strip() for _ in range(30)}
+    seen = {
+        kubectl.cluster.run("curl", "-s", f"http://{join_host_port(NODE_IP, port)}").stdout.strip() for _ in range(30)
+    }
     assert seen == names
     # A port that no other test uses.
     own = str(port - 10000)
@@ -58,7 +62,7 @@ def test_an_application_is_reached_by_name_address_node_port_and_gateway(kubectl
     kubectl(*wait, "--timeout=90s")
 
     def answer() -> bool:
-        return kubectl.cluster.run("curl", "-s", f"http://{authority(NODE_IP, int(own))}").stdout.strip() in names
+        return kubectl.cluster.run("curl", "-s", f"http://{join_host_port(NODE_IP, int(own))}").stdout.strip() in names
 
     eventually(answer, "the load balancer's address answers")
     shown = (ROOT / "docs" / "traffic.md").read_text().partition("## Gateways")[2]
@@ -66,7 +70,9 @@ def test_an_application_is_reached_by_name_address_node_port_and_gateway(kubectl
 
     def named() -> bool:
         return (
-            kubectl.cluster.run("curl", "-sHHost: hello.example.com", f"http://{authority(NODE_IP, 80)}").stdout.strip()
+            kubectl.cluster.run(
+                "curl", "-sHHost: hello.example.com", f"http://{join_host_port(NODE_IP, 80)}"
+            ).stdout.strip()
             in names
         )
 
@@ -126,8 +132,8 @@ def test_port_forward(kubectl: Kubectl, hello: str) -> None:
         assert line.startswith("Forwarding from 127.0.0.1:"), line
         port = int(line.split("127.0.0.1:")[1].split()[0])
         for _ in range(3):
-            said = kubectl.cluster.run("curl", "-s", "-m", "10", f"http://127.0.0.1:{port}").stdout
-            assert said.startswith("hello from hello-")
+            output = kubectl.cluster.run("curl", "-s", "-m", "10", f"http://127.0.0.1:{port}").stdout
+            assert output.startswith("hello from hello-")
     finally:
         child.terminate()
         child.wait(10)
@@ -187,7 +193,7 @@ def test_describe_get_and_watch(kubectl: Kubectl, hello: str) -> None:
     assert "usage" in kubectl("explain", "podmetrics.containers").stdout
 
 
-def test_delete_takes_everything_along(kubectl: Kubectl, hello: str) -> None:
+def test_delete_cascades(kubectl: Kubectl, hello: str) -> None:
     kubectl("delete", "deployment,service,configmap", "-n", hello, "hello", "--timeout=90s")
 
     def left() -> bool:
@@ -227,7 +233,7 @@ def test_the_page_follows_its_config_map(newest: Kubectl, namespace: str) -> Non
     assert eventually(shown, "the new text is in the pod", 90)
 
 
-def test_the_node_is_ready_and_has_its_range(newest: Kubectl) -> None:
+def test_node_is_ready_and_has_pod_cidr(newest: Kubectl) -> None:
     node = newest.json("get", "node", "e2e")
     assert is_ready(node)
     assert node["spec"]["podCIDR"] == {4: "10.244.0.0/24", 6: "fd00:10:244::/64"}[VERSIONS[0]]

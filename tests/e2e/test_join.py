@@ -18,12 +18,12 @@ from typing import Any
 import pytest
 import yaml
 
-from component_base.hosts import authority
+from component_base.hosts import join_host_port
 from component_base.pki import CertificateAuthority
 from cri_shim.images.built_in import GO_ARCHITECTURES, toolbox_entries
 from cri_shim.images.image_build import FileEntry, build_image, oci_archive
 from kubeclient import certificate_files
-from tests.e2e.cluster import WITH_IPV6, Cluster, Kubectl, answers, eventually, is_ready, kubectls
+from tests.e2e.cluster import WITH_IPV6, Cluster, Kubectl, eventually, fetch_responses, is_ready, kubectls
 from tests.e2e.worker import Worker
 from tests.manual_clock import ManualClock
 
@@ -34,17 +34,17 @@ MIRROR = "registry.example=http://10.89.77.1:5000"
 @pytest.fixture(scope="module")
 def outsider(cluster: Cluster) -> Iterator[Worker]:
     """Another host in the cluster's network, which has not joined."""
-    folder = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    made = Worker(cluster, folder / "w")
-    made.disconnect()
-    made.connect()
+    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
+    created = Worker(cluster, directory / "w")
+    created.disconnect()
+    created.connect()
     try:
-        yield made
+        yield created
     finally:
-        made.remove()
-        cluster.run(kubectls()[-1], "delete", "node", made.name, "--ignore-not-found", check=False)
-        made.disconnect()
-        shutil.rmtree(folder, ignore_errors=True)
+        created.remove()
+        cluster.run(kubectls()[-1], "delete", "node", created.name, "--ignore-not-found", check=False)
+        created.disconnect()
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 @pytest.fixture(scope="module")
@@ -118,16 +118,16 @@ def deploy(kubectl: Kubectl, namespace: str, text: str, name: str, replicas: int
     return found
 
 
-def _answered_by(kubectl: Kubectl, namespace: str, pod: str, url: str, name: str) -> bool:
-    return answers(kubectl, namespace, pod, url, 2) == {name}
+def _is_served_by(kubectl: Kubectl, namespace: str, pod: str, url: str, name: str) -> bool:
+    return fetch_responses(kubectl, namespace, pod, url, 2) == {name}
 
 
-def end_identity(worker: Worker) -> None:
+def expire_certificate(worker: Worker) -> None:
     """As if the worker had been off for more than a year."""
-    pki = worker.cluster.folder / "pki"
+    pki = worker.cluster.directory / "pki"
     long_ago = CertificateAuthority.load(pki / "ca.crt", pki / "ca.key", ManualClock(time.time() - 400 * 86_400))
     pair = long_ago.issue(f"system:node:{worker.name}", ("system:nodes",))
-    certificate_files.write(worker.folder / "kubelet" / "pki" / certificate_files.CLIENT, pair)
+    certificate_files.write(worker.directory / "kubelet" / "pki" / certificate_files.CLIENT_CERT_FILE, pair)
 
 
 def node_is_ready(kubectl: Kubectl, name: str) -> bool:
@@ -146,7 +146,7 @@ def node_is_ready(kubectl: Kubectl, name: str) -> bool:
         ({"--extra-config": "kubelet.max-podss=3"}, "unknown flag; did you mean --max-pods?"),
     ],
 )
-def test_a_wrong_invitation_is_refused_in_one_sentence(
+def test_invalid_join_token_is_rejected(
     outsider: Worker, invitation: list[str], flags: dict[str, str], sentence: str
 ) -> None:
     given = {**dict(zip(invitation[::2], invitation[1::2], strict=True)), "--node-name": "other", **flags}
@@ -156,10 +156,10 @@ def test_a_wrong_invitation_is_refused_in_one_sentence(
     assert refused.returncode == 1
     assert sentence in refused.stderr
     assert refused.stderr.count("\n") == 1, refused.stderr
-    assert not outsider.folder.exists()
+    assert not outsider.directory.exists()
 
 
-def test_anybody_may_read_the_authority_and_nothing_beside_it(cluster: Cluster) -> None:
+def test_anonymous_clients_can_read_only_the_ca(cluster: Cluster) -> None:
     base = "https://10.89.77.1:6443/api/v1/namespaces/kube-public/configmaps"
     fetch = ("curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}")
     assert cluster.run(*fetch, f"{base}/cluster-info").stdout == "200"
@@ -181,8 +181,8 @@ def test_tokens_are_listed_without_their_secrets_and_deleted(cluster: Cluster) -
 def test_the_worker_is_ready_with_an_identity_of_its_own(newest: Kubectl, worker: Worker) -> None:
     assert node_is_ready(newest, "e2e")
     assert node_is_ready(newest, worker.name)
-    assert not (worker.folder / "kubeconfig" / "bootstrap-kubelet.conf").exists()
-    masters = worker.folder / "kubeconfig" / "apiservers"
+    assert not (worker.directory / "kubeconfig" / "bootstrap-kubelet.conf").exists()
+    masters = worker.directory / "kubeconfig" / "apiservers"
     eventually(lambda: masters.read_text() == "https://10.89.77.1:6443\n", "the list of apiservers")
     cidrs = {node["spec"]["podCIDR"] for node in newest.json("get", "nodes")["items"]}
     assert len(cidrs) == 2
@@ -206,7 +206,7 @@ def test_the_control_planes_host_cannot_join_and_a_worker_makes_no_tokens(cluste
 
 
 def test_a_worker_renews_the_certificates_of_its_agents_as_itself(worker: Worker) -> None:
-    file = worker.folder / "kubeconfig" / "kube-proxy.conf"
+    file = worker.directory / "kubeconfig" / "kube-proxy.conf"
     before = file.read_bytes()
     assert "kube-proxy.conf" in worker.node.skiff("certs", "renew").stdout
     assert file.read_bytes() != before
@@ -222,12 +222,14 @@ def test_pods_of_both_nodes_reach_each_other_and_the_services(newest: Kubectl, w
         addresses = newest.json("get", "service", "-n", namespace, service)["spec"]["clusterIPs"]
         assert len(pod_ips) == len(addresses) == 1 + WITH_IPV6
         for address in pod_ips:
-            assert answers(newest, namespace, pod, f"http://{authority(address, 8080)}", 2) == {name}
+            assert fetch_responses(newest, namespace, pod, f"http://{join_host_port(address, 8080)}", 2) == {name}
         for address in addresses:
-            url = f"http://{authority(address, 80)}"
-            eventually(partial(_answered_by, newest, namespace, pod, url, name), f"an answer of {service} at {url}")
+            url = f"http://{join_host_port(address, 80)}"
+            eventually(partial(_is_served_by, newest, namespace, pod, url, name), f"an answer of {service} at {url}")
         full = f"http://{service}.{namespace}.svc.cluster.local"
-        eventually(partial(_answered_by, newest, namespace, pod, full, name), f"an answer of Service {service} by name")
+        eventually(
+            partial(_is_served_by, newest, namespace, pod, full, name), f"an answer of Service {service} by name"
+        )
     a_load_balancer_has_the_addresses_of_both_nodes(newest, namespace, there["metadata"]["name"])
     policies_hold_from_the_first_packet(newest, namespace, here, there)
 
@@ -244,7 +246,8 @@ def a_load_balancer_has_the_addresses_of_both_nodes(kubectl: Kubectl, namespace:
 
     def answer(address: str) -> bool:
         return (
-            kubectl.cluster.run("curl", "-s", "-m", "10", f"http://{authority(address, 8123)}").stdout.strip() == name
+            kubectl.cluster.run("curl", "-s", "-m", "10", f"http://{join_host_port(address, 8123)}").stdout.strip()
+            == name
         )
 
     for address in eventually(addresses, "both nodes have said that the port is free"):
@@ -266,11 +269,11 @@ def policies_hold_from_the_first_packet(
     kubectl("apply", "-n", namespace, "-f", "-", input=yaml.safe_dump_all(policies))
     # The last address is that of IPv6 if there is one.
     last = {name: pod["status"]["podIPs"][-1]["ip"] for name, pod in (("here", here), ("there", there))}
-    urls = {name: f"http://{authority(address, 8080)}" for name, address in last.items()}
+    urls = {name: f"http://{join_host_port(address, 8080)}" for name, address in last.items()}
     own, other = here["metadata"]["name"], there["metadata"]["name"]
     # Its own node may always ask it, and a pod itself.
-    eventually(lambda: answers(kubectl, namespace, other, urls["there"], 1) == {other}, "an answer to itself")
-    assert answers(kubectl, namespace, own, urls["there"], 2) == {other}
+    eventually(lambda: fetch_responses(kubectl, namespace, other, urls["there"], 1) == {other}, "an answer to itself")
+    assert fetch_responses(kubectl, namespace, own, urls["there"], 2) == {other}
     ask = (
         f"exec 2>/dev/null; for url in {urls['here']} {urls['there']}; do timeout 3 wget -qO- $url || echo nobody; done"
     )
@@ -278,16 +281,14 @@ def policies_hold_from_the_first_packet(
     for name in ("stranger", "lonely"):
         labels, command = f"--labels=app={name}", ("--command", "--", "sh", "-c", script)
         kubectl("run", name, "-n", namespace, f"--image={IMAGE}", "--restart=Never", labels, *command)
-    for name, answer in (("stranger", own), ("lonely", "nobody")):
+    for name, response in (("stranger", own), ("lonely", "nobody")):
         kubectl("wait", "-n", namespace, f"pod/{name}", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=60s")
-        said = kubectl("logs", "-n", namespace, name).stdout.splitlines()
-        assert said[:2] == [answer, "nobody"], said
-        assert any(line.startswith("Name:") for line in said), said
+        output = kubectl("logs", "-n", namespace, name).stdout.splitlines()
+        assert output[:2] == [response, "nobody"], output
+        assert any(line.startswith("Name:") for line in output), output
 
 
-def test_the_address_of_the_sender_survives_the_way_to_another_node(
-    newest: Kubectl, worker: Worker, namespace: str
-) -> None:
+def test_source_ip_is_preserved_across_nodes(newest: Kubectl, worker: Worker, namespace: str) -> None:
     here = deploy(newest, namespace, server("here", "e2e"), "here")[0]
     there = deploy(newest, namespace, server("there", worker.name), "there")[0]
     # nc starts the shell with the connection as standard input, so netstat shows the sender's address.
@@ -362,8 +363,8 @@ def test_pods_of_a_lost_worker_come_back_elsewhere_and_it_rejoins_even_after_a_y
     eventually(healed, "four ready pods on the node that is left")
     client = newest.pods(namespace, "app=web")[0]["metadata"]["name"]
     names = {pod["metadata"]["name"] for pod in newest.pods(namespace, "app=web")}
-    assert answers(newest, namespace, client, f"http://web.{namespace}", 20) <= names
-    end_identity(worker)
+    assert fetch_responses(newest, namespace, client, f"http://web.{namespace}", 20) <= names
+    expire_certificate(worker)
     refused = worker.join(check=False)
     assert "the certificate of this node has expired; run `skiff token create --node-name " in refused.stderr
     assert f"node {worker.name} already exists" in worker.join(*worker.invitation(), check=False).stderr

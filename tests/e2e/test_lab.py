@@ -17,13 +17,13 @@ from pathlib import Path
 
 import pytest
 
-from lab import machine
-from lab.hosts import Host
 from tests.e2e.cluster import ROOT, eventually, kubectls, need
+from tools.lab import machine
+from tools.lab.hosts import Host
 
 pytestmark = pytest.mark.timeout(1500)
 IN_NAMESPACES = os.environ.get("HOSTS") == "namespaces"
-SCRIPT = [sys.executable, "-m", "lab"] if IN_NAMESPACES else [str(ROOT / "lab" / "compose.sh")]
+SCRIPT = [sys.executable, "-m", "tools.lab"] if IN_NAMESPACES else [str(ROOT / "tools" / "lab" / "compose.sh")]
 LAB = os.environ.get("SKIFF_TEST_LAB", "workers")
 NODES = ("control-plane", "worker-1", "worker-2")
 #: Pods of the sample leave a lost node after seconds instead of the default five minutes.
@@ -87,7 +87,7 @@ def container(node: str) -> str:
 
 
 def host(node: str) -> Host:
-    return next(one for one in machine.present().hosts if one.name == node)
+    return next(one for one in machine.require_lab().hosts if one.name == node)
 
 
 def lose_power(node: str) -> None:
@@ -106,7 +106,7 @@ def switch(node: str, on: bool) -> None:
 
 
 @pytest.mark.skipif(LAB != "full", reason="needs LAB=full")
-def test_a_master_and_a_member_of_the_store_are_lost_while_kubectl_writes(lab: Lab) -> None:
+def test_writes_survive_loss_of_control_plane_node_and_etcd_member(lab: Lab) -> None:
     assert lab.ready_nodes() == {"worker-1", "worker-2"}
     written: list[str] = []
     numbers = itertools.count()  # After a write without a clear answer, continue with another name.
@@ -142,8 +142,8 @@ def test_three_nodes_traffic_everywhere_and_a_lost_worker(lab: Lab) -> None:
         for target, (_, address) in pods.items():
             assert lab.kubectl("exec", source, "--", "wget", "-qO-", f"http://{address}:8080/").split()[-1] == target
         script = "for i in $(seq 40); do wget -qO- http://hello.default.svc.cluster.local; done"
-        answers = lab.kubectl("exec", source, "--", "sh", "-c", script)
-        assert {line.split()[-1] for line in answers.splitlines()} == set(pods)
+        responses = lab.kubectl("exec", source, "--", "sh", "-c", script)
+        assert {line.split()[-1] for line in responses.splitlines()} == set(pods)
 
     began = time.monotonic()
     switch("worker-2", on=False)
@@ -160,7 +160,7 @@ def test_three_nodes_traffic_everywhere_and_a_lost_worker(lab: Lab) -> None:
 
 
 @pytest.mark.skipif(not IN_NAMESPACES, reason="needs HOSTS=namespaces")
-def test_all_return_at_other_addresses(lab: Lab) -> None:
+def test_cluster_recovers_after_all_ips_change(lab: Lab) -> None:
     nodes = lab.ready_nodes()
     lab.kubectl("create", "configmap", "kept")
     subprocess.run([*SCRIPT, "stop"], check=True, timeout=600, cwd=ROOT)

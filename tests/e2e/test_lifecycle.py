@@ -23,7 +23,7 @@ def container(name: str, on_term: str = "", init: tuple[str, ...] = (), **more: 
 def test_down_stops_pods_gracefully_even_without_api_and_runtime(
     cluster: Cluster, newest: Kubectl, namespace: str
 ) -> None:
-    out = cluster.folder.parent / "out"
+    out = cluster.directory.parent / "out"
     out.mkdir()
     shutil.copy(shutil.which("catatonit") or "catatonit", out / "init")  # blocks SIGTERM and waits for it, like tini
     hook = {"preStop": {"exec": {"command": ["sh", "-c", "echo hook >> /out/stopped"]}}}
@@ -41,7 +41,7 @@ def test_down_stops_pods_gracefully_even_without_api_and_runtime(
         newest("create", "-n", namespace, "-f", "-", input=json.dumps(pod))
     eventually(lambda: len(lines(out / "started")) == 4, "all containers run")
     pids = cluster.pids()
-    supervisor = int((cluster.folder / "run" / "supervisor.pid").read_text())
+    supervisor = int((cluster.directory / "run" / "supervisor.pid").read_text())
     for pid in (supervisor, pids["apiserver"], pids["containerd"]):
         os.kill(pid, signal.SIGKILL)
     try:
@@ -59,7 +59,7 @@ def lines(path: Path) -> list[str]:
 
 
 def test_a_second_cluster_is_rejected_and_deleting_it_leaves_the_first_alone(cluster: Cluster) -> None:
-    second = cluster.folder.with_name("b")
+    second = cluster.directory.with_name("b")
     before = cluster.run("ip", "-brief", "link", "show", "type", "bridge").stdout.split()[:1]
     rejected = cluster.run(SKIFF, "up", f"--state-dir={second}", "--apiserver-port=7443", check=False)
     assert "one cluster per host" in rejected.stderr

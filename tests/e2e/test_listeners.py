@@ -30,7 +30,8 @@ from pyroute2 import netns
 from component_base import processes
 from kubeclient.kubeconfig import KubeConfig
 from skiff.cluster.supervisor import control_plane_discovery as discovery
-from tests.e2e.cluster import PATIENCE, Cluster, eventually
+from tests.e2e.cluster import TIMEOUT as PATIENCE
+from tests.e2e.cluster import Cluster, eventually
 from tests.hostile import attacks
 from tests.hostile.attacks import Address, Attack, client_tls, http1_request
 from tests.hostile.inventory import ANY_PORT, ENDPOINTS, HEALTH_CHECK_NODE_PORT, Endpoint
@@ -72,7 +73,7 @@ class Node:
 
     def __init__(self, cluster: Cluster, tools: dict[str, int], secret: str) -> None:
         self.cluster, self._secret = cluster, secret
-        supervisor = json.loads((cluster.folder / "run" / "status.json").read_text())["supervisor_pid"]
+        supervisor = json.loads((cluster.directory / "run" / "status.json").read_text())["supervisor_pid"]
         self.pids = {**cluster.pids(), **tools, "supervisor": supervisor}
         self.pids.pop("containerd", None)  # not skiff's code
         self.addresses: dict[Endpoint, Address] = {}
@@ -104,7 +105,7 @@ class Node:
     def memory_mb(self, component: str, field: str) -> float:
         """Returns VmRSS or VmHWM, and resets the latter. Under `make hostile`, additional apiserver workers count."""
         pid, total = self.pids[component], 0
-        for one in (pid, *(processes.children(pid) if CLIENTS and component == "apiserver" else ())):
+        for one in (pid, *(processes.child_pids(pid) if CLIENTS and component == "apiserver" else ())):
             total += int(re.findall(rf"{field}:\s+(\d+)", Path(f"/proc/{one}/status").read_text())[0])
             Path(f"/proc/{one}/clear_refs").write_text("5")
         return total / 1024
@@ -116,7 +117,7 @@ class Node:
             context = KubeConfig.load(self.cluster.kubeconfig).ssl_context()
             context.sslsocket_class = ssl.SSLSocket  # does not verify servers: they have several CAs
         elif endpoint.certificate:
-            stem = self.cluster.folder / "pki" / endpoint.certificate
+            stem = self.cluster.directory / "pki" / endpoint.certificate
             context.load_cert_chain(f"{stem}.crt", f"{stem}.key")
         return context
 
@@ -146,7 +147,7 @@ class Node:
 
     def _discover_control_plane(self, host: str, port: int) -> None:
         """Repeats the question, as nodes do."""
-        question = discovery.question(discovery.authority(self.cluster.folder / "pki" / "ca.crt"))
+        question = discovery.encode_query(discovery.hash_ca(self.cluster.directory / "pki" / "ca.crt"))
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as client:
             client.settimeout(0.5)
             eventually(lambda: client.sendto(question, (host, port)) and client.recv(512), "a reply", 30)
@@ -239,7 +240,7 @@ def test_anonymous_clients_get_little_memory_and_others_are_served(node: Node, e
     node.normal_request(endpoint)
     # One baseline for all listeners of a component, so that what earlier attacks left behind counts, too.
     baseline = node.baseline_mb.setdefault(component, node.memory_mb(component, "VmRSS"))
-    log = node.cluster.folder / "log" / f"{component}.log"
+    log = node.cluster.directory / "log" / f"{component}.log"
     logged = log.stat().st_size if log.exists() else 0
     growth = {}
     for chosen in [[one] for one in all_attacks] if ONE_BY_ONE else [all_attacks]:

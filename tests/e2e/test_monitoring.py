@@ -73,14 +73,14 @@ spec:
 """
 
 
-def queries(folder: Path) -> Iterator[str]:
+def queries(directory: Path) -> Iterator[str]:
     def strings(value: Any) -> Iterator[str]:
         if isinstance(value, dict):
             yield from (text for key in ("expr", "query") if isinstance(text := value.get(key), str))
         for inner in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
             yield from strings(inner)
 
-    for path in folder.glob("*.yaml"):
+    for path in directory.glob("*.yaml"):
         for document in yaml.safe_load_all(path.read_text()):
             yield from strings(document)
             for each in document.get("items", []) if document else ():
@@ -88,10 +88,10 @@ def queries(folder: Path) -> Iterator[str]:
                     yield from strings(json.loads(text))
 
 
-def asked_for(folder: Path) -> list[str]:
+def queried_metrics(directory: Path) -> list[str]:
     """Metric and job, and the labels by which queries select."""
     found: dict[str, set[str]] = {}
-    for query in queries(folder):
+    for query in queries(directory):
         for name, selected in re.findall(r"([a-zA-Z_:][\w:]*)\s*\{([^}]*)\}", query):
             metric, job = re.sub("_(bucket|count|sum)$", "", name), re.search(r'job="([\w-]+)"', selected)
             if job is not None and job[1] in {each[0] for each in MONITORED} and not OTHERS.match(metric):
@@ -112,15 +112,15 @@ def scraped(cluster: Cluster, newest: Kubectl, token: str) -> dict[str, set[str]
             place = f"{subset['addresses'][0]['ip']}:{port}"
         for path in paths:
             header = f"Authorization: Bearer {token}"
-            authority = cluster.folder / "pki" / ("ca.crt" if job == "apiserver" else "kubelet-ca.crt")
-            text = cluster.run("curl", "-sSf", "--cacert", authority, "-H", header, f"https://{place}{path}").stdout
+            ca = cluster.directory / "pki" / ("ca.crt" if job == "apiserver" else "kubelet-ca.crt")
+            text = cluster.run("curl", "-sSf", "--cacert", ca, "-H", header, f"https://{place}{path}").stdout
             for metric, labels in re.findall(r"^(\w+?)(?:_bucket|_count|_sum)?(?:\{(.*)\})? \S+", text, re.MULTILINE):
                 named = re.findall(r'(\w+)="[^"]', labels)
                 found.setdefault(f"{metric} {job}", set()).update(named)
     return found
 
 
-def test_every_query_of_kube_prometheus_has_an_answer(cluster: Cluster, newest: Kubectl, namespace: str) -> None:
+def test_every_kube_prometheus_query_has_metrics(cluster: Cluster, newest: Kubectl, namespace: str) -> None:
     newest("apply", "-f", "-", input=RIGHTS)
     newest("apply", f"--namespace={namespace}", "-f", "-", input=BUSY)
     newest("create", "serviceaccount", "prometheus", f"--namespace={namespace}")
@@ -131,16 +131,16 @@ def test_every_query_of_kube_prometheus_has_an_answer(cluster: Cluster, newest: 
     token = newest("create", "token", "prometheus", f"--namespace={namespace}").stdout.strip()
     refused = cluster.run("curl", "-sk", f"https://{NODE_IP}:10249/metrics").stdout
     assert "Forbidden" in refused
-    wanted = KNOWN.read_text().splitlines()
-    if folder := os.environ.get("KUBE_PROMETHEUS"):
-        print(*(wanted := asked_for(Path(folder))), sep="\n")
+    expected = KNOWN.read_text().splitlines()
+    if directory := os.environ.get("KUBE_PROMETHEUS"):
+        print(*(expected := queried_metrics(Path(directory))), sep="\n")
     if not Path("/sys/fs/cgroup/cgroup.controllers").exists():
         # With cgroups of version 1, recent kernels count disk operations only where they are limited.
-        wanted = [line for line in wanted if not line.startswith("container_fs_")]
+        expected = [line for line in expected if not line.startswith("container_fs_")]
 
     def is_complete() -> bool:
         found = scraped(cluster, newest, token)
-        lines = [line.split() for line in wanted]
+        lines = [line.split() for line in expected]
         missing = [
             (metric, job, labels)
             for metric, job, *labels in lines

@@ -16,16 +16,18 @@ from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually, is_ready, k
 @pytest.fixture
 def other() -> Iterator[Cluster]:
     need(shutil.which("containerd") is not None, "containerd is missing; `make setup` installs it")
-    folder = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    made = Cluster(folder / "s", namespace=os.environ.get("SKIFF_E2E_NAMESPACE", "skiff") + "-own")
-    made.make_network()
+    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
+    created = Cluster(directory / "s", namespace=os.environ.get("SKIFF_E2E_NAMESPACE", "skiff") + "-own")
+    created.make_network()
     try:
-        made.skiff("up", f"--node-ip={NODE_IP}", "--node-name=own", "--no-kubeconfig", "--container-runtime=containerd")
-        yield made
+        created.skiff(
+            "up", f"--node-ip={NODE_IP}", "--node-name=own", "--no-kubeconfig", "--container-runtime=containerd"
+        )
+        yield created
     finally:
-        made.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
-        made.remove_network()
-        shutil.rmtree(folder, ignore_errors=True)
+        created.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
+        created.remove_network()
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 def test_a_pod_on_containerds_own_plugin(other: Cluster) -> None:

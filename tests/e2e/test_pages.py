@@ -24,7 +24,7 @@ BLOCK = re.compile(r"^```$(.*?)^```$", re.MULTILINE | re.DOTALL)
 EXPECTED = re.compile(r"^(?P<command>.*?)\s{2,}# (?P<text>.+)$")
 KEPT = re.compile(r"[a-z]+(=\$\(|\(\) \{)")
 #: "After a few seconds" on a slow machine full of other work.
-PATIENCE_SECONDS = 90
+TIMEOUT_SECONDS = 90
 #: What the commands of a host's own user find; nothing of this checkout is there.
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -64,36 +64,39 @@ class Reader:
     folder. Only root may use `skiff`, and `sudo` finds no programs but the system's.
     """
 
-    def __init__(self, cluster: Cluster, kubectl: Path, folder: Path, namespace: str = "default") -> None:
+    def __init__(self, cluster: Cluster, kubectl: Path, directory: Path, namespace: str = "default") -> None:
         self.cluster = cluster
-        self.folder = folder
+        self.directory = directory
         self.variables = ""
-        programs, ours = folder / "bin", folder / ".venv" / "bin"
+        programs, ours = directory / "bin", directory / ".venv" / "bin"
         programs.mkdir()
         ours.mkdir(parents=True)
         (programs / "kubectl").symlink_to(kubectl)
         (ours / "skiffctl").symlink_to(SKIFF.with_name("skiffctl"))
-        here = f'command=$1; shift; exec {SKIFF} "$command" --state-dir={cluster.folder} "$@"'
+        here = f'command=$1; shift; exec {SKIFF} "$command" --state-dir={cluster.directory} "$@"'
         for program, lines in (
             (ours / "skiff", f'[ "$BY_SUDO" ] || {{ echo "skiff: only root may" >&2; exit 1; }}\n{here}'),
             (programs / "sudo", f'exec env PATH={SYSTEM_PATH} BY_SUDO=yes "$@"'),
         ):
             program.write_text(f"#!/bin/sh\n{lines}\n")
             program.chmod(0o755)
-        self.kubeconfig = folder / "kubeconfig"
+        self.kubeconfig = directory / "kubeconfig"
         self.kubeconfig.write_bytes(cluster.kubeconfig.read_bytes())
         self._run(f"kubectl config set-context --current --namespace={namespace}")
 
     def walk(self, found: dict[str, list[Command]]) -> None:
         """Types all commands, and then fails if one did not do what the page says."""
         failures = [
-            f"{title}\n{problem}" for title, wanted in found.items() for each in wanted if (problem := self.type(each))
+            f"{title}\n{problem}"
+            for title, expected in found.items()
+            for each in expected
+            if (problem := self.type(each))
         ]
         assert not failures, "\n\n".join(failures)
 
     def type(self, command: Command) -> str:
         """ "" if it did what the page says; otherwise a report."""
-        end = time.monotonic() + PATIENCE_SECONDS
+        end = time.monotonic() + TIMEOUT_SECONDS
         while True:
             done = self._run(command.text)
             if command.expected in done.stdout + done.stderr if command.expected else done.returncode == 0:
@@ -106,7 +109,9 @@ class Reader:
         return ""
 
     def _run(self, text: str) -> subprocess.CompletedProcess[str]:
-        place = f'export KUBECONFIG="{self.kubeconfig}" PATH="{self.folder}/bin:{SYSTEM_PATH}"; cd "{self.folder}"'
+        place = (
+            f'export KUBECONFIG="{self.kubeconfig}" PATH="{self.directory}/bin:{SYSTEM_PATH}"; cd "{self.directory}"'
+        )
         script = f"{place}\n{self.variables}{text}"
         return self.cluster.run("bash", "-c", script, check=False, timeout=150)
 

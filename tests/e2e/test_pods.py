@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.cluster import NODE_IP, PATIENCE, ROOT, Cluster, Kubectl, eventually, is_ready, need
+from tests.e2e.cluster import NODE_IP, ROOT, TIMEOUT, Cluster, Kubectl, eventually, is_ready, need
 
 IMAGE = "skiff.local/toolbox:latest"
 FOREVER = "trap 'exit 0' TERM; while :; do sleep 0.2; done"
@@ -120,8 +120,8 @@ spec:
 for _word, _value in {
     "FOREVER": FOREVER,
     "IMAGE": IMAGE,
-    "LONG": 20 * PATIENCE,
-    "periodSeconds: 1": f"periodSeconds: {PATIENCE}",
+    "LONG": 20 * TIMEOUT,
+    "periodSeconds: 1": f"periodSeconds: {TIMEOUT}",
 }.items():
     MANY = MANY.replace(_word, str(_value))
 LOOK = """
@@ -152,12 +152,12 @@ def ready(kubectl: Kubectl, namespace: str, name: str) -> Any:
     return eventually(look, f"{name} is ready")
 
 
-def told(kubectl: Kubectl, namespace: str, name: str, reason: str) -> str:
+def event_message(kubectl: Kubectl, namespace: str, name: str, reason: str) -> str:
     selector = f"involvedObject.name={name},reason={reason}"
     return kubectl("get", "events", "-n", namespace, "--field-selector", selector, "-o", "jsonpath={..message}").stdout
 
 
-def test_a_pod_that_uses_most_of_what_there_is(newest: Kubectl, namespace: str) -> None:
+def test_pod_with_most_features(newest: Kubectl, namespace: str) -> None:
     def run(script: str) -> str:
         return newest("exec", "-n", namespace, "many", "-c", "main", "--", "sh", "-c", script).stdout
 
@@ -172,10 +172,12 @@ def test_a_pod_that_uses_most_of_what_there_is(newest: Kubectl, namespace: str) 
     assert {"25000", "25000 100000"} & set(lines)
     assert any(line.startswith("tmpfs /memory") and "size=8192k" in line for line in lines)
     look_up_names(newest, namespace, status["podIP"], run)
-    ask_the_apiserver(newest, namespace, run)
+    call_apiserver_from_pod(newest, namespace, run)
     run("touch /tmp/ill")
     eventually(lambda: pod(newest, namespace, "many")["status"]["containerStatuses"][0]["restartCount"] == 1, "restart")
-    eventually(lambda: "failed liveness probe" in told(newest, namespace, "many", "Killing"), "the restart is told")
+    eventually(
+        lambda: "failed liveness probe" in event_message(newest, namespace, "many", "Killing"), "the restart is told"
+    )
     newest("debug", "-n", namespace, "many", f"--image={IMAGE}", "--target=main", "-c", "look", "--", "ps")
     eventually(lambda: "httpd" in newest("logs", "-n", namespace, "many", "-c", "look").stdout, "debugging sees it")
 
@@ -187,7 +189,7 @@ def look_up_names(kubectl: Kubectl, namespace: str, address: str, run: Any) -> N
         f"for n in web.{zone} first.head.{zone} elsewhere.{zone}; do nslookup $n; done; nslookup -type=srv "
         f"_http._tcp.web.{zone}; nslookup -type=srv _http._tcp.head.{zone}; nslookup {address}"
     )
-    wanted = (
+    expected = (
         f"Address: {service['clusterIP']}",
         f"Name:\tfirst.head.{zone}\nAddress: {address}",
         "canonical name = kubernetes.default.svc.cluster.local",
@@ -198,7 +200,7 @@ def look_up_names(kubectl: Kubectl, namespace: str, address: str, run: Any) -> N
 
     def missing() -> list[str]:
         answered = run(questions)
-        return [part for part in wanted if part not in answered]
+        return [part for part in expected if part not in answered]
 
     eventually(lambda: not missing(), "names and addresses are known a moment after the pod is ready")
     through = [
@@ -214,19 +216,18 @@ def _says(run: Any, url: str, text: str) -> bool:
     return bool(run(f"wget -qO- {url}") == text)
 
 
-def ask_the_apiserver(kubectl: Kubectl, namespace: str, run: Any) -> None:
+def call_apiserver_from_pod(kubectl: Kubectl, namespace: str, run: Any) -> None:
     """Uses the token and the authority's certificate that are mounted in the pod."""
-    folder = "/var/run/secrets/kubernetes.io/serviceaccount"
-    authority = run(f"cat {folder}/ca.crt")
+    directory = "/var/run/secrets/kubernetes.io/serviceaccount"
+    ca = run(f"cat {directory}/ca.crt")
     curl = ("curl", "-s", "--cacert", "/dev/stdin", "-H")
     api = f"https://{run('echo $KUBERNETES_SERVICE_HOST').strip()}/api/v1/namespaces/{namespace}/pods"
-    bearer = {token: f"Authorization: Bearer {run(f'cat {token}')}" for token in (f"{folder}/token", "/mixed/vault")}
-    answers = [
-        json.loads(kubectl.cluster.run(*curl, header, api, input=authority).stdout)["message"]
-        for header in bearer.values()
+    bearer = {token: f"Authorization: Bearer {run(f'cat {token}')}" for token in (f"{directory}/token", "/mixed/vault")}
+    responses = [
+        json.loads(kubectl.cluster.run(*curl, header, api, input=ca).stdout)["message"] for header in bearer.values()
     ]
-    assert f'User "system:serviceaccount:{namespace}:default" cannot list resource "pods"' in answers[0]
-    assert answers[1] == "Unauthorized"  # a token for another audience is refused
+    assert f'User "system:serviceaccount:{namespace}:default" cannot list resource "pods"' in responses[0]
+    assert responses[1] == "Unauthorized"  # a token for another audience is refused
 
 
 TROUBLED = """
@@ -275,7 +276,7 @@ spec:
 """.replace("IMAGE", IMAGE)
 
 
-def test_what_is_wrong_with_a_pod_is_told_and_mended_without_a_new_one(newest: Kubectl, namespace: str) -> None:
+def test_pod_errors_are_reported_and_fixed_in_place(newest: Kubectl, namespace: str) -> None:
     def waiting(name: str) -> str:
         (status,) = pod(newest, namespace, name)["status"]["containerStatuses"]
         return str(status["state"].get("waiting", {}).get("reason"))
@@ -288,10 +289,13 @@ def test_what_is_wrong_with_a_pod_is_told_and_mended_without_a_new_one(newest: K
     eventually(lambda: waiting("unpulled") == "ErrImageNeverPull", "an image that is not there is told")
     mount = 'MountVolume.SetUp failed for volume "keys" : secret "absent" not found'
     eventually(
-        lambda: told(newest, namespace, "unmounted", "FailedMount").startswith(mount), "a missing Secret is told"
+        lambda: event_message(newest, namespace, "unmounted", "FailedMount").startswith(mount),
+        "a missing Secret is told",
     )
     place = "0/1 nodes are available: 1 node(s) didn't match Pod's node affinity/selector."
-    eventually(lambda: told(newest, namespace, "unplaced", "FailedScheduling").startswith(place), "no node is told")
+    eventually(
+        lambda: event_message(newest, namespace, "unplaced", "FailedScheduling").startswith(place), "no node is told"
+    )
     eventually(lambda: pod(newest, namespace, "late")["status"].get("reason") == "DeadlineExceeded", "its time is over")
     newest("create", "configmap", "absent", "-n", namespace)
     newest("create", "secret", "generic", "absent", "-n", namespace)
@@ -327,7 +331,7 @@ spec:
 
 def test_grpc_probes_on_the_hosts_network(newest: Kubectl, namespace: str) -> None:
     apply(newest, namespace, ASKED)
-    eventually(lambda: "29090" in told(newest, namespace, "asked", "Unhealthy"), "the probe fails at first")
+    eventually(lambda: "29090" in event_message(newest, namespace, "asked", "Unhealthy"), "the probe fails at first")
     service = newest.cluster.popen(sys.executable, "-c", SPEAK)
     try:
         assert ready(newest, namespace, "asked")["status"]["podIP"] == NODE_IP
@@ -367,13 +371,13 @@ def test_images_are_pulled_from_a_registry(newest: Kubectl, namespace: str, regi
     newest("run", "missing", "-n", namespace, f"--image={registry}:v2")
     status = ready(newest, namespace, "pulled")["status"]["containerStatuses"][0]
     assert status["imageID"].startswith(f"{registry}@sha256:")
-    eventually(lambda: "not found" in told(newest, namespace, "missing", "Failed"), "a missing tag is told")
+    eventually(lambda: "not found" in event_message(newest, namespace, "missing", "Failed"), "a missing tag is told")
 
 
-def test_the_store_holds_what_etcdctl_can_read(newest: Kubectl, namespace: str) -> None:
+def test_etcdctl_can_read_the_datastore(newest: Kubectl, namespace: str) -> None:
     need(shutil.which("etcdctl") is not None, "etcdctl is missing; `make setup` installs it")
     newest("create", "configmap", "read", "-n", namespace, "--from-literal=a=b")
-    pki = newest.cluster.folder / "pki"
+    pki = newest.cluster.directory / "pki"
     client = pki / "apiserver-etcd-client"
     result = newest.cluster.run(
         *("env", "ETCDCTL_API=3", "etcdctl", "--endpoints=https://127.0.0.1:2379", f"--cacert={pki}/etcd/ca.crt"),
@@ -384,7 +388,7 @@ def test_the_store_holds_what_etcdctl_can_read(newest: Kubectl, namespace: str) 
     assert json.loads(base64.b64decode(found["value"]))["data"] == {"a": "b"}
 
 
-def test_events_say_which_controller_acted(newest: Kubectl, namespace: str) -> None:
+def test_events_name_source_controller(newest: Kubectl, namespace: str) -> None:
     account(newest, namespace)
     newest("create", "deployment", "idle", "-n", namespace, f"--image={IMAGE}")
 
@@ -392,8 +396,8 @@ def test_events_say_which_controller_acted(newest: Kubectl, namespace: str) -> N
         events = newest.json("get", "events", "-n", namespace)["items"]
         return {event["involvedObject"]["kind"]: event["source"].get("component") for event in events}
 
-    wanted = {"Deployment": "deployment-controller", "ReplicaSet": "replicaset-controller", "Pod": "kubelet"}
-    eventually(lambda: wanted.items() <= sources().items(), "each is told by its own controller")
+    expected = {"Deployment": "deployment-controller", "ReplicaSet": "replicaset-controller", "Pod": "kubelet"}
+    eventually(lambda: expected.items() <= sources().items(), "each is told by its own controller")
 
 
 OWN_USERS = """
@@ -423,7 +427,7 @@ spec:
 )
 
 
-def test_pods_with_users_of_their_own(newest: Kubectl, namespace: str) -> None:
+def test_pods_with_user_namespaces(newest: Kubectl, namespace: str) -> None:
     (node,) = newest.json("get", "nodes")["items"]
     if not all(one["features"]["userNamespaces"] for one in node["status"]["runtimeHandlers"]):
         pytest.skip("this host has no runc 1.2 or kernel 6.3, which user namespaces need")

@@ -47,14 +47,14 @@ def test_pod_security_seccomp_and_no_long_lived_token(newest: Kubectl, namespace
 
 def test_the_audit_log_names_secrets_without_their_content(cluster: Cluster, newest: Kubectl, namespace: str) -> None:
     newest("create", "secret", "generic", "audited", "-n", namespace, "--from-literal=private-field=x")
-    log = cluster.folder / "log/audit.log"
+    log = cluster.directory / "log/audit.log"
     eventually(lambda: '"name":"audited"' in log.read_text(), "the request is logged")
     assert "private-field" not in log.read_text()
 
 
 @pytest.mark.parametrize("role", ["worker", "control-plane"])
 def test_a_node_joins_and_inherits_the_profile(cluster: Cluster, newest: Kubectl, namespace: str, role: str) -> None:
-    node = Worker(cluster, cluster.folder.parent / role[0], role)
+    node = Worker(cluster, cluster.directory.parent / role[0], role)
     node.connect()
     try:
         command = cluster.skiff("token", "create", *(["--control-plane"] if role != "worker" else [])).stdout.split()

@@ -37,8 +37,8 @@ def sample(replicas: int = 3) -> str:
 
 
 def test_the_life_of_a_deployment(skiffctl: Run) -> None:
-    made = skiffctl("apply", "-f", "-", input=sample()).stdout
-    assert made == "configmap/hello created\ndeployment.apps/hello created\nservice/hello created\n"
+    created = skiffctl("apply", "-f", "-", input=sample()).stdout
+    assert created == "configmap/hello created\ndeployment.apps/hello created\nservice/hello created\n"
     assert skiffctl("apply", "-f", "-", input=sample()).stdout.count("unchanged") == 3
     assert "successfully rolled out" in skiffctl("rollout", "status", "deploy/hello", "--timeout=90s").stdout
     assert "deployment.apps/hello configured" in skiffctl("apply", "-f", "-", input=sample(2)).stdout
@@ -106,7 +106,7 @@ def test_a_pod_is_looked_at_and_worked_in(skiffctl: Run, namespace: str, tmp_pat
         "apply -f /nowhere.yaml",
     ],
 )
-def test_the_same_words_have_the_same_answers(skiffctl: Run, newest: Kubectl, namespace: str, words: str) -> None:
+def test_output_matches_kubectl(skiffctl: Run, newest: Kubectl, namespace: str, words: str) -> None:
     def same() -> bool:
         theirs = newest("-n", namespace, *words.split(), check=False)
         ours = skiffctl(*words.split(), check=False)
@@ -133,7 +133,7 @@ def _without_noise(text: str) -> list[str]:
     return [line for line in text.splitlines() if not any(word in line for word in noise)]
 
 
-def test_what_kubectl_applied_is_taken_over(skiffctl: Run, newest: Kubectl, namespace: str) -> None:
+def test_apply_takes_over_from_kubectl(skiffctl: Run, newest: Kubectl, namespace: str) -> None:
     newest("apply", "-n", namespace, "-f", "-", input=sample(1))
     assert skiffctl("apply", "-f", "-", input=sample(1)).stdout.count("unchanged") == 3
     without = sample(1).replace("imagePullPolicy: IfNotPresent", "imagePullPolicy: Never")
@@ -144,7 +144,7 @@ def test_what_kubectl_applied_is_taken_over(skiffctl: Run, newest: Kubectl, name
     assert "+  replicas: 2" in different.stdout
 
 
-def test_a_watch_shows_what_happens(skiffctl: Run, cluster: Cluster, namespace: str) -> None:
+def test_watch_prints_changes(skiffctl: Run, cluster: Cluster, namespace: str) -> None:
     words = ("get", "configmaps", "-n", namespace, "-w", "-o", "json", "--field-selector=metadata.name=seen")
     watch = cluster.popen(sys.executable, "-m", "skiff.ctl", *words, stdout=subprocess.PIPE)
     try:

@@ -79,7 +79,7 @@ def job(rng: random.Random, name: str, done: Path) -> dict[str, Any]:
     return {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": {"template": {"spec": pod}}}
 
 
-def trouble(cluster: Cluster, rng: random.Random, end: float) -> None:
+def inject_faults(cluster: Cluster, rng: random.Random, end: float) -> None:
     while time.monotonic() < end:
         time.sleep(rng.uniform(1, 4))
         name = rng.choice([*SERVICES, "kubelet", "cri_shim", "cri_shim", "containerd"])
@@ -120,12 +120,18 @@ def work(kubectl: Kubectl, namespace: str, rng: random.Random, end: float, done:
 def leftovers(cluster: Cluster) -> list[str]:
     mounts = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]
     places = ("kubelet/pods/*", "kubelet/node-folders/pvc-*", "kubelet/cni/*/*:*", "kubelet/cni/*/10.*", "cri-shim/*/*")
-    found = [str(path) for place in (*places, "run/cri-shim/*/*", "log/pods/*") for path in cluster.folder.glob(place)]
-    return found + [one for one in mounts if one.startswith((f"{cluster.folder}/kubelet/", f"{cluster.folder}/run/"))]
+    found = [
+        str(path) for place in (*places, "run/cri-shim/*/*", "log/pods/*") for path in cluster.directory.glob(place)
+    ]
+    return found + [
+        one for one in mounts if one.startswith((f"{cluster.directory}/kubelet/", f"{cluster.directory}/run/"))
+    ]
 
 
 @pytest.mark.timeout(SECONDS + 1200)
-def test_a_node_under_fire(cluster: Cluster, newest: Kubectl, namespace: str, tmp_path: Path) -> None:
+def test_workloads_survive_random_component_faults(
+    cluster: Cluster, newest: Kubectl, namespace: str, tmp_path: Path
+) -> None:
     print(f"SEED={SEED}")
     newest("create", "-n", namespace, "configmap", "settings")
     newest("apply", "-n", namespace, "-f", "-", input=web(2))
@@ -141,21 +147,21 @@ def test_a_node_under_fire(cluster: Cluster, newest: Kubectl, namespace: str, tm
 
     before, end = bystanders(), time.monotonic() + SECONDS
     with ThreadPoolExecutor() as pool:
-        troubling = pool.submit(trouble, cluster, random.Random(SEED), end)
+        troubling = pool.submit(inject_faults, cluster, random.Random(SEED), end)
         work(newest, namespace, random.Random(SEED + 1), end, tmp_path)
         troubling.result()
 
     def is_settled() -> bool:
         for one in newest.json("get", "-n", namespace, "deployments,statefulsets,jobs")["items"]:
-            status, wanted = one["status"], one["spec"].get("replicas")
+            status, expected = one["status"], one["spec"].get("replicas")
             counts = {status.get(name, 0) for name in ("replicas", "updatedReplicas", "readyReplicas")}
-            assert status.get("succeeded") if one["kind"] == "Job" else counts == {wanted}, (one["metadata"], status)
+            assert status.get("succeeded") if one["kind"] == "Job" else counts == {expected}, (one["metadata"], status)
         return True
 
     eventually(is_settled, "all workloads have reached their goals", 420)  # a container's back-off takes up to 300 s
     deeds = Counter(path.name.partition("-")[0] for path in tmp_path.iterdir() for _ in path.read_text())
-    answers = Counter(newest("logs", "-n", namespace, "asker").stdout.splitlines())
-    print(f"{len(deeds)} Jobs; requests beside them: {dict(answers)}")
+    responses = Counter(newest("logs", "-n", namespace, "asker").stdout.splitlines())
+    print(f"{len(deeds)} Jobs; requests beside them: {dict(responses)}")
     jobs = [one["metadata"]["name"] for one in newest.json("get", "-n", namespace, "jobs")["items"]]
     for name in deeds - Counter(jobs):
         for pod in newest.pods(namespace, f"job-name={name}"):
@@ -165,10 +171,10 @@ def test_a_node_under_fire(cluster: Cluster, newest: Kubectl, namespace: str, tm
         )
     assert deeds == Counter(jobs)
     assert bystanders() == before
-    assert list(answers) == ["answered"]
+    assert list(responses) == ["answered"]
     newest("delete", "namespace", namespace, "--timeout=180s", timeout=200)
     with contextlib.suppress(AssertionError):
         eventually(lambda: not leftovers(cluster), "nothing is left", 180)
     assert not leftovers(cluster)
     newest("create", "namespace", namespace)  # for the fixture
-    assert not [log.name for log in cluster.folder.glob("log/*.log") if b"Traceback" in log.read_bytes()]
+    assert not [log.name for log in cluster.directory.glob("log/*.log") if b"Traceback" in log.read_bytes()]

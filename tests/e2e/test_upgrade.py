@@ -23,16 +23,16 @@ FROM = Path(os.environ.get("SKIFF_TEST_UPGRADE", ""))
 
 @pytest.fixture
 def earlier() -> Iterator[Cluster]:
-    with tempfile.TemporaryDirectory(prefix="skiff-", dir="/var/lib") as folder:
-        made = Cluster(Path(folder) / "s", "skiff-upgrade")
-        made.make_network()
+    with tempfile.TemporaryDirectory(prefix="skiff-", dir="/var/lib") as directory:
+        created = Cluster(Path(directory) / "s", "skiff-upgrade")
+        created.make_network()
         try:
-            flags = (f"--node-ip={NODE_IP}", "--node-name=e2e", "--no-kubeconfig", f"--state-dir={made.folder}")
-            made.run(FROM / ".venv/bin/skiff", "up", *flags, timeout=240)
-            yield made
+            flags = (f"--node-ip={NODE_IP}", "--node-name=e2e", "--no-kubeconfig", f"--state-dir={created.directory}")
+            created.run(FROM / ".venv/bin/skiff", "up", *flags, timeout=240)
+            yield created
         finally:
-            made.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
-            made.remove_network()
+            created.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
+            created.remove_network()
 
 
 @contextmanager
@@ -44,8 +44,8 @@ def watched(cluster: Cluster, url: str, name: str) -> Iterator[None]:
         nonlocal longest
         last = time.monotonic()
         while not done.wait(0.05):
-            answer = subprocess.run([*cluster.prefix, "curl", "-skfm1", "-o/dev/null", url], check=False)
-            if answer.returncode == 0:
+            response = subprocess.run([*cluster.prefix, "curl", "-skfm1", "-o/dev/null", url], check=False)
+            if response.returncode == 0:
                 longest, last = max(longest, time.monotonic() - last), time.monotonic()
 
     asking = threading.Thread(target=ask)
@@ -63,20 +63,20 @@ def containers(kubectl: Kubectl) -> set[str]:
 
 
 @pytest.mark.timeout(900)
-def test_services_change_while_pods_and_clients_go_on(earlier: Cluster) -> None:
+def test_upgrade_does_not_disrupt_pods_or_clients(earlier: Cluster) -> None:
     kubectl = Kubectl(earlier, kubectls()[-1])
     kubectl("apply", "-f", "-", input=web(2))
     kubectl("rollout", "status", "deployment/web", "--timeout=90s")
     kubectl("create", "secret", "generic", "kept", "--from-literal=a=b")
     before = containers(kubectl)
-    old_admin = f"--kubeconfig={shutil.copy(earlier.kubeconfig, earlier.folder.parent)}"
+    old_admin = f"--kubeconfig={shutil.copy(earlier.kubeconfig, earlier.directory.parent)}"
     service = kubectl.json("get", "service", "web")["spec"]["clusterIP"]
     with (
         watched(earlier, f"https://{NODE_IP}:6443/readyz", "the API"),
         watched(earlier, f"http://{service}/cgi-bin/hostname", "a Service"),
     ):
         print(earlier.skiff("upgrade", timeout=600).stdout)
-    noted = json.loads((earlier.folder / "run" / "status.json").read_text())
+    noted = json.loads((earlier.directory / "run" / "status.json").read_text())
     programs = {p["argv"][0] for p in noted["processes"] if p["name"] != "containerd"}
     assert programs == {str(SKIFF.with_name("python"))}
     assert containers(kubectl) == before

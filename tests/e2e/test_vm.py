@@ -53,17 +53,17 @@ NOBODY = {
 }
 
 
-async def offer_the_disk(folder: Path) -> None:
-    """A device plugin on this host. `folder` leads to the kubelet's in the machine."""
+async def offer_the_disk(directory: Path) -> None:
+    """A device plugin on this host. `directory` leads to the kubelet's in the machine."""
     disk = cri.Device(container_path="/dev/given", host_path="/dev/vda", permissions="r")
-    answer = api.ContainerAllocateResponse(devices=[disk])
-    await DevicePlugin(folder, "example.com/disk", ["vda"], answer=answer).start()
+    response = api.ContainerAllocateResponse(devices=[disk])
+    await DevicePlugin(directory, "example.com/disk", ["vda"], answer=response).start()
     await asyncio.Event().wait()
 
 
 @pytest.fixture
 def plugin(cluster: Machine) -> Iterator[None]:
-    here, there = cluster.folder.parent, "/var/lib/skiff/kubelet/device-plugins"
+    here, there = cluster.directory.parent, "/var/lib/skiff/kubelet/device-plugins"
     program, *words = cluster.words(["sleep", "infinity"])
     ways = ("-L", f"{here}/kubelet.sock:{there}/kubelet.sock", "-R", f"{there}/disk.sock:{here}/disk.sock")
     with subprocess.Popen([program, *ways, *words]) as ssh:
@@ -83,9 +83,9 @@ def test_limits_apparmor_and_devices(cluster: Machine, newest: Kubectl, namespac
     def said() -> str:
         return newest("exec", "-n", namespace, "limited", "-c", "main", "--", "sh", "-c", LOOK).stdout
 
-    wanted = rf"{64 << 20}\n25000 100000\n\S+ \(enforce\)\nhead: /tmp/disk: Operation not permitted\n"
+    expected = rf"{64 << 20}\n25000 100000\n\S+ \(enforce\)\nhead: /tmp/disk: Operation not permitted\n"
     shown = eventually(said, "exec")
-    assert re.fullmatch(wanted, shown), shown
+    assert re.fullmatch(expected, shown), shown
     assert eventually(lambda: newest("logs", "-n", namespace, "limited", "-c", "device").stdout, "its device") == "1\n"
     # The kernel kills `tail` alone, unless it is told to end the container as a whole.
     eventually(lambda: "OOMKilled" in newest("get", "pod", "-n", namespace, "limited", "-o", "json").stdout, "a kill")

@@ -20,23 +20,23 @@ PROGRAMS = Path(os.environ.get("SKIFF_TEST_WHEEL", ""))
 @pytest.fixture
 def far_away() -> Iterator[Cluster]:
     """Its commands and services run in a folder outside the checkout, whose packages they would find otherwise."""
-    folder = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    made = Cluster(folder / "s", "skiff-wheel")
-    made.make_network()
+    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
+    created = Cluster(directory / "s", "skiff-wheel")
+    created.make_network()
     flags = (f"--node-ip={NODE_IP}", "--node-name=wheel", "--no-kubeconfig")
     try:
-        made.run(PROGRAMS / "skiff", "up", *flags, f"--state-dir={made.folder}", timeout=240, cwd=folder)
-        yield made
+        created.run(PROGRAMS / "skiff", "up", *flags, f"--state-dir={created.directory}", timeout=240, cwd=directory)
+        yield created
     finally:
-        down = ("down", "--purge", "--yes", "--grace-period=0", f"--state-dir={made.folder}")
-        made.run(PROGRAMS / "skiff", *down, check=False, cwd=folder)
-        made.remove_network()
-        shutil.rmtree(folder, ignore_errors=True)
+        down = ("down", "--purge", "--yes", "--grace-period=0", f"--state-dir={created.directory}")
+        created.run(PROGRAMS / "skiff", *down, check=False, cwd=directory)
+        created.remove_network()
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 @pytest.mark.timeout(600)
 def test_the_sample_runs_without_a_checkout(far_away: Cluster) -> None:
-    noted = json.loads((far_away.folder / "run" / "status.json").read_text())
+    noted = json.loads((far_away.directory / "run" / "status.json").read_text())
     programs = {process["argv"][0] for process in noted["processes"] if process["name"] != "containerd"}
     assert {str(Path(program).parent) for program in programs} == {str(PROGRAMS)}
     far_away.run(PROGRAMS / "skiffctl", "apply", "-f", ROOT / "deploy/samples/hello.yaml", cwd="/")

@@ -53,7 +53,7 @@ def test_a_daemon_set_runs_on_the_node_and_is_rolled(newest: Kubectl, namespace:
     assert "env" not in third["spec"]["containers"][0]
 
 
-def test_jobs_complete_fail_and_are_made_by_a_cron_job(newest: Kubectl, namespace: str) -> None:
+def test_jobs_complete_fail_and_are_created_by_cron_job(newest: Kubectl, namespace: str) -> None:
     indexed = job_spec('echo "index $JOB_COMPLETION_INDEX"', completions=2, parallelism=2, completionMode="Indexed")
     failing = job_spec("exit 3", backoffLimit=0)
     batch = {"apiVersion": "batch/v1"}
@@ -110,7 +110,7 @@ def test_a_stateful_set_comes_up_in_order_with_names_of_its_own(newest: Kubectl,
     eventually(came_back, "db-1 is there again")
 
 
-def test_a_budget_refuses_an_eviction_until_it_is_wider(newest: Kubectl, namespace: str) -> None:
+def test_pdb_blocks_eviction_until_relaxed(newest: Kubectl, namespace: str) -> None:
     apply(newest, namespace, workload("Deployment", "web", template("web", SLEEP), replicas=2))
     newest("create", "poddisruptionbudget", "web", "-n", namespace, "--selector=app=web", "--min-available=2")
     newest("rollout", "status", "-n", namespace, "deployment/web", "--timeout=90s")
@@ -134,7 +134,7 @@ def test_a_budget_refuses_an_eviction_until_it_is_wider(newest: Kubectl, namespa
     )
 
 
-def test_a_claim_goes_when_deleted_and_written_endpoints_lead_somewhere(newest: Kubectl, namespace: str) -> None:
+def test_pvc_deletion_and_endpoints_mirroring(newest: Kubectl, namespace: str) -> None:
     ports = [{"name": "web", "port": 80}]
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
     apply(
@@ -175,13 +175,13 @@ def test_a_volume_is_bound_when_its_first_pod_is_scheduled_and_keeps_the_data(
     disk = {
         **common,
         "capacity": size,
-        "hostPath": {"path": str(cluster.folder / "disks" / namespace), "type": "DirectoryOrCreate"},
+        "hostPath": {"path": str(cluster.directory / "disks" / namespace), "type": "DirectoryOrCreate"},
         "nodeAffinity": {"required": {"nodeSelectorTerms": [here]}},
     }
     v1 = {"apiVersion": "v1"}
     volume = {**v1, "kind": "PersistentVolume", "metadata": {"name": namespace}, "spec": disk}
-    wanted = {**common, "resources": {"requests": size}}
-    claim = {**v1, "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": wanted}
+    expected = {**common, "resources": {"requests": size}}
+    claim = {**v1, "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": expected}
     apply(newest, namespace, storage_class, volume, claim)
 
     def phase() -> str:
@@ -211,7 +211,7 @@ def test_volumes_of_a_csi_driver_are_attached_mounted_and_given_back(
     cluster: Cluster, newest: Kubectl, namespace: str
 ) -> None:
     """A folder and a raw device. The driver runs on the host; the test plays its attacher sidecar."""
-    kubelet = cluster.folder / "kubelet"
+    kubelet = cluster.directory / "kubelet"
     driver = cluster.popen(sys.executable, "-m", "tests.csi_driver", kubelet, cwd=ROOT)
     modes = {f"{namespace}-folder": "Filesystem", f"{namespace}-raw": "Block"}
     objects: list[dict[str, Any]] = []
@@ -223,7 +223,7 @@ def test_volumes_of_a_csi_driver_are_attached_mounted_and_given_back(
         claim = {**common, "resources": {"requests": size}, "volumeName": name}
         objects.append({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": volume})
         objects.append({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": claim})
-    folder, raw = modes
+    directory, raw = modes
     script = "echo kept > /data/file; echo raw > /dev/xraw; sync"
     uses = {
         "volumeMounts": [{"name": "folder", "mountPath": "/data", "subPath": "below"}],
@@ -239,12 +239,12 @@ def test_volumes_of_a_csi_driver_are_attached_mounted_and_given_back(
             *objects,
             {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "writer"}, "spec": pod},
         )
-        attachments = [f"volumeattachment/{CsiVolume(csi_driver.NAME, name).attachment('e2e')}" for name in modes]
+        attachments = [f"volumeattachment/{CsiVolume(csi_driver.NAME, name).attachment_name('e2e')}" for name in modes]
         attached = ("--subresource=status", "--type=merge", "-p", '{"status": {"attached": true}}')
         eventually(lambda: newest("patch", *attachments, *attached), "the controller asks for the volumes")
         newest("wait", "-n", namespace, "pod/writer", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=90s")
         kept = kubelet / "plugins" / csi_driver.NAME / "volumes"
-        assert (kept / folder / "below" / "file").read_text() == "kept\n"
+        assert (kept / directory / "below" / "file").read_text() == "kept\n"
         assert (kept / f"{raw}.img").read_bytes().startswith(b"raw\n")
         newest("delete", "-n", namespace, "pod/writer", *(f"pvc/{name}" for name in modes))
         newest("wait", "--for=delete", *attachments, "--timeout=90s")

@@ -19,13 +19,13 @@ WORKER_IP = "10.89.77.2"
 @dataclass
 class Worker:
     cluster: Cluster
-    folder: Path
+    directory: Path
     name: str = "worker"
     address: str = WORKER_IP
     node: Cluster = field(init=False)
 
     def __post_init__(self) -> None:
-        self.node = Cluster(self.folder, f"{self.cluster.namespace}-{self.name}")
+        self.node = Cluster(self.directory, f"{self.cluster.namespace}-{self.name}")
 
     @property
     def lan(self) -> str:
@@ -77,4 +77,6 @@ class Worker:
         self.node.lose_power()
 
     def remove(self) -> None:
-        self.node.run(SKIFF, "down", "--purge", "--yes", "--grace-period=0", f"--state-dir={self.folder}", check=False)
+        self.node.run(
+            SKIFF, "down", "--purge", "--yes", "--grace-period=0", f"--state-dir={self.directory}", check=False
+        )

@@ -104,12 +104,12 @@ class Model:
 
     def _range(self, request: rpc_pb2.RangeRequest) -> rpc_pb2.RangeResponse:
         keys = self.selected(request.key, request.range_end)
-        answer = rpc_pb2.RangeResponse(count=len(keys))
+        response = rpc_pb2.RangeResponse(count=len(keys))
         if request.limit and len(keys) > request.limit:
-            answer.more, keys = True, keys[: request.limit]
+            response.more, keys = True, keys[: request.limit]
         if not request.count_only:
-            answer.kvs.extend(self.rows[key].message(key) for key in keys)
-        return answer
+            response.kvs.extend(self.rows[key].message(key) for key in keys)
+        return response
 
     def _delete(self, request: rpc_pb2.DeleteRangeRequest, changes: list[Change]) -> rpc_pb2.DeleteRangeResponse:
         keys = self.selected(request.key, request.range_end)
@@ -119,12 +119,12 @@ class Model:
 
     def _txn(self, request: rpc_pb2.TxnRequest, changes: list[Change]) -> rpc_pb2.TxnResponse:
         holds = all(self._holds(compare) for compare in request.compare)
-        answer = rpc_pb2.TxnResponse(succeeded=holds)
+        response = rpc_pb2.TxnResponse(succeeded=holds)
         for operation in request.success if holds else request.failure:
             kind = operation.WhichOneof("request")
             found = self._execute(getattr(operation, kind), changes)
-            getattr(answer.responses.add(), kind.replace("request", "response")).CopyFrom(found)
-        return answer
+            getattr(response.responses.add(), kind.replace("request", "response")).CopyFrom(found)
+        return response
 
     def _holds(self, compare: rpc_pb2.Compare) -> bool:
         name = _TARGETS[compare.target]
@@ -133,8 +133,8 @@ class Model:
             if name == "value":
                 return False
             rows = [rpc_pb2.KeyValue()]
-        wanted = getattr(compare, name)
-        return all(_compares(compare.result, getattr(row, name), wanted) for row in rows)
+        expected = getattr(compare, name)
+        return all(_compares(compare.result, getattr(row, name), expected) for row in rows)
 
 
 def _compares(result: int, found: Any, wanted: Any) -> bool:

@@ -65,7 +65,7 @@ class Change:
         return cls(kv.key, kv.value, kv.lease) if kv.version else cls(kv.key, None)
 
 
-class Chronicle:
+class CommitLog:
     """What was committed: the changes of revisions 2, 3 and so on, in order. All members must report the same.
 
     `times` has for each revision when a client first saw it: it was committed by then.

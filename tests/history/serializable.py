@@ -18,20 +18,20 @@ from typing import Any
 
 from skiff_pb.etcd import rpc_pb2
 from tests.history.model import Model
-from tests.history.operations import Change, Chronicle, Operation, Violation
+from tests.history.operations import Change, CommitLog, Operation, Violation
 
 #: Gets the revision and the lease that ended by it without a client's request; returns what is wrong with that, or
 # nothing.
 Explainer = Callable[[int, int], str]
 
 
-def check(operations: Iterable[Operation], chronicle: Chronicle, lease_ended: Explainer = lambda at, lease: "") -> None:
+def check(operations: Iterable[Operation], chronicle: CommitLog, lease_ended: Explainer = lambda at, lease: "") -> None:
     """Raises Violation if the history is not strictly serializable."""
     _Check(list(operations), chronicle, lease_ended).run()
 
 
 class _Check:
-    def __init__(self, operations: Sequence[Operation], chronicle: Chronicle, lease_ended: Explainer) -> None:
+    def __init__(self, operations: Sequence[Operation], chronicle: CommitLog, lease_ended: Explainer) -> None:
         self._chronicle = chronicle
         self._lease_ended = lease_ended
         self._answered: dict[int, list[Operation]] = defaultdict(list)
@@ -73,8 +73,8 @@ class _Check:
     def _is_writer(self, model: Model, operation: Operation, changes: tuple[Change, ...]) -> bool:
         if isinstance(operation.request, rpc_pb2.RangeRequest):
             return False
-        expected, made = model.try_out(operation.request)
-        return made == changes and expected == _body(operation.response)
+        expected, created = model.try_out(operation.request)
+        return created == changes and expected == _body(operation.response)
 
     def _explain(self, model: Model, revision: int, changes: tuple[Change, ...]) -> None:
         for operation in self._unknown:
@@ -98,17 +98,17 @@ class _Check:
     def _read_all(self, model: Model) -> None:
         """A client that read at this revision has seen this state."""
         for operation in self._answered.pop(model.revision, ()):
-            wanted = getattr(operation.request, "revision", 0)
-            if wanted and wanted < model.revision and isinstance(operation.request, rpc_pb2.RangeRequest):
-                self._check_past(operation, wanted)
+            expected = getattr(operation.request, "revision", 0)
+            if expected and expected < model.revision and isinstance(operation.request, rpc_pb2.RangeRequest):
+                self._check_past(operation, expected)
             else:
                 self._check_read(model, operation)
             if not getattr(operation.request, "serializable", False):
                 self._placed.append((operation, model.revision, False))
 
     def _check_read(self, model: Model, operation: Operation) -> None:
-        expected, made = model.try_out(operation.request)
-        if made:
+        expected, created = model.try_out(operation.request)
+        if created:
             raise Violation(f"answered, but revision {model.revision} is not its doing: {operation}")
         if expected != _body(operation.response):
             raise Violation(f"{operation} answered {_body(operation.response)} instead of {expected}")

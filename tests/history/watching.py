@@ -12,20 +12,20 @@ from collections.abc import Collection, Iterable
 
 from skiff_pb.etcd import rpc_pb2
 from tests.history.model import Model
-from tests.history.operations import Chronicle, Violation, WatchRecord
+from tests.history.operations import CommitLog, Violation, WatchRecord
 
 #: Revision, key, and the value or None for a deletion.
 Told = tuple[int, bytes, bytes | None]
 
 
-def check(records: Iterable[WatchRecord], chronicle: Chronicle, compactions: Collection[int] = ()) -> None:
+def check(records: Iterable[WatchRecord], chronicle: CommitLog, compactions: Collection[int] = ()) -> None:
     """Raises Violation. `compactions` are the revisions at which clients asked for a compaction."""
     past = _states(chronicle)
     for record in records:
         _Watch(record, chronicle, compactions, past).run()
 
 
-def _states(chronicle: Chronicle) -> dict[tuple[bytes, int], rpc_pb2.KeyValue | None]:
+def _states(chronicle: CommitLog) -> dict[tuple[bytes, int], rpc_pb2.KeyValue | None]:
     """For each change, the previous value of its key."""
     model, found = Model(), {}
     for number, changes in enumerate(chronicle.changes, start=2):
@@ -39,7 +39,7 @@ class _Watch:
     def __init__(
         self,
         record: WatchRecord,
-        chronicle: Chronicle,
+        chronicle: CommitLog,
         compactions: Collection[int],
         past: dict[tuple[bytes, int], rpc_pb2.KeyValue | None],
     ) -> None:
@@ -125,17 +125,17 @@ class _Watch:
     def _check_complete(self, revision: int, is_notice: bool = False) -> None:
         """The events up to and including the revision are complete, and none is invented."""
         expected = list(self._expected(revision))
-        told = [told for told in self._told if told[0] <= revision]
-        if told == expected:
+        reported = [reported for reported in self._told if reported[0] <= revision]
+        if reported == expected:
             return
         for number, want in enumerate(expected):
-            if number >= len(told) or told[number] != want:
-                if number >= len(told) and is_notice:
+            if number >= len(reported) or reported[number] != want:
+                if number >= len(reported) and is_notice:
                     promise = "bookmarkable"
                 else:
                     promise = "resumable" if number == 0 and self._record.request.start_revision else "reliable"
-                self._fail(promise, f"lacks {want} up to {revision}, has {told[number : number + 2]} there")
-        self._fail("reliable", f"has events that never were: {told[len(expected) :]}")
+                self._fail(promise, f"lacks {want} up to {revision}, has {reported[number : number + 2]} there")
+        self._fail("reliable", f"has events that never were: {reported[len(expected) :]}")
 
     def _expected(self, revision: int) -> Iterable[Told]:
         request = self._record.request

@@ -20,7 +20,7 @@ from component_base.http2.connection import (
     PREFACE,
     RST_STREAM,
     SETTINGS,
-    frame,
+    encode_frame,
 )
 from component_base.http2.headers import encode
 from tests.hostile.inventory import Endpoint
@@ -29,7 +29,7 @@ Address = tuple[str, int]
 #: Budgets are shared out by source address, and the normal client has another one.
 SOURCE = "127.0.0.2"
 MB = 1_000_000
-HTTP2_START = PREFACE + frame(SETTINGS, 0, 0)
+HTTP2_START = PREFACE + encode_frame(SETTINGS, 0, 0)
 DNS_QUERY = dns.message.make_query("kubernetes.default.svc.cluster.local", "A").to_wire()
 _CONNECT_SECONDS = 120.0
 
@@ -57,7 +57,7 @@ def http1_request(path: str, fields: bytes = b"", method: str = "GET") -> bytes:
 def http2_request(number: int, path: str, *fields: tuple[str, str], method: str = "GET") -> bytes:
     """Returns the head of a connection's request `number`, from 0. Only a GET ends its stream."""
     block = encode(((":method", method), (":scheme", "https"), (":path", path), (":authority", "test"), *fields))
-    return frame(HEADERS, END_HEADERS | (END_STREAM if method == "GET" else 0), 2 * number + 1, block)
+    return encode_frame(HEADERS, END_HEADERS | (END_STREAM if method == "GET" else 0), 2 * number + 1, block)
 
 
 def _http1(path: str) -> dict[str, bytes]:
@@ -77,14 +77,16 @@ def _http2(path: str) -> dict[str, bytes]:
     streams, part = range(100), bytes(16_000)
     return {
         "unread-responses": b"".join(http2_request(n, path) for n in streams),
-        "unfinished-head": frame(HEADERS, 0, 1, part) + frame(CONTINUATION, 0, 1, part) * 15,
+        "unfinished-head": encode_frame(HEADERS, 0, 1, part) + encode_frame(CONTINUATION, 0, 1, part) * 15,
         "unfinished-bodies": b"".join(
             http2_request(n, "/ui/session", ("content-type", "application/json"), method="POST")
-            + frame(DATA, 0, 2 * n + 1, part)
+            + encode_frame(DATA, 0, 2 * n + 1, part)
             for n in streams
         ),
-        "control-frames": (frame(PING, 0, 0, bytes(8)) + frame(SETTINGS, 0, 0)) * 2000,
-        "resets": b"".join(http2_request(n, path) + frame(RST_STREAM, 0, 2 * n + 1, bytes(4)) for n in range(500)),
+        "control-frames": (encode_frame(PING, 0, 0, bytes(8)) + encode_frame(SETTINGS, 0, 0)) * 2000,
+        "resets": b"".join(
+            http2_request(n, path) + encode_frame(RST_STREAM, 0, 2 * n + 1, bytes(4)) for n in range(500)
+        ),
     }
 
 
@@ -108,13 +110,13 @@ def attacks_on(endpoint: Endpoint) -> list[Attack]:
 
 
 def _socket(address: Address, kind: socket.SocketKind) -> socket.socket:
-    made = socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET, kind)
-    made.setblocking(False)
-    made.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-    made.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 32 * 1024)
-    if made.family == socket.AF_INET:
-        made.bind((SOURCE, 0))
-    return made
+    created = socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET, kind)
+    created.setblocking(False)
+    created.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    created.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 32 * 1024)
+    if created.family == socket.AF_INET:
+        created.bind((SOURCE, 0))
+    return created
 
 
 class Flood:

@@ -72,11 +72,11 @@ GUARDED = {
     "serving/http_server.py": (1, "apiserver-api"),
     "skiff/ctl/commands/learn_page.py": (1, "lessons-page"),
     "skiff/ctl/commands/port_forward.py": (1, "skiffctl-proxy"),
-    "solo/control_plane.py": (1, "apiserver-api"),
-    "solo/kubelet_api.py": (1, "kubelet-api"),
-    "solo/pod_ports.py": (1, "kubelet-health"),
-    "solo/store.py": (1, "etcd-metrics"),
-    "solo/resource_metrics.py": (1, "controller_manager-metrics"),
+    "simcluster/control_plane.py": (1, "apiserver-api"),
+    "simcluster/kubelet_api.py": (1, "kubelet-api"),
+    "simcluster/pod_ports.py": (1, "kubelet-health"),
+    "simcluster/store.py": (1, "etcd-metrics"),
+    "simcluster/resource_metrics.py": (1, "controller_manager-metrics"),
 }
 
 #: Modules that listen without `component_base.listening`: in how many places, and why that is safe.
@@ -91,7 +91,7 @@ UNGUARDED = {
     "skiff/cluster/supervisor/control_plane_discovery.py": (2, "UDP, with a bounded queue: supervisor-discovery"),
     "skiff/ctl/commands/learn_page.py": (1, "a unix socket in a private directory"),
     "skiff/ctl/commands/port_forward.py": (1, "copies bytes to a pod with backpressure; the pod authenticates"),
-    "solo/envtest/fork_server.py": (1, "a unix socket that checks its peer's user"),
-    "solo/envtest/process.py": (2, "a unix socket that checks its peer's user"),
-    "solo/fork_server.py": (1, "a unix socket in a private directory"),
+    "simcluster/envtest/fork_server.py": (1, "a unix socket that checks its peer's user"),
+    "simcluster/envtest/process.py": (2, "a unix socket that checks its peer's user"),
+    "simcluster/fork_server.py": (1, "a unix socket in a private directory"),
 }

@@ -26,7 +26,7 @@ from typing import Self
 import httpx
 import yaml
 
-from component_base.pki import CertificateAuthority, Usage, signing_key_pair
+from component_base.pki import CertificateAuthority, Usage, generate_signing_key_pair
 from tests.integration.ports import free_port
 
 #: A second or two on an idle machine.
@@ -38,7 +38,7 @@ ADMIN_GROUP = "cluster-admins"
 
 
 @dataclass
-class Running:
+class RunningProcess:
     """A process with its log. As a context manager, it is stopped at the end."""
 
     name: str
@@ -68,26 +68,31 @@ class Running:
         self.stop()
 
 
-def launch(name: str, argv: list[str], folder: Path) -> Running:
+def launch(name: str, argv: list[str], directory: Path) -> RunningProcess:
     """With SKIFF_TEST_SESSIONS=own, the process has its own session, as under `skiff up`: Linux may share a full host
     among sessions (sched(7)). Signals of the terminal then no longer reach it.
     """
     is_apart = os.environ.get("SKIFF_TEST_SESSIONS") == "own"
-    folder.mkdir(parents=True, exist_ok=True)
-    log = folder / f"{name}.log"
+    directory.mkdir(parents=True, exist_ok=True)
+    log = directory / f"{name}.log"
     with log.open("wb") as output:
         process = subprocess.Popen(
-            argv, stdout=output, stderr=subprocess.STDOUT, cwd=folder, env=dict(os.environ), start_new_session=is_apart
+            argv,
+            stdout=output,
+            stderr=subprocess.STDOUT,
+            cwd=directory,
+            env=dict(os.environ),
+            start_new_session=is_apart,
         )
-    return Running(name, process, log)
+    return RunningProcess(name, process, log)
 
 
 @dataclass
-class Store(Running):
+class Store(RunningProcess):
     url: str = ""
 
 
-def start_store(folder: Path, port: int = 0, program: str = "", *own: str) -> Store:
+def start_store(directory: Path, port: int = 0, program: str = "", *own: str) -> Store:
     """One member without TLS. `program` is the etcd to use instead of the default described above; `own` are further
     flags.
     """
@@ -95,7 +100,7 @@ def start_store(folder: Path, port: int = 0, program: str = "", *own: str) -> St
     url, peer_url = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
     flags = [
         "--name=default",
-        f"--data-dir={folder / 'etcd'}",
+        f"--data-dir={directory / 'etcd'}",
         f"--listen-client-urls={url}",
         f"--advertise-client-urls={url}",
         f"--listen-peer-urls={peer_url}",
@@ -105,13 +110,13 @@ def start_store(folder: Path, port: int = 0, program: str = "", *own: str) -> St
     chosen = program or os.environ.get("SKIFF_TEST_STORE", "")
     binary = None if chosen == "ours" else chosen or shutil.which("etcd")
     command = [binary, "--log-level=error"] if binary else [sys.executable, "-m", "etcd_raft"]
-    running = launch("etcd", [*command, *flags, *own], folder)
+    running = launch("etcd", [*command, *flags, *own], directory)
     store = Store(running.name, running.process, running.log, url)
     wait_for_port(client, store)
     return store
 
 
-def wait_for_port(port: int, running: Running) -> None:
+def wait_for_port(port: int, running: RunningProcess) -> None:
     deadline = time.monotonic() + START_SECONDS
     while time.monotonic() < deadline:
         assert running.process.poll() is None, f"{running.name} ended:\n{running.text()}"
@@ -128,41 +133,41 @@ def wait_for_port(port: int, running: Running) -> None:
 class Certificates:
     """The files of a cluster's authority, of the apiserver, and of its users."""
 
-    folder: Path
+    directory: Path
     authority: CertificateAuthority
 
     @classmethod
-    def create(cls, folder: Path, admins: str = ADMIN_GROUP) -> Certificates:
+    def create(cls, directory: Path, admins: str = ADMIN_GROUP) -> Certificates:
         """`admins` is the group of the user `admin`."""
-        folder.mkdir(parents=True, exist_ok=True)
-        authority = CertificateAuthority.create("kubernetes")
-        authority.pair().write(folder / "ca.crt", folder / "ca.key")
-        authority.issue("kube-apiserver", dns=["localhost"], ips=["127.0.0.1"], usages=Usage.SERVER).write(
-            folder / "apiserver.crt", folder / "apiserver.key"
+        directory.mkdir(parents=True, exist_ok=True)
+        ca = CertificateAuthority.create("kubernetes")
+        ca.key_pair().write(directory / "ca.crt", directory / "ca.key")
+        ca.issue("kube-apiserver", dns=["localhost"], ips=["127.0.0.1"], usages=Usage.SERVER).write(
+            directory / "apiserver.crt", directory / "apiserver.key"
         )
-        private, public = signing_key_pair()
-        (folder / "sa.key").write_bytes(private)
-        (folder / "sa.pub").write_bytes(public)
-        made = cls(folder, authority)
-        made.user("admin", [admins])
-        return made
+        private, public = generate_signing_key_pair()
+        (directory / "sa.key").write_bytes(private)
+        (directory / "sa.pub").write_bytes(public)
+        created = cls(directory, ca)
+        created.user("admin", [admins])
+        return created
 
     def user(self, name: str, groups: list[str]) -> tuple[Path, Path]:
         """A client certificate for `name`, made once."""
         stem = name.replace(":", "-")
-        certificate, key = self.folder / f"{stem}.crt", self.folder / f"{stem}.key"
+        certificate, key = self.directory / f"{stem}.crt", self.directory / f"{stem}.key"
         if not certificate.exists():
             self.authority.issue(name, organizations=groups).write(certificate, key)
         return certificate, key
 
 
 @dataclass
-class ApiServer(Running):
+class ApiServer(RunningProcess):
     url: str = ""
     certificates: Certificates = field(default=None)  # type: ignore[assignment]
 
     def tls(self, user: str = "admin", groups: tuple[str, ...] = (ADMIN_GROUP,)) -> ssl.SSLContext:
-        context = ssl.create_default_context(cafile=str(self.certificates.folder / "ca.crt"))
+        context = ssl.create_default_context(cafile=str(self.certificates.directory / "ca.crt"))
         certificate, key = self.certificates.user(user, list(groups))
         context.load_cert_chain(certificate, key)
         return context
@@ -171,13 +176,13 @@ class ApiServer(Running):
         return httpx.Client(base_url=self.url, verify=self.tls(user, groups), timeout=30.0)
 
     def anonymous(self) -> httpx.Client:
-        context = ssl.create_default_context(cafile=str(self.certificates.folder / "ca.crt"))
+        context = ssl.create_default_context(cafile=str(self.certificates.directory / "ca.crt"))
         return httpx.Client(base_url=self.url, verify=context, timeout=30.0)
 
     def kubeconfig(self, user: str = "admin", groups: tuple[str, ...] = (ADMIN_GROUP,)) -> Path:
         certificate, key = self.certificates.user(user, list(groups))
-        path = self.certificates.folder / f"{user.replace(':', '-')}.conf"
-        cluster = {"server": self.url, "certificate-authority": str(self.certificates.folder / "ca.crt")}
+        path = self.certificates.directory / f"{user.replace(':', '-')}.conf"
+        cluster = {"server": self.url, "certificate-authority": str(self.certificates.directory / "ca.crt")}
         credentials = {"client-certificate": str(certificate), "client-key": str(key)}
         config = {
             "apiVersion": "v1",
@@ -192,7 +197,7 @@ class ApiServer(Running):
 
 
 def start_apiserver(
-    folder: Path,
+    directory: Path,
     store_url: str,
     *flags: str,
     certificates: Certificates | None = None,
@@ -200,8 +205,8 @@ def start_apiserver(
     program: Sequence[str] = (sys.executable, "-m", "apiserver"),
 ) -> ApiServer:
     """Returns when the server is ready. `program` may be upstream's apiserver, which takes the same flags."""
-    made = certificates or Certificates.create(folder / "pki")
-    pki, chosen = made.folder, port or free_port()
+    created = certificates or Certificates.create(directory / "pki")
+    pki, chosen = created.directory, port or free_port()
     argv = [
         *program,
         f"--etcd-servers={store_url}",
@@ -216,8 +221,8 @@ def start_apiserver(
         f"--service-account-signing-key-file={pki / 'sa.key'}",
         *flags,
     ]
-    running = launch("apiserver", argv, folder)
-    server = ApiServer(running.name, running.process, running.log, f"https://127.0.0.1:{chosen}", made)
+    running = launch("apiserver", argv, directory)
+    server = ApiServer(running.name, running.process, running.log, f"https://127.0.0.1:{chosen}", created)
     wait_until_ready(server)
     with server.http("root", (MASTERS,)) as root:
         binding = {

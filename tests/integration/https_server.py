@@ -35,7 +35,7 @@ class Request:
 
 
 @dataclass(frozen=True)
-class Answer:
+class StubResponse:
     """With `pieces`, the body is sent in chunks, each as soon as the iterator returns it."""
 
     status: int = 200
@@ -47,17 +47,17 @@ class Answer:
 class HttpsServer:
     """`requests` has everything that was received, `ended` the numbers of closed connections."""
 
-    def __init__(self, answer: Callable[[Request], Answer], dns: Sequence[str] = ()) -> None:
+    def __init__(self, answer: Callable[[Request], StubResponse], dns: Sequence[str] = ()) -> None:
         self.requests: list[Request] = []
         self.ended: list[int] = []
-        authority = CertificateAuthority.create("test-webhooks")
-        self.authority = authority.certificate_pem
-        pair = authority.issue("server", dns=list(dns), ips=["127.0.0.1"], usages=Usage.SERVER)
+        ca = CertificateAuthority.create("test-webhooks")
+        self.authority = ca.certificate_pem
+        pair = ca.issue("server", dns=list(dns), ips=["127.0.0.1"], usages=Usage.SERVER)
         self.certificate = pair.certificate
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), _handler(self.requests, self.ended, answer))
         self._server.daemon_threads = True
-        with tempfile.TemporaryDirectory() as folder:
-            certificate, key = Path(folder) / "c", Path(folder) / "k"
+        with tempfile.TemporaryDirectory() as directory:
+            certificate, key = Path(directory) / "c", Path(directory) / "k"
             pair.write(certificate, key)
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(certificate, key)
@@ -77,7 +77,7 @@ class HttpsServer:
 
 
 def _handler(
-    requests: list[Request], ended: list[int], answer: Callable[[Request], Answer]
+    requests: list[Request], ended: list[int], answer: Callable[[Request], StubResponse]
 ) -> type[BaseHTTPRequestHandler]:
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
@@ -108,7 +108,7 @@ def _handler(
             self.end_headers()
             self.wfile.write(data)
 
-        def _stream(self, reply: Answer) -> None:
+        def _stream(self, reply: StubResponse) -> None:
             self.send_response(reply.status)
             self.send_header("content-type", "application/json")
             self.send_header("transfer-encoding", "chunked")

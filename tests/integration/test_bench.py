@@ -9,17 +9,17 @@ from unittest.mock import Mock
 
 import pytest
 
-from bench.large import Load
-from component_base.processes import children
+from component_base.processes import child_pids
 from tests.waiting import eventually
+from tools.bench.large import Load
 
 
-def test_ctrl_c_ends_a_server_that_is_still_starting_and_says_one_line() -> None:
-    command = ["env", "--default-signal=INT", sys.executable, "-m", "bench", "creates"]
+def test_ctrl_c_stops_starting_server_with_short_message() -> None:
+    command = ["env", "--default-signal=INT", sys.executable, "-m", "tools.bench", "creates"]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, cwd=Path(__file__).parents[2]) as bench:
         try:
-            eventually(lambda: len(children(bench.pid)) >= 2 or bench.poll() is not None)
-            started = children(bench.pid)
+            eventually(lambda: len(child_pids(bench.pid)) >= 2 or bench.poll() is not None)
+            started = child_pids(bench.pid)
         finally:
             bench.send_signal(signal.SIGINT)
         assert bench.communicate()[1] == "bench: interrupted\n"
@@ -28,18 +28,18 @@ def test_ctrl_c_ends_a_server_that_is_still_starting_and_says_one_line() -> None
 
 
 @pytest.mark.parametrize("part", ["requests", "stories"])
-def test_ctrl_c_ends_a_comparison_without_a_traceback(part: str) -> None:
-    command = ["env", "--default-signal=INT", sys.executable, "-m", "compare", f"--only={part}", "--n=77"]
+def test_ctrl_c_stops_comparison_without_traceback(part: str) -> None:
+    command = ["env", "--default-signal=INT", sys.executable, "-m", "tools.compare", f"--only={part}", "--n=77"]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, cwd=Path(__file__).parents[2]) as compare:
         try:
-            eventually(lambda: len(children(compare.pid)) >= 2 or compare.poll() is not None)
+            eventually(lambda: len(child_pids(compare.pid)) >= 2 or compare.poll() is not None)
         finally:
             compare.send_signal(signal.SIGINT)
         assert "Traceback" not in compare.communicate()[1]
     assert compare.returncode == 130
 
 
-async def test_who_has_had_a_connection_waits_behind_the_others() -> None:
+async def test_connections_are_shared_fairly() -> None:
     sent = []
 
     async def exchange(path: str) -> bytes:

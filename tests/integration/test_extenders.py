@@ -15,7 +15,7 @@ from component_base.rng import seeded
 from kubeclient.informer import InformerFactory
 from scheduler.__main__ import flags
 from scheduler.service import SchedulerService
-from tests.integration.https_server import Answer, HttpsServer, Request
+from tests.integration.https_server import HttpsServer, Request, StubResponse
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.scheduler.worlds import RecordingCluster, make_node, make_pod
 from tests.waiting import until
@@ -45,11 +45,11 @@ class World:
         self.answers: dict[str, Any] = {}
         self.asked: list[tuple[str, Obj]] = []
 
-    def answer(self, request: Request) -> Answer:
+    def answer(self, request: Request) -> StubResponse:
         verb = request.path.rpartition("/")[2]
         self.asked.append((verb, request.object))
         found = self.answers[verb]
-        return found if isinstance(found, Answer) else Answer(200, found)
+        return found if isinstance(found, StubResponse) else StubResponse(200, found)
 
     def put(self, name: str, **more: Any) -> None:
         self.service.on_pod(None, make_pod(name, **more))
@@ -97,7 +97,7 @@ async def start(server: tuple[World, HttpsServer], tmp_path: Path) -> AsyncItera
 
 
 @pytest.mark.parametrize("caches", [True, False])
-async def test_it_excludes_and_ranks_nodes(start: Start, caches: bool) -> None:
+async def test_extender_filters_and_scores_nodes(start: Start, caches: bool) -> None:
     world = start(filterVerb="filter", prioritizeVerb="rank", nodeCacheCapable=caches)
     left = {"nodenames": ["a", "b"]} if caches else {"nodes": {"items": [{"metadata": {"name": n}} for n in "ab"]}}
     world.answers = {"filter": left, "rank": [{"Host": "b", "Score": 10}, {"Host": "a", "Score": 1}]}
@@ -123,12 +123,12 @@ async def test_it_excludes_and_ranks_nodes(start: Start, caches: bool) -> None:
         ({}, f"0/3 nodes are available: {NOT_HELPFUL}"),
         ({"Error": "out of order"}, "out of order"),
         ({"NodeNames": ["z"]}, 'an extender lets the node "z" pass, about which it was not asked'),
-        (Answer(201, {}), "failed filter with extender at URL URL/x/filter, code 201"),
-        (Answer(500, {}), "failed filter with extender at URL URL/x/filter, code 500"),
-        (Answer(200, b"["), 'Post "URL/x/filter": Expecting value: line 1 column 2 (char 1)'),
+        (StubResponse(201, {}), "failed filter with extender at URL URL/x/filter, code 201"),
+        (StubResponse(500, {}), "failed filter with extender at URL URL/x/filter, code 500"),
+        (StubResponse(200, b"["), 'Post "URL/x/filter": Expecting value: line 1 column 2 (char 1)'),
     ],
 )
-async def test_a_pod_without_a_node_says_why(
+async def test_unschedulable_pod_reports_extender_reason(
     start: Start, server: tuple[World, HttpsServer], answer: Any, told: str
 ) -> None:
     world = start(filterVerb="filter")
@@ -150,28 +150,28 @@ async def test_only_pods_with_its_resources_concern_it_and_it_may_bind_them(star
     assert "theirs" not in world.cluster.bound
 
 
-async def test_pods_go_on_without_an_ignorable_one(start: Start) -> None:
+async def test_ignorable_extender_failure_does_not_block_pods(start: Start) -> None:
     world = start(filterVerb="filter", bindVerb="bind", ignorable=True)
-    world.answers = dict.fromkeys(("filter", "bind"), Answer(500))
+    world.answers = dict.fromkeys(("filter", "bind"), StubResponse(500))
     world.put("p")
     await until(lambda: "p" in world.cluster.bound)
 
 
 @pytest.mark.parametrize("caches", [True, False])
-async def test_it_chooses_whom_an_important_pod_displaces(start: Start, caches: bool) -> None:
+async def test_extender_chooses_preemption_victims(start: Start, caches: bool) -> None:
     world = start(preemptVerb="preempt", nodeCacheCapable=caches)
     world.answers = {"preempt": {"nodeNameToMetaVictims": {"b": {"pods": [{"uid": "uid-low-b"}]}}}}
     for node in NODES:
         world.put(f"low-{node}", cpu="700m", node=node)
     world.put("high", cpu="700m", priority=9)
     await until(lambda: world.cluster.evicted == ["low-b"])
-    ((_, asked),) = world.asked
-    victims = asked["NodeNameToMetaVictims" if caches else "NodeNameToVictims"]
+    ((_, requested),) = world.asked
+    victims = requested["NodeNameToMetaVictims" if caches else "NodeNameToVictims"]
     one = {"UID": "uid-low-a"} if caches else {"metadata": {"name": "low-a"}}
     assert victims["a"] == {"Pods": [one], "NumPDBViolations": 0}
 
 
-async def test_a_pod_displaces_nobody_if_it_agrees_to_no_node(start: Start) -> None:
+async def test_no_preemption_if_extender_rejects_all_nodes(start: Start) -> None:
     world = start(preemptVerb="preempt")
     world.answers = {"preempt": {}}
     for node in NODES:

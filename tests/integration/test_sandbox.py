@@ -19,8 +19,8 @@ import pytest
 from component_base import compiled
 from component_base.clock import SystemClock
 from component_base.pki import write_private
-from component_base.processes import text_of
-from skiff.cluster.config.plan import Probe, Process, service
+from component_base.processes import read_text_or_empty
+from skiff.cluster.config.plan import Probe, Process, module_command
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.sandbox import access, installation, ownership
 from skiff.cluster.sandbox.manager import AUDIT_SOCKET, SandboxManager
@@ -47,7 +47,7 @@ def layout(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyP
 async def started(layout: Layout, name: str, but: int = 0) -> int:
     def is_up() -> bool:
         pid = state(layout, name).pid if layout.status.exists() else 0
-        return pid != but and f"pid {pid}." in text_of(layout.log_of(name))
+        return pid != but and f"pid {pid}." in read_text_or_empty(layout.log_path(name))
 
     await until(is_up)
     return state(layout, name).pid
@@ -55,18 +55,18 @@ async def started(layout: Layout, name: str, but: int = 0) -> int:
 
 @asynccontextmanager
 async def running(layout: Layout, name: str, *flags: str, but: int = 0) -> AsyncIterator[int]:
-    daemon = supervisor(layout, Process(name, service("sleeper", *flags), Probe(), unprivileged=True))
+    daemon = supervisor(layout, Process(name, module_command("sleeper", *flags), Probe(), unprivileged=True))
     task = asyncio.ensure_future(daemon.run())
     try:
         yield await started(layout, name, but)
     finally:
         daemon.stop()
         await task
-        print(text_of(layout.log_of(name)))
+        print(read_text_or_empty(layout.log_path(name)))
 
 
 def attributes(pid: int) -> dict[str, list[str]]:
-    lines = map(str.split, text_of(Path(f"/proc/{pid}/status")).splitlines())
+    lines = map(str.split, read_text_or_empty(Path(f"/proc/{pid}/status")).splitlines())
     return {name.rstrip(":"): values for name, *values in lines}
 
 
@@ -87,7 +87,7 @@ async def test_a_component_has_no_privileges_and_only_its_own_current_keys(layou
         assert found["Uid"] == found["Gid"] == [str(access.uid_of("scheduler"))] * 4
         assert (found["NoNewPrivs"], found["Groups"]) == (["1"], [])
         assert {int(found[name][0], 16) for name in ("CapPrm", "CapBnd", "CapAmb")} == {0}
-        assert "Max core file size 0 0" in " ".join(text_of(Path(f"/proc/{pid}/limits")).split())
+        assert "Max core file size 0 0" in " ".join(read_text_or_empty(Path(f"/proc/{pid}/limits")).split())
         assert within(pid, "cat", *keys) == "11"
         assert "No such file" in within(pid, "cat", foreign)
         assert "Permission denied" in within(pid, "cat", f"/proc/{os.getpid()}/root{foreign}")
@@ -141,7 +141,9 @@ async def test_restored_data_is_handed_over_and_planted_links_are_not_followed(l
 
 async def test_the_audit_log_rotates_in_a_directory_that_stays_private(layout: Layout) -> None:
     path = layout.state / "audit/audit.log"
-    (layout.state / "modules/log_file.py").write_text(text_of(Path(compiled.ROOT, "apiserver/audit/log_file.py")))
+    (layout.state / "modules/log_file.py").write_text(
+        read_text_or_empty(Path(compiled.ROOT, "apiserver/audit/log_file.py"))
+    )
     writer = f"""
 import log_file, component_base.clock
 log_file.BROKER_SECONDS = 60
@@ -157,11 +159,11 @@ for number in range(2500):
 
 
 async def test_a_component_that_an_earlier_version_ran_as_root_is_not_adopted(layout: Layout) -> None:
-    argv = list(service("sleeper"))
+    argv = list(module_command("sleeper"))
     old = await asyncio.to_thread(subprocess.Popen, argv)
     await until(lambda: status.is_running(old.pid, argv))
     noted = [status.ProcessStatus(name="scheduler", pid=old.pid, argv=argv)]
-    status.note(layout.status, status.ClusterStatus(supervisor_pid=1, started=0, processes=noted))
+    status.write_json(layout.status, status.ClusterStatus(supervisor_pid=1, started=0, processes=noted))
     async with running(layout, "scheduler", but=old.pid) as pid:
         assert attributes(pid)["Uid"][0] != "0"
         assert old.poll() is not None
@@ -175,7 +177,7 @@ def test_a_clone_and_a_python_that_only_their_owner_can_read(layout: Layout) -> 
     (packages,) = home.glob("venv/lib/*/site-packages")
     (packages / "clone.pth").write_text(f"{home / 'clone'}\n{site.getsitepackages()[0]}\n")
     subprocess.run(["chmod", "-R", "go=", home], check=True)
-    process = Process("etcd", service("etcd_raft", "--help"), Probe(), unprivileged=True)
+    process = Process("etcd", module_command("etcd_raft", "--help"), Probe(), unprivileged=True)
     command, _, uid = asyncio.run(SandboxManager(layout, SystemClock()).prepare(process))
     assert json.loads(Path(command[3]).read_text())["uid"] == uid != 0
     words = [home / "venv/bin/python" if word == sys.executable else word for word in command]

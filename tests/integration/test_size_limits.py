@@ -26,7 +26,7 @@ from apiserver.webhooks.service_resolver import Address
 from component_base.clock import SystemClock
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import RpcError
-from component_base.subprocesses import run_program
+from component_base.subprocesses import run_subprocess
 from controller_manager.horizontalpodautoscaler.metrics_client import MetricsClient
 from controller_manager.resource_metrics.scraper import KubeletConnections
 from cri_shim.images.image_refs import parse_reference
@@ -39,7 +39,7 @@ from kubelet.pod import GRPCAction
 from kubelet.prober.probes import check_grpc
 from scheduler.extenders import Extender, ExtenderError
 from skiff_pb.etcd import health_pb2 as health
-from tests.integration.https_server import Answer, HttpsServer
+from tests.integration.https_server import HttpsServer, StubResponse
 from tests.waiting import SECONDS
 
 MIB = 1 << 20
@@ -147,7 +147,7 @@ async def test_oidc_issuers() -> None:
 
 
 async def test_documents_of_aggregated_apis() -> None:
-    with HttpsServer(lambda request: Answer(200, spaces(), {"content-encoding": "gzip"})) as server:
+    with HttpsServer(lambda request: StubResponse(200, spaces(), {"content-encoding": "gzip"})) as server:
         services: Any = SimpleNamespace(resolve=lambda *service: Address("127.0.0.1", server.port))
         backend: Any = SimpleNamespace(
             namespace="a", service="a", port=443, server_name="a", authority=b"", verify=False
@@ -165,22 +165,22 @@ async def test_scheduler_extenders() -> None:
         config = {"urlPrefix": url, "filterVerb": "filter", "managedResources": [], "httpTimeout": "60s"}
         extender = Extender({**config, "enableHTTPS": False, "tlsConfig": {**tls, "insecure": False, "serverName": ""}})
         with pytest.raises(ExtenderError, match=TOO_LARGE):
-            await extender.ask("filterVerb", {}, dict)
+            await extender.send("filterVerb", {}, dict)
 
 
 async def test_metrics_of_kubelets_and_adapters() -> None:
-    with HttpsServer(lambda request: Answer(200, b"{}" + b" " * 17 * MIB)) as server:
+    with HttpsServer(lambda request: StubResponse(200, b"{}" + b" " * 17 * MIB)) as server:
         config = KubeConfig(server.url, server.authority)
         with pytest.raises(Exception, match=TOO_LARGE):
             await KubeletConnections(config, SystemClock()).get(server.url, "/metrics/resource")
         kinds: Any = None
         async with RestClient(config) as client:
             with pytest.raises(Exception, match=TOO_LARGE):
-                await MetricsClient(client, kinds)._items("/apis/metrics", {}, "custom")
+                await MetricsClient(client, kinds)._list_metrics("/apis/metrics", {}, "custom")
 
 
 @pytest.mark.parametrize("start", [b"", b"Transfer-Encoding: chunked\r\n\r\n0\r\n"], ids=["header", "trailer"])
-async def test_a_header_that_does_not_end(start: bytes) -> None:
+async def test_endless_header(start: bytes) -> None:
     sent = b"HTTP/1.1 200 OK\r\n" + start + b"Long: " + b"x" * MIB
     async with serving(sent) as url, RestClient(KubeConfig(url)) as client:
         with pytest.raises(httpx.RemoteProtocolError, match=TOO_LARGE):
@@ -210,7 +210,7 @@ async def test_grpc_plugins_and_probes() -> None:
 @pytest.mark.parametrize("rest", ["", ">&2; exec sleep 600"], ids=["exits", "stays"])
 async def test_cni_plugins_and_credential_providers(rest: str) -> None:
     with pytest.raises(OSError, match=TOO_LARGE):
-        await run_program(["sh", "-c", f"head -c {17 * MIB} /dev/zero {rest}"], seconds=SECONDS)
+        await run_subprocess(["sh", "-c", f"head -c {17 * MIB} /dev/zero {rest}"], timeout=SECONDS)
 
 
 def test_exec_plugins_of_a_kubeconfig() -> None:

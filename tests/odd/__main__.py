@@ -19,7 +19,7 @@ from typing import Any
 
 import yaml
 
-from tests.odd import canary, memory, objects, places
+from tests.odd import canary, memory, objects, target_clusters
 from tests.odd.hunt import Hunt, Outcome
 from tests.odd.objects import Odd
 from tests.odd.shrink import smallest
@@ -41,7 +41,7 @@ def main() -> int:
     known: set[str] = set()
     if chosen.on == "played":
         asyncio.run(in_memory(chosen.n, chosen.seed, known))
-    with (places.real if chosen.on == "nodes" else places.played)() as new:
+    with (target_clusters.real if chosen.on == "nodes" else target_clusters.played)() as new:
         seeds = iter(range(chosen.seed, chosen.seed + -(-chosen.n // chosen.size)))
         for seed in seeds:
             with new() as place:
@@ -91,7 +91,7 @@ def batch(seed: int, size: int, runs: bool) -> Iterator[Odd]:
 def explain(odds: Sequence[Odd], signature: str, new: Callable[[], Any]) -> None:
     def breaks(some: Sequence[Odd]) -> bool:
         with new() as place:
-            found = signature in Hunt(place).batch(some, patience=30.0).faults
+            found = signature in Hunt(place).batch(some, timeout=30.0).faults
         say(f"  {len(some)} objects: {'again' if found else 'not'}")
         return found
 

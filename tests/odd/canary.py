@@ -13,13 +13,13 @@ import httpx
 from apimachinery import Obj
 from kubeclient.contracts import routes
 from skiff.cluster.addons import manifests
-from tests.odd.places import Place
+from tests.odd.target_clusters import TargetCluster
 
 NAMESPACE = "canary"
 NAME = "web"
 IMAGE = "skiff.local/toolbox:latest"
 #: Far beyond what a busy machine needs.
-PATIENCE = 90.0
+TIMEOUT = 90.0
 PAUSE = 0.05
 _LABELS = {"app": "canary"}
 _ROOT = f"/api/v1/namespaces/{NAMESPACE}"
@@ -29,12 +29,12 @@ class Late(Exception):
     """A step has not happened in time."""
 
 
-def settle_in(place: Place) -> None:
+def settle_in(place: TargetCluster) -> None:
     """The namespace, and what `skiff up` does for Ingresses."""
-    for path, obj in [("/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}), *manifests.part("ingress")]:
+    for path, obj in [("/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}), *manifests.load_section("ingress")]:
         place.admin.need("POST", path, obj)
     place.admin.need("POST", manifests.INGRESS_CLASSES, manifests.ingress_class([]))
-    wait("account", lambda: place.admin("GET", f"{_ROOT}/serviceaccounts/default")[0] == 200, PATIENCE)
+    wait("account", lambda: place.admin("GET", f"{_ROOT}/serviceaccounts/default")[0] == 200, TIMEOUT)
 
 
 def wait(what: str, condition: Callable[[], Any], seconds: float) -> Any:
@@ -86,20 +86,20 @@ def _objects() -> list[tuple[str, Obj]]:
     ]
 
 
-def sing(place: Place, patience: float = PATIENCE) -> dict[str, float]:
+def sing(place: TargetCluster, timeout: float = TIMEOUT) -> dict[str, float]:
     """Seconds until each step has happened since the beginning. Raises Late."""
     started, steps = time.monotonic(), {}
     objects = _objects()
 
     def step(name: str, condition: Callable[[], Any]) -> Any:
-        found = wait(name, condition, patience)
+        found = wait(name, condition, timeout)
         steps[name] = round(time.monotonic() - started, 2)
         return found
 
     for path, obj in objects:
-        code, answer = place.admin("POST", path, obj)
+        code, response = place.admin("POST", path, obj)
         if code != 201:
-            raise Late(f"{path}: {code} {answer.get('message')}")
+            raise Late(f"{path}: {code} {response.get('message')}")
     step("created", lambda: True)
     step("available", lambda: _get(place, objects[1]).get("status", {}).get("availableReplicas") == 2)
     address = _get(place, objects[2])["spec"]["clusterIP"]
@@ -120,7 +120,7 @@ def sing(place: Place, patience: float = PATIENCE) -> dict[str, float]:
     return steps
 
 
-def state(place: Place) -> str:
+def state(place: TargetCluster) -> str:
     """For a report: the canary's objects and events."""
     lines = []
     for what in ("pods", "persistentvolumeclaims", "events"):
@@ -129,17 +129,17 @@ def state(place: Place) -> str:
     return "\n".join(lines)
 
 
-def _get(place: Place, one: tuple[str, Obj]) -> Obj:
+def _get(place: TargetCluster, one: tuple[str, Obj]) -> Obj:
     code, found = place.admin("GET", f"{one[0]}/{NAME}")
     return found if code == 200 else {}
 
 
-def _pods(place: Place) -> list[Obj]:
+def _pods(place: TargetCluster) -> list[Obj]:
     found: list[Obj] = place.admin.need("GET", f"{_ROOT}/pods")["items"] or []
     return found
 
 
-def _volumes(place: Place) -> list[Obj]:
+def _volumes(place: TargetCluster) -> list[Obj]:
     found = place.admin.need("GET", "/api/v1/persistentvolumes")["items"] or []
     return [
         one
@@ -150,18 +150,18 @@ def _volumes(place: Place) -> list[Obj]:
     ]
 
 
-def _endpoints(place: Place) -> int:
+def _endpoints(place: TargetCluster) -> int:
     found = place.admin.need("GET", f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices")["items"] or []
     return sum(bool(one["conditions"].get("ready")) for piece in found for one in piece["endpoints"] or [])
 
 
-def _ask(place: Place, name: str) -> set[str]:
+def _ask(place: TargetCluster, name: str) -> set[str]:
     question = dns.message.make_query(name, "A")
     try:
-        answer = dns.query.udp(question, place.dns[0], timeout=5, port=place.dns[1])
+        response = dns.query.udp(question, place.dns[0], timeout=5, port=place.dns[1])
     except dns.exception.Timeout:
         return set()
-    return {str(item) for found in answer.answer for item in found}
+    return {str(item) for found in response.answer for item in found}
 
 
 def _page(url: str, host: str = "") -> str:

@@ -17,7 +17,7 @@ from apimachinery import Obj
 from apimachinery.schema import ObjectNode, type_of
 from tests.odd import canary, logs, values
 from tests.odd.objects import KINDS, Odd, changed
-from tests.odd.places import Api, Place
+from tests.odd.target_clusters import Api, TargetCluster
 
 NAMESPACES = ("odd-0", "odd-1", "odd-2")
 AT_ONCE = 8
@@ -50,7 +50,7 @@ class Outcome:
 class Hunt:
     """`say` shows progress."""
 
-    def __init__(self, place: Place, say: Callable[[str], None] = lambda text: None) -> None:
+    def __init__(self, place: TargetCluster, say: Callable[[str], None] = lambda text: None) -> None:
         self.place = place
         self._say = say
         canary.settle_in(place)
@@ -69,10 +69,10 @@ class Hunt:
         """Its rights come from RBAC alone."""
         place = "/api/v1/namespaces/people/serviceaccounts"
         self.place.admin.need("POST", place, {"metadata": {"name": name}})
-        made = self.place.admin.need("POST", f"{place}/{name}/token", {"spec": {"expirationSeconds": 10**8}})
-        return self.place.admin.account(made["status"]["token"])
+        created = self.place.admin.need("POST", f"{place}/{name}/token", {"spec": {"expirationSeconds": 10**8}})
+        return self.place.admin.account(created["status"]["token"])
 
-    def batch(self, odds: Sequence[Odd], patience: float = canary.PATIENCE) -> Outcome:
+    def batch(self, odds: Sequence[Odd], timeout: float = canary.TIMEOUT) -> Outcome:
         """Afterwards the cluster is as before."""
         found = Outcome()
         self.place.news()
@@ -82,7 +82,7 @@ class Hunt:
             ("tie", self._tie),
             ("rest", lambda: self.place.rest(WHILE_SECONDS)),
             ("quiet", self._listen),
-            ("canary", lambda: found.steps.update(canary.sing(self.place, patience))),
+            ("canary", lambda: found.steps.update(canary.sing(self.place, timeout))),
             ("clean", self._clean),
         ):
             started = time.monotonic()
@@ -140,11 +140,11 @@ class Hunt:
         for name in NAMESPACES:
             labels = {"pod-security.kubernetes.io/enforce": "baseline"} if self.place.front else {}
             self.place.admin.need("POST", "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
-            rights = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{name}/rolebindings"
-            self.place.admin.need("POST", rights, binding)
+            permissions = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{name}/rolebindings"
+            self.place.admin.need("POST", permissions, binding)
             self.place.admin.need("POST", f"/api/v1/namespaces/{name}/resourcequotas", quota)
             account = f"/api/v1/namespaces/{name}/serviceaccounts/default"
-            canary.wait(account, partial(self._is_there, account), canary.PATIENCE)
+            canary.wait(account, partial(self._is_there, account), canary.TIMEOUT)
 
     def _is_there(self, path: str) -> bool:
         return self.place.admin("GET", path)[0] == 200
@@ -152,13 +152,13 @@ class Hunt:
     def _make(self, odds: Sequence[Odd], found: Outcome) -> None:
         self._made: list[tuple[Odd, str, Api, Obj]] = []
         with ThreadPoolExecutor(AT_ONCE) as pool:
-            for odd, tries, answer in pool.map(self._create, odds):
-                if answer.get("kind") == "Status":
-                    found.refusals[f"{odd.info.kind}: {answer.get('message', '')[:200]}"] += 1
+            for odd, tries, response in pool.map(self._create, odds):
+                if response.get("kind") == "Status":
+                    found.refusals[f"{odd.info.kind}: {response.get('message', '')[:200]}"] += 1
                     continue
                 found.accepted += 1
                 found.at_once += tries == 0
-                self._made.append((odd, self._path(odd), self._who(odd), answer))
+                self._made.append((odd, self._path(odd), self._who(odd), response))
 
     def _who(self, odd: Odd) -> Api:
         return self._user if odd.info.namespaced else self._chief
@@ -168,17 +168,17 @@ class Hunt:
 
     def _create(self, odd: Odd) -> tuple[Odd, int, Obj]:
         """(what was sent at last, how often it was refused before, the answer)."""
-        answer: Obj = {}
+        response: Obj = {}
         for tries in range(TRIES):
             try:
-                code, answer = self._who(odd)("POST", self._path(odd), odd.object())
+                code, response = self._who(odd)("POST", self._path(odd), odd.object())
             except httpx.HTTPError as error:
                 return odd, tries, {"kind": "Status", "message": f"{type(error).__name__} {error}"}
             if code < 300 or not odd.changes:
-                return odd, tries, answer
-            causes = (answer.get("details") or {}).get("causes") or ()
+                return odd, tries, response
+            causes = (response.get("details") or {}).get("causes") or ()
             odd = odd.without({cause.get("field", "") for cause in causes})
-        return odd, TRIES, answer
+        return odd, TRIES, response
 
     def _tie(self) -> None:
         """Owners in circles, another odd version of some objects, odd statuses, and objects of the new kinds."""
@@ -227,11 +227,11 @@ class Hunt:
             name = obj["metadata"]["name"]
             if obj["metadata"].get("finalizers"):
                 who("PATCH", f"{path}/{name}", free, MERGE)
-            code, answer = who(
+            code, response = who(
                 "DELETE", f"{path}/{name}", {"propagationPolicy": ("Background", "Foreground")[odd.number // 2 % 2]}
             )
             if code >= 300 and code != 404:
-                raise canary.Late(f"DELETE {odd.info.kind}: {code} {answer.get('message', '')[:150]}")
+                raise canary.Late(f"DELETE {odd.info.kind}: {code} {response.get('message', '')[:150]}")
         for name in NAMESPACES:
             self.place.admin.need("DELETE", f"/api/v1/namespaces/{name}")
         end = time.monotonic() + CLEAN_SECONDS

@@ -29,7 +29,7 @@ _OURS = (
     "serving/",
     "component_base/",
     "etcd_raft/",
-    "solo/",
+    "simcluster/",
     "skiff/",
 )
 

@@ -15,7 +15,7 @@ from unittest import mock
 import msgspec
 
 from apimachinery import Obj, timestamps
-from apimachinery.decode import typed
+from apimachinery.decode import decode_typed
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema import ObjectNode, type_of
 from apimachinery.schema.nodes import DecodeError
@@ -37,7 +37,7 @@ from kubeclient.informer import Informer, InformerFactory
 from kubeclient.rest import WatchEvent
 from kubeclient.runner import Controller, ControllerRunner
 from scheduler.service import SchedulerService
-from solo.fake_nodes import new_node
+from simcluster.fake_nodes import new_node
 from tests.odd import logs, values
 from tests.odd.hunt import NAMESPACES
 from tests.odd.objects import Odd
@@ -54,7 +54,7 @@ def stored(odd: Odd, now: float) -> Obj | None:
     """The object as the apiserver would store it, without the changes that it refuses."""
     for _ in range(TRIES):
         try:
-            obj = typed(odd.info, odd.object()).obj
+            obj = decode_typed(odd.info, odd.object()).obj
         except DecodeError:
             errors = []
         else:
@@ -96,7 +96,7 @@ def status_of(info: ResourceInfo) -> ObjectNode | None:
 def with_status(info: ResourceInfo, old: Obj, status: Any, now: float) -> Obj | None:
     """Another state of the object, or None if the apiserver refuses the status."""
     try:
-        new = typed(info, {**msgspec.json.decode(msgspec.json.encode(old)), "status": status}).obj
+        new = decode_typed(info, {**msgspec.json.decode(msgspec.json.encode(old)), "status": status}).obj
     except DecodeError:
         return None
     write_strategy.apply_defaults(info, new)
@@ -109,7 +109,7 @@ def with_status(info: ResourceInfo, old: Obj, status: Any, now: float) -> Obj | 
     return {**new, "apiVersion": info.api_version, "kind": info.kind}
 
 
-class Faults(logging.Handler):
+class ErrorCollector(logging.Handler):
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
         self.setFormatter(TextFormatter())
@@ -152,7 +152,7 @@ class Services:
         #: Collection -> those that follow it.
         self.informers: dict[str, list[Informer[Any]]] = {}
         for informers in (manager._informers, scheduler, names, proxy):
-            for (path, name), informer in informers._known.items():
+            for (path, name), informer in informers._informers.items():
                 if not name:
                     self.informers.setdefault(path, []).append(informer)
         self._revision = 0
@@ -175,7 +175,7 @@ class Services:
         done = 0
         with mock.patch.object(conntrack, "clear_stale_entries"):
             await self._proxy.sync()
-        while await self._scheduler._decide_some():  # noqa: ASYNC110 - the bindings continue, too
+        while await self._scheduler._schedule_batch():  # noqa: ASYNC110 - the bindings continue, too
             await asyncio.sleep(0)
         for runner in self._runners:
             for key in _keys(runner):
@@ -203,7 +203,7 @@ class Tally:
 async def hunt(odds: Iterable[Odd], seed: int, client: Any, tally: Tally) -> AsyncIterator[tuple[str, str]]:
     """Faults with their signatures, each as soon as it is seen."""
     clock, rng = SystemClock(), random.Random(seed)
-    services, faults = Services(client, clock), Faults()
+    services, faults = Services(client, clock), ErrorCollector()
     present: list[tuple[ResourceInfo, Obj]] = []
     logging.getLogger().addHandler(faults)
     try:
@@ -233,6 +233,6 @@ async def hunt(odds: Iterable[Odd], seed: int, client: Any, tally: Tally) -> Asy
 def _keys(runner: ControllerRunner) -> Iterator[str]:
     queue = runner.queue
     while len(queue):
-        key = queue._order.popleft()
+        key = queue._queue.popleft()
         queue._dirty.pop(key, None)
         yield key

@@ -17,9 +17,9 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, type_of
-from compare import bodies
 from kinds.resources import RESOURCES
 from tests.odd import values
+from tools.compare import bodies
 
 Path: TypeAlias = "tuple[str | int, ...]"
 ABSENT = object()
@@ -60,11 +60,11 @@ class Odd:
     number: int = field(default=0, compare=False)
 
     def object(self) -> Obj:
-        made: Obj = _copied(self.base)
+        created: Obj = _copied(self.base)
         for path, value in self.changes:
-            _put(made, path, value)
-        made["metadata"] = {**(made.get("metadata") or {}), "name": self.base["metadata"]["name"]}
-        return made
+            _put(created, path, value)
+        created["metadata"] = {**(created.get("metadata") or {}), "name": self.base["metadata"]["name"]}
+        return created
 
     def without(self, fields: set[str]) -> Odd:
         """Without the changes that a refusal names, or without the last one if it names none of them."""
@@ -112,14 +112,14 @@ def endless(rng: random.Random, runs: bool) -> Iterator[Odd]:
             continue
         number += 1
         info = rng.choice(often if rng.random() < 0.6 else KINDS)
-        base = bodies.good(rng, info, _name(rng, info, number))
+        base = bodies.valid_object(rng, info, _name(rng, info, number))
         if rng.random() < 0.8:
             _let_run(base, runs and rng.random() < 0.8)
         yield changed(rng, Odd(info, base, number=number))
 
 
 def _name(rng: random.Random, info: ResourceInfo, number: int) -> str:
-    plain = bodies.named(info, number)
+    plain = bodies.object_name(info, number)
     if plain != f"c{number}" or info.kind in STEERING or rng.random() < 0.7:
         return plain
     return rng.choice(
@@ -188,9 +188,9 @@ def _change(rng: random.Random, path: Path, holder: Any, node: SchemaNode) -> tu
         name = rng.choice(present if present and dice < 0.6 else sorted(node.fields))
         if dice < 0.08 and name in holder:
             return (*path, name), ABSENT
-        known = bodies.words()[node.name, name]
+        known = bodies.sample_values()[node.name, name]
         if known and dice > 0.9:
-            value = bodies.value(rng, node.fields[name].node, node.name, name)
+            value = bodies.random_value(rng, node.fields[name].node, node.name, name)
             # Half a character cannot be sent by the client that is used here.
             return None if "\\ud800" in repr(value) else ((*path, name), value)
         return (*path, name), values.odd(rng, node.fields[name].node, name)
@@ -213,15 +213,15 @@ def _copy(one: Any, number: int) -> Any:
         return f"{one[:50]}{number}" if number else one
     if not isinstance(one, dict):
         return one
-    made = dict(one)
+    created = dict(one)
     for name, value in one.items():
         if name in ("port", "containerPort") and isinstance(value, int):
-            made[name] = number + 1
+            created[name] = number + 1
         elif name in ("name", "key", "mountPath", "devicePath", "uid", "host") and isinstance(value, str):
-            made[name] = f"{value[:8]}{number}"
+            created[name] = f"{value[:8]}{number}"
         elif name in ("nodePort", "hostPort"):
-            del made[name]
-    return made
+            del created[name]
+    return created
 
 
 # Objects that are odd together
@@ -270,7 +270,7 @@ def slices(rng: random.Random, number: int) -> list[Obj]:
         ("IPv4", [{"addresses": ["192.0.2.1"], "nodeName": "node-1", "zone": "", "targetRef": {}}] * 2,
             [{"port": None}]),
     )  # fmt: skip
-    made = [service]
+    created = [service]
     for index, (kind, endpoints, ports) in enumerate(rng.sample(forms, 3)):
         meta = {
             "labels": {
@@ -278,7 +278,7 @@ def slices(rng: random.Random, number: int) -> list[Obj]:
                 **({"endpointslice.kubernetes.io/managed-by": "x"} if index else {}),
             }
         }
-        made.append(
+        created.append(
             _made(
                 "discovery.k8s.io/v1",
                 "EndpointSlice",
@@ -289,7 +289,7 @@ def slices(rng: random.Random, number: int) -> list[Obj]:
                 ports=ports,
             )
         )
-    return [*made, _ingress(name, f"{name}.example", name)]
+    return [*created, _ingress(name, f"{name}.example", name)]
 
 
 def many_ports(rng: random.Random, number: int) -> list[Obj]:

@@ -1,4 +1,4 @@
-"""`python -m tests.odd.plane FD FOLDER`: like `python -m solo`, with the services' logs on standard error."""
+"""`python -m tests.odd.plane FD FOLDER`: like `python -m simcluster`, with the services' logs on standard error."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ import tempfile
 from pathlib import Path
 
 from component_base import logs
-from solo.fork_server import Original
+from simcluster.fork_server import TemplateCluster
 
 
 def main() -> None:
-    logs.setup("solo")
-    with tempfile.TemporaryDirectory(prefix="keys-", dir=sys.argv[2]) as folder:
-        original = Original(Path(folder))
-        original.make()
+    logs.setup("simcluster")
+    with tempfile.TemporaryDirectory(prefix="keys-", dir=sys.argv[2]) as directory:
+        original = TemplateCluster(Path(directory))
+        original.start()
         original.serve(socket.socket(fileno=int(sys.argv[1])))
     shutil.rmtree(sys.argv[2])
 

@@ -10,7 +10,7 @@ from tests.odd import memory, objects
 COUNT, SEED = 400, 5
 
 
-async def test_whatever_can_be_stored_stops_nobody() -> None:
+async def test_storable_objects_crash_no_component() -> None:
     odds = islice(objects.endless(random.Random(SEED), True), COUNT)
     tally = memory.Tally()
     found = {signature: lines async for signature, lines in memory.hunt(odds, SEED, memory.Nobody(), tally)}

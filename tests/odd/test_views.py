@@ -14,13 +14,13 @@ import pytest
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, type_of
 from apimachinery.schema.nodes import TimeNode
-from compare import bodies
 from component_base.clock import SystemClock
 from kubelet import config_object_cache as kubelet_objects
 from kubelet.containers.env import Service
 from kubelet.pod import Pod
 from tests.odd import memory, objects
 from tests.odd.objects import ABSENT, Odd
+from tools.compare import bodies
 
 NOW = 1.8e9
 _CONTAINERS = {"containers": [{"name": "c", "image": "i"}]}
@@ -36,8 +36,8 @@ def views() -> dict[str, list[Any]]:
     for path, view in (
         ("/api/v1/pods", Pod),
         ("/api/v1/services", Service),
-        ("/api/v1/secrets", kubelet_objects._Data),
-        ("/api/v1/configmaps", kubelet_objects._Data),
+        ("/api/v1/secrets", kubelet_objects._ObjectData),
+        ("/api/v1/configmaps", kubelet_objects._ObjectData),
     ):
         found.setdefault(path, []).append(msgspec.json.Decoder(view).decode)
     return found
@@ -62,7 +62,7 @@ def empty(node: SchemaNode) -> Iterator[Any]:
 def emptied(info: ResourceInfo) -> Iterator[Odd]:
     node = type_of(info.group, info.version, info.kind)
     assert node is not None
-    base = bodies.good(random.Random(2), info, bodies.named(info, 1))
+    base = bodies.valid_object(random.Random(2), info, bodies.object_name(info, 1))
     if "volumes" in base.get("spec", {}).get("template", {}).get(
         "spec", {}
     ):  # the fields of a whole pod are those of the kind Pod
@@ -90,7 +90,7 @@ def hollow(node: SchemaNode, levels: int) -> Any:
 
 
 @pytest.mark.parametrize("info", READ, ids=[info.plural for info in READ])
-def test_reads_whatever_status_somebody_writes(info: ResourceInfo) -> None:
+def test_views_decode_any_status(info: ResourceInfo) -> None:
     node = memory.status_of(info)
     old = memory.stored(next(emptied(info)), NOW)
     assert old is not None
@@ -107,7 +107,7 @@ def test_reads_whatever_status_somebody_writes(info: ResourceInfo) -> None:
 
 
 @pytest.mark.parametrize("info", READ, ids=[info.plural for info in READ])
-def test_reads_whatever_can_be_stored(info: ResourceInfo) -> None:
+def test_views_decode_any_storable_object(info: ResourceInfo) -> None:
     left_out, stored = {}, 0
     for odd in emptied(info):
         obj = memory.stored(odd, NOW)

@@ -191,7 +191,7 @@ NOTES = (
 def note_keys() -> tuple[str, ...]:
     """Whatever looks like the key of an annotation or label in the services' sources."""
     root = Path(__file__).resolve().parents[2]
-    folders = (
+    directories = (
         "apiserver",
         "controller_manager",
         "kubelet",
@@ -200,12 +200,12 @@ def note_keys() -> tuple[str, ...]:
         "kubeclient",
         "kinds",
         "scheduler",
-        "solo",
+        "simcluster",
     )
     found = {
         key
-        for folder in folders
-        for file in (root / folder).rglob("*.py")
+        for directory in directories
+        for file in (root / directory).rglob("*.py")
         for key in re.findall(r'"([a-z0-9.-]+\.(?:io|dev)/[A-Za-z0-9._-]+)"', file.read_text())
     }
     return tuple(sorted(key for key in found if not re.search(r"/v\d\w*$", key)))
@@ -318,9 +318,9 @@ def _certificate(
     key: Any, name: str, names: list[x509.GeneralName], start: datetime.datetime, end: datetime.datetime
 ) -> bytes:
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)] if name else [])
-    made = x509.CertificateBuilder().subject_name(subject).issuer_name(subject).public_key(key.public_key())
-    made = made.serial_number(x509.random_serial_number()).not_valid_before(start).not_valid_after(end)
+    created = x509.CertificateBuilder().subject_name(subject).issuer_name(subject).public_key(key.public_key())
+    created = created.serial_number(x509.random_serial_number()).not_valid_before(start).not_valid_after(end)
     if names:
-        made = made.add_extension(x509.SubjectAlternativeName(names), critical=False)
+        created = created.add_extension(x509.SubjectAlternativeName(names), critical=False)
     without = isinstance(key, ed25519.Ed25519PrivateKey | ed448.Ed448PrivateKey)
-    return made.sign(key, None if without else hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+    return created.sign(key, None if without else hashes.SHA256()).public_bytes(serialization.Encoding.PEM)

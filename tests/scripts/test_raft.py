@@ -24,7 +24,7 @@ from etcd_raft.raft.membership import Change, ChangeKind, decode_change
 from etcd_raft.raft.messages import EntryKind, Message, MessageType, SnapshotMeta
 from tests.unit.etcd_raft.network import Network, founded
 
-FOLDER = Path(__file__).parent / "raft"
+DIRECTORY = Path(__file__).parent / "raft"
 REWRITE = bool(os.environ.get("REWRITE_SCRIPTS"))
 DASHES = "----"
 
@@ -174,7 +174,7 @@ def blocks(text: str) -> Iterator[tuple[str, list[str], list[str]]]:
         yield comment, rest[:cut], rest[cut + 1 :]
 
 
-@pytest.mark.parametrize("path", sorted(FOLDER.glob("*.txt")), ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", sorted(DIRECTORY.glob("*.txt")), ids=lambda path: path.stem)
 def test_story(path: Path) -> None:
     story, rendered = Story(), []
     for comment, commands, expected in blocks(path.read_text()):

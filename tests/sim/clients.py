@@ -10,7 +10,7 @@ from skiff_pb.etcd import rpc_pb2
 from tests.history.operations import Operation, WatchRecord
 from tests.sim.host import Host
 from tests.sim.stack import LEASE_TOLERANCE, Stack
-from tests.sim.wires import Line, StreamLine
+from tests.sim.transport import Line, StreamLine
 
 KEYS = [b"k/%d" % n for n in range(6)]
 END = b"k0"
@@ -149,9 +149,9 @@ class Tenant(Client):
         stream = self.line.stream(self.host, "Lease", "LeaseKeepAlive")
         stream.send(rpc_pb2.LeaseId(ID=lease))
         try:
-            answer = await asyncio.wait_for(stream.receive(), 3.0)
-            if answer.TTL > 0:
-                self.promise(lease, start, answer.TTL)
+            response = await asyncio.wait_for(stream.receive(), 3.0)
+            if response.TTL > 0:
+                self.promise(lease, start, response.TTL)
         except (RpcError, TimeoutError):
             self.host = self.another()
         finally:
@@ -174,7 +174,7 @@ class Observer(Client):
     async def observe(self, start: int) -> None:
         request = self.request(start)
         is_slow = self.rng.random() < 0.2
-        patience = self.rng.choice([2.0, 5.0, 100.0])
+        timeout = self.rng.choice([2.0, 5.0, 100.0])
         while True:
             record = WatchRecord(self.name, request)
             self.stack.watches.append(record)
@@ -182,7 +182,7 @@ class Observer(Client):
             stream.send(rpc_pb2.WatchRequest(create_request=request))
             compacted, needed = 0, 0
             try:
-                compacted = await self.read(stream, record, is_slow, self.stack.now + patience)
+                compacted = await self.read(stream, record, is_slow, self.stack.now + timeout)
             except RpcError:
                 needed = self.next_needed(record)
             record.is_live = False

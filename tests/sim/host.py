@@ -14,7 +14,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from etcd_raft.front.server import StoreLimits, services
+from etcd_raft.front.server import StoreLimits, create_services
 from etcd_raft.interfaces import AppliedProposal, Member
 from etcd_raft.member.node import NodeOptions, RaftNode
 from etcd_raft.member.replica import Replica
@@ -25,14 +25,14 @@ from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.log import LostEntriesError
 from etcd_raft.raft.messages import Message, Ready
 from etcd_raft.store.machine import StoreMachine
-from etcd_raft.store.mvcc.shelving import RecentRecords
+from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.spill_files import SpillFiles
 from etcd_raft.transport.receiving import PeerHandler
 from etcd_raft.wal.records import CorruptionError, Identity
 from tests.history.operations import Violation
 from tests.sim.disk import SimulatedDisk, SimulatedFile
 from tests.sim.loop import PROCESS
-from tests.sim.wires import SimTransport
+from tests.sim.transport import SimTransport
 from tests.sim.world import PowerCut
 
 if TYPE_CHECKING:
@@ -114,22 +114,22 @@ class Observed(Replica):
 
     stack: Stack
 
-    def persist(self, ready: Ready, meanwhile: Callable[[], None] | None = None) -> None:
+    def persist(self, ready: Ready, during_write: Callable[[], None] | None = None) -> None:
         life = self.stack.hosts[self.member_id].life
         if life is None or life.is_in_thread:
-            super().persist(ready, meanwhile)
+            super().persist(ready, during_write)
             return
         try:
             with life.keeping_quiet():
-                life.with_faults(lambda: super(Observed, self).persist(ready, meanwhile), is_log=True)
+                life.with_faults(lambda: super(Observed, self).persist(ready, during_write), is_log=True)
         except PowerCut:
             self.stack.crash(life.host, power_cut=True)
             raise asyncio.CancelledError from None
-        if meanwhile is not None:
-            self.stack.invariants.applied(self.member_id, self.raw.term, ready.entries)
+        if during_write is not None:
+            self.stack.invariants.applied(self.member_id, self.raft.term, ready.entries)
 
     def apply(self, ready: Ready) -> list[AppliedProposal]:
-        self.stack.invariants.applied(self.member_id, self.raw.term, ready.committed)
+        self.stack.invariants.applied(self.member_id, self.raft.term, ready.committed)
         return super().apply(ready)
 
     def finish(self, ready: Ready) -> None:
@@ -156,14 +156,14 @@ class Recorded(StoreMachine):
         self._life = life
         self._listen()
 
-    def become(self, loaded: object) -> None:
-        super().become(loaded)
-        for revision in range(max(self.space.compacted, 2), self.space.revision + 1):
-            self._life.tell(revision, self.space.history(revision, revision))
+    def install(self, loaded: object) -> None:
+        super().install(loaded)
+        for revision in range(max(self.keyspace.compacted, 2), self.keyspace.revision + 1):
+            self._life.tell(revision, self.keyspace.history(revision, revision))
         self._listen()
 
     def _listen(self) -> None:
-        space, commit = self.space, self.space.commit
+        space, commit = self.keyspace, self.keyspace.commit
 
         def committed(changes: Any) -> None:
             commit(changes)
@@ -176,11 +176,11 @@ class _Pace(DiskLatencyTracker):
     def __init__(self, is_quick: bool) -> None:
         self._is_quick = is_quick
 
-    def took(self, seconds: float, in_loop: bool) -> None:
+    def observe(self, seconds: float, in_loop: bool) -> None:
         pass
 
     @property
-    def is_quick(self) -> bool:
+    def is_fast(self) -> bool:
         return self._is_quick
 
 
@@ -241,12 +241,12 @@ class Life:
             request_seconds=4.0,
             name=f"m{host.member:x}",
             client_urls=(f"http://m{host.member:x}:2",),
-            snapshots=SnapshotPolicy(entries=stack.snapshot_every, log_bytes=1 << 30, patience=1, burst_bytes=0),
+            snapshots=SnapshotPolicy(entries=stack.snapshot_every, log_bytes=1 << 30, force_factor=1, burst_bytes=0),
             seeds=host.joins or (),
         )
         self.node = RaftNode(self.replica, self.transport, self.clock, stack.rng, options)
-        self.node._disk.pace = _Pace(host.waits_for_disk)
-        self.node.hide = lambda: stack.has_stopped(self, "cannot write the log")
+        self.node._wal_writer.latency = _Pace(host.waits_for_disk)
+        self.node.disconnect_clients = lambda: stack.has_stopped(self, "cannot write the log")
         self.peer_handler = PeerHandler(self.node, storage, self.clock)
 
     def spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
@@ -272,7 +272,7 @@ class Life:
 
     async def run(self) -> None:
         limits = StoreLimits(quota_bytes=-1, watch_progress_seconds=1.5)
-        hosted = services(self.node, self.machine, self.clock, self.stack.rng, limits)
+        hosted = create_services(self.node, self.machine, self.clock, self.stack.rng, limits)
         self.handlers = {service.descriptor.name: service.handler for service in hosted}
         try:
             await self.node.run()

@@ -20,7 +20,7 @@ class Invariants:
         self.reads_answered = 0
 
     def booted(self, member: int, replica: Replica) -> None:
-        raft = replica.raw
+        raft = replica.raft
         self._last[member] = (raft.term, 0)
 
     def sent(self, message: Message) -> None:
@@ -49,7 +49,7 @@ class Invariants:
 
     def check(self, now: float, replicas: Mapping[int, Replica]) -> None:
         for member, replica in replicas.items():
-            raft, log = replica.raw, replica.raw.log
+            raft, log = replica.raft, replica.raft.log
             term, committed = self._last[member]
             assert raft.term >= term, "terms only grow"
             assert log.committed >= committed, "what is committed stays committed"
@@ -60,7 +60,7 @@ class Invariants:
                 self._check_leader(member, replica)
 
     def _check_leader(self, member: int, replica: Replica) -> None:
-        raft, log = replica.raw, replica.raw.log
+        raft, log = replica.raft, replica.raft.log
         if self._leaders.setdefault(raft.term, member) != member:
             raise AssertionError(f"two leaders in term {raft.term}: m{self._leaders[raft.term]} and m{member}")
         # Leader completeness. Checking the newest entries is enough, since log matching covers earlier ones.

@@ -9,7 +9,7 @@ from component_base.rpc import RpcError
 from skiff_pb.etcd import rpc_pb2
 from tests.sim.host import Host
 from tests.sim.stack import Conditions, Stack
-from tests.sim.wires import Line
+from tests.sim.transport import Line
 
 
 class Nemesis:
@@ -86,7 +86,7 @@ class Nemesis:
             return
         heir = self.rng.choice(heirs)
         self.stack.blocked.clear()
-        leader.replica.raw.transfer_leader(heir.member)
+        leader.replica.raft.transfer_leader(heir.member)
         self.stack.note(f"m{leader.host.member:x} hands over to m{heir.member:x}")
         self._cut_off_heard(leader.host, heir, tries=200)
 
@@ -102,7 +102,7 @@ class Nemesis:
     def hand_over(self) -> None:
         leader = self.stack.leader()
         if leader is not None and not leader.is_stopped:
-            leader.replica.raw.transfer_leader(self.rng.choice(self.hosts()).member)
+            leader.replica.raft.transfer_leader(self.rng.choice(self.hosts()).member)
 
     # Members
 
@@ -128,9 +128,9 @@ class Nemesis:
     async def add(self, asked: Host) -> None:
         url = f"http://n{len(self.stack.hosts) + 1}:1"
         request = rpc_pb2.MemberAddRequest(peerURLs=[url], isLearner=self.rng.random() < 0.8)
-        answer = await self._ask(asked, "MemberAdd", request)
+        response = await self._ask(asked, "MemberAdd", request)
         known = asked.life.node.members() if asked.life is not None else []
-        host = Host(answer.member.ID, joins=tuple(known))
+        host = Host(response.member.ID, joins=tuple(known))
         self.stack.hosts[host.member] = host
         self.stack.note(f"m{host.member:x} joins")
         self.stack.boot(host)

@@ -18,7 +18,7 @@ from etcd_raft.raft.messages import Role
 from etcd_raft.store.mvcc.hashing import hash_steps
 from etcd_raft.store.mvcc.wire import decode_kv
 from tests.history import serializable, watching
-from tests.history.operations import Change, Chronicle, Operation, Violation, WatchRecord
+from tests.history.operations import Change, CommitLog, Operation, Violation, WatchRecord
 from tests.sim.host import CLUSTER, Host, Life, boot
 from tests.sim.invariants import Invariants
 from tests.sim.loop import PROCESS, Process, VirtualLoop
@@ -62,7 +62,7 @@ class Stack:
         self.loop.set_exception_handler(self._failed)
         self.weather = Conditions.drawn(self.rng)
         self.invariants = Invariants()
-        self.chronicle = Chronicle()
+        self.chronicle = CommitLog()
         self.operations: list[Operation] = []
         self.watches: list[WatchRecord] = []
         self.compactions: set[int] = set()
@@ -103,7 +103,7 @@ class Stack:
         life = host.life = boot(host, self)
         if life is None:
             return
-        self.note(f"m{host.member:x} boots with entries up to {life.replica.raw.log.last_index}")
+        self.note(f"m{host.member:x} boots with entries up to {life.replica.raft.log.last_index}")
         self.invariants.booted(host.member, life.replica)
         life.spawn(life.run())
 
@@ -137,7 +137,7 @@ class Stack:
         return [host.life for host in self.hosts.values() if host.life is not None]
 
     def leader(self) -> Life | None:
-        leaders = [life for life in self.lives() if life.replica.raw.role is Role.LEADER]
+        leaders = [life for life in self.lives() if life.replica.raft.role is Role.LEADER]
         return max(leaders, key=lambda life: life.node.term) if leaders else None
 
     def reached(self, sender: int, receiver: int) -> Life | None:
@@ -204,7 +204,7 @@ class Stack:
 
 
 def _state(life: Life) -> dict[str, Any]:
-    space, machine = life.machine.space, life.machine
+    space, machine = life.machine.keyspace, life.machine
     return {
         "revision": space.revision,
         "compaction": space.compacted,

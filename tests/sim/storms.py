@@ -45,7 +45,7 @@ class Storm:
     def run(self) -> Stack:
         """Raises Violation, or the error that stopped the run."""
         stack = self.stack
-        cost, credentials._COST = credentials._COST, CHEAP  # type: ignore[misc]
+        cost, credentials._SCRYPT_COST = credentials._SCRYPT_COST, CHEAP  # type: ignore[misc]
         try:
             stack.run(self._story())
             stack.raise_problem()
@@ -53,7 +53,7 @@ class Storm:
             sys.stderr.write("\n".join([f"seed {self.seed}, {stack.weather}", *stack.trace[-80:], ""]))
             raise
         finally:
-            credentials._COST = cost  # type: ignore[misc]
+            credentials._SCRYPT_COST = cost  # type: ignore[misc]
         return stack
 
     async def _story(self) -> None:

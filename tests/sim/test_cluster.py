@@ -12,7 +12,7 @@ import pytest
 from component_base.rng import Rng
 from etcd_raft.raft.membership import ChangeKind
 from etcd_raft.raft.messages import Role
-from tests.sim.world import Weather, World
+from tests.sim.world import FaultRates, World
 
 SEEDS = int(os.environ.get("SIM_SEEDS") or 300)
 ONLY = os.environ.get("SIM_SEED") or ""
@@ -28,7 +28,7 @@ def seeds(batch: int, base: int) -> list[int]:
 
 def calm(world: World) -> None:
     """Repairs everything: all members run, and the network is good."""
-    world.weather = Weather()
+    world.weather = FaultRates()
     world.blocked.clear()
     for machine in world.machines.values():
         machine.pace = 1.0
@@ -78,7 +78,7 @@ def strike(world: World, rng: Rng) -> None:
         case 5:
             leader = world.leader()
             if leader is not None:
-                leader.raw.transfer_leader(rng.choice(members))
+                leader.raft.transfer_leader(rng.choice(members))
 
 
 def reconfigure(world: World, rng: Rng) -> None:
@@ -98,7 +98,7 @@ def reconfigure(world: World, rng: Rng) -> None:
             if learners:
                 world.change(leader.member_id, ChangeKind.ADD_VOTER, rng.choice(learners))
         case _:
-            if len(leader.raw.configuration.voters) > 3 and newcomers:
+            if len(leader.raft.configuration.voters) > 3 and newcomers:
                 world.change(leader.member_id, ChangeKind.REMOVE, rng.choice(newcomers))
 
 
@@ -113,7 +113,7 @@ def storm(seed: int, changes_members: bool) -> World:
             for _ in range(rng.randrange(12)):
                 world.propose(rng.choice(list(world.machines)))
             for member, machine in list(world.machines.items()):
-                believes = machine.replica is not None and machine.replica.raw.role is Role.LEADER
+                believes = machine.replica is not None and machine.replica.raft.role is Role.LEADER
                 if believes or rng.random() < 0.2:
                     world.read(member)
             if rng.random() < 0.25:
@@ -130,7 +130,7 @@ def storm(seed: int, changes_members: bool) -> World:
 
 @pytest.mark.parametrize("batch", range(BATCHES))
 @pytest.mark.timeout(0)
-def test_promises_hold_in_any_weather(batch: int) -> None:
+def test_invariants_hold_under_faults(batch: int) -> None:
     for seed in seeds(batch, base=1):
         storm(seed, changes_members=seed % 3 == 0)
 
@@ -141,7 +141,7 @@ def test_a_seed_replays_exactly() -> None:
     assert first.invariants.promised == second.invariants.promised
 
 
-def test_the_weather_is_bad_and_work_is_done() -> None:
+def test_progress_despite_faults() -> None:
     """The runs must contain faults and progress; otherwise they would prove nothing."""
     worlds = [storm(seed, changes_members=False) for seed in range(1000, 1010)]
     assert sum(len(w.invariants.promised) for w in worlds) > 300

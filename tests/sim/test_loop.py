@@ -42,7 +42,7 @@ def test_timers_of_one_moment_run_in_the_order_of_their_setting(loop: VirtualLoo
     assert order == list(range(20))
 
 
-def test_a_stopped_process_goes_on_where_it_stood(loop: VirtualLoop) -> None:
+def test_paused_process_resumes(loop: VirtualLoop) -> None:
     thing, seen = Thing(), []
 
     async def work() -> None:
@@ -74,7 +74,7 @@ def test_threads_are_the_processes_business(loop: VirtualLoop) -> None:
         PROCESS.set(None)
 
 
-def test_a_simulation_that_waits_for_nothing_says_so(loop: VirtualLoop) -> None:
+def test_simulation_deadlock_is_reported(loop: VirtualLoop) -> None:
     with pytest.raises(StuckError):
         loop.run_until_complete(loop.create_future())
     for task in asyncio.all_tasks(loop):

@@ -19,7 +19,7 @@ SHARE = 3
 
 @pytest.mark.parametrize("batch", range(BATCHES))
 @pytest.mark.timeout(0)
-def test_what_clients_saw_is_right_in_any_weather(batch: int) -> None:
+def test_client_history_is_valid_under_faults(batch: int) -> None:
     for seed in [int(ONLY)] if ONLY and not batch else range(SHARE * batch, 0 if ONLY else SEEDS, SHARE * BATCHES):
         Storm(seed).run()
 
@@ -27,7 +27,7 @@ def test_what_clients_saw_is_right_in_any_weather(batch: int) -> None:
 @pytest.mark.timeout(0)
 def test_a_seed_replays_exactly_in_another_process() -> None:
     """The result must not depend on the order of Python's sets in that process."""
-    told = [
+    reported = [
         subprocess.run(
             [sys.executable, "-m", "tests.sim.storms", "9"],
             env={**os.environ, "PYTHONHASHSEED": hashes},
@@ -38,11 +38,11 @@ def test_a_seed_replays_exactly_in_another_process() -> None:
         ).stdout
         for hashes in ("1", "2")
     ]
-    assert told[0] == told[1]
-    assert "calm" in told[0]
+    assert reported[0] == reported[1]
+    assert "calm" in reported[0]
 
 
-def test_the_weather_is_bad_and_clients_get_work_done() -> None:
+def test_clients_progress_despite_faults() -> None:
     """The runs must contain faults and progress; otherwise they would prove nothing."""
     stacks: list[Stack] = [Storm(seed).run() for seed in range(1001, 1010)]
     trace = [line for stack in stacks for line in stack.trace]

@@ -59,7 +59,7 @@ class Ledger:
     def load(self, chunks: Iterable[bytes]) -> object:
         return list(chunks)
 
-    def become(self, loaded: object) -> None:
+    def install(self, loaded: object) -> None:
         assert isinstance(loaded, list)
         head, *rest = loaded
         self.applied_index = int(head)
@@ -67,7 +67,7 @@ class Ledger:
 
 
 @dataclass
-class Weather:
+class FaultRates:
     """The rates of all faults: drawn once for each seed, and set to zero at the end of a run."""
 
     loss: float = 0.0
@@ -78,7 +78,7 @@ class Weather:
     cut_during_write: float = 0.0
 
     @classmethod
-    def drawn(cls, rng: Rng) -> Weather:
+    def drawn(cls, rng: Rng) -> FaultRates:
         return cls(
             loss=rng.choice([0.0, 0.02, 0.1, 0.3]),
             duplication=rng.choice([0.0, 0.05, 0.2]),
@@ -109,7 +109,7 @@ class World:
     def __init__(self, seed: int, size: int = 3) -> None:
         self.rng = seeded(seed)
         self.now = 0.0
-        self.weather = Weather.drawn(self.rng)
+        self.weather = FaultRates.drawn(self.rng)
         self.invariants = Invariants()
         self.machines = {member: Machine(member) for member in range(1, size + 1)}
         self.founders = [Member(m, "", (f"http://m{m}:1",), ()) for m in self.machines]
@@ -168,7 +168,7 @@ class World:
         machine.replica = Replica(config, self.rng, storage, restart, Ledger())
         machine.ready = None
         machine.snapshot = None
-        self.note(f"m{member} boots with entries up to {machine.replica.raw.log.last_index}")
+        self.note(f"m{member} boots with entries up to {machine.replica.raft.log.last_index}")
         self.invariants.booted(member, machine.replica)
         self._later_tick(machine, machine.life)
         self._work(machine)
@@ -195,7 +195,7 @@ class World:
         def tick() -> None:
             if machine.replica is None or machine.life != life:
                 return
-            machine.replica.raw.tick()
+            machine.replica.raft.tick()
             self._flush(machine)
             self._work(machine)
             self._later_tick(machine, life)
@@ -206,7 +206,7 @@ class World:
 
     def _flush(self, machine: Machine) -> None:
         assert machine.replica is not None
-        self._send(machine.replica.raw.take_messages())
+        self._send(machine.replica.raft.take_messages())
 
     def _work(self, machine: Machine) -> None:
         """Begins the next Ready, unless one is being processed."""
@@ -218,7 +218,7 @@ class World:
             return
         self._send(ready.messages)
         life = machine.life
-        if replica.applies_first(ready):
+        if replica.can_apply_before_persist(ready):
             self._apply(machine, ready)
         delay = self.weather.disk * self.rng.random() if ready.must_sync else 0.0
         self.after(delay, lambda: self._complete(machine, ready, life))
@@ -229,7 +229,7 @@ class World:
             return
         if ready.must_sync and not self._on_disk(machine, lambda: replica.persist(ready)):
             return
-        if not replica.applies_first(ready):
+        if not replica.can_apply_before_persist(ready):
             self._apply(machine, ready)
         self._send(ready.messages_after_persist)
         replica.finish(ready)
@@ -266,23 +266,23 @@ class World:
     def _apply(self, machine: Machine, ready: Ready) -> None:
         replica = machine.replica
         assert replica is not None
-        self.invariants.applied(machine.member, replica.raw.term, ready.committed)
+        self.invariants.applied(machine.member, replica.raft.term, ready.committed)
         if ready.snapshot is not None:
             replica.prepare(ready.snapshot)
         self._answer(machine.member, replica.apply(ready))
 
     def _answer(self, member: int, answers: Iterable[AppliedProposal]) -> None:
-        for answer in answers:
-            waiting = self._waiting.pop((member, answer.request), None)
-            if waiting is not None and isinstance(answer.result, tuple):
-                self.invariants.acknowledged(waiting[0].encode(), answer.result[0])
+        for response in answers:
+            waiting = self._waiting.pop((member, response.request), None)
+            if waiting is not None and isinstance(response.result, tuple):
+                self.invariants.acknowledged(waiting[0].encode(), response.result[0])
 
     def _confirm(self, machine: Machine, ready: Ready) -> None:
         assert machine.replica is not None
-        for state in (*ready.read_states, *machine.replica.raw.take_read_states()):
-            asked = self._reads.pop(state.context, None)
-            if asked is not None:
-                self.invariants.read(state.index, asked[1])
+        for state in (*ready.read_states, *machine.replica.raft.take_read_states()):
+            requested = self._reads.pop(state.context, None)
+            if requested is not None:
+                self.invariants.read(state.index, requested[1])
 
     # Network
 
@@ -305,7 +305,7 @@ class World:
         machine = self.machines.get(message.to)
         if machine is None or machine.replica is None or (message.sender, message.to) in self.blocked:
             return False
-        machine.replica.raw.step(message)
+        machine.replica.raft.step(message)
         self._flush(machine)
         self._work(machine)
         return True
@@ -329,15 +329,15 @@ class World:
         meta = message.snapshot
         if machine is None or machine.replica is None or meta is None or (message.sender, message.to) in self.blocked:
             return False
-        storage, log = machine.replica.storage, machine.replica.raw.log
-        if message.term < machine.replica.raw.term or meta.index <= log.committed:
+        storage, log = machine.replica.storage, machine.replica.raft.log
+        if message.term < machine.replica.raft.term or meta.index <= log.committed:
             return True
         return self._on_disk(machine, lambda: _write(storage.create_snapshot(meta, membership, "received"), content))
 
     def _report(self, message: Message, arrived: bool) -> None:
         machine = self.machines[message.sender]
         if machine.replica is not None:
-            machine.replica.raw.report_snapshot(message.to, arrived)
+            machine.replica.raft.report_snapshot(message.to, arrived)
             self._flush(machine)
             self._work(machine)
 
@@ -347,7 +347,7 @@ class World:
         replica = machine.replica
         assert replica is not None
         lag = replica.applied_index - replica.snapshot_index
-        if machine.snapshot is None and (lag >= self.snapshot_every or (lag and replica.raw.wants_snapshot)):
+        if machine.snapshot is None and (lag >= self.snapshot_every or (lag and replica.raft.wants_snapshot)):
             machine.snapshot = self._snapshot(machine, replica)
             self._slice(machine, life)
 
@@ -378,7 +378,7 @@ class World:
         writer.finish()
         if meta.index > replica.snapshot_index:
             replica.storage.mark_snapshot(meta)
-            replica.snapshot_is_durable(meta)
+            replica.on_snapshot_durable(meta)
 
     # Clients
 
@@ -399,7 +399,7 @@ class World:
         self._request += 1
         context = b"r%d" % self._request
         self._reads[context] = (member, self.invariants.highest_acknowledged)
-        machine.replica.raw.read_index(context)
+        machine.replica.raft.read_index(context)
         self._flush(machine)
         self._work(machine)
 
@@ -412,13 +412,13 @@ class World:
         urls = () if known is not None else (f"http://m{target}:1",)
         words = encode_context(ConfChangeContext(member, self._request, "", urls))
         entry_kind = EntryKind.ATTRIBUTES if kind is ChangeKind.UPDATE else EntryKind.MEMBERSHIP
-        if replica.raw.propose_change(Change(kind, target, words), entry_kind):
+        if replica.raft.propose_change(Change(kind, target, words), entry_kind):
             self.note(f"m{member} proposes {kind.name} m{target}")
         self._work(self.machines[member])
 
     def leader(self) -> Replica | None:
-        leaders = [m.replica for m in self.machines.values() if m.replica and m.replica.raw.role is Role.LEADER]
-        return max(leaders, key=lambda r: r.raw.term) if leaders else None
+        leaders = [m.replica for m in self.machines.values() if m.replica and m.replica.raft.role is Role.LEADER]
+        return max(leaders, key=lambda r: r.raft.term) if leaders else None
 
 
 def _write(writer: SnapshotWriter, content: Iterable[bytes]) -> None:

@@ -7,7 +7,7 @@ import json
 from apimachinery.schema import build, definitions
 from tests.tidy.test_tidy import ROOT
 
-DECISIONS: dict[str, str] = json.loads((ROOT / "api_data/decisions.json").read_text())
+DECISIONS: dict[str, str] = json.loads((ROOT / "tools/api_data/decisions.json").read_text())
 
 
 def test_everything_new_in_the_api_is_decided() -> None:
@@ -16,9 +16,9 @@ def test_everything_new_in_the_api_is_decided() -> None:
 
 
 def test_every_field_that_is_on_has_a_number_in_protobuf() -> None:
-    facts = json.loads(definitions.data("field_facts.json"))
+    facts = json.loads(definitions.read_data_file("field_facts.json"))
     lacking = []
-    for name, schema in build.served().items():
+    for name, schema in build.served_schemas().items():
         known = [one.partition(":")[0] for one in facts.get(name, "@").split()]
         if not any(one.startswith("@") for one in known):
             where = ".".join(name.split(".")[-3:])

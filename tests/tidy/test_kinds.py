@@ -36,7 +36,7 @@ def names_of_kinds(tree: ast.Module) -> Iterator[str]:
 def test_general_code_names_no_kind() -> None:
     named = {
         str(path.relative_to(ROOT)): sorted(set(names_of_kinds(parsed(path))))
-        for path in [*(ROOT / "kinds").glob("*.py"), *tracked(*(f"{folder}*.py" for folder in GENERAL))]
+        for path in [*(ROOT / "kinds").glob("*.py"), *tracked(*(f"{directory}*.py" for directory in GENERAL))]
     }
     found = {path: kinds for path, kinds in named.items() if kinds}
     assert found.keys() <= ABOUT_KINDS.keys(), f"put it into the kind's record: {found}"

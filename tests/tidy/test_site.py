@@ -57,7 +57,7 @@ def test_the_tables_of_lessons_are_true() -> None:
         rows += [f"| `{name}` | {Lesson.read(LESSONS_DIRECTORY / name).title} |" for name in found]
         names += found
     assert len(names) == 60
-    assert {folder.parent.name for folder in LESSONS_DIRECTORY.glob("*/lesson.md")} == set(names)
+    assert {directory.parent.name for directory in LESSONS_DIRECTORY.glob("*/lesson.md")} == set(names)
     tables = ["\n".join(rows)]
     for exam, topics in course()["curricula"].items():
         rows = [f"| {exam} | |", "|---|---|"]

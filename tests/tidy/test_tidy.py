@@ -30,7 +30,7 @@ PACKAGES = [
     "cri_shim",
     "kube_proxy",
     "cluster_dns",
-    "solo",
+    "simcluster",
     "skiff",
 ]
 FUNCTION_LINES = 70  # 96 to 100 % of the functions in the code bases that we learn from comply
@@ -102,7 +102,7 @@ def test_functions_stay_within_the_budget() -> None:
 def test_files_stay_within_the_budget() -> None:
     long = [
         f"{path.relative_to(ROOT)} {lines}"
-        for path in [*sources(), *tracked("tests/*.py", "bench/*.py", "compare/*.py", "lab/*.py")]
+        for path in [*sources(), *tracked("tests/*.py", "tools/bench/*.py", "tools/compare/*.py", "tools/lab/*.py")]
         if (lines := text_of(path).count("\n"))
         > (TEST_FILE_LINES if path.relative_to(ROOT).parts[0] == "tests" else FILE_LINES)
         and str(path.relative_to(ROOT)) not in EXCEPTIONS
@@ -110,7 +110,7 @@ def test_files_stay_within_the_budget() -> None:
     assert not long, "split by subject:\n" + "\n".join(long)
 
 
-def test_file_names_say_what_the_file_decides() -> None:
+def test_file_names_are_descriptive() -> None:
     bad = [
         str(path.relative_to(ROOT))
         for path in sources()
@@ -119,7 +119,7 @@ def test_file_names_say_what_the_file_decides() -> None:
     assert not bad, bad
 
 
-def test_controllers_say_where_upstream_has_theirs() -> None:
+def test_controllers_cite_upstream_source() -> None:
     """Or that it has none: who compares them finds the same rules there."""
     found = [
         path for path in tracked("controller_manager/*.py") if re.search(r"\((Controller|Syncer)\):", text_of(path))
@@ -138,7 +138,7 @@ def test_fields_of_typed_views_are_named_as_in_the_api() -> None:
 def test_nothing_is_left_marked_unfinished(mark: str) -> None:
     found = [
         f"{path.relative_to(ROOT)}:{number}"
-        for path in [*sources(), *tracked("tests/*.py", "bench/*.py", "compare/*.py", "lab/*.py")]
+        for path in [*sources(), *tracked("tests/*.py", "tools/bench/*.py", "tools/compare/*.py", "tools/lab/*.py")]
         if mark in text_of(path)
         for number, line in enumerate(text_of(path).splitlines(), 1)
         if re.search(rf"\b{mark}\b", line)
@@ -146,7 +146,7 @@ def test_nothing_is_left_marked_unfinished(mark: str) -> None:
     assert not found, found
 
 
-def test_every_module_says_what_it_holds() -> None:
+def test_every_module_has_docstring() -> None:
     silent = [
         str(path.relative_to(ROOT))
         for path in sources()
@@ -165,13 +165,15 @@ def test_the_fixture_for_other_peoples_tests_needs_nothing_but_pytest() -> None:
             assert not foreign, path
 
 
-def test_every_folder_with_modules_is_a_package() -> None:
+def test_every_module_directory_is_package() -> None:
     """A wheel leaves out other folders, while a checkout works with them. Lessons are data of `skiff.learn`."""
-    outside = {"tests", "bench", "compare", "lab"}
+    outside = {"tests", "tools"}
     modules = [*sources(), *tracked("skiff_pb/*.py")]
-    folders = {path.parent for path in modules if path.relative_to(ROOT).parts[0] not in outside}
-    folders = {folder for folder in folders if folder.parent.name != "lessons"}
-    missing = [str(folder.relative_to(ROOT)) for folder in folders if not (folder / "__init__.py").exists()]
+    directories = {path.parent for path in modules if path.relative_to(ROOT).parts[0] not in outside}
+    directories = {directory for directory in directories if directory.parent.name != "lessons"}
+    missing = [
+        str(directory.relative_to(ROOT)) for directory in directories if not (directory / "__init__.py").exists()
+    ]
     assert not missing, missing
 
 
@@ -204,7 +206,7 @@ def test_every_link_in_the_documents_leads_somewhere() -> None:
     assert not broken, broken
 
 
-def test_every_file_that_is_named_in_words_is_there() -> None:
+def test_files_mentioned_in_prose_exist() -> None:
     """When a file is renamed, its name in docstrings and documents is easily forgotten."""
     named = re.compile(r"`([\w/]+\.py)`")
     there = [f"/{path.relative_to(ROOT)}" for path in tracked("*.py")]
@@ -217,7 +219,7 @@ def test_every_file_that_is_named_in_words_is_there() -> None:
     for path in sources():
         package = ROOT / path.relative_to(ROOT).parts[0]
         for name in named.findall(ast.get_docstring(parsed(path)) or ""):
-            if not any((folder / name).exists() for folder in (path.parent, package, ROOT)):
+            if not any((directory / name).exists() for directory in (path.parent, package, ROOT)):
                 missing.append(f"{path.relative_to(ROOT)} -> {name}")
     assert not missing, missing
 

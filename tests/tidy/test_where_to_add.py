@@ -23,7 +23,7 @@ def defined(path: Path) -> set[str]:
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.split("|")[1].strip())
-def test_a_row_leads_to_what_it_names(row: str) -> None:
+def test_rows_reference_existing_code(row: str) -> None:
     what, touched, example, test = (cell.strip() for cell in row.strip("|").split("|"))
     assert touched
     assert test.startswith("`tests/"), what
@@ -33,5 +33,5 @@ def test_a_row_leads_to_what_it_names(row: str) -> None:
         assert not definition or definition in defined(ROOT / file), f"{what}: {file} has no {definition}"
 
 
-def test_there_are_rows_for_what_people_add_most() -> None:
+def test_rows_cover_common_additions() -> None:
     assert len(ROWS) >= 10

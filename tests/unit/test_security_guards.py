@@ -16,13 +16,13 @@ from cri_shim.containers import processes, rootfs
 from cri_shim.containers.users import resolve_user
 from cri_shim.images import image_load
 from cri_shim.images.image_catalog import choose_platform
-from kinds.parts.addresses import endpoint_address
+from kinds.parts.addresses import validate_endpoint_ip
 from kubelet.containers.config_inputs import ConfigError
 from kubelet.containers.security import MASKED_PATHS
-from kubelet.node.eviction_policy import measure
+from kubelet.node.eviction_policy import measure_disk_usage
 from kubelet.node.network import set_sysctls
 from kubelet.sync.launch import check_non_root
-from kubelet.volumes.atomic_writer import File, write_atomically
+from kubelet.volumes.atomic_writer import FileProjection, write_atomically
 from skiff.ctl.commands.cp import unpack
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.unit.controller_manager.test_autoscaler import sizes
@@ -33,7 +33,7 @@ from tests.unit.kubelet.pods import make_pod
 def test_hosts_file_and_termination_log_count_as_ephemeral_storage(tmp_path: Path, file: str) -> None:
     (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / file).write_bytes(b"x" * 100_000)
-    assert measure(make_pod(), tmp_path, tmp_path / "logs", ()).bytes() >= 100_000
+    assert measure_disk_usage(make_pod(), tmp_path, tmp_path / "logs", ()).bytes() >= 100_000
 
 
 @pytest.mark.parametrize("link_type", [tarfile.SYMTYPE, tarfile.LNKTYPE])
@@ -54,10 +54,10 @@ def test_updating_a_volume_deletes_nothing_through_a_link(tmp_path: Path) -> Non
     (other := tmp_path / "other").mkdir()
     (other / "file").touch()
     volume = tmp_path / "volume"
-    write_atomically(volume, {"a": File(b"1")})
+    write_atomically(volume, {"a": FileProjection(b"1")})
     (volume / "..data").unlink()
     (volume / "..data").symlink_to(other)
-    write_atomically(volume, {"a": File(b"2")})
+    write_atomically(volume, {"a": FileProjection(b"2")})
     assert (other / "file").exists()
     assert (volume / "a").read_bytes() == b"2"
 
@@ -71,7 +71,7 @@ def test_run_as_non_root_needs_a_verifiable_user(image: cri.Image) -> None:
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "169.254.0.1", "::1", "fe80::1"])
 def test_endpoints_cannot_be_loopback_or_link_local(address: str) -> None:
-    assert list(endpoint_address(address, fields.Path("ip")))
+    assert list(validate_endpoint_ip(address, fields.Path("ip")))
 
 
 def test_router_advertisements_stay_off_where_the_cni_plugin_disabled_them(tmp_path: Path) -> None:
@@ -82,7 +82,7 @@ def test_router_advertisements_stay_off_where_the_cni_plugin_disabled_them(tmp_p
 
 
 async def test_exec_sync_output_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(processes, "MAX_COLLECTED", 10)
+    monkeypatch.setattr(processes, "MAX_EXEC_OUTPUT_BYTES", 10)
     output = processes.OutputBuffer()
     for _ in range(3):
         await output.write(b"1234567")
@@ -90,7 +90,7 @@ async def test_exec_sync_output_is_bounded(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 def test_account_files_of_an_image_are_read_up_to_a_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rootfs, "MAX_FILE", 10)
+    monkeypatch.setattr(rootfs, "MAX_FILE_BYTES", 10)
     (tmp_path / "group").write_text("x" * 20)
     assert rootfs.read_file([str(tmp_path)], "/group") == "x" * 10
 
@@ -117,4 +117,4 @@ def test_a_document_cannot_be_both_manifest_and_index() -> None:
 def test_documents_in_an_image_archive_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(image_load, "MAX_DOCUMENT_BYTES", 10)
     with pytest.raises(TooLarge):
-        image_load.read(Mock(open=lambda _: io.BytesIO(b" " * 11)), "index.json")
+        image_load.read_document(Mock(open=lambda _: io.BytesIO(b" " * 11)), "index.json")

@@ -72,7 +72,7 @@ class Authorizer(Opaque):
 
     cel_type: ClassVar[Type] = AUTHORIZER_TYPE
     user: Any
-    ask: DecisionLookup
+    authorize: DecisionLookup
     account: Callable[[str, str], Any]
 
     def resource(self, group: str, resource: str, subresource: str, namespace: str, name: str) -> "ResourceCheck":
@@ -80,14 +80,14 @@ class Authorizer(Opaque):
         question = AuthorizationCheck(
             self.user, group=group, resource=resource, subresource=subresource, namespace=namespace, name=name
         )
-        return ResourceCheck(self.ask, question)
+        return ResourceCheck(self.authorize, question)
 
 
 @dataclass(frozen=True, slots=True)
 class _Check(Opaque):
     """An authorization check that still lacks its verb."""
 
-    ask: DecisionLookup
+    authorize: DecisionLookup
     question: AuthorizationCheck
 
 
@@ -127,12 +127,12 @@ def _selector_cost(args: tuple[Any, ...], _result: Any) -> int:
 def _path(authorizer: Authorizer, path: str) -> PathCheck:
     if not path.strip():
         raise CelError("path must not be empty")
-    return PathCheck(authorizer.ask, AuthorizationCheck(authorizer.user, path=path))
+    return PathCheck(authorizer.authorize, AuthorizationCheck(authorizer.user, path=path))
 
 
 @AUTHORIZER.method("group(Authorizer, string) -> Group", "authorizer_group")
 def _group(authorizer: Authorizer, group: str) -> GroupCheck:
-    return GroupCheck(authorizer.ask, AuthorizationCheck(authorizer.user, group=group))
+    return GroupCheck(authorizer.authorize, AuthorizationCheck(authorizer.user, group=group))
 
 
 @AUTHORIZER.method("serviceAccount(Authorizer, string, string) -> Authorizer", "authorizer_serviceaccount")
@@ -148,10 +148,10 @@ def _service_account(authorizer: Authorizer, namespace: str, name: str) -> Autho
 def _resource(check: GroupCheck, resource: str) -> ResourceCheck:
     if not resource.strip():
         raise CelError("resource must not be empty")
-    return ResourceCheck(check.ask, replace(check.question, resource=resource))
+    return ResourceCheck(check.authorize, replace(check.question, resource=resource))
 
 
-for _function, _identity, _field in (
+for _function, _overload_id, _field in (
     ("subresource", "resourcecheck_subresource", "subresource"),
     ("namespace", "resourcecheck_namespace", "namespace"),
     ("name", "resourcecheck_name", "name"),
@@ -159,11 +159,11 @@ for _function, _identity, _field in (
     ("labelSelector", "authorizer_labelselector", "label_selector"),
 ):
     AUTHORIZER.method(
-        f"{_function}(Resource, string) -> Resource", _identity, _selector_cost if _field.endswith("selector") else 1
+        f"{_function}(Resource, string) -> Resource", _overload_id, _selector_cost if _field.endswith("selector") else 1
     )(lambda check, value, field=_field: replace(check, question=replace(check.question, **{field: value})))
 for _kind in ("Path", "Resource"):
     AUTHORIZER.method(f"check({_kind}, string) -> Decision", f"{_kind.lower()}check_check", CHECK_COST)(
-        lambda check, verb: check.ask(replace(check.question, verb=verb))
+        lambda check, verb: check.authorize(replace(check.question, verb=verb))
     )
 AUTHORIZER.method("allowed(Decision) -> bool", "decision_allowed")(lambda decision: decision.allowed)
 AUTHORIZER.method("reason(Decision) -> string", "decision_reason")(lambda decision: decision.reason)

@@ -17,7 +17,7 @@ _MAX_PRECISION = 1000
 _ERROR_PREFIX = "error during formatting: "
 
 
-def formatted(text: str, args: list[Any]) -> str:
+def format_string(text: str, args: list[Any]) -> str:
     """Substitutes `args` into a format string. Raises CelError for an invalid clause or a mismatched argument."""
     indexes = count()
 
@@ -28,22 +28,22 @@ def formatted(text: str, args: list[Any]) -> str:
             raise CelError("unexpected end of string")
         if (index := next(indexes)) >= len(args):
             raise CelError(f"index {index} out of range")
-        return _clause(clause[2] or "", clause[1], args[index])
+        return _format_clause(clause[2] or "", clause[1], args[index])
 
     return _CLAUSE.sub(fill, text)
 
 
-def _clause(verb: str, digits: str | None, value: Any) -> str:
+def _format_clause(verb: str, digits: str | None, value: Any) -> str:
     if not verb:
         raise CelError("could not parse formatting clause: error while parsing precision: "
                        "could not find end of precision specifier")  # fmt: skip
     if verb in {"f", "e"}:
         precision = int(digits[:9]) if digits else 6
-        return _number(verb, min(precision, _MAX_PRECISION), value)
+        return _format_double(verb, min(precision, _MAX_PRECISION), value)
     if verb == "s":
-        return _string(value)
+        return _format_value(value)
     if verb in {"d", "o"}:
-        if not _is_whole(value):
+        if not _is_integer(value):
             raise _clause_error("decimal" if verb == "d" else "octal", "integers", value)
         return format(int(value), verb)
     if verb == "b":
@@ -53,30 +53,30 @@ def _clause(verb: str, digits: str | None, value: Any) -> str:
             )
         return format(int(value), "b")
     if verb in {"x", "X"}:
-        return _hex(value) if verb == "x" else _hex(value).upper()
+        return _format_hex(value) if verb == "x" else _format_hex(value).upper()
     raise CelError(f'could not parse formatting clause: unrecognized formatting clause "{verb}"')
 
 
-def _clause_error(clause: str, wanted: str, value: Any) -> CelError:
-    return CelError(f"{_ERROR_PREFIX}{clause} clause can only be used on {wanted}, was given {type_name(value)}")
+def _clause_error(clause: str, allowed_types: str, value: Any) -> CelError:
+    return CelError(f"{_ERROR_PREFIX}{clause} clause can only be used on {allowed_types}, was given {type_name(value)}")
 
 
-def _is_whole(value: Any) -> bool:
+def _is_integer(value: Any) -> bool:
     return isinstance(value, int) and not isinstance(value, bool)
 
 
-def _hex(value: Any) -> str:
+def _format_hex(value: Any) -> str:
     if isinstance(value, str):
         return value.encode().hex()
     if isinstance(value, bytes):
         return value.hex()
-    if not _is_whole(value):
-        what = "only integers, byte buffers, and strings can be formatted as hex"
-        raise CelError(f"{_ERROR_PREFIX}{what}, was given {type_name(value)}")
+    if not _is_integer(value):
+        message = "only integers, byte buffers, and strings can be formatted as hex"
+        raise CelError(f"{_ERROR_PREFIX}{message}, was given {type_name(value)}")
     return format(int(value), "x")
 
 
-def _number(verb: str, precision: int, value: Any) -> str:
+def _format_double(verb: str, precision: int, value: Any) -> str:
     if value in ("NaN", "Infinity", "-Infinity"):
         value = float(value)
     if not isinstance(value, float):
@@ -96,29 +96,29 @@ def _number(verb: str, precision: int, value: Any) -> str:
 _SUPERSCRIPT = str.maketrans("0123456789", "⁰¹²³⁴⁵⁶⁷⁸⁹")
 
 
-def _string(value: Any) -> str:
-    from apimachinery.cel.libraries.standard import text_of
+def _format_value(value: Any) -> str:
+    from apimachinery.cel.libraries.standard import to_string
 
     if value is None:
         return "null"
     if isinstance(value, list):
-        return f"[{', '.join(map(_quoted, value))}]"
+        return f"[{', '.join(map(_format_nested, value))}]"
     if isinstance(value, Mapping):
         pairs = []
         for key, each in value.items():
             if not isinstance(key, str | bool | int | UInt):
                 raise CelError(f"{_ERROR_PREFIX}no formatting function for map key of type {type_name(key)}")
-            pairs.append((_quoted(key), _quoted(each)))
+            pairs.append((_format_nested(key), _format_nested(each)))
         return f"{{{', '.join(f'{key}:{each}' for key, each in sorted(pairs))}}}"
     if isinstance(value, Type):
         return value.name
     if isinstance(value, str | bytes | bool | int | float | Timestamp | Duration):
-        return text_of(value)
-    wanted = "strings, bools, bytes, ints, doubles, maps, lists, types, durations, and timestamps"
-    raise _clause_error("string", wanted, value)
+        return to_string(value)
+    allowed_types = "strings, bools, bytes, ints, doubles, maps, lists, types, durations, and timestamps"
+    raise _clause_error("string", allowed_types, value)
 
 
-def _quoted(value: Any) -> str:
+def _format_nested(value: Any) -> str:
     """Formats a value within a list or a map."""
     if isinstance(value, str):
         return quote(value)
@@ -132,4 +132,4 @@ def _quoted(value: Any) -> str:
         if value != value or math.isinf(value):
             return '"NaN"' if value != value else f'"{"+" if value > 0 else "-"}Inf"'
         return f"{value:.6f}"
-    return _string(value)
+    return _format_value(value)

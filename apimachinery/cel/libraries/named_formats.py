@@ -26,7 +26,7 @@ class Format(Opaque):
     cost: int
 
 
-def _uri(text: str) -> list[str]:
+def _validate_uri(text: str) -> list[str]:
     try:
         parse_url(text)
     except ValueError as error:
@@ -34,43 +34,43 @@ def _uri(text: str) -> list[str]:
     return []
 
 
-def _fits(name: str, complaint: str) -> Check:
+def _openapi_format_check(name: str, message: str) -> Check:
     def check(text: str) -> list[str]:
-        from apimachinery.formats import fits
+        from apimachinery.formats import matches_format
 
-        return [] if fits(name, text) else [complaint]
+        return [] if matches_format(name, text) else [message]
 
     return check
 
 
-def _prefix(check: Check) -> Check:
+def _prefix_check(check: Check) -> Check:
     """A prefix to which something will be added, so it may end with a dash."""
     return lambda text: check(f"{text[:-1]}a" if text.endswith("-") else text)
 
 
 _BY_NAME = {
-    one.name: one
-    for one in (
+    named_format.name: named_format
+    for named_format in (
         Format("dns1123Label", names.dns1123_label, 30),
         Format("dns1123Subdomain", names.dns1123_subdomain, 60),
         Format("dns1035Label", names.dns1035_label, 30),
         Format("qualifiedName", names.qualified_name, 60),
-        Format("dns1123LabelPrefix", _prefix(names.dns1123_label), 30),
-        Format("dns1123SubdomainPrefix", _prefix(names.dns1123_subdomain), 60),
-        Format("dns1035LabelPrefix", _prefix(names.dns1035_label), 30),
+        Format("dns1123LabelPrefix", _prefix_check(names.dns1123_label), 30),
+        Format("dns1123SubdomainPrefix", _prefix_check(names.dns1123_subdomain), 60),
+        Format("dns1035LabelPrefix", _prefix_check(names.dns1035_label), 30),
         Format("labelValue", names.label_value, 40),
-        Format("uri", _uri, 1000),
-        Format("uuid", _fits("uuid", "does not match the UUID format"), 91),
-        Format("byte", _fits("byte", "invalid base64"), 84),
-        Format("date", _fits("date", "invalid date"), 125),
-        Format("datetime", _fits("datetime", "invalid datetime"), 125),
+        Format("uri", _validate_uri, 1000),
+        Format("uuid", _openapi_format_check("uuid", "does not match the UUID format"), 91),
+        Format("byte", _openapi_format_check("byte", "invalid base64"), 84),
+        Format("date", _openapi_format_check("date", "invalid date"), 125),
+        Format("datetime", _openapi_format_check("datetime", "invalid datetime"), 125),
     )
 }
 
 
 def _cost(args: tuple[Any, ...], _result: Any) -> int:
-    form: Format = args[0]
-    return string_scan_cost(len(args[1]) + 1) * ((form.cost + 3) // 4)
+    named_format: Format = args[0]
+    return string_scan_cost(len(args[1]) + 1) * ((named_format.cost + 3) // 4)
 
 
 @FORMATS.function("format.named(string) -> optional<Format>", "format-named")
@@ -80,10 +80,12 @@ def _named(name: str) -> Optional:
 
 
 @FORMATS.method("validate(Format, string) -> optional<list<string>>", "format-validate", _cost)
-def _validate(form: Format, text: str) -> Optional:
-    found = form.check(text)
-    return Optional(found) if found else NONE
+def _validate(named_format: Format, text: str) -> Optional:
+    messages = named_format.check(text)
+    return Optional(messages) if messages else NONE
 
 
-for _one in _BY_NAME.values():
-    FORMATS.function(f"format.{_one.name}() -> Format", f"format.{_one.name}")(lambda one=_one: one)
+for _format in _BY_NAME.values():
+    FORMATS.function(f"format.{_format.name}() -> Format", f"format.{_format.name}")(
+        lambda named_format=_format: named_format
+    )

@@ -8,7 +8,7 @@ from urllib.parse import parse_qs, quote, unquote
 from apimachinery import urls
 from apimachinery.cel import types
 from apimachinery.cel.errors import CelError
-from apimachinery.cel.libraries.standard import by_first, can, string_scan_cost
+from apimachinery.cel.libraries.standard import can_parse, first_arg_cost, string_scan_cost
 from apimachinery.cel.library import Library
 from apimachinery.cel.types import Type
 from apimachinery.cel.values import Opaque
@@ -79,34 +79,38 @@ def parse_cidr(text: str) -> CIDR:
 
 def parse_url(text: str) -> URL:
     """Parses an absolute URL or absolute path. Raises ValueError."""
-    found = urls.parts(text)
-    return URL(found.scheme, unquote(found.netloc.rpartition("@")[2]), found.path, found.query)
+    parts = urls.split_url(text)
+    return URL(parts.scheme, unquote(parts.netloc.rpartition("@")[2]), parts.path, parts.query)
 
 
-def _addresses() -> None:
-    NETWORK.function("ip(string) -> IP", "string_to_ip", by_first)(parse_ip)
-    NETWORK.function("isIP(string) -> bool", "is_ip", by_first)(lambda text: can(parse_ip, text))
+def _register_ip_functions() -> None:
+    NETWORK.function("ip(string) -> IP", "string_to_ip", first_arg_cost)(parse_ip)
+    NETWORK.function("isIP(string) -> bool", "is_ip", first_arg_cost)(lambda text: can_parse(parse_ip, text))
     NETWORK.function("ip.isCanonical(string) -> bool", "ip_is_canonical", lambda args, _: (len(args[0]) * 2 + 9) // 10)(
         lambda text: str(parse_ip(text).address) == text
     )
     NETWORK.method("family(IP) -> int", "ip_family")(lambda ip: ip.address.version)
     NETWORK.function("string(IP) -> string", "ip_to_string")(lambda ip: str(ip.address))
     tests: tuple[tuple[str, str, Any], ...] = (
-        ("isUnspecified", "ip_is_unspecified", lambda one: one.is_unspecified),
-        ("isLoopback", "ip_is_loopback", lambda one: one.is_loopback),
-        ("isLinkLocalMulticast", "ip_is_link_local_multicast", lambda one: any(one in net for net in _LOCAL_GROUPS)),
-        ("isLinkLocalUnicast", "ip_is_link_local_unicast", lambda one: one.is_link_local),
+        ("isUnspecified", "ip_is_unspecified", lambda address: address.is_unspecified),
+        ("isLoopback", "ip_is_loopback", lambda address: address.is_loopback),
+        (
+            "isLinkLocalMulticast",
+            "ip_is_link_local_multicast",
+            lambda address: any(address in net for net in _LOCAL_GROUPS),
+        ),
+        ("isLinkLocalUnicast", "ip_is_link_local_unicast", lambda address: address.is_link_local),
         ("isGlobalUnicast", "ip_is_global_unicast", _is_global_unicast),
     )
-    for name, identity, test in tests:
-        NETWORK.method(f"{name}(IP) -> bool", identity)(lambda ip, test=test: bool(test(ip.address)))
+    for name, overload_id, test in tests:
+        NETWORK.method(f"{name}(IP) -> bool", overload_id)(lambda ip, test=test: bool(test(ip.address)))
 
 
-def _is_global_unicast(one: Any) -> bool:
+def _is_global_unicast(address: Any) -> bool:
     """As in Go: private addresses count as global, too."""
-    if one == ipaddress.ip_address("255.255.255.255"):
+    if address == ipaddress.ip_address("255.255.255.255"):
         return False
-    return not (one.is_unspecified or one.is_loopback or one.is_multicast or one.is_link_local)
+    return not (address.is_unspecified or address.is_loopback or address.is_multicast or address.is_link_local)
 
 
 def _prefix_cost(args: tuple[Any, ...], _result: Any) -> int:
@@ -123,13 +127,18 @@ def _contains_ip(cidr: CIDR, ip: IP) -> bool:
 
 
 def _contains_cidr(cidr: CIDR, other: CIDR) -> bool:
-    one, two = cidr.interface.network, other.interface.network
-    return cidr.interface.version == other.interface.version and one.prefixlen <= two.prefixlen and one.overlaps(two)
+    outer = cidr.interface.network
+    inner = other.interface.network
+    return (
+        cidr.interface.version == other.interface.version
+        and outer.prefixlen <= inner.prefixlen
+        and outer.overlaps(inner)
+    )
 
 
-def _networks() -> None:
-    NETWORK.function("cidr(string) -> CIDR", "string_to_cidr", by_first)(parse_cidr)
-    NETWORK.function("isCIDR(string) -> bool", "is_cidr", by_first)(lambda text: can(parse_cidr, text))
+def _register_cidr_functions() -> None:
+    NETWORK.function("cidr(string) -> CIDR", "string_to_cidr", first_arg_cost)(parse_cidr)
+    NETWORK.function("isCIDR(string) -> bool", "is_cidr", first_arg_cost)(lambda text: can_parse(parse_cidr, text))
     NETWORK.method("containsIP(CIDR, string) -> bool", "cidr_contains_ip_string", _prefix_cost)(
         lambda cidr, text: _contains_ip(cidr, parse_ip(text))
     )
@@ -164,9 +173,9 @@ def _port(host: str) -> str:
     return tail.rpartition(":")[2] if ":" in tail else ""
 
 
-def _urls() -> None:
-    NETWORK.function("url(string) -> URL", "string_to_url", by_first)(_url)
-    NETWORK.function("isURL(string) -> bool", "is_url_string")(lambda text: can(parse_url, text))
+def _register_url_functions() -> None:
+    NETWORK.function("url(string) -> URL", "string_to_url", first_arg_cost)(_url)
+    NETWORK.function("isURL(string) -> bool", "is_url_string")(lambda text: can_parse(parse_url, text))
     NETWORK.method("getScheme(URL) -> string", "url_get_scheme")(lambda url: url.scheme)
     NETWORK.method("getHost(URL) -> string", "url_get_host")(lambda url: url.host)
     NETWORK.method("getHostname(URL) -> string", "url_get_hostname")(lambda url: _hostname(url.host))
@@ -179,5 +188,5 @@ def _urls() -> None:
     )
 
 
-for _enrol in (_addresses, _networks, _urls):
-    _enrol()
+for _register in (_register_ip_functions, _register_cidr_functions, _register_url_functions):
+    _register()

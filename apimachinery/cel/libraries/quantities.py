@@ -10,7 +10,7 @@ from typing import Any, ClassVar
 
 from apimachinery.cel import types
 from apimachinery.cel.errors import CelError
-from apimachinery.cel.libraries.standard import by_first, can, compare
+from apimachinery.cel.libraries.standard import can_parse, compare, first_arg_cost
 from apimachinery.cel.library import Library
 from apimachinery.cel.types import Type
 from apimachinery.cel.values import Opaque
@@ -48,14 +48,16 @@ def parse_quantity(text: str) -> Quantity:
         raise CelError(str(error)) from None
 
 
-def _quantities() -> None:
+def _register_quantity_functions() -> None:
     lib = QUANTITIES
-    lib.function("quantity(string) -> Quantity", "string_to_quantity", by_first)(parse_quantity)
-    lib.function("isQuantity(string) -> bool", "is_quantity_string", by_first)(lambda text: can(parse_quantity, text))
+    lib.function("quantity(string) -> Quantity", "string_to_quantity", first_arg_cost)(parse_quantity)
+    lib.function("isQuantity(string) -> bool", "is_quantity_string", first_arg_cost)(
+        lambda text: can_parse(parse_quantity, text)
+    )
     # Upstream declares this one as a function by mistake, so expressions must call it like one.
-    lib.function("sign(Quantity) -> int", "quantity_sign")(lambda one: one.amount.sign)
-    _comparisons("Quantity", lambda one, other: compare(one.amount, other.amount))
-    lib.method("asApproximateFloat(Quantity) -> double", "quantity_get_float")(lambda one: float(one.amount))
+    lib.function("sign(Quantity) -> int", "quantity_sign")(lambda quantity: quantity.amount.sign)
+    _register_comparisons("Quantity", lambda left, right: compare(left.amount, right.amount))
+    lib.method("asApproximateFloat(Quantity) -> double", "quantity_get_float")(lambda quantity: float(quantity.amount))
     lib.method("asInteger(Quantity) -> int", "quantity_get_int")(Quantity.as_integer)
     lib.method("isInteger(Quantity) -> bool", "quantity_is_integer")(Quantity.is_integer)
     for name, run in (("add", operator.add), ("sub", operator.sub)):
@@ -63,20 +65,20 @@ def _quantities() -> None:
         lib.method(f"{name}(Quantity, int) -> Quantity", f"quantity_{name}_int")(partial(_sum, run))
 
 
-def _sum(run: Callable[[Amount, Amount], Amount], one: Quantity, given: Quantity | int) -> Quantity:
+def _sum(operation: Callable[[Amount, Amount], Amount], left: Quantity, operand: Quantity | int) -> Quantity:
     """Adds or subtracts quantities. The result has the finer scale of the two; a zero's scale is ignored."""
-    other = given if isinstance(given, Quantity) else Quantity(Amount.of(given))
-    scales = (each.scale for each in (one, other) if each.amount or each.scale == -math.inf)
-    return Quantity(run(one.amount, other.amount), min(scales, default=one.scale))
+    right = operand if isinstance(operand, Quantity) else Quantity(Amount.of(operand))
+    scales = (each.scale for each in (left, right) if each.amount or each.scale == -math.inf)
+    return Quantity(operation(left.amount, right.amount), min(scales, default=left.scale))
 
 
-def _comparisons(kind: str, order: Callable[[Any, Any], int]) -> None:
-    for name, result, identity, run in (
-        ("isGreaterThan", "bool", "is_greater_than", lambda one, other: order(one, other) > 0),
-        ("isLessThan", "bool", "is_less_than", lambda one, other: order(one, other) < 0),
+def _register_comparisons(kind: str, order: Callable[[Any, Any], int]) -> None:
+    for name, result, overload_id, run in (
+        ("isGreaterThan", "bool", "is_greater_than", lambda left, right: order(left, right) > 0),
+        ("isLessThan", "bool", "is_less_than", lambda left, right: order(left, right) < 0),
         ("compareTo", "int", "compare_to", order),
     ):
-        QUANTITIES.method(f"{name}({kind}, {kind}) -> {result}", f"{kind.lower()}_{identity}")(run)
+        QUANTITIES.method(f"{name}({kind}, {kind}) -> {result}", f"{kind.lower()}_{overload_id}")(run)
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +98,7 @@ class Semver(Opaque):
 
 
 #: The longest number of a version: Kubernetes keeps them in 64 bits.
-_MOST_DIGITS = 19
+_MAX_DIGITS = 19
 _PARTS = ("major", "minor", "patch")
 _NUMBER, _WORD = "(?:0|[1-9][0-9]*)", "[0-9A-Za-z-]+"
 #: https://semver.org: a number in a pre-release has no leading zeros, either.
@@ -108,13 +110,13 @@ _VERSION = re.compile(
 
 def parse_semver(text: str) -> Semver:
     """Parses a semantic version (semver.org). Raises CelError."""
-    found = _VERSION.fullmatch(text)
-    if found is None or max(map(len, found.groups()[:3])) > _MOST_DIGITS:
+    match = _VERSION.fullmatch(text)
+    if match is None or max(map(len, match.groups()[:3])) > _MAX_DIGITS:
         raise CelError(f"{quote(text)} is not a semantic version such as 1.2.3-alpha.1+build")
-    return Semver(int(found[1]), int(found[2]), int(found[3]), tuple(found[4].split(".")) if found[4] else ())
+    return Semver(int(match[1]), int(match[2]), int(match[3]), tuple(match[4].split(".")) if match[4] else ())
 
 
-def normalized(text: str) -> str:
+def normalize_semver(text: str) -> str:
     """Normalizes a version: strips a leading v and leading zeros, and adds missing minor and patch numbers."""
     parts = text.removeprefix("v").split(".", 2)
     for index, part in enumerate(parts):
@@ -129,18 +131,20 @@ def normalized(text: str) -> str:
 
 
 def _semver(text: str, tolerant: bool = False) -> Semver:
-    return parse_semver(normalized(text) if tolerant else text)
+    return parse_semver(normalize_semver(text) if tolerant else text)
 
 
-def _versions() -> None:
+def _register_semver_functions() -> None:
     lib = QUANTITIES
-    for given, identity in (("string", "string"), ("string, bool", "string_bool")):
-        lib.function(f"semver({given}) -> Semver", f"{identity}_to_semver", by_first)(_semver)
-        lib.function(f"isSemver({given}) -> bool", f"is_semver_{identity}", by_first)(lambda *args: can(_semver, *args))
+    for params, overload_id in (("string", "string"), ("string, bool", "string_bool")):
+        lib.function(f"semver({params}) -> Semver", f"{overload_id}_to_semver", first_arg_cost)(_semver)
+        lib.function(f"isSemver({params}) -> bool", f"is_semver_{overload_id}", first_arg_cost)(
+            lambda *args: can_parse(_semver, *args)
+        )
     for part in _PARTS:
         lib.method(f"{part}(Semver) -> int", f"semver_{part}")(operator.attrgetter(part))
-    _comparisons("Semver", lambda one, other: compare(one.key(), other.key()))
+    _register_comparisons("Semver", lambda left, right: compare(left.key(), right.key()))
 
 
-_quantities()
-_versions()
+_register_quantity_functions()
+_register_semver_functions()

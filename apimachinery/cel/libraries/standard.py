@@ -24,19 +24,19 @@ def string_scan_cost(size: int) -> int:
     return (size + 9) // 10
 
 
-def by_first(args: tuple[Any, ...], _result: Any) -> int:
+def first_arg_cost(args: tuple[Any, ...], _result: Any) -> int:
     return string_scan_cost(len(args[0]))
 
 
-def by_both(args: tuple[Any, ...], _result: Any) -> int:
+def both_args_cost(args: tuple[Any, ...], _result: Any) -> int:
     return string_scan_cost(len(args[0]) + len(args[1]))
 
 
-def by_pattern(args: tuple[Any, ...], _result: Any) -> int:
+def regex_cost(args: tuple[Any, ...], _result: Any) -> int:
     return string_scan_cost(len(args[0]) + 1) * ((len(args[1]) + 3) // 4)
 
 
-def can(parse: Callable[..., Any], *args: Any) -> bool:
+def can_parse(parse: Callable[..., Any], *args: Any) -> bool:
     """Whether a conversion succeeds, for functions such as `isIP`."""
     try:
         parse(*args)
@@ -57,23 +57,23 @@ def to_uint(value: int) -> UInt:
     return UInt(value)
 
 
-def _arithmetic() -> None:
-    def divide(one: int, other: int) -> int:
-        if other == 0:
+def _register_arithmetic() -> None:
+    def divide(left: int, right: int) -> int:
+        if right == 0:
             raise CelError("division by zero")
-        return abs(one) // abs(other) * (1 if (one < 0) == (other < 0) else -1)
+        return abs(left) // abs(right) * (1 if (left < 0) == (right < 0) else -1)
 
-    def modulo(one: int, other: int) -> int:
-        if other == 0:
+    def modulo(left: int, right: int) -> int:
+        if right == 0:
             raise CelError("modulus by zero")
-        return abs(one) % abs(other) * (-1 if one < 0 else 1)
+        return abs(left) % abs(right) * (-1 if left < 0 else 1)
 
-    def divide_floats(one: float, other: float) -> float:
-        if other != 0:
-            return one / other
-        if one == 0 or one != one:
+    def divide_floats(left: float, right: float) -> float:
+        if right != 0:
+            return left / right
+        if left == 0 or left != left:
             return math.nan
-        return math.copysign(math.inf, one) * math.copysign(1.0, other)
+        return math.copysign(math.inf, left) * math.copysign(1.0, right)
 
     shared: dict[str, tuple[str, Callable[[Any, Any], Any]]] = {
         "_+_": ("add", operator.add),
@@ -82,10 +82,10 @@ def _arithmetic() -> None:
     }
     for sign, (name, run) in (shared | {"_/_": ("divide", divide), "_%_": ("modulo", modulo)}).items():
         STANDARD.function(f"{sign}(int, int) -> int", f"{name}_int64")(
-            lambda one, other, run=run: to_int(run(one, other))
+            lambda left, right, run=run: to_int(run(left, right))
         )
         STANDARD.function(f"{sign}(uint, uint) -> uint", f"{name}_uint64")(
-            lambda one, other, run=run: to_uint(run(int(one), int(other)))
+            lambda left, right, run=run: to_uint(run(int(left), int(right)))
         )
     for sign, (name, calculate) in (shared | {"_/_": ("divide", divide_floats)}).items():
         STANDARD.function(f"{sign}(double, double) -> double", f"{name}_double")(calculate)
@@ -93,47 +93,50 @@ def _arithmetic() -> None:
     STANDARD.function("-_(double) -> double", "negate_double")(lambda value: -value)
 
 
-def _join_lists(one: list[Any], other: list[Any]) -> list[Any]:
-    if len(one) + len(other) > MAX_LIST_LENGTH:
+def _join_lists(left: list[Any], right: list[Any]) -> list[Any]:
+    if len(left) + len(right) > MAX_LIST_LENGTH:
         raise CostExceededError
-    return one.joined(other) if isinstance(one, KeyedList) else one + other
+    return left.concat(right) if isinstance(left, KeyedList) else left + right
 
 
-def _sums() -> None:
-    add, subtract = "_+_", "_-_"
-    STANDARD.function(f"{add}(string, string) -> string", "add_string", by_both)(lambda one, other: one + other)
-    STANDARD.function(f"{add}(bytes, bytes) -> bytes", "add_bytes", by_both)(lambda one, other: one + other)
+def _register_addition() -> None:
+    add = "_+_"
+    subtract = "_-_"
+    STANDARD.function(f"{add}(string, string) -> string", "add_string", both_args_cost)(
+        lambda left, right: left + right
+    )
+    STANDARD.function(f"{add}(bytes, bytes) -> bytes", "add_bytes", both_args_cost)(lambda left, right: left + right)
     STANDARD.function(f"{add}(list<A>, list<A>) -> list<A>", "add_list")(_join_lists)
 
-    def moved(one: Timestamp, other: Duration) -> Timestamp:
-        return timestamp(one.nanoseconds + other.nanoseconds, one.east)
+    def add_duration(left: Timestamp, right: Duration) -> Timestamp:
+        return timestamp(left.nanoseconds + right.nanoseconds, left.offset_minutes)
 
     STANDARD.function(f"{add}(duration, duration) -> duration", "add_duration_duration")(
-        lambda one, other: duration(one.nanoseconds + other.nanoseconds)
+        lambda left, right: duration(left.nanoseconds + right.nanoseconds)
     )
-    STANDARD.function(f"{add}(timestamp, duration) -> timestamp", "add_timestamp_duration")(moved)
+    STANDARD.function(f"{add}(timestamp, duration) -> timestamp", "add_timestamp_duration")(add_duration)
     STANDARD.function(f"{add}(duration, timestamp) -> timestamp", "add_duration_timestamp")(
-        lambda one, other: moved(other, one)
+        lambda left, right: add_duration(right, left)
     )
     STANDARD.function(f"{subtract}(duration, duration) -> duration", "subtract_duration_duration")(
-        lambda one, other: duration(one.nanoseconds - other.nanoseconds)
+        lambda left, right: duration(left.nanoseconds - right.nanoseconds)
     )
     STANDARD.function(f"{subtract}(timestamp, duration) -> timestamp", "subtract_timestamp_duration")(
-        lambda one, other: timestamp(one.nanoseconds - other.nanoseconds, one.east)
+        lambda left, right: timestamp(left.nanoseconds - right.nanoseconds, left.offset_minutes)
     )
     STANDARD.function(f"{subtract}(timestamp, timestamp) -> duration", "subtract_timestamp_timestamp")(
-        lambda one, other: duration(one.nanoseconds - other.nanoseconds)
+        lambda left, right: duration(left.nanoseconds - right.nanoseconds)
     )
 
 
-def compare(one: Any, other: Any) -> int:
+def compare(left: Any, right: Any) -> int:
     """Returns -1, 0 or 1 as the first value is less, equal or greater; numbers may differ in type."""
-    if one != one or other != other:
+    if left != left or right != right:
         raise CelError("NaN values cannot be ordered")
-    return int(one > other) - int(one < other)
+    return int(left > right) - int(left < right)
 
 
-def _order() -> None:
+def _register_comparisons() -> None:
     signs: dict[str, tuple[str, Callable[[int], bool]]] = {
         "_<_": ("less", lambda order: order < 0),
         "_<=_": ("less_equals", lambda order: order <= 0),
@@ -141,24 +144,24 @@ def _order() -> None:
         "_>=_": ("greater_equals", lambda order: order >= 0),
     }
     numbers = ("int", "uint", "double")
-    pairs = [(one, other) for one in numbers for other in numbers]
+    pairs = [(left_type, right_type) for left_type in numbers for right_type in numbers]
     pairs += [(kind, kind) for kind in ("bool", "string", "bytes", "timestamp", "duration")]
-    for sign, (name, fits) in signs.items():
-        for one, other in pairs:
-            cost = (lambda args, _: string_scan_cost(min(map(len, args)))) if one in {"string", "bytes"} else 1
-            identity = f"{name}_{one}" if one == other else f"{name}_{one}_{other}"
-            STANDARD.function(f"{sign}({one}, {other}) -> bool", identity, cost)(
-                lambda left, right, fits=fits: fits(compare(left, right))
+    for sign, (name, predicate) in signs.items():
+        for left_type, right_type in pairs:
+            cost = (lambda args, _: string_scan_cost(min(map(len, args)))) if left_type in {"string", "bytes"} else 1
+            overload_id = f"{name}_{left_type}" if left_type == right_type else f"{name}_{left_type}_{right_type}"
+            STANDARD.function(f"{sign}({left_type}, {right_type}) -> bool", overload_id, cost)(
+                lambda left, right, predicate=predicate: predicate(compare(left, right))
             )
 
 
-def _never(*_args: Any) -> Any:
+def _planner_implemented(*_args: Any) -> Any:
     raise no_such_overload()
 
 
-def _operators() -> None:
+def _register_operators() -> None:
     """Declared for the checker; the planner implements them."""
-    for signature, identity in (
+    for signature, overload_id in (
         ("_?_:_(bool, A, A) -> A", "conditional"),
         ("_&&_(bool, bool) -> bool", "logical_and"),
         ("_||_(bool, bool) -> bool", "logical_or"),
@@ -176,7 +179,7 @@ def _operators() -> None:
         ("_[?_](map<A, B>, A) -> optional<B>", "map_optindex_optional_value"),
         ("_[?_](optional<map<A, B>>, A) -> optional<B>", "optional_map_optindex_optional_value"),
     ):
-        STANDARD.function(signature, identity)(_never)
+        STANDARD.function(signature, overload_id)(_planner_implemented)
     STANDARD.function("@not_strictly_false(bool) -> bool", "not_strictly_false")(lambda value: value is not False)
     STANDARD.function("cel.@mapInsert(map<A, B>, A, B) -> map<A, B>", "@mapInsert_map_key_value")(comprehensions.insert)
     STANDARD.function("cel.@mapInsert(map<A, B>, map<A, B>) -> map<A, B>", "@mapInsert_map_map")(
@@ -184,7 +187,7 @@ def _operators() -> None:
     )
 
 
-def _text() -> None:
+def _register_string_functions() -> None:
     for kind in ("string", "bytes", "list<A>", "map<A, B>"):
         name = kind.partition("<")[0]
         STANDARD.function(f"size({kind}) -> int", f"size_{name}")(len)
@@ -195,13 +198,13 @@ def _text() -> None:
         lambda args, _: string_scan_cost(len(args[0])) * string_scan_cost(len(args[1])),
     )(lambda text, part: part in text)
     # Upstream's cost of these two depends on the text's length, although only its beginning or end is read.
-    STANDARD.method("startsWith(string, string) -> bool", "starts_with_string", by_first)(str.startswith)
-    STANDARD.method("endsWith(string, string) -> bool", "ends_with_string", by_first)(str.endswith)
-    STANDARD.method("matches(string, string) -> bool", "matches_string", by_pattern)(search)
-    STANDARD.function("matches(string, string) -> bool", "matches", by_pattern)(search)
+    STANDARD.method("startsWith(string, string) -> bool", "starts_with_string", first_arg_cost)(str.startswith)
+    STANDARD.method("endsWith(string, string) -> bool", "ends_with_string", first_arg_cost)(str.endswith)
+    STANDARD.method("matches(string, string) -> bool", "matches_string", regex_cost)(search)
+    STANDARD.function("matches(string, string) -> bool", "matches", regex_cost)(search)
 
 
-def float_text(value: float) -> str:
+def format_double(value: float) -> str:
     """Formats a double like Go's shortest 'g' format."""
     if value != value:
         return "NaN"
@@ -214,14 +217,14 @@ def float_text(value: float) -> str:
     return f"{shortest.scaleb(-power):f}e{power:+03d}"
 
 
-def _cannot(value: Any, wanted: str) -> CelError:
-    return CelError(f"type conversion error from '{type_name(value)}' to '{wanted}'")
+def _conversion_error(value: Any, target: str) -> CelError:
+    return CelError(f"type conversion error from '{type_name(value)}' to '{target}'")
 
 
 def _int_of(value: Any) -> int:
     if isinstance(value, str):
         if not _is_number(value) or not INT_MIN <= int(value) <= INT_MAX:
-            raise _cannot(value, "int")
+            raise _conversion_error(value, "int")
         return int(value)
     if isinstance(value, float):
         if not -(2.0**63) < value < 2.0**63:
@@ -237,7 +240,7 @@ def _int_of(value: Any) -> int:
 def _uint_of(value: Any) -> UInt:
     if isinstance(value, str):
         if not _is_number(value) or value[0] in "+-" or int(value) > UINT_MAX:
-            raise _cannot(value, "uint")
+            raise _conversion_error(value, "uint")
         return UInt(int(value))
     if isinstance(value, float):
         if not -1.0 < value < 2.0**64:
@@ -258,11 +261,11 @@ def _double_of(value: Any) -> float:
                 raise ValueError
             return float(value)
         except ValueError:
-            raise _cannot(value, "double") from None
+            raise _conversion_error(value, "double") from None
     return float(value)
 
 
-def text_of(value: Any) -> str:
+def to_string(value: Any) -> str:
     if isinstance(value, bytes):
         try:
             return value.decode()
@@ -271,7 +274,7 @@ def text_of(value: Any) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, float):
-        return float_text(value)
+        return format_double(value)
     return str(int(value)) if isinstance(value, int) else str(value)
 
 
@@ -279,46 +282,46 @@ def _bool_of(value: str) -> bool:
     try:
         return parse_boolean(value)
     except ValueError:
-        raise _cannot(value, "bool") from None
+        raise _conversion_error(value, "bool") from None
 
 
-def _moment_of(parse: Callable[[str], Any], name: str) -> Callable[[str], Any]:
+def _time_converter(parse: Callable[[str], Any], name: str) -> Callable[[str], Any]:
     def convert(value: str) -> Any:
-        found = parse(value)
-        if found is None:
-            raise _cannot(value, f"google.protobuf.{name}")
-        return found
+        parsed = parse(value)
+        if parsed is None:
+            raise _conversion_error(value, f"google.protobuf.{name}")
+        return parsed
 
     return convert
 
 
-def _conversions() -> None:
-    def same(value: Any) -> Any:
+def _register_conversions() -> None:
+    def unchanged(value: Any) -> Any:
         return value
 
     table: tuple[tuple[str, tuple[str, ...], Callable[[Any], Any]], ...] = (
         ("int", ("uint", "double", "string", "timestamp", "duration"), _int_of),
         ("uint", ("int", "double", "string"), _uint_of),
         ("double", ("int", "uint", "string"), _double_of),
-        ("string", ("bool", "bytes", "double", "duration", "int", "timestamp", "uint"), text_of),
+        ("string", ("bool", "bytes", "double", "duration", "int", "timestamp", "uint"), to_string),
         ("bytes", ("string",), str.encode),
         ("bool", ("string",), _bool_of),
-        ("duration", ("string",), _moment_of(parse_duration, "Duration")),
-        ("timestamp", ("string",), _moment_of(parse_timestamp, "Timestamp")),
+        ("duration", ("string",), _time_converter(parse_duration, "Duration")),
+        ("timestamp", ("string",), _time_converter(parse_timestamp, "Timestamp")),
     )
-    for wanted, given, convert in table:
-        STANDARD.function(f"{wanted}({wanted}) -> {wanted}", f"{wanted}_to_{wanted}")(same)
-        for kind in given:
-            cost = by_first if {wanted, kind} == {"string", "bytes"} else 1
-            STANDARD.function(f"{wanted}({kind}) -> {wanted}", f"{kind}_to_{wanted}", cost)(convert)
+    for target, sources, convert in table:
+        STANDARD.function(f"{target}({target}) -> {target}", f"{target}_to_{target}")(unchanged)
+        for kind in sources:
+            cost = first_arg_cost if {target, kind} == {"string", "bytes"} else 1
+            STANDARD.function(f"{target}({kind}) -> {target}", f"{kind}_to_{target}", cost)(convert)
     STANDARD.function("duration(int) -> duration", "int_to_duration")(duration)
     STANDARD.function("timestamp(int) -> timestamp", "int_to_timestamp")(lambda value: timestamp(value * 10**9))
-    STANDARD.function("dyn(A) -> dyn", "to_dyn")(same)
+    STANDARD.function("dyn(A) -> dyn", "to_dyn")(unchanged)
 
     STANDARD.function("type(A) -> type", "type")(type_of)
 
 
-def _calendar() -> None:
+def _register_time_accessors() -> None:
     parts: tuple[tuple[str, Callable[[Any], int]], ...] = (
         ("getFullYear", lambda moment: int(moment.year)),
         ("getMonth", lambda moment: int(moment.month) - 1),
@@ -332,9 +335,11 @@ def _calendar() -> None:
         ("getMilliseconds", lambda moment: int(moment.microsecond) // 1000),
     )
     for name, part in parts:
-        STANDARD.method(f"{name}(timestamp) -> int", f"timestamp_{name}")(lambda moment, part=part: part(moment.at()))
+        STANDARD.method(f"{name}(timestamp) -> int", f"timestamp_{name}")(
+            lambda moment, part=part: part(moment.to_datetime())
+        )
         STANDARD.method(f"{name}(timestamp, string) -> int", f"timestamp_{name}_with_tz")(
-            lambda moment, zone, part=part: part(moment.at(zone))
+            lambda moment, zone, part=part: part(moment.to_datetime(zone))
         )
     units = (("getHours", 3600 * 10**9), ("getMinutes", 60 * 10**9), ("getSeconds", 10**9), ("getMilliseconds", 10**6))
     for name, unit in units:
@@ -343,5 +348,13 @@ def _calendar() -> None:
         )
 
 
-for _enrol in (_operators, _arithmetic, _sums, _order, _text, _conversions, _calendar):
-    _enrol()
+for _register in (
+    _register_operators,
+    _register_arithmetic,
+    _register_addition,
+    _register_comparisons,
+    _register_string_functions,
+    _register_conversions,
+    _register_time_accessors,
+):
+    _register()

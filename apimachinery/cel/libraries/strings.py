@@ -4,10 +4,10 @@ from itertools import groupby, islice
 from typing import Any
 
 from apimachinery.cel.errors import CelError, CostExceededError
-from apimachinery.cel.libraries.formatting import formatted
-from apimachinery.cel.libraries.standard import by_first, by_pattern
+from apimachinery.cel.libraries.formatting import format_string
+from apimachinery.cel.libraries.standard import first_arg_cost, regex_cost
 from apimachinery.cel.library import Library
-from apimachinery.cel.regex import compiled
+from apimachinery.cel.regex import compile_regex
 from apimachinery.fields import ESCAPES
 
 STRINGS = Library()
@@ -21,30 +21,30 @@ _SPACE = (
 )
 
 
-def _twice(args: tuple[Any, ...], _result: Any) -> int:
+def _double_scan_cost(args: tuple[Any, ...], _result: Any) -> int:
     return (len(args[0]) * 2 + 9) // 10
 
 
-def _by_result(_args: tuple[Any, ...], result: Any) -> int:
+def _result_size_cost(_args: tuple[Any, ...], result: Any) -> int:
     return (len(result) * 2 + 9) // 10
 
 
-def traversal(value: Any) -> int:
+def value_traversal_cost(value: Any) -> int:
     """The cost of reading a whole value."""
     if isinstance(value, str | bytes):
         return len(value) // 10
     if isinstance(value, list):
-        return sum(map(traversal, value))
+        return sum(map(value_traversal_cost, value))
     if isinstance(value, dict):
-        return sum(traversal(key) + traversal(each) for key, each in value.items())
+        return sum(value_traversal_cost(key) + value_traversal_cost(each) for key, each in value.items())
     return 1
 
 
-def by_traversal(args: tuple[Any, ...], _result: Any) -> int:
-    return traversal(args[0])
+def traversal_cost(args: tuple[Any, ...], _result: Any) -> int:
+    return value_traversal_cost(args[0])
 
 
-def _index(text: str, index: int) -> int:
+def _check_index(text: str, index: int) -> int:
     if not 0 <= index <= len(text):
         raise CelError(f"index out of range: {index}")
     return index
@@ -72,18 +72,18 @@ def _replace(text: str, old: str, new: str, count: int = -1) -> str:
     return text.replace(old, new, count)
 
 
-def _split(text: str, separator: str, most: int = -1) -> list[str]:
-    if most == 0:
+def _split(text: str, separator: str, limit: int = -1) -> list[str]:
+    if limit == 0:
         return []
     if separator:
-        return text.split(separator, most - 1 if most > 0 else -1)
-    return list(text) if most < 0 or most >= len(text) else [*text[: most - 1], text[most - 1 :]]
+        return text.split(separator, limit - 1 if limit > 0 else -1)
+    return list(text) if limit < 0 or limit >= len(text) else [*text[: limit - 1], text[limit - 1 :]]
 
 
 def _substring(text: str, start: int, end: int) -> str:
     if start > end:
         raise CelError(f"invalid substring range. start: {start}, end: {end}")
-    return text[_index(text, start) : _index(text, end)]
+    return text[_check_index(text, start) : _check_index(text, end)]
 
 
 def _join(parts: list[Any], separator: str = "") -> str:
@@ -95,47 +95,57 @@ def _join(parts: list[Any], separator: str = "") -> str:
     return separator.join(parts)
 
 
-def _pattern(pattern: str) -> Any:
+def _compile_pattern(pattern: str) -> Any:
     try:
-        return compiled(pattern)
+        return compile_regex(pattern)
     except CelError as error:
         raise CelError(f"Illegal regex: {error}") from None
 
 
 def _find(text: str, pattern: str) -> str:
-    match = _pattern(pattern).search(text)
+    match = _compile_pattern(pattern).search(text)
     return str(match.group(0)) if match is not None else ""
 
 
-def _find_all(text: str, pattern: str, most: int = -1) -> list[str]:
+def _find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
     """As in Go, an empty match does not count where the one before it has ended."""
-    by_end = groupby(_pattern(pattern).finditer(text), lambda match: match.end())
-    return [str(next(matches).group(0)) for _, matches in islice(by_end, most if most >= 0 else None)]
+    by_end = groupby(_compile_pattern(pattern).finditer(text), lambda match: match.end())
+    return [str(next(matches).group(0)) for _, matches in islice(by_end, limit if limit >= 0 else None)]
 
 
-for _signature, _identity, _cost, _run in (
-    ("charAt(string, int) -> string", "string_char_at_int", 1, lambda text, at: text[_index(text, at) : at + 1]),
-    ("indexOf(string, string) -> int", "string_index_of_string", by_traversal, str.find),
-    ("indexOf(string, string, int) -> int", "string_index_of_string_int", by_traversal, _find_from),
-    ("lastIndexOf(string, string) -> int", "string_last_index_of_string", by_traversal, str.rfind),
-    ("lastIndexOf(string, string, int) -> int", "string_last_index_of_string_int", by_traversal, _find_last_from),
-    ("lowerAscii(string) -> string", "string_lower_ascii", by_first, lambda text: text.translate(_ASCII_LOWER)),
-    ("upperAscii(string) -> string", "string_upper_ascii", by_first, lambda text: text.translate(_ASCII_UPPER)),
-    ("replace(string, string, string) -> string", "string_replace_string_string", _twice, _replace),
-    ("replace(string, string, string, int) -> string", "string_replace_string_string_int", _twice, _replace),
-    ("split(string, string) -> list<string>", "string_split_string", _twice, _split),
-    ("split(string, string, int) -> list<string>", "string_split_string_int", _twice, _split),
-    ("substring(string, int) -> string", "string_substring_int", by_first, lambda text, at: text[_index(text, at) :]),
-    ("substring(string, int, int) -> string", "string_substring_int_int", by_first, _substring),
-    ("trim(string) -> string", "string_trim", by_first, lambda text: text.strip(_SPACE)),
-    ("format(string, list<dyn>) -> string", "string_format", by_first, formatted),
-    ("join(list<string>) -> string", "list_join", _by_result, _join),
-    ("join(list<string>, string) -> string", "list_join_string", _by_result, _join),
-    ("find(string, string) -> string", "string_find_string", by_pattern, _find),
-    ("findAll(string, string) -> list<string>", "string_find_all_string", by_pattern, _find_all),
-    ("findAll(string, string, int) -> list<string>", "string_find_all_string_int", by_pattern, _find_all),
+for _signature, _overload_id, _cost, _run in (
+    (
+        "charAt(string, int) -> string",
+        "string_char_at_int",
+        1,
+        lambda text, index: text[_check_index(text, index) : index + 1],
+    ),
+    ("indexOf(string, string) -> int", "string_index_of_string", traversal_cost, str.find),
+    ("indexOf(string, string, int) -> int", "string_index_of_string_int", traversal_cost, _find_from),
+    ("lastIndexOf(string, string) -> int", "string_last_index_of_string", traversal_cost, str.rfind),
+    ("lastIndexOf(string, string, int) -> int", "string_last_index_of_string_int", traversal_cost, _find_last_from),
+    ("lowerAscii(string) -> string", "string_lower_ascii", first_arg_cost, lambda text: text.translate(_ASCII_LOWER)),
+    ("upperAscii(string) -> string", "string_upper_ascii", first_arg_cost, lambda text: text.translate(_ASCII_UPPER)),
+    ("replace(string, string, string) -> string", "string_replace_string_string", _double_scan_cost, _replace),
+    ("replace(string, string, string, int) -> string", "string_replace_string_string_int", _double_scan_cost, _replace),
+    ("split(string, string) -> list<string>", "string_split_string", _double_scan_cost, _split),
+    ("split(string, string, int) -> list<string>", "string_split_string_int", _double_scan_cost, _split),
+    (
+        "substring(string, int) -> string",
+        "string_substring_int",
+        first_arg_cost,
+        lambda text, index: text[_check_index(text, index) :],
+    ),
+    ("substring(string, int, int) -> string", "string_substring_int_int", first_arg_cost, _substring),
+    ("trim(string) -> string", "string_trim", first_arg_cost, lambda text: text.strip(_SPACE)),
+    ("format(string, list<dyn>) -> string", "string_format", first_arg_cost, format_string),
+    ("join(list<string>) -> string", "list_join", _result_size_cost, _join),
+    ("join(list<string>, string) -> string", "list_join_string", _result_size_cost, _join),
+    ("find(string, string) -> string", "string_find_string", regex_cost, _find),
+    ("findAll(string, string) -> list<string>", "string_find_all_string", regex_cost, _find_all),
+    ("findAll(string, string, int) -> list<string>", "string_find_all_string_int", regex_cost, _find_all),
 ):
-    STRINGS.method(_signature, _identity, _cost)(_run)
-STRINGS.function("strings.quote(string) -> string", "strings_quote", by_first)(
+    STRINGS.method(_signature, _overload_id, _cost)(_run)
+STRINGS.function("strings.quote(string) -> string", "strings_quote", first_arg_cost)(
     lambda text: f'"{"".join(ESCAPES.get(char, char) for char in text)}"'
 )

@@ -14,7 +14,7 @@ class Violation(NamedTuple):
 
 
 #: Returns the forbidden values in a container or securityContext, if any.
-Faults = Callable[[Mapping[str, Any]], Collection[str]]
+ForbiddenValueFinder = Callable[[Mapping[str, Any]], Collection[str]]
 
 
 class CheckedPod:
@@ -24,42 +24,49 @@ class CheckedPod:
         self.minor = minor
         self.spec: Mapping[str, Any] = pod.get("spec") or {}
         self.annotations: Mapping[str, str] = (pod.get("metadata") or {}).get("annotations") or {}
-        self.security = context(self.spec)
+        self.security = security_context(self.spec)
         fields = ("initContainers", "containers", "ephemeralContainers")
-        self.containers: list[Mapping[str, Any]] = [one for key in fields for one in self.spec.get(key) or ()]
+        self.containers: list[Mapping[str, Any]] = [
+            container for key in fields for container in self.spec.get(key) or ()
+        ]
         #: Since 1.35 the standard allows root inside a user namespace, which has no permissions outside of it.
         self.in_user_namespace = minor >= 35 and self.spec.get("hostUsers") is False
         self.on_windows = minor >= 25 and (self.spec.get("os") or {}).get("name") == "windows"
 
-    def names(self, fault: Callable[[Mapping[str, Any]], object]) -> list[str]:
+    def container_names(self, predicate: Callable[[Mapping[str, Any]], object]) -> list[str]:
         """Returns the names of the containers that match `predicate`."""
-        return [one["name"] for one in self.containers if fault(one)]
+        return [container["name"] for container in self.containers if predicate(container)]
 
-    def using(self, faults: Faults) -> tuple[list[str], list[str]]:
+    def find_in_containers(self, find_forbidden: ForbiddenValueFinder) -> tuple[list[str], list[str]]:
         """Returns the names of the containers that have forbidden values, and those values, sorted."""
-        return self.names(faults), sorted({fault for one in self.containers for fault in faults(one)})
+        return self.container_names(find_forbidden), sorted(
+            {value for container in self.containers for value in find_forbidden(container)}
+        )
 
-    def setters(self, faults: Faults) -> tuple[str, list[str]]:
+    def find_in_security_contexts(self, find_forbidden: ForbiddenValueFinder) -> tuple[str, list[str]]:
         """Returns what sets forbidden securityContext values (pod, containers or both), and those values."""
-        own, (names, others) = faults(self.security), self.using(lambda one: faults(context(one)))
-        who = [*(["pod"] if own else []), *([containers(names)] if names else [])]
-        return " and ".join(who), sorted({*own, *others})
+        pod_values, (names, container_values) = (
+            find_forbidden(self.security),
+            self.find_in_containers(lambda container: find_forbidden(security_context(container))),
+        )
+        offenders = [*(["pod"] if pod_values else []), *([format_containers(names)] if names else [])]
+        return " and ".join(offenders), sorted({*pod_values, *container_values})
 
 
 Check = Callable[[CheckedPod], Violation | None]
 
 
-def context(container: Mapping[str, Any]) -> Mapping[str, Any]:
+def security_context(container: Mapping[str, Any]) -> Mapping[str, Any]:
     return container.get("securityContext") or {}
 
 
-def plural(singular: str, several: str, count: int) -> str:
-    return singular if count == 1 else several
+def pluralize(singular: str, plural_form: str, count: int) -> str:
+    return singular if count == 1 else plural_form
 
 
-def listed(values: Iterable[str]) -> str:
+def join_quoted(values: Iterable[str]) -> str:
     return ", ".join(quote(value) for value in values)
 
 
-def containers(names: Sequence[str]) -> str:
-    return f"{plural('container', 'containers', len(names))} {listed(names)}"
+def format_containers(names: Sequence[str]) -> str:
+    return f"{pluralize('container', 'containers', len(names))} {join_quoted(names)}"

@@ -41,56 +41,56 @@ class AuthorizerCache:
     def __init__(self, authorizer: Authorizer) -> None:
         self._authorizer = authorizer
         # A list, since there is a handful at most, and users cannot be hashed.
-        self._known: list[tuple[AuthorizationCheck, AuthorizerDecision]] = []
+        self._decisions: list[tuple[AuthorizationCheck, AuthorizerDecision]] = []
 
-    def ask(self, question: AuthorizationCheck) -> AuthorizerDecision:
+    def get_decision(self, check: AuthorizationCheck) -> AuthorizerDecision:
         """Returns a cached decision. Raises DecisionNeededError on a cache miss."""
-        for known, decision in self._known:
-            if known == question:
+        for cached_check, decision in self._decisions:
+            if cached_check == check:
                 return decision
-        raise DecisionNeededError(question)
+        raise DecisionNeededError(check)
 
-    async def fetch_decision(self, question: AuthorizationCheck) -> None:
-        attributes = Attributes(**vars(question), version="" if question.path else "*")
+    async def fetch_decision(self, check: AuthorizationCheck) -> None:
+        attributes = Attributes(**vars(check), version="" if check.path else "*")
         try:
-            verdict, reason = await self._authorizer.authorize(attributes)
-            decision = AuthorizerDecision(verdict is AccessDecision.ALLOW, reason)
-        except AuthorizerError as failed:
-            decision = AuthorizerDecision(False, failed.reason, failed.message)
-        self._known.append((question, decision))
+            access, reason = await self._authorizer.authorize(attributes)
+            decision = AuthorizerDecision(access is AccessDecision.ALLOW, reason)
+        except AuthorizerError as error:
+            decision = AuthorizerDecision(False, error.reason, error.message)
+        self._decisions.append((check, decision))
 
 
-async def evaluate_with_authorizer(evaluate: Callable[[], T], answers: AuthorizerCache) -> T:
+async def evaluate_with_authorizer(evaluate: Callable[[], T], authorizer_cache: AuthorizerCache) -> T:
     """Calls `evaluate` until it returns a result, fetching each authorization decision that it is missing."""
     while True:
         try:
             return evaluate()
-        except DecisionNeededError as open_question:
-            await answers.fetch_decision(open_question.question)
+        except DecisionNeededError as needed:
+            await authorizer_cache.fetch_decision(needed.question)
 
 
 class CelVariables(dict[str, Any]):
     """CEL variables by name. Expensive values are computed on first use."""
 
-    def __init__(self, known: Mapping[str, Any], makers: Mapping[str, Callable[[], Any]]) -> None:
-        super().__init__(known)
-        self._makers = makers
+    def __init__(self, values: Mapping[str, Any], factories: Mapping[str, Callable[[], Any]]) -> None:
+        super().__init__(values)
+        self._factories = factories
 
     def __missing__(self, name: str) -> Any:
-        self[name] = value = self._makers[name]()
+        self[name] = value = self._factories[name]()
         return value
 
-    def plus(self, **more: Any) -> "CelVariables":
+    def with_variables(self, **extra: Any) -> "CelVariables":
         """A copy with more variables; values that are computed already are kept."""
-        return CelVariables({**self, **more}, self._makers)
+        return CelVariables({**self, **extra}, self._factories)
 
 
-def bindings(
+def build_variables(
     request: AdmissionRequest,
-    seen: ResourceInfo,
+    matched_resource: ResourceInfo,
     obj: Obj | None,
     old: Obj | None,
-    answers: AuthorizerCache,
+    authorizer_cache: AuthorizerCache,
     namespace: Obj | None = None,
 ) -> CelVariables:
     """Builds the CEL variables for a request. `obj` and `old` are in the API version of `matched_resource`."""
@@ -99,30 +99,39 @@ def bindings(
         return User(username(namespace, name), (*group_names(namespace), AUTHENTICATED))
 
     def authorizer() -> AuthorizerValue:
-        return AuthorizerValue(request.user, answers.ask, account_user)
+        return AuthorizerValue(request.user, authorizer_cache.get_decision, account_user)
 
     def request_resource() -> ResourceCheck:
-        name, lies_in = request.name, admission_review.namespace_of(request)
-        return authorizer().resource(request.info.group, request.info.plural, request.subresource, lies_in, name)
+        name = request.name
+        request_namespace = admission_review.namespace_of(request)
+        return authorizer().resource(
+            request.info.group, request.info.plural, request.subresource, request_namespace, name
+        )
 
     return CelVariables(
         {"object": obj, "oldObject": old, "namespaceObject": namespace},
         {
-            "request": lambda: admission_review.attributes(request, seen),
+            "request": lambda: admission_review.request_fields(request, matched_resource),
             "authorizer": authorizer,
             "authorizer.requestResource": request_resource,
         },
     )
 
 
-async def bindings_of(
-    invocation: Invocation[P], request: AdmissionRequest, answers: AuthorizerCache, objects: Objects
+async def build_policy_variables(
+    invocation: Invocation[P], request: AdmissionRequest, authorizer_cache: AuthorizerCache, objects: Objects
 ) -> CelVariables:
     """The variables of a policy's expressions, as the request is now."""
     namespace: Obj | None = None
     if request.namespace and request.info.group_resource != "namespaces":
         namespace = await find_namespace(objects, request.namespace)
-    found = bindings(request, invocation.seen, *await objects_in_version(invocation.seen, request), answers, namespace)
+    variables = build_variables(
+        request,
+        invocation.matched_resource,
+        *await objects_in_version(invocation.matched_resource, request),
+        authorizer_cache,
+        namespace,
+    )
     if invocation.policy.param_kind is not None:
-        found["params"] = invocation.params
-    return found
+        variables["params"] = invocation.params
+    return variables

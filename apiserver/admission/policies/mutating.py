@@ -8,7 +8,7 @@ from apimachinery import Obj
 from apimachinery.cel import types
 from apimachinery.cel.environment import Budget
 from apimachinery.cel.errors import CelError
-from apimachinery.decode import typed
+from apimachinery.decode import decode_typed
 from apimachinery.errors import StatusError
 from apimachinery.patch import json_patch, managed_fields, structured_merge
 from apimachinery.resources import ResourceInfo
@@ -17,18 +17,23 @@ from apiserver.admission.chain import admission_denied
 from apiserver.admission.policies.cel_variables import (
     AuthorizerCache,
     CelVariables,
-    bindings_of,
+    build_policy_variables,
     evaluate_with_authorizer,
 )
 from apiserver.admission.policies.store import CompiledPolicy, Invocation, PolicyStore
-from apiserver.admission.versioned_objects import ReinvocationState, encoded, objects_in_version, replace
+from apiserver.admission.versioned_objects import (
+    ReinvocationState,
+    canonical_json,
+    objects_in_version,
+    replace_request_object,
+)
 from apiserver.interfaces import AdmissionRequest, Authorizer, Objects
 from kinds.admissionregistration.expressions.composition import CompositedCompiler
 from kinds.admissionregistration.expressions.conditions import CompilationResult
-from kinds.admissionregistration.expressions.mutation import JSON_PATCH, OBJECT, check_names, to_json
+from kinds.admissionregistration.expressions.mutation import JSON_PATCH, OBJECT, check_type_names, to_json
 
 APPLY = "ApplyConfiguration"
-_RESULTS = {APPLY: (OBJECT,), "JSONPatch": (types.list_of(JSON_PATCH),)}
+_RESULT_TYPES = {APPLY: (OBJECT,), "JSONPatch": (types.list_of(JSON_PATCH),)}
 
 
 class MutationError(Exception):
@@ -40,43 +45,49 @@ class MutatingPolicy(CompiledPolicy):
 
     @cached_property
     def _programs(self) -> tuple[CompositedCompiler, list[CompilationResult | None]]:
-        expressions, mutations = CompositedCompiler(self.spec), []
+        expressions = CompositedCompiler(self.spec)
+        mutations = []
         for mutation in self.spec["mutations"]:
             kind = mutation["patchType"]
             part = mutation.get("applyConfiguration" if kind == APPLY else "jsonPatch") or {}
-            mutations += expressions.compile([part.get("expression") or ""], _RESULTS[kind], patches=True)
+            mutations += expressions.compile([part.get("expression") or ""], _RESULT_TYPES[kind], patches=True)
         return expressions, mutations
 
-    def matches(self, known: CelVariables) -> bool:
+    def matches(self, variables: CelVariables) -> bool:
         """Evaluates the match conditions. Raises `MutationError` or `DecisionNeededError`."""
-        match = self.conditions.evaluate(known, fail=self.fails)
+        match = self.conditions.evaluate(variables, fail=self.fail_closed)
         if match.error:
             raise MutationError(match.error)
         return match.matches
 
-    def made(self, index: int, known: CelVariables) -> Any:
+    def evaluate_mutation(self, index: int, variables: CelVariables) -> Any:
         """Evaluates the mutation at `index` to a JSON patch or apply configuration.
 
         Raises `MutationError` or `DecisionNeededError`.
         """
         expressions, mutations = self._programs
-        expression, budget = mutations[index], Budget()
+        expression = mutations[index]
+        budget = Budget()
         try:
-            return expression.run(expressions.bound(known.plus, budget), budget) if expression is not None else []
+            return (
+                expression.run(expressions.bind_variables(variables.with_variables, budget), budget)
+                if expression is not None
+                else []
+            )
         except CelError as error:
             raise MutationError(str(error)) from error
 
 
-def patched(obj: Obj, operations: list[Any]) -> Obj:
+def apply_json_patch(obj: Obj, operations: list[Any]) -> Obj:
     """Applies a JSON patch. Returns the object unchanged if a `test` operation fails. Raises `MutationError`."""
-    listed = []
+    patch = []
     try:
         for operation in operations:
             value = operation.get("value")
             if value is not None:
-                check_names(value, getattr(value, "name", ""))
-            listed.append({name: to_json(one) for name, one in operation.items()})
-        return json_patch.apply(obj, listed)
+                check_type_names(value, getattr(value, "name", ""))
+            patch.append({name: to_json(field_value) for name, field_value in operation.items()})
+        return json_patch.apply(obj, patch)
     except json_patch.PatchTestFailedError:
         return obj
     except json_patch.PatchError as error:
@@ -85,108 +96,118 @@ def patched(obj: Obj, operations: list[Any]) -> Obj:
         raise MutationError(str(error)) from error
 
 
-def applied(obj: Obj, configuration: Any, info: ResourceInfo) -> Obj:
+def apply_configuration(obj: Obj, configuration: Any, info: ResourceInfo) -> Obj:
     """Returns the object with an apply configuration merged in, as by server-side apply. Raises `MutationError`."""
     try:
-        check_names(configuration, OBJECT.name)
-        wanted = {**to_json(configuration), "apiVersion": info.api_version, "kind": info.kind}
-        decoded = typed(info, wanted, partial=True)
+        check_type_names(configuration, OBJECT.name)
+        patch = {**to_json(configuration), "apiVersion": info.api_version, "kind": info.kind}
+        decoded = decode_typed(info, patch, partial=True)
     except CelError as error:
         raise MutationError(str(error)) from error
     except DecodeError as error:
         raise MutationError(f"error applying patch: failed to convert patch object to typed object: {error}") from None
     if decoded.unknown:
         name = decoded.unknown[0].partition(" field ")[2].strip('"')
-        what = "error applying patch: failed to convert patch object to typed object"
-        raise MutationError(f"{what}: .{name}: field not declared in schema")
-    root = managed_fields.root(info)
-    if whole := ", ".join(_atomic(wanted, root, "")):
-        what = "may not mutate atomic arrays, maps or structs"
-        raise MutationError(f"error applying patch: invalid ApplyConfiguration: {what}: {whole}")
+        detail = "error applying patch: failed to convert patch object to typed object"
+        raise MutationError(f"{detail}: .{name}: field not declared in schema")
+    root = managed_fields.root_schema(info)
+    if atomic_paths := ", ".join(_find_atomic_paths(patch, root, "")):
+        detail = "may not mutate atomic arrays, maps or structs"
+        raise MutationError(f"error applying patch: invalid ApplyConfiguration: {detail}: {atomic_paths}")
     try:
         return structured_merge.merge(obj, decoded.obj, root)
     except structured_merge.MissingKeyError as error:
         raise MutationError(f"error applying patch: {error}") from None
 
 
-def _atomic(value: Any, field: Field, path: str) -> Iterator[str]:
+def _find_atomic_paths(value: Any, field: Field, path: str) -> Iterator[str]:
     """The atomic lists and maps in a configuration, which would replace more than the configuration names."""
     if isinstance(value, dict):
-        if path and not structured_merge.is_map(value, field):
+        if path and not structured_merge.is_granular_map(value, field):
             yield path
-        for name, one in value.items():
-            yield from _atomic(one, structured_merge.child_of(field, name), f"{path}.{name}")
-    elif structured_merge.is_list(value, field):
-        for index, one in enumerate(value):
-            yield from _atomic(one, structured_merge.item_of(field), f"{path}[{index}]")
+        for name, child in value.items():
+            yield from _find_atomic_paths(child, structured_merge.child_of(field, name), f"{path}.{name}")
+    elif structured_merge.is_associative_list(value, field):
+        for index, child in enumerate(value):
+            yield from _find_atomic_paths(child, structured_merge.item_of(field), f"{path}[{index}]")
     elif isinstance(value, list):
         yield path
 
 
 async def mutate(
-    store: PolicyStore[MutatingPolicy], authorizer: Authorizer, request: AdmissionRequest, turn: ReinvocationState
+    store: PolicyStore[MutatingPolicy],
+    authorizer: Authorizer,
+    request: AdmissionRequest,
+    reinvocation: ReinvocationState,
 ) -> None:
     """Applies all matching MutatingAdmissionPolicies to the request's object. Raises StatusError to deny it."""
-    answers, failures, before = AuthorizerCache(authorizer), [], encoded(request.obj)
+    authorizer_cache = AuthorizerCache(authorizer)
+    failures = []
+    before = canonical_json(request.obj)
     async for invocation in store.invocations(request):
-        if invocation.problem:
-            failures.append((invocation, invocation.problem))
+        if invocation.config_error:
+            failures.append((invocation, invocation.config_error))
             continue
         try:
-            await _invoke(invocation, request, turn, answers, store.objects)
+            await _invoke(invocation, request, reinvocation, authorizer_cache, store.objects)
         except MutationError as error:
             failures.append((invocation, str(error)))
-    turn.output = encoded(request.obj)
-    if turn.output != before:
-        turn.reinvoke_all()  # calls all webhooks again, also the one that made the last change
-    messages = [_denial_message(one, why) for one, why in failures if one.policy.fails]
+    reinvocation.last_output = canonical_json(request.obj)
+    if reinvocation.last_output != before:
+        reinvocation.reinvoke_all()  # calls all webhooks again, also the one that made the last change
+    messages = [_denial_message(failed, reason) for failed, reason in failures if failed.policy.fail_closed]
     if messages:
         denial = admission_denied(request, "admission request denied by policy")
-        details = {**(denial.details or {}), "causes": [{"message": one} for one in messages]}
+        details = {**(denial.details or {}), "causes": [{"message": message} for message in messages]}
         raise StatusError(403, "Invalid", messages[0], details)
 
 
 async def _invoke(
     invocation: Invocation[MutatingPolicy],
     request: AdmissionRequest,
-    turn: ReinvocationState,
-    answers: AuthorizerCache,
+    reinvocation: ReinvocationState,
+    authorizer_cache: AuthorizerCache,
     objects: Objects,
 ) -> None:
-    policy, binding, params = invocation.policy, invocation.binding, invocation.params
+    policy = invocation.policy
+    binding = invocation.binding
+    params = invocation.params
     assert binding is not None
-    known = await bindings_of(invocation, request, answers, objects)
-    if policy.conditions and not await evaluate_with_authorizer(lambda: policy.matches(known), answers):
+    variables = await build_policy_variables(invocation, request, authorizer_cache, objects)
+    if policy.conditions and not await evaluate_with_authorizer(lambda: policy.matches(variables), authorizer_cache):
         return
-    named = (params or {}).get("metadata") or {}
-    key = (policy.name, binding.name, hash((named.get("namespace"), named.get("name"))))
-    if request.again and key not in turn.due:
+    param_metadata = (params or {}).get("metadata") or {}
+    key = (policy.name, binding.name, hash((param_metadata.get("namespace"), param_metadata.get("name"))))
+    if request.is_reinvocation and key not in reinvocation.to_reinvoke:
         return
-    before = encoded(request.obj)
+    before = canonical_json(request.obj)
     for index, mutation in enumerate(policy.spec["mutations"]):
         if request.obj is None:
             break
-        result = await evaluate_with_authorizer(lambda at=index, seen=known: policy.made(at, seen), answers)  # type: ignore[misc]
-        await _put(mutation["patchType"], result, invocation.seen, request)
-        known = await bindings_of(invocation, request, answers, objects)
-    if encoded(request.obj) != before:
-        turn.reinvoke_all()
+        result = await evaluate_with_authorizer(
+            lambda position=index, current=variables: policy.evaluate_mutation(position, current),
+            authorizer_cache,  # type: ignore[misc]
+        )
+        await _apply_mutation(mutation["patchType"], result, invocation.matched_resource, request)
+        variables = await build_policy_variables(invocation, request, authorizer_cache, objects)
+    if canonical_json(request.obj) != before:
+        reinvocation.reinvoke_all()
         request.changed = True
     if policy.spec.get("reinvocationPolicy") == "IfNeeded":
-        turn.called.add(key)
+        reinvocation.called.add(key)
 
 
-async def _put(kind: str, made: Any, info: ResourceInfo, request: AdmissionRequest) -> None:
+async def _apply_mutation(patch_type: str, patch: Any, info: ResourceInfo, request: AdmissionRequest) -> None:
     obj, _ = await objects_in_version(info, request)
     assert obj is not None
-    body = info if request.kind is None else ResourceInfo(*request.kind, plural=info.plural)
-    new = applied(obj, made, body) if kind == APPLY else patched(obj, made)
+    body_info = info if request.kind is None else ResourceInfo(*request.kind, plural=info.plural)
+    new = apply_configuration(obj, patch, body_info) if patch_type == APPLY else apply_json_patch(obj, patch)
     if new is not obj:
-        await replace(request, info, new, strict=True)
+        await replace_request_object(request, info, new, strict=True)
 
 
-def _denial_message(invocation: Invocation[MutatingPolicy], why: str) -> str:
+def _denial_message(invocation: Invocation[MutatingPolicy], reason: str) -> str:
     name = invocation.policy.name
     if invocation.binding is None:
-        return f'policy "{name}" denied request: {why}'
-    return f"policy '{name}' with binding '{invocation.binding.name}' denied request: {why}"
+        return f'policy "{name}" denied request: {reason}'
+    return f"policy '{name}' with binding '{invocation.binding.name}' denied request: {reason}"

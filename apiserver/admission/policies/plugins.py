@@ -13,25 +13,27 @@ from apiserver.admission.versioned_objects import ReinvocationState
 from apiserver.interfaces import AdmissionRequest, Operation
 
 
-class _Policies(Plugin):
-    told_by: ClassVar[tuple[str, str]]
+class _PolicyPlugin(Plugin):
+    configured_by: ClassVar[tuple[str, str]]
     subresources = None
 
-    def __init__(self, parts: PluginDependencies) -> None:
-        super().__init__(parts)
-        self._store: PolicyStore[Any] = PolicyStore(parts.objects, parts.catalog, self.told_by[1], self._compiled)
+    def __init__(self, dependencies: PluginDependencies) -> None:
+        super().__init__(dependencies)
+        self._store: PolicyStore[Any] = PolicyStore(
+            dependencies.objects, dependencies.catalog, self.configured_by[1], self._compile
+        )
         self.listeners = self._store.listeners
 
-    def _compiled(self, obj: Obj) -> Any:
+    def _compile(self, obj: Obj) -> Any:
         """Returns the compiled form of a policy object. Implemented by subclasses."""
 
 
-class ValidatingPolicies(_Policies):
+class ValidatingPolicies(_PolicyPlugin):
     name = "ValidatingAdmissionPolicy"
-    told_by = ("admissionregistration.k8s.io", "validatingadmissionpolicies")
+    configured_by = ("admissionregistration.k8s.io", "validatingadmissionpolicies")
     operations = frozenset(Operation)
 
-    def _compiled(self, obj: Obj) -> Any:
+    def _compile(self, obj: Obj) -> Any:
         from apiserver.admission.policies.validating import ValidatingPolicy
 
         return ValidatingPolicy(obj)
@@ -43,13 +45,13 @@ class ValidatingPolicies(_Policies):
             await validate(self._store, self._authorizer, request)
 
 
-class MutatingPolicies(_Policies):
+class MutatingPolicies(_PolicyPlugin):
     """The MutatingAdmissionPolicy plugin. It is reinvoked if a later plugin changes the object."""
 
     name = "MutatingAdmissionPolicy"
-    told_by = ("admissionregistration.k8s.io", "mutatingadmissionpolicies")
+    configured_by = ("admissionregistration.k8s.io", "mutatingadmissionpolicies")
 
-    def _compiled(self, obj: Obj) -> Any:
+    def _compile(self, obj: Obj) -> Any:
         from apiserver.admission.policies.mutating import MutatingPolicy
 
         return MutatingPolicy(obj)
@@ -58,6 +60,6 @@ class MutatingPolicies(_Policies):
         if self._store.candidates(request)[0]:
             from apiserver.admission.policies.mutating import mutate
 
-            turn: ReinvocationState = request.memory.setdefault(self.name, ReinvocationState())
-            turn.begin(request)
-            await mutate(self._store, self._authorizer, request, turn)
+            reinvocation: ReinvocationState = request.plugin_state.setdefault(self.name, ReinvocationState())
+            reinvocation.begin(request)
+            await mutate(self._store, self._authorizer, request, reinvocation)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
 from apimachinery.selectors import from_label_selector
-from apiserver.admission.versioned_objects import in_namespace, labels_of, selects
+from apiserver.admission.versioned_objects import labels_of, matches_namespace_selector, matches_object_selector
 from apiserver.catalog import Catalog
 from apiserver.interfaces import AdmissionRequest, Objects
 from apiserver.registry.versions import from_stored
@@ -31,42 +31,52 @@ if TYPE_CHECKING:
     from kinds.admissionregistration.expressions.conditions import MatchConditions
 
 #: These groups are exempt from policies, since a faulty policy could stop the cluster. Webhooks still apply.
-_REVIEWS = ("authentication.k8s.io", "authorization.k8s.io")
+_EXEMPT_GROUPS = ("authentication.k8s.io", "authorization.k8s.io")
 
 
 class MatchResources:
     """`matchConstraints` of a policy or `matchResources` of a binding."""
 
-    def __init__(self, given: Obj) -> None:
-        self.rules: tuple[Obj, ...] = tuple(given.get("resourceRules") or ())
-        self.excluded: tuple[Obj, ...] = tuple(given.get("excludeResourceRules") or ())
-        self.namespaces = selector_of(given.get("namespaceSelector"))
-        self.objects = selector_of(given.get("objectSelector"))
-        self.equivalent = given.get("matchPolicy") != "Exact"
+    def __init__(self, spec: Obj) -> None:
+        self.rules: tuple[Obj, ...] = tuple(spec.get("resourceRules") or ())
+        self.excluded: tuple[Obj, ...] = tuple(spec.get("excludeResourceRules") or ())
+        self.namespace_selector = selector_of(spec.get("namespaceSelector"))
+        self.object_selector = selector_of(spec.get("objectSelector"))
+        self.match_equivalent = spec.get("matchPolicy") != "Exact"
 
-    def seen(self, request: AdmissionRequest, others: Sequence[ResourceInfo]) -> ResourceInfo | None:
+    def match_resource(
+        self, request: AdmissionRequest, equivalent_resources: Sequence[ResourceInfo]
+    ) -> ResourceInfo | None:
         """The version of the resource in which the rules match; None if they do not. Ignores selectors."""
         attributes = rule_attributes(request)
-        if self._ruled(self.excluded, attributes, request.name, others) is not None:
+        if self._match_rules(self.excluded, attributes, request.name, equivalent_resources) is not None:
             return None
-        return self._ruled(self.rules, attributes, request.name, others) if self.rules else attributes.info
+        return (
+            self._match_rules(self.rules, attributes, request.name, equivalent_resources)
+            if self.rules
+            else attributes.info
+        )
 
-    def _ruled(
-        self, rules: tuple[Obj, ...], attributes: RuleAttributes, name: str, others: Sequence[ResourceInfo]
+    def _match_rules(
+        self,
+        rules: tuple[Obj, ...],
+        attributes: RuleAttributes,
+        name: str,
+        equivalent_resources: Sequence[ResourceInfo],
     ) -> ResourceInfo | None:
-        for info in (attributes.info, *(others if self.equivalent else ())):
+        for info in (attributes.info, *(equivalent_resources if self.match_equivalent else ())):
             for rule in rules:
-                named = rule.get("resourceNames")
-                if matches(rule, attributes, info) and (not named or name in named):
+                resource_names = rule.get("resourceNames")
+                if matches(rule, attributes, info) and (not resource_names or name in resource_names):
                     return info
         return None
 
-    def may_concern(self, attributes: RuleAttributes, others: Sequence[ResourceInfo]) -> bool:
+    def may_match(self, attributes: RuleAttributes, equivalent_resources: Sequence[ResourceInfo]) -> bool:
         """Whether any rule matches, ignoring resource names; the result is cached for each kind of request."""
         if not self.rules:
             return True
-        every = (attributes.info, *(others if self.equivalent else ()))
-        return any(matches(rule, attributes, info) for rule in self.rules for info in every)
+        resources = (attributes.info, *(equivalent_resources if self.match_equivalent else ()))
+        return any(matches(rule, attributes, info) for rule in self.rules for info in resources)
 
 
 class CompiledPolicy:
@@ -77,7 +87,7 @@ class CompiledPolicy:
         self.name = self.rank[1]
         self.spec: Obj = obj["spec"]
         self.constraints = MatchResources(self.spec.get("matchConstraints") or {})
-        self.fails = self.spec.get("failurePolicy") != "Ignore"
+        self.fail_closed = self.spec.get("failurePolicy") != "Ignore"
         self.param_kind: Obj | None = self.spec.get("paramKind")
 
     @cached_property
@@ -106,9 +116,9 @@ class Invocation(Generic[P]):
 
     policy: P
     binding: PolicyBinding | None
-    seen: ResourceInfo
+    matched_resource: ResourceInfo
     params: Obj | None = None
-    problem: str = ""
+    config_error: str = ""
 
 
 class _BindingError(Exception):
@@ -118,44 +128,49 @@ class _BindingError(Exception):
 class PolicyStore(Generic[P]):
     """An index of the admission policies of the resource `plural` and their bindings."""
 
-    def __init__(self, objects: Objects, catalog: Catalog, plural: str, make: Callable[[Obj], P]) -> None:
+    def __init__(self, objects: Objects, catalog: Catalog, plural: str, compile_policy: Callable[[Obj], P]) -> None:
         self.objects = objects
         self._catalog = catalog
-        self._make = make
+        self._compile_policy = compile_policy
         self._policies: dict[tuple[bool, str], P] = {}
         #: Keyed by the policy's rank. Static bindings bind only static policies, and API bindings only API policies.
         self._bindings: dict[tuple[bool, str], dict[str, PolicyBinding]] = {}
-        self._known: dict[tuple[object, ...], tuple[tuple[P, ...], tuple[ResourceInfo, ...]]] = {}
+        self._candidate_cache: dict[tuple[object, ...], tuple[tuple[P, ...], tuple[ResourceInfo, ...]]] = {}
         self._generation = -1
-        self.listeners = {plural: self._policy, f"{plural.removesuffix('policies')}policybindings": self._binding}
+        self.listeners = {
+            plural: self._on_policy_change,
+            f"{plural.removesuffix('policies')}policybindings": self._on_binding_change,
+        }
         for kind, listener in self.listeners.items():
             objects.on_change(require(f"{REGISTRATION}/v1", kind), listener)
 
-    def _policy(self, old: Obj | None, new: Obj | None) -> None:
+    def _on_policy_change(self, old: Obj | None, new: Obj | None) -> None:
         key = rank(new or old or {})
         if new is None:
             self._policies.pop(key, None)
         elif old is None or key not in self._policies or old["spec"] != new["spec"]:
-            self._policies[key] = self._make(new)
+            self._policies[key] = self._compile_policy(new)
         else:
             return
-        self._known.clear()
+        self._candidate_cache.clear()
 
-    def _binding(self, old: Obj | None, new: Obj | None) -> None:
-        self._known.clear()
+    def _on_binding_change(self, old: Obj | None, new: Obj | None) -> None:
+        self._candidate_cache.clear()
         if old is not None:
-            of_api, name = rank(old)
-            self._bindings.get((of_api, old["spec"]["policyName"]), {}).pop(name, None)
+            from_api, name = rank(old)
+            self._bindings.get((from_api, old["spec"]["policyName"]), {}).pop(name, None)
         if new is not None:
-            of_api, name = rank(new)
-            self._bindings.setdefault((of_api, new["spec"]["policyName"]), {})[name] = PolicyBinding(name, new["spec"])
+            from_api, name = rank(new)
+            self._bindings.setdefault((from_api, new["spec"]["policyName"]), {})[name] = PolicyBinding(
+                name, new["spec"]
+            )
 
     def candidates(self, request: AdmissionRequest) -> tuple[tuple[P, ...], tuple[ResourceInfo, ...]]:
         """The policies whose rules match, in the order of their ranks, and the other versions of the resource."""
-        if not self._policies or not self._bindings or request.info.group in _REVIEWS:
+        if not self._policies or not self._bindings or request.info.group in _EXEMPT_GROUPS:
             return (), ()
         if self._generation != self._catalog.generation:
-            self._known.clear()
+            self._candidate_cache.clear()
             self._generation = self._catalog.generation
         attributes = rule_attributes(request)
         info = attributes.info
@@ -167,55 +182,65 @@ class PolicyStore(Generic[P]):
             attributes.operation,
             attributes.namespaced,
         )
-        found = self._known.get(key)
-        if found is None:
-            others = tuple(equivalents(attributes, self._catalog))
+        cached = self._candidate_cache.get(key)
+        if cached is None:
+            equivalent_resources = tuple(equivalents(attributes, self._catalog))
             is_exempt = info.group == REGISTRATION and info.kind in POLICY_KINDS
-            ranks = (one for one in sorted(self._policies) if self._bindings.get(one) and not (is_exempt and one[0]))
-            bound = map(self._policies.__getitem__, ranks)
-            found = self._known[key] = (
-                tuple(one for one in bound if one.constraints.may_concern(attributes, others)),
-                others,
+            ranks = (
+                policy_rank
+                for policy_rank in sorted(self._policies)
+                if self._bindings.get(policy_rank) and not (is_exempt and policy_rank[0])
             )
-        return found
+            bound = map(self._policies.__getitem__, ranks)
+            cached = self._candidate_cache[key] = (
+                tuple(policy for policy in bound if policy.constraints.may_match(attributes, equivalent_resources)),
+                equivalent_resources,
+            )
+        return cached
 
     async def invocations(self, request: AdmissionRequest) -> AsyncIterator[Invocation[P]]:
         """Yields each combination of policy, binding and parameter object that matches the request."""
-        policies, others = self.candidates(request)
+        policies, equivalent_resources = self.candidates(request)
         for policy in policies:
-            seen = await self._matching(policy.constraints, request, others)
-            if seen is None:
+            matched_resource = await self._match(policy.constraints, request, equivalent_resources)
+            if matched_resource is None:
                 continue
             kind = policy.param_kind
-            params_of = None
+            param_resource = None
             if kind is not None:
                 group, _, version = kind["apiVersion"].rpartition("/")
-                params_of = self._catalog.find_kind(group, version, kind["kind"])
-            if kind is not None and params_of is None:
+                param_resource = self._catalog.find_kind(group, version, kind["kind"])
+            if kind is not None and param_resource is None:
                 group_kind = f"{kind['apiVersion']}, Kind={kind['kind']}"
-                why = f"failed to configure policy: failed to find resource referenced by paramKind: '{group_kind}'"
-                yield Invocation(policy, None, seen, problem=why)
+                message = f"failed to configure policy: failed to find resource referenced by paramKind: '{group_kind}'"
+                yield Invocation(policy, None, matched_resource, config_error=message)
                 continue
             for _, binding in sorted(self._bindings.get(policy.rank, {}).items()):
-                if await self._matching(binding.constraints, request, others) is None:
+                if await self._match(binding.constraints, request, equivalent_resources) is None:
                     continue
                 try:
-                    found = await self._params(params_of, binding.param_ref, request)
-                except _BindingError as problem:
-                    yield Invocation(policy, binding, seen, problem=f"failed to configure binding: {problem}")
+                    param_objects = await self._collect_params(param_resource, binding.param_ref, request)
+                except _BindingError as error:
+                    yield Invocation(
+                        policy, binding, matched_resource, config_error=f"failed to configure binding: {error}"
+                    )
                     continue
-                for params in found:
-                    yield Invocation(policy, binding, seen, params)
+                for params in param_objects:
+                    yield Invocation(policy, binding, matched_resource, params)
 
-    async def _matching(
-        self, constraints: MatchResources, request: AdmissionRequest, others: Sequence[ResourceInfo]
+    async def _match(
+        self, constraints: MatchResources, request: AdmissionRequest, equivalent_resources: Sequence[ResourceInfo]
     ) -> ResourceInfo | None:
-        seen = constraints.seen(request, others)
-        if seen is None or not selects(constraints.objects, request):
+        matched_resource = constraints.match_resource(request, equivalent_resources)
+        if matched_resource is None or not matches_object_selector(constraints.object_selector, request):
             return None
-        return seen if await in_namespace(constraints.namespaces, request, self.objects) else None
+        return (
+            matched_resource
+            if await matches_namespace_selector(constraints.namespace_selector, request, self.objects)
+            else None
+        )
 
-    async def _params(
+    async def _collect_params(
         self, info: ResourceInfo | None, ref: Obj | None, request: AdmissionRequest
     ) -> Sequence[Obj | None]:
         """All parameters that a binding names; the policy is evaluated once with each. Raises _BindingError."""
@@ -228,19 +253,20 @@ class PolicyStore(Generic[P]):
             raise _BindingError(
                 "cannot use namespaced paramRef in policy binding that matches cluster-scoped resources"
             )
-        name, selector = ref.get("name"), ref.get("selector")
-        found: list[Obj | None] = []
+        name = ref.get("name")
+        selector = ref.get("selector")
+        params: list[Obj | None] = []
         if name:
-            one = await self.objects.find(info, namespace, name)
-            found = [from_stored(info, one)] if one is not None else []
+            stored = await self.objects.find(info, namespace, name)
+            params = [from_stored(info, stored)] if stored is not None else []
         elif selector is not None:
-            wanted = from_label_selector(selector)
+            label_selector = from_label_selector(selector)
             if info.custom is not None:
-                await self.objects.prepared(info)
-            listed = self.objects.list(info, namespace)
-            found = [from_stored(info, one) for one in listed if wanted.matches(labels_of(one))]
+                await self.objects.wait_until_loaded(info)
+            candidates = self.objects.list(info, namespace)
+            params = [from_stored(info, stored) for stored in candidates if label_selector.matches(labels_of(stored))]
         else:
             raise _BindingError("one of name or selector must be provided")
-        if not found and ref.get("parameterNotFoundAction") == "Deny":
+        if not params and ref.get("parameterNotFoundAction") == "Deny":
             raise _BindingError("no params found for policy binding with `Deny` parameterNotFoundAction")
-        return found
+        return params

@@ -17,7 +17,7 @@ from apiserver.admission.chain import admission_denied
 from apiserver.admission.policies.cel_variables import (
     AuthorizerCache,
     CelVariables,
-    bindings_of,
+    build_policy_variables,
     evaluate_with_authorizer,
 )
 from apiserver.admission.policies.store import CompiledPolicy, Invocation, PolicyStore
@@ -27,9 +27,9 @@ from kinds.admissionregistration.expressions.conditions import CompilationResult
 
 log = logging.getLogger(__name__)
 
-LONGEST_MESSAGE = 5 * 1024
-LONGEST_ANNOTATION = 10 * 1024
-FAILURES = "validation.policy.admission.k8s.io/validation_failure"
+MAX_MESSAGE_BYTES = 5 * 1024
+MAX_ANNOTATION_LENGTH = 10 * 1024
+VALIDATION_FAILURE_ANNOTATION = "validation.policy.admission.k8s.io/validation_failure"
 #: Keeps the audit annotation at about 10 KB.
 MAX_AUDITED_FAILURES = 50
 _CODES = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413}
@@ -59,77 +59,79 @@ class ValidatingPolicy(CompiledPolicy):
     def programs(self) -> "_Programs":
         return _Programs(self.spec)
 
-    def judge(self, known: CelVariables) -> PolicyResult:
+    def evaluate(self, variables: CelVariables) -> PolicyResult:
         """Evaluates the policy's match conditions, validations and audit annotations.
 
         May raise `DecisionNeededError`; the caller then fetches the authorization decision and calls again.
         """
         if self.conditions:
-            match = self.conditions.evaluate(known, fail=self.fails)
+            match = self.conditions.evaluate(variables, fail=self.fail_closed)
             if match.error:
                 return PolicyResult([PolicyDecision(match.error)])
             if not match.matches:
                 return PolicyResult()
-        programs, verdict = self.programs, PolicyResult()
+        programs = self.programs
+        policy_result = PolicyResult()
         budget = Budget()
-        bound = programs.expressions.bound(known.plus, budget)
+        activation = programs.expressions.bind_variables(variables.with_variables, budget)
         try:
-            found = [_result(one, bound, budget) for one in programs.validations]
+            results = [_run_program(program, activation, budget) for program in programs.validations]
         except OutOfBudgetError as error:
-            return PolicyResult([self._failed(str(error))])
-        for index, result in enumerate(found):
-            verdict.decisions.append(self._decision(index, result, bound, budget))
-        self._annotate(known, verdict)
-        return verdict
+            return PolicyResult([self._error_decision(str(error))])
+        for index, result in enumerate(results):
+            policy_result.decisions.append(self._decision(index, result, activation, budget))
+        self._add_audit_annotations(variables, policy_result)
+        return policy_result
 
-    def _failed(self, message: str) -> PolicyDecision:
-        return PolicyDecision(message) if self.fails else PolicyDecision()
+    def _error_decision(self, message: str) -> PolicyDecision:
+        return PolicyDecision(message) if self.fail_closed else PolicyDecision()
 
-    def _decision(self, index: int, result: Any, bound: Mapping[str, Any], budget: Budget) -> PolicyDecision:
+    def _decision(self, index: int, result: Any, activation: Mapping[str, Any], budget: Budget) -> PolicyDecision:
         if isinstance(result, CelError):
-            return self._failed(str(result))
+            return self._error_decision(str(result))
         if result is True:
             return PolicyDecision()
-        raw: Obj = self.spec["validations"][index]
+        validation: Obj = self.spec["validations"][index]
         message = ""
         expression = self.programs.messages[index]
         if expression is not None:
             try:
-                message = str(expression.run(bound, budget)).strip()
+                message = str(expression.run(activation, budget)).strip()
             except OutOfBudgetError as error:
-                return self._failed(f"failed messageExpression: {error}")
+                return self._error_decision(f"failed messageExpression: {error}")
             except CelError as error:
                 log.debug("messageExpression of policy %s: %s", self.name, error)
-            if len(message.encode()) > LONGEST_MESSAGE or "\n" in message:
+            if len(message.encode()) > MAX_MESSAGE_BYTES or "\n" in message:
                 message = ""
-        message = message or (raw.get("message") or "").strip()
-        reason = str(raw.get("reason") or "Invalid")
-        return PolicyDecision(message or f"failed expression: {raw['expression'].strip()}", reason)
+        message = message or (validation.get("message") or "").strip()
+        reason = str(validation.get("reason") or "Invalid")
+        return PolicyDecision(message or f"failed expression: {validation['expression'].strip()}", reason)
 
-    def _annotate(self, known: CelVariables, verdict: PolicyResult) -> None:
-        programs, budget = self.programs, Budget()
+    def _add_audit_annotations(self, variables: CelVariables, policy_result: PolicyResult) -> None:
+        programs = self.programs
+        budget = Budget()
         if not programs.annotations:
             return
-        bound = programs.expressions.bound(known.plus, budget)
-        for raw, one in zip(self.spec["auditAnnotations"], programs.annotations, strict=True):
+        activation = programs.expressions.bind_variables(variables.with_variables, budget)
+        for annotation, program in zip(self.spec["auditAnnotations"], programs.annotations, strict=True):
             try:
-                value = _result(one, bound, budget)
+                value = _run_program(program, activation, budget)
             except OutOfBudgetError as error:
-                verdict.decisions = [self._failed(str(error))]
+                policy_result.decisions = [self._error_decision(str(error))]
                 return
             if isinstance(value, CelError):
-                if self.fails:
-                    verdict.failures.append(str(value))
+                if self.fail_closed:
+                    policy_result.failures.append(str(value))
             elif isinstance(value, str) and value.strip():
-                verdict.annotations[raw["key"]] = value.strip()[:LONGEST_ANNOTATION]
+                policy_result.annotations[annotation["key"]] = value.strip()[:MAX_ANNOTATION_LENGTH]
 
 
-def _result(one: CompilationResult | None, bound: Mapping[str, Any], budget: Budget) -> Any:
+def _run_program(program: CompilationResult | None, activation: Mapping[str, Any], budget: Budget) -> Any:
     """The value, or the CelError that came instead. Raises OutOfBudgetError."""
-    if one is None:
+    if program is None:
         return None
     try:
-        return one.run(bound, budget)
+        return program.run(activation, budget)
     except OutOfBudgetError:
         raise
     except CelError as error:
@@ -139,12 +141,13 @@ def _result(one: CompilationResult | None, bound: Mapping[str, Any], budget: Bud
 class _Programs:
     def __init__(self, spec: Obj) -> None:
         self.expressions = CompositedCompiler(spec)
-        validations, annotations = spec.get("validations") or (), spec.get("auditAnnotations") or ()
+        validations = spec.get("validations") or ()
+        annotations = spec.get("auditAnnotations") or ()
         compile_all = self.expressions.compile
-        self.validations = compile_all([one["expression"] for one in validations], (types.BOOL,))
-        messages = [one.get("messageExpression") or "" for one in validations]
+        self.validations = compile_all([entry["expression"] for entry in validations], (types.BOOL,))
+        messages = [entry.get("messageExpression") or "" for entry in validations]
         self.messages = compile_all(messages, (types.STRING,), authorizer=False)
-        values = [one["valueExpression"] for one in annotations]
+        values = [entry["valueExpression"] for entry in annotations]
         self.annotations = compile_all(values, (types.STRING, types.NULL), authorizer=False)
 
 
@@ -153,34 +156,34 @@ async def validate(store: PolicyStore[ValidatingPolicy], authorizer: Authorizer,
     denials: list[tuple[Invocation[ValidatingPolicy], PolicyDecision]] = []
     annotations: dict[str, list[str]] = {}
     audited: list[Obj] = []
-    answers = AuthorizerCache(authorizer)
+    authorizer_cache = AuthorizerCache(authorizer)
     async for invocation in store.invocations(request):
-        if invocation.problem:
-            if invocation.policy.fails:
-                denials.append((invocation, PolicyDecision(invocation.problem)))
+        if invocation.config_error:
+            if invocation.policy.fail_closed:
+                denials.append((invocation, PolicyDecision(invocation.config_error)))
             continue
-        known = await bindings_of(invocation, request, answers, store.objects)
-        verdict = await evaluate_with_authorizer(partial(invocation.policy.judge, known), answers)
-        denials += _act(invocation, verdict, request, audited)
-        for key, value in verdict.annotations.items():
+        variables = await build_policy_variables(invocation, request, authorizer_cache, store.objects)
+        policy_result = await evaluate_with_authorizer(partial(invocation.policy.evaluate, variables), authorizer_cache)
+        denials += _apply_validation_actions(invocation, policy_result, request, audited)
+        for key, value in policy_result.annotations.items():
             values = annotations.setdefault(f"{invocation.policy.name}/{key}", [])
             if value not in values:
                 values.append(value)
     request.annotations.update({key: ", ".join(values) for key, values in annotations.items()})
     if audited:
-        request.annotations[FAILURES] = orjson.dumps(audited[:MAX_AUDITED_FAILURES]).decode()
+        request.annotations[VALIDATION_FAILURE_ANNOTATION] = orjson.dumps(audited[:MAX_AUDITED_FAILURES]).decode()
     if denials:
         raise _denial(request, *denials[0])
 
 
-def _act(
-    invocation: Invocation[ValidatingPolicy], verdict: PolicyResult, request: AdmissionRequest, audited: list[Obj]
+def _apply_validation_actions(
+    invocation: Invocation[ValidatingPolicy], policy_result: PolicyResult, request: AdmissionRequest, audited: list[Obj]
 ) -> list[tuple[Invocation[ValidatingPolicy], PolicyDecision]]:
     """Applies the binding's actions: adds warnings, appends to `audited`, and returns the denials."""
     binding = invocation.binding
     assert binding is not None
     denials = []
-    for index, decision in enumerate(verdict.decisions):
+    for index, decision in enumerate(policy_result.decisions):
         if not decision.message:
             continue
         if "Deny" in binding.actions:
@@ -196,19 +199,19 @@ def _act(
                 }
             )
         if "Warn" in binding.actions:
-            what = f"ValidatingAdmissionPolicy '{invocation.policy.name}' with binding '{binding.name}'"
-            request.warnings.append(f"Validation failed for {what}: {decision.message}")
-    return denials + [(invocation, PolicyDecision(text)) for text in verdict.failures]
+            subject = f"ValidatingAdmissionPolicy '{invocation.policy.name}' with binding '{binding.name}'"
+            request.warnings.append(f"Validation failed for {subject}: {decision.message}")
+    return denials + [(invocation, PolicyDecision(text)) for text in policy_result.failures]
 
 
 def _denial(
     request: AdmissionRequest, invocation: Invocation[ValidatingPolicy], decision: PolicyDecision
 ) -> StatusError:
-    what = f"ValidatingAdmissionPolicy '{invocation.policy.name}'"
+    subject = f"ValidatingAdmissionPolicy '{invocation.policy.name}'"
     if invocation.binding is not None:
-        what += f" with binding '{invocation.binding.name}'"
-    message = f"{what} denied request: {decision.message}"
-    found = admission_denied(request, message)
+        subject += f" with binding '{invocation.binding.name}'"
+    message = f"{subject} denied request: {decision.message}"
+    error = admission_denied(request, message)
     reason = decision.reason or "Invalid"
-    details = {**(found.details or {}), "causes": [{"message": message}]}
-    return StatusError(_CODES.get(reason, 422), reason, found.message, details)
+    details = {**(error.details or {}), "causes": [{"message": message}]}
+    return StatusError(_CODES.get(reason, 422), reason, error.message, details)

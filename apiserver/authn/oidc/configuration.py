@@ -11,7 +11,7 @@ from cryptography import x509
 from msgspec import Meta
 
 from apimachinery.cel import types
-from apimachinery.cel.ast import CelNode, Ident, Select, nodes
+from apimachinery.cel.ast import CelNode, Ident, Select, walk_nodes
 from apimachinery.cel.environment import Environment, Program
 from apimachinery.cel.errors import CelCompileError
 from apimachinery.cel.types import ObjectTypes
@@ -22,9 +22,9 @@ from serving import config_file
 from serving.config_file import StrictConfig
 
 KIND, VERSIONS = "AuthenticationConfiguration", ("v1", "v1beta1", "v1alpha1")
-_RESERVED = (".kubernetes.io", ".k8s.io")
+_RESERVED_DOMAINS = (".kubernetes.io", ".k8s.io")
 
-Text = Annotated[str, Meta(min_length=1)]
+NonEmptyStr = Annotated[str, Meta(min_length=1)]
 #: Without user, query and fragment.
 Url = Annotated[str, Meta(pattern=r"^https://[^/?#@]+(/[^?#]*)?$")]
 UrlOrNone = Annotated[str, Meta(pattern=r"^(https://[^/?#@]+(/[^?#]*)?)?$")]
@@ -33,20 +33,22 @@ _USER = types.struct("kubernetes.UserInfo")
 
 @lru_cache(maxsize=2)
 def _environment(about_user: bool) -> Environment:
-    texts = types.list_of(types.STRING)
+    string_list = types.list_of(types.STRING)
     if not about_user:
         return Environment({"claims": types.map_of(types.STRING, types.DYN)})
-    user = types.fields(username=types.STRING, uid=types.STRING, groups=texts, extra=types.map_of(types.STRING, texts))
+    user = types.fields(
+        username=types.STRING, uid=types.STRING, groups=string_list, extra=types.map_of(types.STRING, string_list)
+    )
     return Environment({"user": _USER}, ObjectTypes({_USER.name: user}))
 
 
-def compiled(text: str, about_user: bool = False, is_condition: bool = False) -> Program:
+def compile_expression(text: str, about_user: bool = False, is_condition: bool = False) -> Program:
     """Compiles a CEL expression over `claims`, or over `user` if `about_user`. Raises ValueError.
 
     `claims.example__dot__com` refers to the claim `example.com`; nested fields are escaped likewise.
     """
     try:
-        tree = _environment(about_user).checked(text)
+        tree = _environment(about_user).parse_and_check(text)
     except CelCompileError as error:
         raise ValueError(f"compilation of {text!r} failed: {error}") from None
     if is_condition and tree.type != types.BOOL:
@@ -56,21 +58,23 @@ def compiled(text: str, about_user: bool = False, is_condition: bool = False) ->
     return Program(text, tree)
 
 
-def reads(text: str, claim: str) -> bool:
+def uses_claim(text: str, claim: str) -> bool:
     """Whether the expression uses `claims.NAME`, also as `claims.?NAME`."""
-    found = _selects(compiled(text).tree)
-    return any(one.field == claim and isinstance(one.operand, Ident) and one.operand.name == "claims" for one in found)
+    selects = _selects(compile_expression(text).tree)
+    return any(
+        node.field == claim and isinstance(node.operand, Ident) and node.operand.name == "claims" for node in selects
+    )
 
 
 def _selects(tree: CelNode) -> Iterator[Select]:
-    return (node for node in nodes(tree) if isinstance(node, Select))
+    return (node for node in walk_nodes(tree) if isinstance(node, Select))
 
 
-def _check_choice(claim: str, expression: str, is_condition: bool = False) -> None:
+def _check_claim_or_expression(claim: str, expression: str, is_condition: bool = False) -> None:
     if claim and expression:
         raise ValueError("claim and expression can't both be set")
     if expression:
-        compiled(expression, is_condition=is_condition)
+        compile_expression(expression, is_condition=is_condition)
 
 
 def _reject_duplicates(field: str, values: Sequence[str]) -> None:
@@ -83,7 +87,7 @@ class Issuer(StrictConfig, frozen=True, kw_only=True):
     discoveryURL: UrlOrNone = ""
     #: CA bundle as PEM; empty to use the system trust store.
     certificateAuthority: str = ""
-    audiences: Annotated[tuple[Text, ...], Meta(min_length=1)]
+    audiences: Annotated[tuple[NonEmptyStr, ...], Meta(min_length=1)]
     audienceMatchPolicy: Literal["", "MatchAny"] = ""
     egressSelectorType: str = ""
 
@@ -107,7 +111,7 @@ class Mapping(StrictConfig, frozen=True):
     expression: str = ""
 
     def __post_init__(self) -> None:
-        _check_choice(self.claim, self.expression)
+        _check_claim_or_expression(self.claim, self.expression)
         if (self.claim and self.prefix is None) or (self.expression and self.prefix is not None):
             raise ValueError("a claim needs a prefix, which may be empty, and an expression has none")
 
@@ -117,18 +121,18 @@ class Uid(StrictConfig, frozen=True):
     expression: str = ""
 
     def __post_init__(self) -> None:
-        _check_choice(self.claim, self.expression)
+        _check_claim_or_expression(self.claim, self.expression)
 
 
 class Extra(StrictConfig, frozen=True):
     key: str
-    valueExpression: Text
+    valueExpression: NonEmptyStr
 
     def __post_init__(self) -> None:
-        compiled(self.valueExpression)
-        if wrong := [*metadata.domain_path(self.key, Path("key"))]:
-            raise ValueError(aggregate(wrong))
-        if self.key != self.key.lower() or f".{self.key.partition('/')[0]}".endswith(_RESERVED):
+        compile_expression(self.valueExpression)
+        if field_errors := [*metadata.validate_domain_prefixed_path(self.key, Path("key"))]:
+            raise ValueError(aggregate(field_errors))
+        if self.key != self.key.lower() or f".{self.key.partition('/')[0]}".endswith(_RESERVED_DOMAINS):
             raise ValueError("key must be lowercase, and not in a domain of Kubernetes")
 
 
@@ -139,7 +143,7 @@ class ClaimMappings(StrictConfig, frozen=True):
     extra: tuple[Extra, ...] = ()
 
     def __post_init__(self) -> None:
-        _reject_duplicates("extra", [one.key for one in self.extra])
+        _reject_duplicates("extra", [entry.key for entry in self.extra])
         if not self.username.claim and not self.username.expression:
             raise ValueError("username needs a claim or an expression")
 
@@ -151,18 +155,18 @@ class ClaimRule(StrictConfig, frozen=True):
     message: str = ""
 
     def __post_init__(self) -> None:
-        _check_choice(self.claim, self.expression, is_condition=True)
+        _check_claim_or_expression(self.claim, self.expression, is_condition=True)
         is_invalid = self.message if self.claim else (self.requiredValue or not self.expression)
         if is_invalid:
             raise ValueError("a rule has a claim with requiredValue, or an expression with message")
 
 
 class UserRule(StrictConfig, frozen=True):
-    expression: Text
+    expression: NonEmptyStr
     message: str = ""
 
     def __post_init__(self) -> None:
-        compiled(self.expression, about_user=True, is_condition=True)
+        compile_expression(self.expression, about_user=True, is_condition=True)
 
 
 class JwtAuthenticator(StrictConfig, frozen=True):
@@ -173,12 +177,12 @@ class JwtAuthenticator(StrictConfig, frozen=True):
 
     def __post_init__(self) -> None:
         rules = self.claimValidationRules
-        _reject_duplicates("claimValidationRules", [one.claim or one.expression for one in rules])
-        _reject_duplicates("userValidationRules", [one.expression for one in self.userValidationRules])
+        _reject_duplicates("claimValidationRules", [entry.claim or entry.expression for entry in rules])
+        _reject_duplicates("userValidationRules", [entry.expression for entry in self.userValidationRules])
         username = self.claimMappings.username.expression
-        others = [one.expression for one in rules] + [one.valueExpression for one in self.claimMappings.extra]
-        is_verified = any(reads(text, "email_verified") for text in (username, *others) if text)
-        if username and reads(username, "email") and not is_verified:
+        others = [entry.expression for entry in rules] + [entry.valueExpression for entry in self.claimMappings.extra]
+        is_verified = any(uses_claim(text, "email_verified") for text in (username, *others) if text)
+        if username and uses_claim(username, "email") and not is_verified:
             raise ValueError("an expression must use claims.email_verified if the username's uses claims.email")
 
 
@@ -203,8 +207,8 @@ class AuthenticationConfiguration(StrictConfig, frozen=True):
     anonymous: Anonymous | None = None
 
     def __post_init__(self) -> None:
-        _reject_duplicates("jwt", [one.issuer.url for one in self.jwt])
-        _reject_duplicates("jwt", [one.issuer.discoveryURL for one in self.jwt if one.issuer.discoveryURL])
+        _reject_duplicates("jwt", [entry.issuer.url for entry in self.jwt])
+        _reject_duplicates("jwt", [entry.issuer.discoveryURL for entry in self.jwt if entry.issuer.discoveryURL])
 
 
 def parse(data: bytes, own_issuers: Sequence[str]) -> AuthenticationConfiguration:
@@ -212,8 +216,8 @@ def parse(data: bytes, own_issuers: Sequence[str]) -> AuthenticationConfiguratio
 
     `own_issuers` are the ServiceAccount token issuers, which the file must not reuse.
     """
-    found = config_file.decode(data, KIND, VERSIONS, AuthenticationConfiguration)
-    for index, one in enumerate(found.jwt):
-        if one.issuer.url in own_issuers:
+    config = config_file.decode(data, KIND, VERSIONS, AuthenticationConfiguration)
+    for index, authenticator in enumerate(config.jwt):
+        if authenticator.issuer.url in own_issuers:
             raise ValueError(f"jwt[{index}].issuer.url: it must not overlap with disallowed issuers")
-    return found
+    return config

@@ -24,61 +24,69 @@ class OidcAuthenticator:
     def __init__(self, values: Values, clock: Clock) -> None:
         """Raises OSError, or ValueError that names the flag."""
         self._clock = clock
-        self._own = tuple(values["service-account-issuer"])
+        self._service_account_issuers = tuple(values["service-account-issuer"])
         self._file: ReloadableFile | None = None
         self._algorithms: Sequence[str] = ALGORITHMS
         if values[_FLAG]:
-            if given := [name for name in values if name.startswith("oidc-") and values.given(name)]:
-                raise ValueError(f"--{_FLAG} and --{given[0]} are mutually exclusive")
+            if conflicting := [name for name in values if name.startswith("oidc-") and values.is_set(name)]:
+                raise ValueError(f"--{_FLAG} and --{conflicting[0]} are mutually exclusive")
             self._file = ReloadableFile(_FLAG, values[_FLAG], "authentication", clock)
-            chosen = self._file.first(lambda content: configuration.parse(content, self._own))
-            if chosen.anonymous is not None and values.given("anonymous-auth"):
-                raise self._file.refusal("anonymous: --anonymous-auth must not be set as well")
+            config = self._file.load_initial(
+                lambda content: configuration.parse(content, self._service_account_issuers)
+            )
+            if config.anonymous is not None and values.is_set("anonymous-auth"):
+                raise self._file.config_error("anonymous: --anonymous-auth must not be set as well")
         else:
             self._algorithms = values["oidc-signing-algs"]
             try:
-                chosen = configuration.parse(_file_of(values), self._own)
+                config = configuration.parse(_config_from_flags(values), self._service_account_issuers)
             except ValueError as error:
                 raise ValueError(f"--oidc-issuer-url: {error}") from None
         #: None: the flag --anonymous-auth decides.
-        self.anonymous = chosen.anonymous
-        self._members = self._made(chosen)
+        self.anonymous = config.anonymous
+        self._authenticators = self._build_authenticators(config)
         #: The issuers before the last change of the file. Requests may still use them, so the next change closes them.
         self._replaced: list[IssuerAuthenticator] = []
 
-    def _made(self, chosen: AuthenticationConfiguration) -> list[IssuerAuthenticator]:
-        return [IssuerAuthenticator(one, self._algorithms, self._clock) for one in chosen.jwt]
+    def _build_authenticators(self, config: AuthenticationConfiguration) -> list[IssuerAuthenticator]:
+        return [IssuerAuthenticator(authenticator, self._algorithms, self._clock) for authenticator in config.jwt]
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
-        return await TokenChain(self._members).authenticate_token(token, audiences)
+        return await TokenChain(self._authenticators).authenticate_token(token, audiences)
 
     async def run(self) -> None:
         """Reloads `--authentication-config` whenever it changes, if the flag is set."""
         if self._file is not None:
-            await self._file.run(self.use)
+            await self._file.run(self.reload)
 
-    async def use(self, content: bytes) -> None:
+    async def reload(self, content: bytes) -> None:
         """Replaces the issuers. Raises ValueError for an invalid file, and keeps the earlier issuers."""
-        found = configuration.parse(content, self._own)
-        if found.anonymous != self.anonymous:
+        config = configuration.parse(content, self._service_account_issuers)
+        if config.anonymous != self.anonymous:
             raise ValueError("anonymous: changing this field requires an apiserver restart")
-        unused, self._replaced, self._members = self._replaced, self._members, self._made(found)
-        for one in unused:
-            await one.close()
+        unused, self._replaced, self._authenticators = (
+            self._replaced,
+            self._authenticators,
+            self._build_authenticators(config),
+        )
+        for authenticator in unused:
+            await authenticator.close()
 
     async def close(self) -> None:
-        for one in (*self._replaced, *self._members):
-            await one.close()
+        for authenticator in (*self._replaced, *self._authenticators):
+            await authenticator.close()
 
 
-def _file_of(values: Values) -> bytes:
+def _config_from_flags(values: Values) -> bytes:
     """Converts the `--oidc-*` flags to a serialized AuthenticationConfiguration."""
-    url, client = values["oidc-issuer-url"], values["oidc-client-id"]
+    url = values["oidc-issuer-url"]
+    client = values["oidc-client-id"]
     if not url or not client:
         raise ValueError("it and --oidc-client-id must be specified together when any --oidc-* is set")
     if unknown := [name for name in values["oidc-signing-algs"] if name not in ALGORITHMS]:
         raise ValueError(f"--oidc-signing-algs: {unknown[0]} is not one of {', '.join(ALGORITHMS)}")
-    claim, prefix = values["oidc-username-claim"], values["oidc-username-prefix"]
+    claim = values["oidc-username-claim"]
+    prefix = values["oidc-username-prefix"]
     if not prefix and claim != "email":
         prefix = f"{url}#"
     mappings: dict[str, Any] = {"username": {"claim": claim, "prefix": "" if prefix == "-" else prefix}}
@@ -88,5 +96,5 @@ def _file_of(values: Values) -> bytes:
     if values["oidc-ca-file"]:
         issuer["certificateAuthority"] = Path(values["oidc-ca-file"]).read_text()
     rules = [{"claim": name, "requiredValue": value} for name, value in values["oidc-required-claim"].items()]
-    one = {"issuer": issuer, "claimMappings": mappings, "claimValidationRules": rules}
-    return orjson.dumps({"apiVersion": f"{GROUP}/v1", "kind": configuration.KIND, "jwt": [one]})
+    authenticator = {"issuer": issuer, "claimMappings": mappings, "claimValidationRules": rules}
+    return orjson.dumps({"apiVersion": f"{GROUP}/v1", "kind": configuration.KIND, "jwt": [authenticator]})

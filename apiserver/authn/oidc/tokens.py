@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Any
 from apiserver.authn.chain import InvalidTokenError, TokenIdentity
 from apiserver.authn.oidc.claims import ClaimMapper
 from apiserver.authn.oidc.configuration import JwtAuthenticator
-from apiserver.authn.service_account import check_times, strings
+from apiserver.authn.service_account import check_times, claim_strings
 from apiserver.webhooks.client import json_object
 from component_base import server_trust
 from component_base.clock import Clock
 from component_base.jwt import UnverifiedToken, is_signed, parse
-from component_base.late_httpx import httpx
-from component_base.lazy import lazily
+from component_base.lazy import lazy_import
+from component_base.lazy_httpx import httpx
 from component_base.size_limits import limited_client
 
 if TYPE_CHECKING:
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 
     from component_base import proxied_http
 else:
-    jwt = lazily("jwt")
-    proxied_http = lazily("component_base.proxied_http")
+    jwt = lazy_import("jwt")
+    proxied_http = lazy_import("component_base.proxied_http")
 
 log = logging.getLogger(__name__)
 
@@ -36,30 +36,32 @@ _WELL_KNOWN = "/.well-known/openid-configuration"
 #: After a failed discovery.
 _RETRY_SECONDS = 10.0
 #: Keys are fetched at most this often, even if unknown tokens arrive all the time.
-_PAUSE_SECONDS = 1.0
+_MIN_FETCH_INTERVAL_SECONDS = 1.0
 _TIMEOUT_SECONDS = 10.0
 _MAX_RESPONSE_BYTES = 1024 * 1024
 
 
 class IssuerAuthenticator:
-    def __init__(self, chosen: JwtAuthenticator, algorithms: Sequence[str], clock: Clock) -> None:
-        issuer = chosen.issuer
-        self._issuer, self._audiences, self._algorithms = issuer.url, issuer.audiences, tuple(algorithms)
-        self._groups_claim = chosen.claimMappings.groups.claim
+    def __init__(self, config: JwtAuthenticator, algorithms: Sequence[str], clock: Clock) -> None:
+        issuer = config.issuer
+        self._issuer = issuer.url
+        self._audiences = issuer.audiences
+        self._algorithms = tuple(algorithms)
+        self._groups_claim = config.claimMappings.groups.claim
         self._clock = clock
         self._ca = issuer.certificateAuthority
-        self._mapper = ClaimMapper(chosen)
+        self._mapper = ClaimMapper(config)
         self._provider = OidcIssuer(issuer.url, clock, self._ca, issuer.discoveryURL)
         #: The providers that sign distributed claims.
-        self._others: dict[str, OidcIssuer] = {}
+        self._claim_providers: dict[str, OidcIssuer] = {}
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
-        found = parse(token)
-        if found is None or _issuer_of(found) != self._issuer:
+        parsed = parse(token)
+        if parsed is None or _issuer_of(parsed) != self._issuer:
             return None
         try:
-            await self._verify(found, self._provider)
-            claims = dict(found.claims)
+            await self._verify(parsed, self._provider)
+            claims = dict(parsed.claims)
             if self._groups_claim and self._groups_claim not in claims and "_claim_names" in claims:
                 await self._fetch_groups(claims)
         except InvalidTokenError as error:
@@ -70,14 +72,14 @@ class IssuerAuthenticator:
         """Verifies a token's algorithm, signature, audience and validity period. Raises InvalidTokenError."""
         if token.header.get("alg") not in self._algorithms:
             raise InvalidTokenError(f"unsupported algorithm, expected one of {', '.join(self._algorithms)}")
-        if not await provider.has_signed(token):
+        if not await provider.verify_signature(token):
             raise InvalidTokenError("failed to verify id token signature")
-        token_audiences = strings(token.claims.get("aud"))
-        if not any(one in self._audiences for one in token_audiences):
+        token_audiences = claim_strings(token.claims.get("aud"))
+        if not any(audience in self._audiences for audience in token_audiences):
             raise InvalidTokenError(
                 f"expected one of the audiences {', '.join(self._audiences)}, got {', '.join(token_audiences)}"
             )
-        check_times(token.claims, self._clock.now(), after_end=0.0)
+        check_times(token.claims, self._clock.now(), expiry_leeway=0.0)
 
     async def _fetch_groups(self, claims: dict[str, Any]) -> None:
         """Distributed claims: another server has the groups (OpenID Connect Core 1.0, section 5.6.2).
@@ -85,7 +87,8 @@ class IssuerAuthenticator:
         Raises InvalidTokenError.
         """
         name = self._groups_claim
-        names, sources = claims["_claim_names"], claims.get("_claim_sources")
+        names = claims["_claim_names"]
+        sources = claims.get("_claim_sources")
         if not isinstance(names, dict) or not isinstance(sources, dict):
             raise InvalidTokenError("no claim sources")
         if name not in names:
@@ -100,22 +103,22 @@ class IssuerAuthenticator:
         issuer = _issuer_of(claim_token) if claim_token is not None else ""
         if claim_token is None or not issuer.startswith("https://"):
             raise InvalidTokenError(f"{url} did not return a token from an https issuer")
-        provider = self._others.setdefault(issuer, OidcIssuer(issuer, self._clock, self._ca))
+        provider = self._claim_providers.setdefault(issuer, OidcIssuer(issuer, self._clock, self._ca))
         await self._verify(claim_token, provider)
         if name not in claim_token.claims:
             raise InvalidTokenError(f"the token of {url} has no claim {name}")
         claims[name] = claim_token.claims[name]
 
     async def close(self) -> None:
-        for provider in (self._provider, *self._others.values()):
+        for provider in (self._provider, *self._claim_providers.values()):
             await provider.close()
 
 
 def _issuer_of(token: UnverifiedToken) -> str:
-    found = token.claims.get("iss")
-    if found == _GOOGLE:
+    issuer = token.claims.get("iss")
+    if issuer == _GOOGLE:
         return f"https://{_GOOGLE}"
-    return found if isinstance(found, str) else ""
+    return issuer if isinstance(issuer, str) else ""
 
 
 class OidcIssuer:
@@ -129,65 +132,68 @@ class OidcIssuer:
         self._client: httpx.AsyncClient | None = None
         self._jwks_uri = ""
         self._keys: Sequence[jwt.PyJWK] = ()
-        self._next = 0.0
-        self._problem = ""
-        self._turn = asyncio.Lock()
+        self._next_fetch_at = 0.0
+        self._last_error = ""
+        self._fetch_lock = asyncio.Lock()
 
-    async def has_signed(self, token: UnverifiedToken) -> bool:
+    async def verify_signature(self, token: UnverifiedToken) -> bool:
         """Verifies a token's signature, refetching the JWKS if no key matches. Raises `InvalidTokenError` if
         fetching fails.
         """
-        if self._has_key_of(token):
+        if self._verify_with_cached_keys(token):
             return True
-        before = self._keys
-        async with self._turn:
-            if self._keys is before:
-                if self._clock.monotonic() < self._next:
-                    if self._problem:
-                        raise InvalidTokenError(self._problem)
+        old_keys = self._keys
+        async with self._fetch_lock:
+            if self._keys is old_keys:
+                if self._clock.monotonic() < self._next_fetch_at:
+                    if self._last_error:
+                        raise InvalidTokenError(self._last_error)
                     return False
-                await self._fetch()
-        return self._has_key_of(token)
+                await self._fetch_keys()
+        return self._verify_with_cached_keys(token)
 
-    def _has_key_of(self, token: UnverifiedToken) -> bool:
+    def _verify_with_cached_keys(self, token: UnverifiedToken) -> bool:
         """Returns whether a cached key verifies the token. The caller must have checked the algorithm."""
-        algorithm, wanted = token.header["alg"], token.header.get("kid")
-        kind = "EC" if algorithm.startswith("ES") else "RSA"
+        algorithm = token.header["alg"]
+        key_id = token.header.get("kid")
+        key_type = "EC" if algorithm.startswith("ES") else "RSA"
         return any(
-            is_signed(token, one.key, algorithm)
-            for one in self._keys
-            if one.key_type == kind and (not wanted or one.key_id == wanted)
+            is_signed(token, jwk.key, algorithm)
+            for jwk in self._keys
+            if jwk.key_type == key_type and (not key_id or jwk.key_id == key_id)
         )
 
-    async def _fetch(self) -> None:
+    async def _fetch_keys(self) -> None:
         try:
             if not self._jwks_uri:
-                document = await self._json(self._discovery_url)
+                document = await self._get_json(self._discovery_url)
                 if document.get("issuer") != self.issuer or not isinstance(document.get("jwks_uri"), str):
                     raise InvalidTokenError(
                         f"{self._discovery_url} is not the document of {self.issuer}, or names no keys"
                     )
                 self._jwks_uri = document["jwks_uri"]
-            response = await self._json(self._jwks_uri)
+            response = await self._get_json(self._jwks_uri)
             self._keys = ()  # drop the old keys even if none of the new ones is usable
             self._keys = jwt.PyJWKSet.from_dict(response).keys
         except (InvalidTokenError, jwt.PyJWTError) as error:
-            self._problem = f"fetching keys: {error}"
-            self._next = self._clock.monotonic() + (_PAUSE_SECONDS if self._jwks_uri else _RETRY_SECONDS)
+            self._last_error = f"fetching keys: {error}"
+            self._next_fetch_at = self._clock.monotonic() + (
+                _MIN_FETCH_INTERVAL_SECONDS if self._jwks_uri else _RETRY_SECONDS
+            )
             log.warning("OpenID Connect issuer %s: %s", self.issuer, error)
-            raise InvalidTokenError(self._problem) from None
-        self._problem, self._next = "", self._clock.monotonic() + _PAUSE_SECONDS
+            raise InvalidTokenError(self._last_error) from None
+        self._last_error, self._next_fetch_at = "", self._clock.monotonic() + _MIN_FETCH_INTERVAL_SECONDS
 
-    async def _json(self, url: str) -> dict[str, Any]:
-        found = json_object(await self.get(url))
-        if found is None:
+    async def _get_json(self, url: str) -> dict[str, Any]:
+        document = json_object(await self.get(url))
+        if document is None:
             raise InvalidTokenError(f"{url} did not return a JSON object")
-        return found
+        return document
 
     async def get(self, url: str, token: str = "") -> bytes:
         """Fetches a URL, with an optional bearer token, and returns the body. Raises `InvalidTokenError` on failure."""
         if self._client is None:
-            transport = proxied_http.EnvironmentProxyTransport(server_trust.context(self._ca))
+            transport = proxied_http.EnvironmentProxyTransport(server_trust.client_context(self._ca))
             self._client = limited_client(
                 _MAX_RESPONSE_BYTES, transport=transport, timeout=_TIMEOUT_SECONDS, follow_redirects=True
             )

@@ -35,16 +35,16 @@ class Role(Struct, frozen=True):
     name: str
     namespace: str = ""
     labels: tuple[str, ...] = ()
-    gathers: tuple[str, ...] = ()
+    aggregation_labels: tuple[str, ...] = ()
     rules: tuple[AccessRule, ...] = ()
 
     def as_object(self) -> dict[str, Any]:
         obj = _object("Role" if self.namespace else "ClusterRole", self.name, self.namespace)
         obj["metadata"]["labels"] |= {f"{GROUP}/{label}": "true" for label in self.labels}
-        if self.gathers:
-            selectors = [{"matchLabels": {f"{GROUP}/{label}": "true"}} for label in self.gathers]
+        if self.aggregation_labels:
+            selectors = [{"matchLabels": {f"{GROUP}/{label}": "true"}} for label in self.aggregation_labels]
             obj["aggregationRule"] = {"clusterRoleSelectors": selectors}
-        obj["rules"] = [rule.as_object() for rule in self.rules]
+        obj["rules"] = [rule.to_policy_rule() for rule in self.rules]
         return obj
 
 
@@ -61,7 +61,7 @@ class Binding(Struct, frozen=True):
         obj = _object(kind, self.name or self.role, self.namespace)
         obj["roleRef"] = {"apiGroup": GROUP, "kind": kind.removesuffix("Binding"), "name": self.role}
         if self.subjects:
-            obj["subjects"] = [_subject(subject) for subject in self.subjects]
+            obj["subjects"] = [_parse_subject(subject) for subject in self.subjects]
         return obj
 
 
@@ -69,31 +69,36 @@ def parse(file: str) -> tuple[Role, ...]:
     table = Path(__file__).with_name(file).read_text()
     roles: list[Role] = []
     for text in re.split(r"\n(?! )", re.sub(r"\n {6,}", " ", table).strip()):
-        head, *lines = text.splitlines()
-        words, rules = head.split(), [_rule(line) for line in lines]
+        header, *lines = text.splitlines()
+        words = header.split()
+        rules = [_parse_rule(line) for line in lines]
         namespace, _, name = words[0].rpartition("/")
-        labels, gathers = (tuple(word[1:] for word in words[1:] if word[0] == sign) for sign in "+<")
-        roles.append(Role(name, namespace, labels, gathers, (*rules, *([_EVENTS] if "EVENTS" in words else ()))))
+        labels, aggregation_labels = (tuple(word[1:] for word in words[1:] if word[0] == sign) for sign in "+<")
+        roles.append(
+            Role(name, namespace, labels, aggregation_labels, (*rules, *([_EVENTS] if "EVENTS" in words else ())))
+        )
     return tuple(roles)
 
 
 def parse_bindings(file: str) -> tuple[Binding, ...]:
-    found = []
+    bindings = []
     for line in Path(__file__).with_name(file).read_text().splitlines():
         head, *subjects = line.split()
-        place, _, name = head.partition("=")
-        namespace, _, role = place.rpartition("/")
-        found.append(Binding(role, tuple(subjects), namespace, name))
-    return tuple(found)
+        qualified_role, _, name = head.partition("=")
+        namespace, _, role = qualified_role.rpartition("/")
+        bindings.append(Binding(role, tuple(subjects), namespace, name))
+    return tuple(bindings)
 
 
-def _rule(line: str) -> AccessRule:
+def _parse_rule(line: str) -> AccessRule:
     verbs_text, groups, resources, *names = (part.split() for part in line.split("|"))
     verbs = tuple(verb for word in verbs_text for verb in _VERBS.get(word, (word,)))
     if groups == ["path"]:
         return AccessRule(verbs, paths=tuple(resources))
-    named = tuple(names[0]) if names else ()
-    return AccessRule(verbs, tuple("" if group == "core" else group for group in groups), tuple(resources), named)
+    resource_names = tuple(names[0]) if names else ()
+    return AccessRule(
+        verbs, tuple("" if group == "core" else group for group in groups), tuple(resources), resource_names
+    )
 
 
 def _object(kind: str, name: str, namespace: str) -> dict[str, Any]:
@@ -103,7 +108,7 @@ def _object(kind: str, name: str, namespace: str) -> dict[str, Any]:
     return {"apiVersion": f"{GROUP}/v1", "kind": kind, "metadata": metadata}
 
 
-def _subject(text: str) -> dict[str, str]:
+def _parse_subject(text: str) -> dict[str, str]:
     kind, _, name = text.partition(":")
     if kind == "account":
         namespace, _, account = name.partition("/")

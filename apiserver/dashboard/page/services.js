@@ -38,7 +38,7 @@ export function serviceOf(user, program) {
   if (user === "system:kube-scheduler") return { ...SCHEDULER, label: "scheduler" };
   if (user === "system:kube-controller-manager") return { ...MANAGER, label: "controller manager" };
   if (account && program.endsWith("kube-controller-manager")) return { ...MANAGER, label: account, part: account };
-  if (user === "system:solo") return onNode("played nodes", ["players", "solo/fake_nodes.py", "Play all nodes: pods run and are ready, without containers."]);
+  if (user === "system:simcluster") return onNode("played nodes", ["players", "simcluster/fake_nodes.py", "Play all nodes: pods run and are ready, without containers."]);
   if (user.startsWith("system:node:")) return onNode(user.slice(12), KUBELET);
   if (user.startsWith("system:node-agent:")) return onNode(user.slice(18), AGENTS[program] ?? [program, "", ""]);
   const title = /^Mozilla/.test(program) ? "this dashboard" : program || "a program";

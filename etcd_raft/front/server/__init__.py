@@ -7,8 +7,8 @@ from component_base.clock import Clock
 from component_base.rng import Rng
 from component_base.rpc import RpcService
 from component_base.tasks import spawn
-from etcd_raft.front.server.access import ServiceBackend, StoreLimits, prune_compacted_history
 from etcd_raft.front.server.auth import AuthService
+from etcd_raft.front.server.backend import ServiceBackend, StoreLimits, prune_compacted_history
 from etcd_raft.front.server.cluster import ClusterService
 from etcd_raft.front.server.concurrency import ContenderQueue, LockAndElectionService
 from etcd_raft.front.server.health import HealthService
@@ -19,7 +19,7 @@ from etcd_raft.front.server.watch import WatchService
 from etcd_raft.interfaces import ReplicatedLog
 from etcd_raft.store.auth.credentials import SimpleTokens
 from etcd_raft.store.auth.jwt_tokens import SignedTokens
-from etcd_raft.store.corruption import hashed
+from etcd_raft.store.corruption import compute_hash
 from etcd_raft.store.lease.expiry import LeaseClock
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import election_pb2, health_pb2, lock_pb2, rpc_pb2
@@ -27,12 +27,12 @@ from skiff_pb.etcd import election_pb2, health_pb2, lock_pb2, rpc_pb2
 if TYPE_CHECKING:
     from etcd_raft.transport.peer_queries import PeerQueries
 
-__all__ = ["StoreLimits", "services"]
+__all__ = ["StoreLimits", "create_services"]
 
 _IDLE_SECONDS: Final = 5.0
 
 
-def services(
+def create_services(
     node: ReplicatedLog,
     store: StoreMachine,
     clock: Clock,
@@ -44,28 +44,28 @@ def services(
     """All services of a member for clients. Call it within the running loop, before the node takes part in elections:
     it also starts background tasks (ending leases, dropping compacted history).
     """
-    access = ServiceBackend(node, store, limits or StoreLimits(), tokens or SimpleTokens(store.accounts, clock, rng))
+    backend = ServiceBackend(node, store, limits or StoreLimits(), tokens or SimpleTokens(store.accounts, clock, rng))
     leases = LeaseClock(store.leases, clock)
-    Lessor(access, leases, clock)
+    Lessor(backend, leases, clock)
     if peers is not None:
-        peers.hash_answer = functools.partial(hashed, store)
-        peers.lease_answer = leases.left
+        peers.hash_handler = functools.partial(compute_hash, store)
+        peers.lease_handler = leases.remaining_by_id
     spawn(_prune(store, clock), "dropping compacted history")
     handlers: dict[str, object] = {
-        "KV": KvService(access),
-        "Watch": WatchService(access, clock),
-        "Lease": LeaseService(access, leases, rng, peers),
-        "Maintenance": MaintenanceService(access),
-        "Cluster": ClusterService(access),
-        "Auth": AuthService(access, rng),
+        "KV": KvService(backend),
+        "Watch": WatchService(backend, clock),
+        "Lease": LeaseService(backend, leases, rng, peers),
+        "Maintenance": MaintenanceService(backend),
+        "Cluster": ClusterService(backend),
+        "Auth": AuthService(backend, rng),
     }
-    found = rpc_pb2.DESCRIPTOR.services_by_name
-    hosted = [RpcService(found[name], handler) for name, handler in handlers.items()]
-    contests = LockAndElectionService(access, ContenderQueue(access, rng))
+    descriptors = rpc_pb2.DESCRIPTOR.services_by_name
+    grpc_services = [RpcService(descriptors[name], handler) for name, handler in handlers.items()]
+    lock_service = LockAndElectionService(backend, ContenderQueue(backend, rng))
     for file, name in ((lock_pb2, "Lock"), (election_pb2, "Election")):
-        hosted.append(RpcService(file.DESCRIPTOR.services_by_name[name], contests))
-    health = HealthService(access, clock, frozenset(str(service.descriptor.full_name) for service in hosted))
-    return [*hosted, RpcService(health_pb2.DESCRIPTOR.services_by_name["Health"], health)]
+        grpc_services.append(RpcService(file.DESCRIPTOR.services_by_name[name], lock_service))
+    health = HealthService(backend, clock, frozenset(str(service.descriptor.full_name) for service in grpc_services))
+    return [*grpc_services, RpcService(health_pb2.DESCRIPTOR.services_by_name["Health"], health)]
 
 
 async def _prune(store: StoreMachine, clock: Clock) -> None:

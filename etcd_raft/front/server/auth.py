@@ -7,8 +7,8 @@ from typing import Any
 from component_base.rng import Rng
 from component_base.rpc import CallContext
 from component_base.tasks import to_thread_shielded
-from component_base.varints import sized
-from etcd_raft.front.server.access import ServiceBackend, unary
+from component_base.varints import bytes_field
+from etcd_raft.front.server.backend import ServiceBackend, unary
 from etcd_raft.interfaces import EtcdError
 from etcd_raft.store import requests
 from etcd_raft.store.auth.accounts import ROOT, AuthStore
@@ -29,7 +29,7 @@ def is_authenticated(accounts: AuthStore, tokens: SimpleTokens | SignedTokens, h
     return True
 
 
-def _logged(name: str) -> Callable[..., Awaitable[bytes]]:
+def _replicated_handler(name: str) -> Callable[..., Awaitable[bytes]]:
     """Returns a handler that proposes an auth change, which `AuthStore` validates when it is applied."""
 
     @unary
@@ -42,30 +42,30 @@ def _logged(name: str) -> Callable[..., Awaitable[bytes]]:
 class AuthService:
     """etcd's Auth gRPC service."""
 
-    auth_enable, auth_disable = _logged("AuthEnable"), _logged("AuthDisable")
-    user_delete = _logged("UserDelete")
-    user_grant_role, user_revoke_role = _logged("UserGrantRole"), _logged("UserRevokeRole")
-    role_add, role_delete = _logged("RoleAdd"), _logged("RoleDelete")
-    role_grant_permission = _logged("RoleGrantPermission")
-    role_revoke_permission = _logged("RoleRevokePermission")
+    auth_enable, auth_disable = _replicated_handler("AuthEnable"), _replicated_handler("AuthDisable")
+    user_delete = _replicated_handler("UserDelete")
+    user_grant_role, user_revoke_role = _replicated_handler("UserGrantRole"), _replicated_handler("UserRevokeRole")
+    role_add, role_delete = _replicated_handler("RoleAdd"), _replicated_handler("RoleDelete")
+    role_grant_permission = _replicated_handler("RoleGrantPermission")
+    role_revoke_permission = _replicated_handler("RoleRevokePermission")
 
-    def __init__(self, access: ServiceBackend, rng: Rng) -> None:
-        self.access = access
+    def __init__(self, backend: ServiceBackend, rng: Rng) -> None:
+        self.backend = backend
         self._rng = rng
         #: Anybody can have a password checked, which takes 16 MB and a core.
-        self._checking = asyncio.Lock()
+        self._password_lock = asyncio.Lock()
 
     async def change(self, name: str, request: Any, context: CallContext) -> bytes:
         change = requests.AuthChange(name, request.SerializeToString())
-        return await self.access.answer(change, context)
+        return await self.backend.propose_and_encode(change, context)
 
     @unary
     async def auth_status(self, request: rpc_pb2.Empty, context: CallContext) -> rpc_pb2.AuthStatusResponse:
-        await self.access.node.read_index()
-        self.access.check_admin(context)
-        accounts = self.access.store.accounts
+        await self.backend.node.read_index()
+        self.backend.check_admin(context)
+        accounts = self.backend.store.accounts
         return rpc_pb2.AuthStatusResponse(
-            header=self.access.header_message(), enabled=accounts.is_enabled, authRevision=accounts.revision
+            header=self.backend.header_message(), enabled=accounts.is_enabled, authRevision=accounts.revision
         )
 
     @unary
@@ -73,35 +73,37 @@ class AuthService:
         """Checks a password and issues a token. Retries if users or roles change meanwhile, which invalidates the
         token.
         """
-        accounts, tokens = self.access.store.accounts, self.access.tokens
-        await self.access.node.read_index()
+        accounts = self.backend.store.accounts
+        tokens = self.backend.tokens
+        await self.backend.node.read_index()
         while True:
             if not accounts.is_enabled:
                 raise etcd_error("authentication is not enabled")
-            user, revision = accounts.users.get(request.name), accounts.revision
+            user = accounts.users.get(request.name)
+            revision = accounts.revision
             # Takes the same time for unknown users, so that clients cannot find out which users exist.
             hashed = user.password if user is not None and user.password else "scrypt$$"
-            async with self._checking:
-                is_right = await to_thread_shielded(verify_password, request.password, hashed)
-            if user is None or not user.password or not is_right:
+            async with self._password_lock:
+                is_valid = await to_thread_shielded(verify_password, request.password, hashed)
+            if user is None or not user.password or not is_valid:
                 raise etcd_error("authentication failed, invalid user ID or password")
             token = tokens.issue(user.name, revision)
-            if tokens.is_logged:
-                await self.access.node.propose(requests.entry(requests.AuthToken(user.name, token, revision)))
+            if tokens.is_replicated:
+                await self.backend.node.propose(requests.encode_request(requests.AuthToken(user.name, token, revision)))
             if revision == accounts.revision:
-                return self.access.header() + sized(b"\x12", token.encode())
+                return self.backend.header() + bytes_field(b"\x12", token.encode())
 
     @unary
     async def user_add(self, request: rpc_pb2.AuthUserAddRequest, context: CallContext) -> bytes:
-        await self._hash(request)
+        await self._hash_password(request)
         return await self.change("UserAdd", request, context)
 
     @unary
     async def user_change_password(self, request: rpc_pb2.AuthUserChangePasswordRequest, context: CallContext) -> bytes:
-        await self._hash(request)
+        await self._hash_password(request)
         return await self.change("UserChangePassword", request, context)
 
-    async def _hash(self, request: Any) -> None:
+    async def _hash_password(self, request: Any) -> None:
         """Replaces the password by its hash, so that passwords never reach the log."""
         request.hashedPassword = ""
         if request.password:
@@ -110,35 +112,36 @@ class AuthService:
 
     @unary
     async def user_get(self, request: rpc_pb2.AuthName, context: CallContext) -> rpc_pb2.AuthRolesResponse:
-        await self.access.node.read_index()
-        caller = self.access.caller(context)
+        await self.backend.node.read_index()
+        caller = self.backend.caller(context)
         if caller is None or caller.user != request.name:
-            self.access.store.accounts.check_admin(caller)
-        roles = self.access.store.accounts.user(request.name).roles
-        return rpc_pb2.AuthRolesResponse(header=self.access.header_message(), roles=roles)
+            self.backend.store.accounts.check_admin(caller)
+        roles = self.backend.store.accounts.user(request.name).roles
+        return rpc_pb2.AuthRolesResponse(header=self.backend.header_message(), roles=roles)
 
     @unary
     async def user_list(self, request: rpc_pb2.Empty, context: CallContext) -> rpc_pb2.AuthUserListResponse:
-        await self.access.node.read_index()
-        self.access.check_admin(context)
-        users = sorted(self.access.store.accounts.users)
-        return rpc_pb2.AuthUserListResponse(header=self.access.header_message(), users=users)
+        await self.backend.node.read_index()
+        self.backend.check_admin(context)
+        users = sorted(self.backend.store.accounts.users)
+        return rpc_pb2.AuthUserListResponse(header=self.backend.header_message(), users=users)
 
     @unary
     async def role_get(self, request: rpc_pb2.AuthRole, context: CallContext) -> rpc_pb2.AuthRoleGetResponse:
-        await self.access.node.read_index()
-        accounts, caller = self.access.store.accounts, self.access.caller(context)
+        await self.backend.node.read_index()
+        accounts = self.backend.store.accounts
+        caller = self.backend.caller(context)
         user = accounts.users.get(caller.user) if caller is not None else None
         if user is None or request.role not in user.roles:
             accounts.check_admin(caller)
-        permissions = [each.message() for each in accounts.role(request.role).permissions]
+        permissions = [permission.to_proto() for permission in accounts.role(request.role).permissions]
         if request.role == ROOT:
             permissions = [rpc_pb2.Permission(permType=rpc_pb2.Permission.READWRITE, key=b"", range_end=b"\0")]
-        return rpc_pb2.AuthRoleGetResponse(header=self.access.header_message(), perm=permissions)
+        return rpc_pb2.AuthRoleGetResponse(header=self.backend.header_message(), perm=permissions)
 
     @unary
     async def role_list(self, request: rpc_pb2.Empty, context: CallContext) -> rpc_pb2.AuthRolesResponse:
-        await self.access.node.read_index()
-        self.access.check_admin(context)
-        roles = sorted(self.access.store.accounts.roles)
-        return rpc_pb2.AuthRolesResponse(header=self.access.header_message(), roles=roles)
+        await self.backend.node.read_index()
+        self.backend.check_admin(context)
+        roles = sorted(self.backend.store.accounts.roles)
+        return rpc_pb2.AuthRolesResponse(header=self.backend.header_message(), roles=roles)

@@ -15,14 +15,14 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from component_base.http2.calls import HostedMethod
-from component_base.http2.host import GrpcServer
-from component_base.http2.plain import PlainRequest, PlainResponse, ServePlain
+from component_base.http2.plain import PlainHandler, PlainRequest, PlainResponse
+from component_base.http2.server import GrpcServer
 from component_base.rpc import Code, RpcError, RpcService, method_path, request_class, response_class
-from etcd_raft.front.server.access import common_name
+from etcd_raft.front.server.backend import common_name
 from skiff_pb.etcd import rpc_pb2
 
 _JSON: Final = "application/json"
-_STATUS: Final = {
+_HTTP_STATUS: Final = {
     Code.CANCELLED: 499,
     Code.INVALID_ARGUMENT: 400,
     Code.DEADLINE_EXCEEDED: 504,
@@ -38,7 +38,9 @@ _STATUS: Final = {
     Code.UNAUTHENTICATED: 401,
 }
 _METADATA: Final = "grpc-metadata-"
-_NAMED_CALLER: Final = "CommonName of client sending a request against gateway will be ignored and not used as expected"
+_COMMON_NAME_ERROR: Final = (
+    "CommonName of client sending a request against gateway will be ignored and not used as expected"
+)
 
 
 class _Context:
@@ -60,34 +62,36 @@ class _Context:
 class _Route:
     """Converts one rpc from and to JSON."""
 
-    def __init__(self, hosted: HostedMethod, request: type[Message], response: type[Message], limit: int) -> None:
-        self._hosted = hosted
+    def __init__(self, method: HostedMethod, request: type[Message], response: type[Message], limit: int) -> None:
+        self._method = method
         self._limit = limit
         self._request = request
         self._response = response
 
-    async def answer(self, request: PlainRequest) -> PlainResponse:
-        hosted, call, context = self._hosted, self._hosted.call, _Context(request)
-        assert call is not None, f"{hosted.name} has no handler"
-        messages = [_parsed(content, self._request()) for content in _contents(request.body)]
+    async def handle(self, request: PlainRequest) -> PlainResponse:
+        method = self._method
+        call = self._method.call
+        context = _Context(request)
+        assert call is not None, f"{method.name} has no handler"
+        messages = [_parse_message(content, self._request()) for content in _split_json_values(request.body)]
         if (size := max((message.ByteSize() for message in messages), default=0)) > self._limit:
             reason = f"grpc: received message larger than max ({size} vs. {self._limit})"
             raise RpcError(Code.RESOURCE_EXHAUSTED, reason)
-        hosted.started += 1
-        hosted.received += len(messages)
-        if hosted.streams_in or hosted.streams_out:
-            asked = _each(messages) if hosted.streams_in else next(iter(messages), self._request())
-            return await self._stream(call(asked, context))
+        method.started += 1
+        method.received += len(messages)
+        if method.client_streaming or method.server_streaming:
+            argument = _iter_async(messages) if method.client_streaming else next(iter(messages), self._request())
+            return await self._stream(call(argument, context))
         try:
             response = await call(next(iter(messages), self._request()), context)
         except RpcError as error:
-            hosted.ended(error.code)
+            method.count_handled(error.code)
             raise
-        hosted.sent += 1
-        hosted.ended(Code.OK)
-        return PlainResponse(200, _JSON, _encoded(self._told(response)))
+        method.sent += 1
+        method.count_handled(Code.OK)
+        return PlainResponse(200, _JSON, _encode_json(self._to_dict(response)))
 
-    def _told(self, response: bytes | Message) -> dict[str, Any]:
+    def _to_dict(self, response: bytes | Message) -> dict[str, Any]:
         message = self._response.FromString(response) if isinstance(response, bytes) else response
         return json_format.MessageToDict(message, preserving_proto_field_name=True)
 
@@ -97,7 +101,8 @@ class _Route:
         try:
             status, first = await anext(lines)
         except StopAsyncIteration:
-            status, first = 200, b""
+            status = 200
+            first = b""
 
         async def body() -> AsyncGenerator[bytes]:
             async with aclosing(lines):
@@ -108,17 +113,18 @@ class _Route:
         return PlainResponse(status, _JSON, body())
 
     async def _lines(self, responses: Any) -> AsyncGenerator[tuple[int, bytes]]:
-        hosted, code = self._hosted, Code.CANCELLED
+        method = self._method
+        code = Code.CANCELLED
         try:
             async for response in responses:
-                hosted.sent += 1
-                yield 200, _encoded({"result": self._told(response)}) + b"\n"
+                method.sent += 1
+                yield 200, _encode_json({"result": self._to_dict(response)}) + b"\n"
             code = Code.OK
         except RpcError as error:
             code = error.code
-            yield _STATUS.get(code, 500), _encoded({"error": _status(error)}) + b"\n"
+            yield _HTTP_STATUS.get(code, 500), _encode_json({"error": _status(error)}) + b"\n"
         finally:
-            hosted.ended(code)
+            method.count_handled(code)
             await responses.aclose()
 
 
@@ -126,22 +132,22 @@ class Gateway:
     """Serves the gRPC `services` of `server` as JSON under /v3. `fallback` handles all other paths."""
 
     def __init__(
-        self, services: Sequence[RpcService], host: GrpcServer, has_users: Callable[[], bool], otherwise: ServePlain
+        self, services: Sequence[RpcService], server: GrpcServer, has_users: Callable[[], bool], fallback: PlainHandler
     ) -> None:
         self._has_users = has_users
-        limit = host.max_message_bytes
-        self._otherwise = otherwise
+        limit = server.max_message_bytes
+        self._fallback = fallback
         self._routes = {
-            path: _Route(host.methods[method_path(method)], request_class(method), response_class(method), limit)
+            path: _Route(server.methods[method_path(method)], request_class(method), response_class(method), limit)
             for service in services
             for method in service.descriptor.methods
             for path in cast(Any, method.GetOptions()).Extensions[rpc_pb2.post]
         }
 
-    async def answer(self, request: PlainRequest) -> PlainResponse:
+    async def handle(self, request: PlainRequest) -> PlainResponse:
         path = request.path.replace("/v3beta/", "/v3/", 1)
         if not path.startswith("/v3/"):
-            return await self._otherwise(request)
+            return await self._fallback(request)
         route = self._routes.get(path)
         try:
             if route is None:
@@ -149,12 +155,12 @@ class Gateway:
             if request.method != "POST":
                 raise RpcError(Code.UNIMPLEMENTED, "Method Not Allowed")
             if request.peer_certificate and self._has_users() and common_name(request.peer_certificate):
-                raise RpcError(Code.INVALID_ARGUMENT, _NAMED_CALLER)
-            return await route.answer(request)
+                raise RpcError(Code.INVALID_ARGUMENT, _COMMON_NAME_ERROR)
+            return await route.handle(request)
         except RpcError as error:
             # A 401 response must name the authentication scheme (RFC 9110, 15.5.2).
             challenge = (("WWW-Authenticate", error.message),) if error.code is Code.UNAUTHENTICATED else ()
-            return PlainResponse(_STATUS.get(error.code, 500), _JSON, _encoded(_status(error)), challenge)
+            return PlainResponse(_HTTP_STATUS.get(error.code, 500), _JSON, _encode_json(_status(error)), challenge)
 
 
 def _status(error: RpcError) -> dict[str, object]:
@@ -162,47 +168,48 @@ def _status(error: RpcError) -> dict[str, object]:
     return {"code": int(error.code), "message": error.message, "error": error.message}
 
 
-def _encoded(content: object) -> bytes:
+def _encode_json(content: object) -> bytes:
     return json.dumps(content, separators=(",", ":"), ensure_ascii=False).encode()
 
 
-async def _each(messages: Sequence[Message]) -> AsyncIterator[Message]:
+async def _iter_async(messages: Sequence[Message]) -> AsyncIterator[Message]:
     for message in messages:
         yield message
 
 
-def _contents(body: bytes) -> list[Any]:
+def _split_json_values(body: bytes) -> list[Any]:
     """The JSON values in a body; nothing needs to separate them. Raises RpcError."""
-    found, decoder = [], json.JSONDecoder()
+    values = []
+    decoder = json.JSONDecoder()
     try:
         text = body.decode().strip()
         while text:
             content, end = decoder.raw_decode(text)
-            found.append(content)
+            values.append(content)
             text = text[end:].lstrip()
-    except ValueError as problem:
-        raise RpcError(Code.INVALID_ARGUMENT, f"the body is not JSON: {problem}") from None
-    return found
+    except ValueError as error:
+        raise RpcError(Code.INVALID_ARGUMENT, f"the body is not JSON: {error}") from None
+    return values
 
 
-def _parsed(content: Any, message: Message) -> Message:
+def _parse_message(content: Any, message: Message) -> Message:
     """Ignores unknown fields. Raises RpcError."""
     try:
         if not isinstance(content, dict):
             raise json_format.ParseError(f"syntax error: a message is an object, not {json.dumps(content)[:40]}")
         _check_bytes(content, message.DESCRIPTOR)
         return json_format.ParseDict(content, message, ignore_unknown_fields=True)
-    except (json_format.ParseError, AttributeError, TypeError) as problem:
-        raise RpcError(Code.INVALID_ARGUMENT, f"proto: {problem}") from None
+    except (json_format.ParseError, AttributeError, TypeError) as error:
+        raise RpcError(Code.INVALID_ARGUMENT, f"proto: {error}") from None
 
 
-def _check_bytes(content: Any, kind: Any) -> None:
+def _check_bytes(content: Any, descriptor: Any) -> None:
     """The protobuf library ignores characters outside of base64: a key in plain text would become a different key."""
     if not isinstance(content, dict):
         return
-    for field in kind.fields:
-        found = content.get(field.name, content.get(field.json_name))
-        for value in found if isinstance(found, list) else [found]:
+    for field in descriptor.fields:
+        field_value = content.get(field.name, content.get(field.json_name))
+        for value in field_value if isinstance(field_value, list) else [field_value]:
             if field.type == FieldDescriptor.TYPE_MESSAGE:
                 _check_bytes(value, field.message_type)
             elif field.type == FieldDescriptor.TYPE_BYTES and isinstance(value, str) and not _is_base64(value):

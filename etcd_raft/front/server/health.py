@@ -5,7 +5,7 @@ from typing import Final
 
 from component_base.clock import Clock
 from component_base.rpc import CallContext, Code, RpcError
-from etcd_raft.front.server.access import ServiceBackend
+from etcd_raft.front.server.backend import ServiceBackend
 from skiff_pb.etcd import health_pb2
 
 _POLL_SECONDS: Final = 1.0
@@ -14,8 +14,8 @@ _POLL_SECONDS: Final = 1.0
 class HealthService:
     """The gRPC health service. Reports SERVING while a leader is known, which writes and linearizable reads need."""
 
-    def __init__(self, access: ServiceBackend, clock: Clock, names: frozenset[str]) -> None:
-        self.access = access
+    def __init__(self, backend: ServiceBackend, clock: Clock, names: frozenset[str]) -> None:
+        self.backend = backend
         self._clock = clock
         self._names = names | {""}
 
@@ -41,4 +41,4 @@ class HealthService:
 
     def _status(self) -> health_pb2.HealthCheckResponse.ServingStatus:
         kinds = health_pb2.HealthCheckResponse
-        return kinds.SERVING if self.access.node.leader_id else kinds.NOT_SERVING
+        return kinds.SERVING if self.backend.node.leader_id else kinds.NOT_SERVING

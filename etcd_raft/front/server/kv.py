@@ -6,7 +6,7 @@ from google.protobuf.message import DecodeError
 
 from component_base.rpc import CallContext, Code, DirectCall, RpcError
 from component_base.time_slicing import next_time_slice
-from etcd_raft.front.server.access import ServiceBackend, check_member, prune_compacted_history, unary
+from etcd_raft.front.server.backend import ServiceBackend, check_member, prune_compacted_history, unary
 from etcd_raft.store import requests
 from etcd_raft.store.auth.access import check_txn as check_txn_access
 from etcd_raft.store.auth.accounts import READ
@@ -27,101 +27,104 @@ _SLICE_RECORDS = 1000
 class KvService:
     """etcd's KV gRPC service: Range, Put, DeleteRange, Txn and Compact."""
 
-    def __init__(self, access: ServiceBackend) -> None:
-        self.access = access
+    def __init__(self, backend: ServiceBackend) -> None:
+        self.backend = backend
 
     @unary
     async def range(self, request: rpc_pb2.RangeRequest, context: CallContext) -> bytes:
         check_range(request)
         if not request.serializable:
-            await self.access.node.read_index()
-        store = self.access.store
-        store.accounts.check(self.access.caller(context), request.key, request.range_end, READ)
-        check_revision(store.space, request.revision)
-        return await _encoded(self.access.header(), select(store.space, request))
+            await self.backend.node.read_index()
+        store = self.backend.store
+        store.accounts.check(self.backend.caller(context), request.key, request.range_end, READ)
+        check_revision(store.keyspace, request.revision)
+        return await _encode_range(self.backend.header(), select(store.keyspace, request))
 
     async def range_stream(
         self, request: rpc_pb2.RangeRequest, context: CallContext
     ) -> AsyncIterator[rpc_pb2.RangeStreamResponse]:
         """A range in several messages, all of one revision; the last one contains the count."""
-        await check_member(self.access, request, context)
+        await check_member(self.backend, request, context)
         check_range(request)
         if request.sort_target != rpc_pb2.RangeRequest.KEY or request.sort_order == rpc_pb2.RangeRequest.DESCEND:
             raise RpcError(Code.UNIMPLEMENTED, "RangeStream does not support custom sort orders")
         if not request.serializable:
-            await self.access.node.read_index()
-        self.access.store.accounts.check(self.access.caller(context), request.key, request.range_end, READ)
-        part = rpc_pb2.RangeRequest()
-        part.CopyFrom(request)
-        part.revision = request.revision or self.access.store.space.revision
-        left = request.limit
+            await self.backend.node.read_index()
+        self.backend.store.accounts.check(self.backend.caller(context), request.key, request.range_end, READ)
+        page = rpc_pb2.RangeRequest()
+        page.CopyFrom(request)
+        page.revision = request.revision or self.backend.store.keyspace.revision
+        remaining = request.limit
         while True:
-            part.limit = min(left, _STREAM_KEYS) if left else _STREAM_KEYS
-            space = self.access.store.space
-            check_revision(space, part.revision)
-            response = rpc_pb2.RangeResponse.FromString(self.access.header() + range_body(space, part))
-            left -= len(response.kvs) if left else 0
-            ends = not response.more or (request.limit and not left)
+            page.limit = min(remaining, _STREAM_KEYS) if remaining else _STREAM_KEYS
+            keyspace = self.backend.store.keyspace
+            check_revision(keyspace, page.revision)
+            response = rpc_pb2.RangeResponse.FromString(self.backend.header() + range_body(keyspace, page))
+            remaining -= len(response.kvs) if remaining else 0
+            is_last = not response.more or (request.limit and not remaining)
             yield rpc_pb2.RangeStreamResponse(range_response=response)
-            if ends:
+            if is_last:
                 return
-            part.key = response.kvs[-1].key + b"\0"
+            page.key = response.kvs[-1].key + b"\0"
 
     @unary
     async def put(self, request: rpc_pb2.PutRequest, context: CallContext) -> bytes:
         _check_put(request)
-        await self.access.enforce_quota(len(request.key) + len(request.value))
-        return await self.access.answer(request, context)
+        await self.backend.enforce_quota(len(request.key) + len(request.value))
+        return await self.backend.propose_and_encode(request, context)
 
     def begin_put(self, message: bytes, call: DirectCall) -> bool:
         """A fast path for `put` with only a key and a value."""
         request = requests.PLAIN_PUT + message
-        if not plain_key(request) or not self.access.is_plain(len(message)):
+        if not plain_key(request) or not self.backend.can_use_fast_path(len(message)):
             return False
-        self.access.begin(request, call)
+        self.backend.propose_direct(request, call)
         return True
 
     @unary
     async def delete_range(self, request: rpc_pb2.DeleteRangeRequest, context: CallContext) -> bytes:
         if not request.key:
             raise etcd_error("key is not provided")
-        return await self.access.answer(request, context)
+        return await self.backend.propose_and_encode(request, context)
 
     @unary
     async def txn(self, request: rpc_pb2.TxnRequest, context: CallContext) -> bytes:
         self._check_txn(request)
         if is_read_only(request):
             if not is_serializable(request):
-                await self.access.node.read_index()
-            store = self.access.store
+                await self.backend.node.read_index()
+            store = self.backend.store
             if store.accounts.is_enabled:
-                check_txn_access(store.accounts, store.leases, self.access.caller(context), request)
-            reply = transact(store.space, store.leases, request)
-            return self.access.header(reply.revision) + reply.body
+                check_txn_access(store.accounts, store.leases, self.backend.caller(context), request)
+            reply = transact(store.keyspace, store.leases, request)
+            return self.backend.header(reply.revision) + reply.body
         if has_puts(request):
-            await self.access.enforce_quota(request.ByteSize())
-        return await self.access.answer(request, context)
+            await self.backend.enforce_quota(request.ByteSize())
+        return await self.backend.propose_and_encode(request, context)
 
     def _check_txn(self, request: rpc_pb2.TxnRequest) -> None:
-        _check_txn(request, self.access.limits.max_txn_ops)
+        _check_txn(request, self.backend.limits.max_txn_ops)
         _check_writes(request.success)
         _check_writes(request.failure)
 
     def begin_txn(self, message: bytes, call: DirectCall) -> bool:
         """A fast path for `txn` in its most common form with a write."""
         data = requests.TXN + message
-        if not self.access.is_plain(len(message)):
+        if not self.backend.can_use_fast_path(len(message)):
             return False
-        limits, found = self.access.limits, swap.read(data)
-        prefix = limits.patient_prefix
-        is_patient = bool(prefix and found and found[1] and found[0].startswith(prefix))  # creates are never deferred
+        limits = self.backend.limits
+        parsed = swap.parse(data)
+        prefix = limits.deferrable_prefix
+        deferrable = bool(
+            prefix and parsed and parsed[1] and parsed[0].startswith(prefix)
+        )  # creates are never deferred
         try:
-            if limits.max_txn_ops < 1 or found is None:
+            if limits.max_txn_ops < 1 or parsed is None:
                 request = rpc_pb2.TxnRequest.FromString(message)
                 if is_read_only(request):
                     return False
                 self._check_txn(request)
-            self.access.begin(data, call, is_patient)
+            self.backend.propose_direct(data, call, deferrable)
         except DecodeError:
             return False
         return True
@@ -129,23 +132,23 @@ class KvService:
     @unary
     async def compact(self, request: rpc_pb2.CompactionRequest, context: CallContext) -> bytes:
         """Compacts the history up to a revision. With `physical`, responds only after that history has been freed."""
-        self.access.check_admin(context)  # it affects all users' keys
-        response = await self.access.answer(request, context)
+        self.backend.check_admin(context)  # it affects all users' keys
+        response = await self.backend.propose_and_encode(request, context)
         if request.physical:
-            await prune_compacted_history(self.access.store)
+            await prune_compacted_history(self.backend.store)
         return response
 
 
-async def _encoded(header: bytes, found: RangeResult) -> bytes:
+async def _encode_range(header: bytes, result: RangeResult) -> bytes:
     """Encodes a long response in slices: a leader that is silent for a second is replaced."""
-    count = len(found.records)
+    count = len(result.records)
     if count <= _SLICE_RECORDS:
-        return b"".join((header, found.encoded(), found.tail))
+        return b"".join((header, result.encode(), result.tail))
     parts = [header]
     for start in range(0, count, _SLICE_RECORDS):
-        parts.append(found.encoded(start, start + _SLICE_RECORDS))
+        parts.append(result.encode(start, start + _SLICE_RECORDS))
         await next_time_slice()
-    return b"".join((*parts, found.tail))
+    return b"".join((*parts, result.tail))
 
 
 def _check_put(request: rpc_pb2.PutRequest) -> None:
@@ -202,10 +205,8 @@ def _check_writes(operations: Iterable[rpc_pb2.RequestOp]) -> tuple[set[bytes], 
     for operation in operations:
         if operation.HasField("request_txn"):
             # Only one of the branches will run, so they may overlap each other, but not the other operations.
-            success, failure = (
-                _check_writes(operation.request_txn.success),
-                _check_writes(operation.request_txn.failure),
-            )
+            success = _check_writes(operation.request_txn.success)
+            failure = _check_writes(operation.request_txn.failure)
             add(success[0] | failure[0])
             deletes += success[1] + failure[1]
     add(operation.request_put.key for operation in operations if operation.HasField("request_put"))

@@ -9,7 +9,7 @@ from component_base.clock import Clock
 from component_base.rng import Rng
 from component_base.rpc import CallContext, Code
 from component_base.tasks import spawn
-from etcd_raft.front.server.access import ServiceBackend, check_member, unary
+from etcd_raft.front.server.backend import ServiceBackend, check_member, unary
 from etcd_raft.interfaces import EtcdError, unavailable
 from etcd_raft.store import requests
 from etcd_raft.store.auth.access import check_lease
@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 #: The minimum and maximum interval between checks for expired leases. No lease TTL is below the maximum.
-_EXPIRY_SECONDS: Final = 0.5
-_REST_SECONDS: Final = 1.0
-_EXPIRED_AT_ONCE: Final = 500
-_RECORDED_AT_ONCE: Final = 1000
+_MIN_CHECK_SECONDS: Final = 0.5
+_MAX_CHECK_SECONDS: Final = 1.0
+_REVOKE_BATCH: Final = 500
+_CHECKPOINT_BATCH: Final = 1000
 #: A new leader adds this to every lease, for the time in which no leader could renew it.
 _ELECTION_SECONDS: Final = 1.0
 #: The renewal timeout: the client of a partitioned member must be able to fail over before its lease expires.
@@ -37,9 +37,9 @@ class LeaseService:
     """etcd's Lease service. Followers use `peers` to query the leader, whose clock decides expiry."""
 
     def __init__(
-        self, access: ServiceBackend, leases: LeaseClock, rng: Rng, peers: "PeerQueries | None" = None
+        self, backend: ServiceBackend, leases: LeaseClock, rng: Rng, peers: "PeerQueries | None" = None
     ) -> None:
-        self.access = access
+        self.backend = backend
         self._peers = peers
         self._clock = leases
         self._rng = rng
@@ -49,98 +49,99 @@ class LeaseService:
         lease_id = request.ID
         while not lease_id:
             lease_id = self._rng.getrandbits(63)
-        await self.access.enforce_quota(0)
-        ttl = max(request.TTL, self.access.limits.min_lease_seconds)
-        return await self.access.answer(requests.LeaseGrant(lease_id, ttl), context)
+        await self.backend.enforce_quota(0)
+        ttl = max(request.TTL, self.backend.limits.min_lease_seconds)
+        return await self.backend.propose_and_encode(requests.LeaseGrant(lease_id, ttl), context)
 
     @unary
     async def lease_revoke(self, request: rpc_pb2.LeaseId, context: CallContext) -> bytes:
-        return await self.access.answer(requests.LeaseRevoke(request.ID), context)
+        return await self.backend.propose_and_encode(requests.LeaseRevoke(request.ID), context)
 
     async def lease_keep_alive(
         self, incoming: AsyncIterator[rpc_pb2.LeaseId], context: CallContext
     ) -> AsyncIterator[rpc_pb2.LeaseKeepAliveResponse]:
         """Renews leases. An unknown lease gets TTL 0, which tells the client that it has expired."""
-        await check_member(self.access, incoming, context)
+        await check_member(self.backend, incoming, context)
         async for request in incoming:
             # Taken before the renewal, so that the header never has a revision at which the lease had expired.
-            header = self.access.header_message()
+            header = self.backend.header_message()
             try:
-                caller, lease = self.access.check_known(context), self.access.store.leases.leases.get(request.ID)
+                caller, lease = self.backend.require_user(context), self.backend.store.leases.leases.get(request.ID)
                 if lease is not None:
                     # Renewing a lease keeps its keys, so the user must have the right to write them.
-                    check_lease(self.access.store.accounts, caller, lease)
+                    check_lease(self.backend.store.accounts, caller, lease)
                 async with asyncio.timeout(_RENEWAL_SECONDS):
                     ttl = await self._renew(request.ID)
             except TimeoutError:
                 raise unavailable("request timed out") from None
-            except EtcdError as refusal:
-                if refusal.code != Code.NOT_FOUND:
+            except EtcdError as error:
+                if error.code != Code.NOT_FOUND:
                     raise
                 ttl = 0
             yield rpc_pb2.LeaseKeepAliveResponse(header=header, ID=request.ID, TTL=ttl)
 
     async def _renew(self, lease_id: int) -> int:
-        node, table = self.access.node, self.access.store.leases
+        node = self.backend.node
+        table = self.backend.store.leases
         if not node.is_leader:
-            await self.access.propose(requests.LeaseRenew(lease_id))
+            await self.backend.propose(requests.LeaseRenew(lease_id))
             return table.find(lease_id).ttl
         # A leader that was replaced and does not know it yet must not renew leases.
         await node.read_index()
         lease = table.find(lease_id)
         if self._clock.remaining(lease) <= 0:
             # The revocation may be in the log already, and its keys must be gone before the client hears of the end.
-            await self.access.propose(requests.LeaseRevoke(lease_id, node.term, lease.renewals))
+            await self.backend.propose(requests.LeaseRevoke(lease_id, node.term, lease.renewals))
             lease = table.find(lease_id)  # only if it was renewed by way of the log, or another member leads now
         if lease.remaining or not node.is_leader:
-            await self.access.propose(requests.LeaseRenew(lease_id))
+            await self.backend.propose(requests.LeaseRenew(lease_id))
         else:
-            self._clock.begun(lease)
+            self._clock.on_started(lease)
         return lease.ttl
 
     @unary
     async def lease_time_to_live(
         self, request: rpc_pb2.LeaseTimeToLiveRequest, context: CallContext
     ) -> rpc_pb2.LeaseTimeToLiveResponse:
-        self.access.check_known(context)
-        await self.access.node.read_index()
-        lease = self.access.store.leases.leases.get(request.ID)
+        self.backend.require_user(context)
+        await self.backend.node.read_index()
+        lease = self.backend.store.leases.leases.get(request.ID)
         if lease is None:
-            return rpc_pb2.LeaseTimeToLiveResponse(header=self.access.header_message(), ID=request.ID, TTL=-1)
+            return rpc_pb2.LeaseTimeToLiveResponse(header=self.backend.header_message(), ID=request.ID, TTL=-1)
         if request.keys:
-            check_lease(self.access.store.accounts, self.access.caller(context), lease, READ)
-        left = self._clock.remaining(lease)
-        if self._peers is not None and not self.access.node.is_leader:
-            left = await self._peers.lease_at_leader(lease.id)
+            check_lease(self.backend.store.accounts, self.backend.caller(context), lease, READ)
+        remaining = self._clock.remaining(lease)
+        if self._peers is not None and not self.backend.node.is_leader:
+            remaining = await self._peers.fetch_lease_ttl(lease.id)
         return rpc_pb2.LeaseTimeToLiveResponse(
-            header=self.access.header_message(),
+            header=self.backend.header_message(),
             ID=lease.id,
-            TTL=max(0, int(left)),
+            TTL=max(0, int(remaining)),
             grantedTTL=lease.ttl,
             keys=sorted(lease.keys) if request.keys else (),
         )
 
     @unary
     async def lease_leases(self, request: rpc_pb2.Empty, context: CallContext) -> rpc_pb2.LeaseLeasesResponse:
-        await self.access.node.read_index()
-        caller = self.access.check_known(context)
-        ordered = sorted(self.access.store.leases.leases.values(), key=self._clock.remaining)
+        await self.backend.node.read_index()
+        caller = self.backend.require_user(context)
+        ordered = sorted(self.backend.store.leases.leases.values(), key=self._clock.remaining)
         for lease in ordered:
-            check_lease(self.access.store.accounts, caller, lease, READ)
+            check_lease(self.backend.store.accounts, caller, lease, READ)
         return rpc_pb2.LeaseLeasesResponse(
-            header=self.access.header_message(), leases=[rpc_pb2.LeaseId(ID=lease.id) for lease in ordered]
+            header=self.backend.header_message(), leases=[rpc_pb2.LeaseId(ID=lease.id) for lease in ordered]
         )
 
 
 class Lessor:
     """While this member leads: revokes expired leases, and records the remaining time of long ones."""
 
-    def __init__(self, access: ServiceBackend, leases: LeaseClock, clock: Clock) -> None:
-        self._access = access
+    def __init__(self, backend: ServiceBackend, leases: LeaseClock, clock: Clock) -> None:
+        self._backend = backend
         self._leases = leases
         self._clock = clock
         self._task: asyncio.Task[None] | None = None
-        access.node.on_leadership(self._on_leadership)
+        backend.node.on_leadership(self._on_leadership)
 
     def _on_leadership(self, is_leader: bool, term: int) -> None:
         if self._task is not None:
@@ -148,28 +149,28 @@ class Lessor:
             self._task = None
         if is_leader:
             self._leases.restart(_ELECTION_SECONDS)
-            self._task = spawn(self._lead(term), "lease expiry")
+            self._task = spawn(self._run_as_leader(term), "lease expiry")
 
-    async def _lead(self, term: int) -> None:
+    async def _run_as_leader(self, term: int) -> None:
         checkpointed = self._clock.monotonic()
         while True:
-            await self._clock.sleep(min(max(_EXPIRY_SECONDS, self._leases.next_due()), _REST_SECONDS))
+            await self._clock.sleep(min(max(_MIN_CHECK_SECONDS, self._leases.next_due()), _MAX_CHECK_SECONDS))
             try:
-                for lease_id in self._leases.expired(_EXPIRED_AT_ONCE):
-                    lease = self._access.store.leases.leases.get(lease_id)
+                for lease_id in self._leases.expired(_REVOKE_BATCH):
+                    lease = self._backend.store.leases.leases.get(lease_id)
                     if lease is None or self._leases.remaining(lease) > 0:
                         continue  # revoked or renewed while earlier ones were processed
                     try:
-                        await self._access.propose(requests.LeaseRevoke(lease_id, term, lease.renewals))
-                    except EtcdError as refusal:
-                        if refusal.code != Code.NOT_FOUND:
+                        await self._backend.propose(requests.LeaseRevoke(lease_id, term, lease.renewals))
+                    except EtcdError as error:
+                        if error.code != Code.NOT_FOUND:
                             raise
                 if self._clock.monotonic() - checkpointed >= CHECKPOINT_SECONDS:
                     checkpointed = self._clock.monotonic()
                     # Ask for them only once: the first leases are due again while the last ones go through the log.
-                    found = self._leases.checkpoints()
-                    for start in range(0, len(found), _RECORDED_AT_ONCE):
-                        part = found[start : start + _RECORDED_AT_ONCE]
-                        await self._access.propose(requests.LeaseCheckpoint(term, part))
-            except EtcdError as refusal:
-                log.warning("failed to revoke or checkpoint leases: %s", refusal.message)
+                    checkpoints = self._leases.checkpoints()
+                    for start in range(0, len(checkpoints), _CHECKPOINT_BATCH):
+                        batch = checkpoints[start : start + _CHECKPOINT_BATCH]
+                        await self._backend.propose(requests.LeaseCheckpoint(term, batch))
+            except EtcdError as error:
+                log.warning("failed to revoke or checkpoint leases: %s", error.message)

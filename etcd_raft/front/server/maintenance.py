@@ -9,10 +9,10 @@ from typing import Final
 
 from component_base.rpc import CallContext, Code
 from etcd_raft.backup.contents import DatabaseImage
-from etcd_raft.front.server.access import ServiceBackend, check_member, prune_compacted_history, unary
-from etcd_raft.interfaces import EtcdError, precondition
+from etcd_raft.front.server.backend import ServiceBackend, check_member, prune_compacted_history, unary
+from etcd_raft.interfaces import EtcdError, failed_precondition
 from etcd_raft.store import requests
-from etcd_raft.store.corruption import hashed
+from etcd_raft.store.corruption import compute_hash
 from skiff_pb.etcd import rpc_pb2
 
 #: The release of etcd whose API this store implements; clients enable features by it.
@@ -26,16 +26,18 @@ ALARM_NAMES: Final[dict[int, str]] = {rpc_pb2.NOSPACE: "NOSPACE", rpc_pb2.CORRUP
 class MaintenanceService:
     """etcd's Maintenance gRPC service."""
 
-    def __init__(self, access: ServiceBackend) -> None:
-        self.access = access
+    def __init__(self, backend: ServiceBackend) -> None:
+        self.backend = backend
 
     @unary
     async def status(self, request: rpc_pb2.Empty, context: CallContext) -> rpc_pb2.StatusResponse:
-        self.access.check_known(context)
-        node, store = self.access.node, self.access.store
+        self.backend.require_user(context)
+        node = self.backend.node
+        store = self.backend.store
         errors = [] if node.leader_id else ["etcdserver: no leader"]
         errors += [f"memberID:{member} alarm:{ALARM_NAMES[alarm]} " for member, alarm in sorted(store.alarms)]
-        quota, in_use = self.access.limits.quota, store.space.size
+        quota = self.backend.limits.quota
+        in_use = store.keyspace.size
         return rpc_pb2.StatusResponse(
             header=self._header(),
             version=API_VERSION,
@@ -55,82 +57,86 @@ class MaintenanceService:
     @unary
     async def alarm(self, request: rpc_pb2.AlarmRequest, context: CallContext) -> rpc_pb2.AlarmResponse:
         """ACTIVATE and DEACTIVATE return the alarms that they changed, GET returns all alarms."""
-        store = self.access.store
+        store = self.backend.store
         if request.action == rpc_pb2.AlarmRequest.GET:
-            self.access.check_known(context)
-            await self.access.node.read_index()
-            found = {(member, kind) for member, kind in store.alarms if request.alarm in (rpc_pb2.NONE, kind)}
+            self.backend.require_user(context)
+            await self.backend.node.read_index()
+            affected = {(member, kind) for member, kind in store.alarms if request.alarm in (rpc_pb2.NONE, kind)}
         else:
-            self.access.check_admin(context)
+            self.backend.check_admin(context)
             active = request.action == rpc_pb2.AlarmRequest.ACTIVATE
             if request.alarm not in ALARM_NAMES and (active or request.memberID or request.alarm):
                 return rpc_pb2.AlarmResponse(header=self._header())
-            asked = {(request.memberID, int(request.alarm))}
-            found = asked if active else asked & store.alarms
-            for member, kind in sorted(found):
-                await self.access.propose(requests.Alarm(member, kind, active))
+            requested = {(request.memberID, int(request.alarm))}
+            affected = requested if active else requested & store.alarms
+            for member, kind in sorted(affected):
+                await self.backend.propose(requests.Alarm(member, kind, active))
         alarms = [
-            rpc_pb2.AlarmMember(memberID=member, alarm=rpc_pb2.AlarmType.Name(kind)) for member, kind in sorted(found)
+            rpc_pb2.AlarmMember(memberID=member, alarm=rpc_pb2.AlarmType.Name(kind))
+            for member, kind in sorted(affected)
         ]
         return rpc_pb2.AlarmResponse(header=self._header(), alarms=alarms)
 
     @unary
     async def defragment(self, request: rpc_pb2.Empty, context: CallContext) -> rpc_pb2.Done:
         """Writes a snapshot without the compacted history, which replaces the older one and the log."""
-        self.access.check_admin(context)
-        await prune_compacted_history(self.access.store)
-        await self.access.node.write_snapshot()
+        self.backend.check_admin(context)
+        await prune_compacted_history(self.backend.store)
+        await self.backend.node.write_snapshot()
         return rpc_pb2.Done()
 
     @unary
     async def hash(self, request: rpc_pb2.Empty, context: CallContext) -> rpc_pb2.HashResponse:
-        self.access.check_admin(context)
-        found = await hashed(self.access.store)
-        return rpc_pb2.HashResponse(header=self._header(), hash=found.hash)
+        self.backend.check_admin(context)
+        result = await compute_hash(self.backend.store)
+        return rpc_pb2.HashResponse(header=self._header(), hash=result.hash)
 
     @unary
     async def hash_kv(self, request: rpc_pb2.HashKVRequest, context: CallContext) -> rpc_pb2.HashKVResponse:
-        self.access.check_admin(context)
-        found = await hashed(self.access.store, request.revision)
+        self.backend.check_admin(context)
+        result = await compute_hash(self.backend.store, request.revision)
         return rpc_pb2.HashKVResponse(
             header=self._header(),
-            hash=found.hash,
-            compact_revision=found.compact_revision or -1,
-            hash_revision=found.revision,
+            hash=result.hash,
+            compact_revision=result.compact_revision or -1,
+            hash_revision=result.revision,
         )
 
     async def snapshot(self, request: rpc_pb2.Empty, context: CallContext) -> AsyncIterator[rpc_pb2.SnapshotResponse]:
         """A database in etcd's format, followed by its SHA-256, with which etcdctl checks that it is complete."""
-        await check_member(self.access, request, context)
-        self.access.check_admin(context)
-        with closing(DatabaseImage(self.access.store)) as image:
+        await check_member(self.backend, request, context)
+        self.backend.check_admin(context)
+        with closing(DatabaseImage(self.backend.store)) as image:
             for _ in image.prepare():
                 await asyncio.sleep(0)
-            digest, left = hashlib.sha256(), image.size
+            digest = hashlib.sha256()
+            remaining = image.size
             for chunk in image.chunks():
                 digest.update(chunk)
-                left -= len(chunk)
-                yield self._part(chunk, left + digest.digest_size)
-        yield self._part(digest.digest(), 0)
+                remaining -= len(chunk)
+                yield self._snapshot_chunk(chunk, remaining + digest.digest_size)
+        yield self._snapshot_chunk(digest.digest(), 0)
 
-    def _part(self, blob: bytes, left: int) -> rpc_pb2.SnapshotResponse:
-        return rpc_pb2.SnapshotResponse(header=self._header(), remaining_bytes=left, blob=blob, version=STORAGE_VERSION)
+    def _snapshot_chunk(self, blob: bytes, remaining: int) -> rpc_pb2.SnapshotResponse:
+        return rpc_pb2.SnapshotResponse(
+            header=self._header(), remaining_bytes=remaining, blob=blob, version=STORAGE_VERSION
+        )
 
     @unary
     async def move_leader(self, request: rpc_pb2.MoveLeaderRequest, context: CallContext) -> rpc_pb2.Done:
-        self.access.check_admin(context)
-        node = self.access.node
+        self.backend.check_admin(context)
+        node = self.backend.node
         if not node.is_leader:
-            raise precondition("not leader")
+            raise failed_precondition("not leader")
         if not any(member.id == request.targetID and not member.is_learner for member in node.members()):
-            raise precondition("bad leader transferee")
+            raise failed_precondition("bad leader transferee")
         await node.transfer_leader(request.targetID)
         return rpc_pb2.Done(header=self._header())
 
     @unary
     async def downgrade(self, request: rpc_pb2.DowngradeRequest, context: CallContext) -> rpc_pb2.DowngradeResponse:
         """Not supported: no older version can read this store's log. Save a snapshot to go back."""
-        self.access.check_admin(context)
+        self.backend.check_admin(context)
         if request.action == rpc_pb2.DowngradeRequest.CANCEL:
             return rpc_pb2.DowngradeResponse(header=self._header(), version=_CLUSTER_VERSION)
         if not _VERSION.fullmatch(request.version):
@@ -138,4 +144,4 @@ class MaintenanceService:
         raise EtcdError(Code.INVALID_ARGUMENT, "etcdserver: invalid downgrade target version")
 
     def _header(self) -> rpc_pb2.ResponseHeader:
-        return self.access.header_message()
+        return self.backend.header_message()

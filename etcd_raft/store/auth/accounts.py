@@ -33,7 +33,7 @@ class Permission(msgspec.Struct, frozen=True, array_like=True):
     key: bytes
     range_end: bytes
 
-    def message(self) -> rpc_pb2.Permission:
+    def to_proto(self) -> rpc_pb2.Permission:
         """Converts to protobuf. An unknown permission type grants nothing, but is preserved."""
         return rpc_pb2.Permission(permType=self.kind, key=self.key, range_end=self.range_end)  # type: ignore[arg-type]
 
@@ -50,7 +50,7 @@ class Caller(msgspec.Struct, frozen=True):
     revision: int
 
 
-class Dump(msgspec.Struct, frozen=True, array_like=True):
+class AuthSnapshot(msgspec.Struct, frozen=True, array_like=True):
     """The users, roles and auth revision, as stored in a snapshot."""
 
     is_enabled: bool
@@ -105,30 +105,30 @@ class AuthStore:
 
     def _covers(self, user: User, start: bytes, end: bytes | None, kind: int) -> bool:
         """Whether the granted ranges together contain this one."""
-        at = start
-        for first, last in self._granted(user, kind):
-            if first > at:
+        covered_to = start
+        for first, last in self._granted_ranges(user, kind):
+            if first > covered_to:
                 return False
             if last == b"":
                 return True
             if end is None:
                 if start < last:
                     return True
-            elif last > at:
-                at = last
-                if end and at >= end:
+            elif last > covered_to:
+                covered_to = last
+                if end and covered_to >= end:
                     return True
         return False
 
-    def _granted(self, user: User, kind: int) -> list[tuple[bytes, bytes]]:
+    def _granted_ranges(self, user: User, kind: int) -> list[tuple[bytes, bytes]]:
         """[first, last) of each granted range, sorted; `last` is empty for a range without an end."""
-        found = []
+        ranges = []
         for name in user.roles:
             for permission in self.roles[name].permissions if name in self.roles else ():
                 if permission.kind in (kind, READWRITE):
                     end = range_bounds(permission.range_end)
-                    found.append((permission.key, permission.key + b"\0" if end is None else end))
-        return sorted(found)
+                    ranges.append((permission.key, permission.key + b"\0" if end is None else end))
+        return sorted(ranges)
 
     # -- Changes, each by the `handler_name` of its rpc. If nothing changes, the revision stays the same.
 
@@ -225,26 +225,26 @@ class AuthStore:
         if not granted.key or (end and granted.key >= end):
             raise etcd_error("invalid auth management")
         role = self.role(request.name)
-        kept = [p for p in role.permissions if (p.key, p.range_end) != (granted.key, granted.range_end)]
-        role.permissions = sorted([*kept, granted], key=lambda p: (p.key, p.range_end))
+        remaining = [p for p in role.permissions if (p.key, p.range_end) != (granted.key, granted.range_end)]
+        role.permissions = sorted([*remaining, granted], key=lambda p: (p.key, p.range_end))
         self.revision += 1
 
     def role_revoke_permission(self, request: rpc_pb2.AuthRoleRevokePermissionRequest) -> None:
         role = self.role(request.role)
-        kept = [p for p in role.permissions if (p.key, p.range_end) != (request.key, request.range_end)]
-        if len(kept) == len(role.permissions):
+        remaining = [p for p in role.permissions if (p.key, p.range_end) != (request.key, request.range_end)]
+        if len(remaining) == len(role.permissions):
             raise etcd_error("permission is not granted to the role")
-        role.permissions = kept
+        role.permissions = remaining
         self.revision += 1
 
     # -- Snapshots
 
-    def dump(self) -> Dump:
+    def dump(self) -> AuthSnapshot:
         users = [User(user.name, user.password, list(user.roles)) for user in self.users.values()]
         roles = [Role(role.name, list(role.permissions)) for role in self.roles.values()]
-        return Dump(self.is_enabled, self.revision, users, roles)
+        return AuthSnapshot(self.is_enabled, self.revision, users, roles)
 
-    def restore(self, dump: Dump) -> None:
+    def restore(self, dump: AuthSnapshot) -> None:
         self.is_enabled = dump.is_enabled
         self.revision = dump.revision
         self.users = {user.name: user for user in dump.users}

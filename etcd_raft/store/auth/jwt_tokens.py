@@ -34,42 +34,42 @@ class SigningOptions:
     method: str
     public_file: Path | None = None
     private_file: Path | None = None
-    seconds: float = DEFAULT_SECONDS
+    ttl: float = DEFAULT_SECONDS
 
 
 def parse_token_flag(text: str) -> SigningOptions | None:
     """Parses `simple`, which gives None, or `jwt,sign-method=…,priv-key=…,pub-key=…,ttl=…`. Raises SigningError."""
     kind, *pairs = text.split(",")
-    given: dict[str, str] = {}
+    options: dict[str, str] = {}
     for pair in pairs:
         name, equals, value = pair.partition("=")
         if not equals or "=" in value:
             raise SigningError(f"{pair!r} is not of the form option=value")
-        if name in given:
+        if name in options:
             raise SigningError(f"{name} is given twice")
-        given[name] = value
+        options[name] = value
     if kind == "simple":
         return None
     if kind != "jwt":
         raise SigningError(f"{kind!r} is not a token type; give simple, or jwt,sign-method=…,priv-key=…")
-    unknown = given.keys() - {"sign-method", "pub-key", "priv-key", "ttl"}
+    unknown = options.keys() - {"sign-method", "pub-key", "priv-key", "ttl"}
     if unknown:
         raise SigningError(f"{min(unknown)!r} is not a jwt option; valid are sign-method, pub-key, priv-key and ttl")
-    method = given.get("sign-method", "")
+    method = options.get("sign-method", "")
     if method not in METHODS:
         raise SigningError(f"jwt needs sign-method, one of {', '.join(METHODS)}")
-    public, private = (Path(given[name]) if given.get(name) else None for name in ("pub-key", "priv-key"))
+    public, private = (Path(options[name]) if options.get(name) else None for name in ("pub-key", "priv-key"))
     try:
-        seconds = parse_duration(given["ttl"]) if given.get("ttl") else DEFAULT_SECONDS
-    except ValueError as problem:
-        raise SigningError(f"ttl: {problem}") from None
-    return SigningOptions(method, public, private, seconds)
+        ttl = parse_duration(options["ttl"]) if options.get("ttl") else DEFAULT_SECONDS
+    except ValueError as error:
+        raise SigningError(f"ttl: {error}") from None
+    return SigningOptions(method, public, private, ttl)
 
 
 class SignedTokens:
     """Issues and verifies JWT auth tokens. Raises SigningError if the key files do not match the options."""
 
-    is_logged = False
+    is_replicated = False
 
     def __init__(self, options: SigningOptions, clock: Clock) -> None:
         # Imported late: most stores have no accounts.
@@ -78,11 +78,11 @@ class SignedTokens:
         self._jwt: Any = jwt
         self._clock = clock
         self._method = options.method
-        self._seconds = options.seconds
+        self._ttl = options.ttl
         self._algorithm = jwt.get_algorithm_by_name(options.method)
-        self._private, self._public = self._keys(options)
+        self._private, self._public = self._load_keys(options)
 
-    def _keys(self, options: SigningOptions) -> tuple[Any, Any]:
+    def _load_keys(self, options: SigningOptions) -> tuple[Any, Any]:
         if options.method.startswith("HS"):
             if options.private_file is None:
                 raise SigningError(f"{options.method} needs a secret: give priv-key=FILE")
@@ -110,13 +110,13 @@ class SignedTokens:
 
                 return self._algorithm.prepare_key(x509.load_pem_x509_certificate(content).public_key())
             return self._algorithm.prepare_key(content)
-        except (self._jwt.PyJWTError, ValueError, TypeError) as problem:
-            raise SigningError(f"{file} holds no key for {self._method}: {problem}") from None
+        except (self._jwt.PyJWTError, ValueError, TypeError) as error:
+            raise SigningError(f"{file} holds no key for {self._method}: {error}") from None
 
     def issue(self, user: str, revision: int) -> str:
         if self._private is None:
             raise EtcdError(Code.UNKNOWN, VERIFY_ONLY)
-        claims = {"username": user, "revision": revision, "exp": int(self._clock.now() + self._seconds)}
+        claims = {"username": user, "revision": revision, "exp": int(self._clock.now() + self._ttl)}
         return str(self._jwt.encode(claims, self._private, self._method))
 
     def caller(self, token: str) -> Caller:
@@ -127,9 +127,12 @@ class SignedTokens:
             )
         except self._jwt.PyJWTError:
             raise etcd_error("invalid auth token") from None
-        now, user, revision = self._clock.now(), claims.get("username"), claims.get("revision")
-        starts, ends = claims.get("nbf", 0), claims.get("exp", now + 1)
-        are_numbers = {*map(type, (revision, starts, ends))} <= {int, float}
-        if not isinstance(user, str) or not are_numbers or not starts <= now < ends:
+        now = self._clock.now()
+        user = claims.get("username")
+        revision = claims.get("revision")
+        not_before = claims.get("nbf", 0)
+        expires_at = claims.get("exp", now + 1)
+        are_numbers = {*map(type, (revision, not_before, expires_at))} <= {int, float}
+        if not isinstance(user, str) or not are_numbers or not not_before <= now < expires_at:
             raise etcd_error("invalid auth token")
         return Caller(user, int(revision))

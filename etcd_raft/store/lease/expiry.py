@@ -25,21 +25,21 @@ class LeaseClock(TableWatcher):
         self._deadlines: dict[int, float] = {}
         self._due: list[tuple[float, int]] = []
         table.watcher = self
-        self.restored()
+        self.on_restored()
 
     # -- Called by the table
 
-    def begun(self, lease: Lease) -> None:
+    def on_started(self, lease: Lease) -> None:
         deadline = self._deadlines[lease.id] = self._clock.monotonic() + lease.ttl
         heapq.heappush(self._due, (deadline, lease.id))
         # Each renewal leaves its old deadline in the heap, so it must be cleaned from time to time.
         if len(self._due) > 64 and len(self._due) > 4 * len(self._deadlines):
             self._rebuild()
 
-    def revoked(self, lease_id: int) -> None:
+    def on_revoked(self, lease_id: int) -> None:
         self._deadlines.pop(lease_id, None)
 
-    def restored(self) -> None:
+    def on_restored(self) -> None:
         self.restart(0.0)
 
     # -- Called on the leader
@@ -55,7 +55,7 @@ class LeaseClock(TableWatcher):
     def remaining(self, lease: Lease) -> float:
         return self._deadlines[lease.id] - self._clock.monotonic()
 
-    def left(self, lease_id: int) -> float:
+    def remaining_by_id(self, lease_id: int) -> float:
         """Like `remaining`, by id; negative if there is no such lease."""
         deadline = self._deadlines.get(lease_id)
         return -1.0 if deadline is None else max(0.0, deadline - self._clock.monotonic())
@@ -67,24 +67,24 @@ class LeaseClock(TableWatcher):
     def expired(self, limit: int) -> list[int]:
         """Expired leases; each is returned again by every call until it is revoked."""
         now = self._clock.monotonic()
-        found: list[tuple[float, int]] = []
-        while self._due and self._due[0][0] <= now and len(found) < limit:
+        due: list[tuple[float, int]] = []
+        while self._due and self._due[0][0] <= now and len(due) < limit:
             deadline, lease_id = heapq.heappop(self._due)
             if self._deadlines.get(lease_id) == deadline:
-                found.append((deadline, lease_id))
-        for item in found:
+                due.append((deadline, lease_id))
+        for item in due:
             heapq.heappush(self._due, item)
-        return [lease_id for _, lease_id in found]
+        return [lease_id for _, lease_id in due]
 
     def checkpoints(self) -> list[tuple[int, int]]:
         """The remaining time of all leases that live longer than the time between two calls."""
         now = self._clock.monotonic()
-        found: list[tuple[int, int]] = []
+        checkpoints: list[tuple[int, int]] = []
         for lease in self._table.leases.values():
-            left = math.ceil(self._deadlines[lease.id] - now)
-            if lease.ttl > CHECKPOINT_SECONDS and 0 < left < (lease.remaining or lease.ttl):
-                found.append((lease.id, left))
-        return found
+            remaining = math.ceil(self._deadlines[lease.id] - now)
+            if lease.ttl > CHECKPOINT_SECONDS and 0 < remaining < (lease.remaining or lease.ttl):
+                checkpoints.append((lease.id, remaining))
+        return checkpoints
 
     def _rebuild(self) -> None:
         self._due = [(deadline, lease_id) for lease_id, deadline in self._deadlines.items()]

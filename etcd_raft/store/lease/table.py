@@ -39,12 +39,12 @@ class LeaseRow(msgspec.Struct, frozen=True, array_like=True):
 class Watcher:
     """Called on this member after leases appear or disappear; does nothing by default."""
 
-    def begun(self, lease: Lease) -> None:
+    def on_started(self, lease: Lease) -> None:
         """Called when a lease was granted or renewed, so that its full TTL starts."""
 
-    def revoked(self, lease_id: int) -> None: ...
+    def on_revoked(self, lease_id: int) -> None: ...
 
-    def restored(self) -> None:
+    def on_restored(self) -> None:
         """The whole table was replaced."""
 
 
@@ -66,7 +66,7 @@ class LeaseTable:
             raise etcd_error("lease already exists")
         lease = self.leases[lease_id] = Lease(lease_id, ttl)
         self.granted += 1
-        self.watcher.begun(lease)
+        self.watcher.on_started(lease)
         return lease
 
     def find(self, lease_id: int) -> Lease:
@@ -79,12 +79,12 @@ class LeaseTable:
         """Removes the lease; its keys have been deleted already."""
         del self.leases[lease.id]
         self.revoked += 1
-        self.watcher.revoked(lease.id)
+        self.watcher.on_revoked(lease.id)
 
     def renew(self, lease: Lease) -> None:
         lease.remaining = 0
         lease.renewals += 1
-        self.watcher.begun(lease)
+        self.watcher.on_started(lease)
 
     def checkpoint(self, lease_id: int, remaining: int) -> None:
         lease = self.leases.get(lease_id)
@@ -93,11 +93,11 @@ class LeaseTable:
 
     # -- Called by transactions
 
-    def move(self, key: bytes, before: int, after: int) -> None:
-        if before and (lease := self.leases.get(before)) is not None:
+    def reattach(self, key: bytes, old_lease: int, new_lease: int) -> None:
+        if old_lease and (lease := self.leases.get(old_lease)) is not None:
             lease.keys.pop(key, None)
-        if after:
-            self.leases[after].keys[key] = None
+        if new_lease:
+            self.leases[new_lease].keys[key] = None
 
     # -- Snapshots
 
@@ -109,4 +109,4 @@ class LeaseTable:
         for key, lease_id in attached:
             if (lease := self.leases.get(lease_id)) is not None:
                 lease.keys[key] = None
-        self.watcher.restored()
+        self.watcher.on_restored()

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import KeyRecord
-from etcd_raft.store.mvcc.shelving import CHUNK_BYTES, RecentRecords
+from etcd_raft.store.mvcc.spilling import CHUNK_BYTES, RecentRecords
 
 #: The compacted and the newest revision.
 HEADER = struct.Struct("<qq")
@@ -22,69 +22,72 @@ _CHUNK_RECORDS = 2500
 _MAPPED_CHUNKS = 32
 
 #: A filler item that lets the caller yield when many records were scanned and none written.
-_PAUSE = LENGTH.pack(1) + b"\0"
+_FILLER = LENGTH.pack(1) + b"\0"
 
 
-def dump(space: Keyspace, title: bytes) -> Iterator[bytes]:
+def dump(keyspace: Keyspace, title: bytes) -> Iterator[bytes]:
     """The state at the time of this call, after the caller's `title`.
 
     The key space keeps its history until the iterator is exhausted or closed.
     """
-    space.pin()
-    header = item(title) + item(HEADER.pack(space.compacted, space.revision))
-    live = list(space.live.values())
-    return _chunks(space, header, live, space.history(space.compacted, space.revision), space.compacted)
+    keyspace.pin()
+    header = encode_item(title) + encode_item(HEADER.pack(keyspace.compacted, keyspace.revision))
+    live = list(keyspace.live.values())
+    return _chunks(keyspace, header, live, keyspace.history(keyspace.compacted, keyspace.revision), keyspace.compacted)
 
 
 def _chunks(
-    space: Keyspace, header: bytes, live: list[KeyRecord], log: list[KeyRecord], compacted: int
+    keyspace: Keyspace, header: bytes, live: list[KeyRecord], log: list[KeyRecord], compacted: int
 ) -> Iterator[bytes]:
     try:
         yield header
         # New writes may arrive while this runs; they are newer than the header's revision and must be skipped.
-        yield from _packed((record for record in live if record.mod < compacted), space.recent)
-        yield from _packed(overwritten(space, log, compacted), space.recent)
-        yield item(b"")
-        yield from _packed(log, space.recent)
-        yield item(b"")
+        yield from _pack_chunks((record for record in live if record.mod < compacted), keyspace.recent)
+        yield from _pack_chunks(overwritten_records(keyspace, log, compacted), keyspace.recent)
+        yield encode_item(b"")
+        yield from _pack_chunks(log, keyspace.recent)
+        yield encode_item(b"")
     finally:
-        space.unpin()
-        if space.recent is not None:
-            space.recent.shelf.unmap()
+        keyspace.unpin()
+        if keyspace.recent is not None:
+            keyspace.recent.spill_files.unmap()
 
 
-def overwritten(space: Keyspace, log: list[KeyRecord], compacted: int) -> Iterator[KeyRecord | None]:
+def overwritten_records(keyspace: Keyspace, log: list[KeyRecord], compacted: int) -> Iterator[KeyRecord | None]:
     """The values, at the compacted revision, of the keys in the history that existed then."""
     seen: set[bytes] = set()
     for record in log:
         base = None
         if record.key not in seen:
             seen.add(record.key)
-            base = space.at(record.key, compacted) if record.mod > compacted else None
+            base = keyspace.get_at(record.key, compacted) if record.mod > compacted else None
         yield base if base is not None and base.mod < compacted else None
 
 
-def _packed(records: Iterable[KeyRecord | None], recent: RecentRecords | None) -> Iterator[bytes]:
+def _pack_chunks(records: Iterable[KeyRecord | None], recent: RecentRecords | None) -> Iterator[bytes]:
     parts: list[bytes] = []
-    size = looked_at = chunks = 0
+    size = scanned = chunks = 0
     for record in records:
-        looked_at += 1
+        scanned += 1
         if record is not None:
             field = record.field
             if recent is not None:
-                recent.tidy(record)
+                recent.defragment(record)
             size += len(field)
             parts += (LENGTH.pack(len(field)), field)
-        if size >= CHUNK_BYTES or looked_at >= _CHUNK_RECORDS:
-            yield b"".join(parts) or _PAUSE
-            parts, size, looked_at, chunks = [], 0, 0, chunks + 1
+        if size >= CHUNK_BYTES or scanned >= _CHUNK_RECORDS:
+            yield b"".join(parts) or _FILLER
+            parts = []
+            size = 0
+            scanned = 0
+            chunks = chunks + 1
             if recent is not None:
-                recent.shelve()
+                recent.spill()
                 if chunks % _MAPPED_CHUNKS == 0:
-                    recent.shelf.unmap()
+                    recent.spill_files.unmap()
     if parts:
         yield b"".join(parts)
 
 
-def item(payload: bytes) -> bytes:
+def encode_item(payload: bytes) -> bytes:
     return LENGTH.pack(len(payload)) + payload

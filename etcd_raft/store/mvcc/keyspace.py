@@ -13,9 +13,9 @@ from typing import Any, Final
 
 from sortedcontainers import SortedList
 
-from etcd_raft.store.mvcc.record import LENGTH, Chunk, KeyRecord, RecordCompressor
-from etcd_raft.store.mvcc.shelving import RecentRecords
+from etcd_raft.store.mvcc.record import LENGTH_MASK, Chunk, KeyRecord, RecordCompressor
 from etcd_raft.store.mvcc.sorting import Pause, sorted_in_steps
+from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.mvcc.wire import encode_kv, encode_tombstone, kv_size
 
 _MOD: Final = attrgetter("mod")
@@ -46,11 +46,11 @@ class Keyspace:
         #: The bytes of all KeyValues, also of earlier revisions.
         self.size = 0
         self.live: dict[bytes, KeyRecord] = {}
-        self.order: Any = SortedList()
+        self.sorted_keys: Any = SortedList()
         self.past: dict[bytes, list[KeyRecord]] = {}
         self.log: list[KeyRecord] = []
         self._pruned = 1
-        self._packer = RecordCompressor()
+        self._compressor = RecordCompressor()
         self._pins = 0
         #: For metrics: operations since this member started.
         self.puts = self.deletes = self.ranges = 0
@@ -66,14 +66,17 @@ class Keyspace:
         """
         old = self.live.get(key)
         if old is None:
-            self.order.add(key)
-            create, version = revision, 1
+            self.sorted_keys.add(key)
+            create = revision
+            version = 1
         else:
             self._retire(old)
-            create, version, key = old.create, old.version + 1, old.key
-        kept = request or encode_kv(key, value, create, revision, version, lease)
-        size = kv_size(request, create, revision, version) if request else len(kept)
-        record = self.live[key] = KeyRecord(key, kept, size, create, revision, version, lease)
+            create = old.create
+            version = old.version + 1
+            key = old.key
+        payload = request or encode_kv(key, value, create, revision, version, lease)
+        size = kv_size(request, create, revision, version) if request else len(payload)
+        record = self.live[key] = KeyRecord(key, payload, size, create, revision, version, lease)
         self.puts += 1
         self.size += size
         if self.recent is not None:
@@ -84,12 +87,12 @@ class Keyspace:
         key = record.key
         self.deletes += 1
         del self.live[key]
-        self.order.remove(key)
+        self.sorted_keys.remove(key)
         self._retire(record)
-        kept = encode_tombstone(key, revision)
-        tombstone = KeyRecord(key, kept, len(kept), 0, revision, 0, 0)
+        payload = encode_tombstone(key, revision)
+        tombstone = KeyRecord(key, payload, len(payload), 0, revision, 0, 0)
         self._retire(tombstone)
-        self.size += len(kept)
+        self.size += len(payload)
         return tombstone
 
     def commit(self, changes: Sequence[KeyRecord]) -> None:
@@ -107,7 +110,7 @@ class Keyspace:
 
     # -- Reading
 
-    def at(self, key: bytes, revision: int) -> KeyRecord | None:
+    def get_at(self, key: bytes, revision: int) -> KeyRecord | None:
         """The key's record at that revision."""
         record = self.live.get(key)
         if record is not None and record.mod <= revision:
@@ -119,10 +122,10 @@ class Keyspace:
 
     def span(self, start: bytes, end: bytes | None) -> tuple[int, int]:
         """The positions in `sorted_keys` of the present keys in a range."""
-        first = self.order.bisect_left(start)
+        first = self.sorted_keys.bisect_left(start)
         if end is None:
             return first, first + (start in self.live)
-        return first, max(first, self.order.bisect_left(end) if end else len(self.order))
+        return first, max(first, self.sorted_keys.bisect_left(end) if end else len(self.sorted_keys))
 
     def records(self, start: bytes, end: bytes | None, limit: int = 0) -> list[KeyRecord]:
         """The present records of a range, sorted by key."""
@@ -133,7 +136,7 @@ class Keyspace:
         if limit:
             last = min(last, first + limit)
         live = self.live
-        return [live[key] for key in self.order.islice(first, last)]
+        return [live[key] for key in self.sorted_keys.islice(first, last)]
 
     def changes_since(self, revision: int) -> list[KeyRecord]:
         """Everything committed after that revision, in order."""
@@ -156,7 +159,7 @@ class Keyspace:
         assert self.compacted < revision <= self.revision, "the caller has checked the revision"
         self.compacted = revision
 
-    def raise_to(self, revision: int) -> None:
+    def bump_revision(self, revision: int) -> None:
         """Bumps the revision and compacts all history, so that clients which have seen skipped revisions notice."""
         self.compacted = self.revision
         while self.must_prune:
@@ -180,10 +183,10 @@ class Keyspace:
         for change in self.log[self._position(self._pruned + 1) : self._position(last + 1)]:
             self._prune_key(change)
             if change.lease and self.live.get(change.key) is change:
-                self._packer.pack(change)
+                self._compressor.compress(change)
         self._pruned = last
         if last == self.compacted:
-            self._packer = RecordCompressor()
+            self._compressor = RecordCompressor()
             if self.recent is not None:
                 self.recent.forget(lambda record: record.mod <= last and self.live.get(record.key) is not record)
         del self.log[: self._position(min(last + 1, self.compacted))]
@@ -196,10 +199,10 @@ class Keyspace:
         while drop < len(retired) and (
             retired[drop].mod < change.mod or (retired[drop].mod == change.mod and not change.version)
         ):
-            self.size -= retired[drop].place & LENGTH
-            kept = retired[drop].kept
-            if isinstance(kept, Chunk):
-                kept.used -= 1
+            self.size -= retired[drop].extent & LENGTH_MASK
+            payload = retired[drop].payload
+            if isinstance(payload, Chunk):
+                payload.used -= 1
             drop += 1
         if drop == len(retired):
             del self.past[change.key]
@@ -224,7 +227,7 @@ class Keyspace:
         live = self.live
         for record in base:
             live[record.key] = record
-            self.size += record.place & LENGTH
+            self.size += record.extent & LENGTH_MASK
         self.compacted = compacted
         self._pruned = self.revision = max(1, compacted - 1)
         for record in history:
@@ -243,6 +246,6 @@ class Keyspace:
                 self._retire(record)
             else:  # deleted at the compacted revision: only the log has it
                 continue
-            self.size += record.place & LENGTH
+            self.size += record.extent & LENGTH_MASK
         self.revision = max(self.revision, compacted)
-        self.order = SortedList(sorted_in_steps(list(live), pause=pause))
+        self.sorted_keys = SortedList(sorted_in_steps(list(live), pause=pause))

@@ -8,8 +8,8 @@ from component_base.varints import read_varint
 from etcd_raft.store.mvcc.dump import HEADER, LENGTH
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import Chunk, KeyRecord
-from etcd_raft.store.mvcc.shelving import RecentRecords
 from etcd_raft.store.mvcc.sorting import Pause
+from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.mvcc.wire import FIELD_2, key_of_plain, kv_size
 
 #: Format 3 has put requests as they were received, followed by create revision, mod revision and version of the key.
@@ -24,7 +24,8 @@ def items(chunks: Iterable[bytes]) -> Iterator[Item]:
     buffer = b""
     for chunk in chunks:
         buffer = buffer + chunk if buffer else chunk
-        position, size = 0, len(buffer)
+        position = 0
+        size = len(buffer)
         while position + 4 <= size:
             end = position + 4 + LENGTH.unpack_from(buffer, position)[0]
             if end > size:
@@ -40,26 +41,28 @@ def load(stream: Iterator[Item], recent: RecentRecords | None = None, pause: Pau
     """Reads `stream` (of `items`, after the title) up to the end of the history."""
     buffer, start, _ = next(stream)
     compacted, revision = HEADER.unpack_from(buffer, start)
-    space = Keyspace(recent)
-    space.restore(compacted, _records(stream, recent), _records(stream, recent), pause)
-    if space.revision != revision:
-        raise ValueError(f"the snapshot's history ends at revision {space.revision}, not at {revision}")
-    return space
+    keyspace = Keyspace(recent)
+    keyspace.restore(compacted, _read_records(stream, recent), _read_records(stream, recent), pause)
+    if keyspace.revision != revision:
+        raise ValueError(f"the snapshot's history ends at revision {keyspace.revision}, not at {revision}")
+    return keyspace
 
 
-def _records(stream: Iterator[Item], recent: RecentRecords | None) -> Iterator[KeyRecord]:
+def _read_records(stream: Iterator[Item], recent: RecentRecords | None) -> Iterator[KeyRecord]:
     """Reads one of the two parts."""
-    shelved, chunk = b"", Chunk(b"", 0, 0)
+    spilled = b""
+    chunk = Chunk(b"", 0, 0)
     for buffer, start, end in stream:
         if end - start < 2:  # the end of a part, or a pause
             if start == end:
                 return
         elif buffer[start] == FIELD_2:
-            if buffer is not shelved:
-                shelved, chunk = buffer, Chunk(buffer if recent is None else recent.shelf.add(buffer), 0, 0)
+            if buffer is not spilled:
+                spilled = buffer
+                chunk = Chunk(buffer if recent is None else recent.spill_files.add(buffer), 0, 0)
             chunk.records += 1
             chunk.used += 1
-            yield _record(buffer, start, end, chunk)
+            yield _decode_record(buffer, start, end, chunk)
         else:
             request = buffer[start : end - _NUMBERS.size]
             create, mod, version = _NUMBERS.unpack_from(buffer, end - _NUMBERS.size)
@@ -67,13 +70,17 @@ def _records(stream: Iterator[Item], recent: RecentRecords | None) -> Iterator[K
             record = KeyRecord(key_of_plain(request), request, size, create, mod, version, 0)
             if recent is not None:
                 recent.add(record)
-                recent.shelve()
+                recent.spill()
             yield record
 
 
-def _record(buffer: bytes, start: int, end: int, chunk: Chunk) -> KeyRecord:
+def _decode_record(buffer: bytes, start: int, end: int, chunk: Chunk) -> KeyRecord:
     """Reads an encoded KeyValue but for its value."""
-    key, create, mod, version, lease = b"", 0, 0, 0, 0
+    key = b""
+    create = 0
+    mod = 0
+    version = 0
+    lease = 0
     _, position = read_varint(buffer, start + 1)
     while position < end:
         tag = buffer[position]

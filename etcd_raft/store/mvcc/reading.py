@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import islice, repeat
 from typing import Any, Final, NamedTuple
 
-from component_base.varints import number
+from component_base.varints import varint_field
 from etcd_raft.store.mvcc.keyspace import Keyspace, in_range, range_bounds
 from etcd_raft.store.mvcc.record import KeyRecord
 from etcd_raft.store.mvcc.wire import decode_kv, encode_kv
@@ -33,12 +33,12 @@ def check_range(request: rpc_pb2.RangeRequest) -> None:
         raise etcd_error("invalid sort option")
 
 
-def check_revision(space: Keyspace, revision: int) -> None:
+def check_revision(keyspace: Keyspace, revision: int) -> None:
     if revision <= 0:
         return
-    if revision > space.revision:
+    if revision > keyspace.revision:
         raise etcd_error("mvcc: required revision is a future revision")
-    if revision < space.compacted:
+    if revision < keyspace.compacted:
         raise etcd_error("mvcc: required revision has been compacted")
 
 
@@ -50,7 +50,7 @@ class RangeResult(NamedTuple):
     tail: bytes
     keys_only: bool = False
 
-    def encoded(self, first: int = 0, last: int | None = None) -> bytes:
+    def encode(self, first: int = 0, last: int | None = None) -> bytes:
         """The encoded records first…last-1."""
         records = self.records[first:last]
         if self.keys_only:
@@ -58,70 +58,78 @@ class RangeResult(NamedTuple):
         return b"".join([record.field for record in records])
 
 
-def range_body(space: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[KeyRecord] | None = None) -> bytes:
+def range_body(keyspace: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[KeyRecord] | None = None) -> bytes:
     """The response without its header. `uncommitted` are the changes made so far by the same transaction."""
-    found = select(space, request, uncommitted)
-    return found.encoded() + found.tail
+    result = select(keyspace, request, uncommitted)
+    return result.encode() + result.tail
 
 
-def select(space: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[KeyRecord] | None = None) -> RangeResult:
-    space.ranges += 1
-    start, end, revision = request.key, range_bounds(request.range_end), request.revision
+def select(
+    keyspace: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[KeyRecord] | None = None
+) -> RangeResult:
+    keyspace.ranges += 1
+    start = request.key
+    end = range_bounds(request.range_end)
+    revision = request.revision
     limit = max(0, request.limit)
-    order, target = request.sort_order, request.sort_target
-    sorts = target != _BY_KEY or order == _DESCEND
-    filters = bool(
+    order = request.sort_order
+    target = request.sort_target
+    needs_sort = target != _BY_KEY or order == _DESCEND
+    has_filters = bool(
         request.min_mod_revision
         or request.max_mod_revision
         or request.min_create_revision
         or request.max_create_revision
     )
-    takes = 0 if sorts or filters else limit
-    if limit and target != _BY_KEY and order == _NO_ORDER and not filters:
-        takes = limit + 1  # as in etcd, a limited range without an order only sorts the first keys
-    if revision <= 0 or (revision == space.revision and not uncommitted):
+    fetch_limit = 0 if needs_sort or has_filters else limit
+    if limit and target != _BY_KEY and order == _NO_ORDER and not has_filters:
+        fetch_limit = limit + 1  # as in etcd, a limited range without an order only sorts the first keys
+    if revision <= 0 or (revision == keyspace.revision and not uncommitted):
         if request.count_only:
-            first, last = space.span(start, end)
-            return RangeResult((), number(b"\x20", last - first))
-        records = space.records(start, end, takes)
-        if end is None or not takes or len(records) < takes:
+            first, last = keyspace.span(start, end)
+            return RangeResult((), varint_field(b"\x20", last - first))
+        records = keyspace.records(start, end, fetch_limit)
+        if end is None or not fetch_limit or len(records) < fetch_limit:
             count = len(records)
         else:
-            first, last = space.span(start, end)
+            first, last = keyspace.span(start, end)
             count = last - first
     else:
-        count, past = _past(space, start, end, revision, uncommitted or [])
+        count, past = _range_at_revision(keyspace, start, end, revision, uncommitted or [])
         if request.count_only:
-            return RangeResult((), number(b"\x20", count))
-        records = list(islice(past, min(takes or count, count)))  # `islice` refuses more than 63 bits
-    if filters:
-        records = [record for record in records if _passes(record, request)]
-    if sorts:
+            return RangeResult((), varint_field(b"\x20", count))
+        records = list(islice(past, min(fetch_limit or count, count)))  # `islice` refuses more than 63 bits
+    if has_filters:
+        records = [record for record in records if _matches_filters(record, request)]
+    if needs_sort:
         records = sorted(records, key=_SORT_KEYS[target], reverse=order == _DESCEND)
-    more = count > len(records) if takes else bool(limit) and len(records) > limit
+    more = count > len(records) if fetch_limit else bool(limit) and len(records) > limit
     if limit and len(records) > limit:
-        more, records = True, records[:limit]
-    return RangeResult(records, (b"\x18\x01" if more else b"") + number(b"\x20", count), request.keys_only)
+        more = True
+        records = records[:limit]
+    return RangeResult(records, (b"\x18\x01" if more else b"") + varint_field(b"\x20", count), request.keys_only)
 
 
-def _past(
-    space: Keyspace, start: bytes, end: bytes | None, revision: int, uncommitted: list[KeyRecord]
+def _range_at_revision(
+    keyspace: Keyspace, start: bytes, end: bytes | None, revision: int, uncommitted: list[KeyRecord]
 ) -> tuple[int, Iterator[KeyRecord]]:
     """Returns the number of records in a range at an older revision, and a lazy iterator over them."""
     if end is None:
-        record = space.at(start, revision)
+        record = keyspace.get_at(start, revision)
         return (0, iter(())) if record is None else (1, iter((record,)))
     # Only creations and deletions change which keys there are. Most of a cluster's history are updates.
-    later = space.history(revision + 1, space.revision) + uncommitted
-    turns = [change for change in later if change.version <= 1 and in_range(change.key, start, end)]
-    deleted = [change.key for change in turns if not change.version]
-    first, last = space.span(start, end)
-    keys = heapq.merge(space.order.islice(first, last), sorted({key for key in deleted if key not in space.live}))
-    created = len(turns) - len(deleted)
-    return last - first - created + len(deleted), filter(None, map(space.at, keys, repeat(revision)))
+    later = keyspace.history(revision + 1, keyspace.revision) + uncommitted
+    creates_and_deletes = [change for change in later if change.version <= 1 and in_range(change.key, start, end)]
+    deleted = [change.key for change in creates_and_deletes if not change.version]
+    first, last = keyspace.span(start, end)
+    keys = heapq.merge(
+        keyspace.sorted_keys.islice(first, last), sorted({key for key in deleted if key not in keyspace.live})
+    )
+    created = len(creates_and_deletes) - len(deleted)
+    return last - first - created + len(deleted), filter(None, map(keyspace.get_at, keys, repeat(revision)))
 
 
-def _passes(record: KeyRecord, request: rpc_pb2.RangeRequest) -> bool:
+def _matches_filters(record: KeyRecord, request: rpc_pb2.RangeRequest) -> bool:
     return (
         record.mod >= request.min_mod_revision
         and (not request.max_mod_revision or record.mod <= request.max_mod_revision)

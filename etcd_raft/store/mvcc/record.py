@@ -8,9 +8,9 @@ import msgspec
 from etcd_raft.store.mvcc.wire import FIELD_2, encode_kv, plain_value
 
 #: The bits of `KeyRecord.extent` that hold the length.
-LENGTH = 0xFFFFFFFF
+LENGTH_MASK = 0xFFFFFFFF
 #: Shorter records are not compressed.
-_LEAST_PACKED = 400
+_MIN_COMPRESS_BYTES = 400
 #: zlib's window and memory, for records of a few kilobytes; a raw stream.
 _WINDOW, _MEMORY = -12, 5
 
@@ -18,11 +18,11 @@ _WINDOW, _MEMORY = -12, 5
 class CompressedValue(msgspec.Struct, frozen=True, gc=False):
     """An encoded KeyValue, compressed with a preset zlib dictionary."""
 
-    like: bytes
+    dictionary: bytes
     data: bytes
 
-    def unpack(self) -> bytes:
-        return zlib.decompressobj(_WINDOW, self.like).decompress(self.data)
+    def decompress(self) -> bytes:
+        return zlib.decompressobj(_WINDOW, self.dictionary).decompress(self.data)
 
 
 class Chunk(msgspec.Struct, gc=False):
@@ -43,9 +43,9 @@ class KeyRecord(msgspec.Struct, gc=False, eq=False):
 
     key: bytes
     #: The encoded KeyValue, or the request that wrote it.
-    kept: bytes | CompressedValue | Chunk
+    payload: bytes | CompressedValue | Chunk
     #: `offset in the chunk << 32 | length` of the KeyValue: one int, since each int is an object.
-    place: int
+    extent: int
     create: int
     mod: int
     version: int
@@ -54,16 +54,16 @@ class KeyRecord(msgspec.Struct, gc=False, eq=False):
     @property
     def field(self) -> bytes:
         """The encoded KeyValue, as field 2 of the surrounding message."""
-        kept = self.kept
-        if isinstance(kept, Chunk):
-            start = self.place >> 32
-            return kept.data[start : start + (self.place & LENGTH)]
-        if isinstance(kept, CompressedValue):
-            return kept.unpack()
-        if kept[0] != FIELD_2:
-            kept = encode_kv(self.key, plain_value(kept), self.create, self.mod, self.version, self.lease)
-            self.kept = kept
-        return kept
+        payload = self.payload
+        if isinstance(payload, Chunk):
+            start = self.extent >> 32
+            return payload.data[start : start + (self.extent & LENGTH_MASK)]
+        if isinstance(payload, CompressedValue):
+            return payload.decompress()
+        if payload[0] != FIELD_2:
+            payload = encode_kv(self.key, plain_value(payload), self.create, self.mod, self.version, self.lease)
+            self.payload = payload
+        return payload
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, KeyRecord) and self.field == other.field
@@ -73,21 +73,21 @@ class RecordCompressor:
     """Compresses records that resemble each other: a cluster's Events to a fifth. That takes 15 µs, reading one 5."""
 
     def __init__(self) -> None:
-        self._like = b""
+        self._dictionary = b""
 
-    def pack(self, record: KeyRecord) -> None:
+    def compress(self, record: KeyRecord) -> None:
         """Compresses a record in place if that halves it. The first record only serves as the dictionary."""
-        if record.place < _LEAST_PACKED or not isinstance(record.kept, bytes):
+        if record.extent < _MIN_COMPRESS_BYTES or not isinstance(record.payload, bytes):
             return
         field = record.field
-        if not self._like:
-            self._like = field
-            self._begun = zlib.compressobj(1, zlib.DEFLATED, _WINDOW, _MEMORY, zdict=field)
+        if not self._dictionary:
+            self._dictionary = field
+            self._primed_compressor = zlib.compressobj(1, zlib.DEFLATED, _WINDOW, _MEMORY, zdict=field)
             return
-        stream = self._begun.copy()
+        stream = self._primed_compressor.copy()
         data = stream.compress(field) + stream.flush()
         if len(data) < len(field) // 2:
-            record.kept = CompressedValue(self._like, data)
+            record.payload = CompressedValue(self._dictionary, data)
 
 
 class Reply(msgspec.Struct, frozen=True, gc=False):

@@ -10,11 +10,11 @@ Pause = Callable[[], object]
 def sorted_in_steps(keys: list[bytes], step: int = 4096, pause: Pause = tuple) -> list[bytes]:
     """Sorts runs of `step` keys, then merges them range by range. A sample tells where the ranges end."""
 
-    def one_step(some: list[bytes]) -> list[bytes]:
+    def sort_run(run_keys: list[bytes]) -> list[bytes]:
         pause()
-        return sorted(some)
+        return sorted(run_keys)
 
-    runs = [one_step(keys[start : start + step]) for start in range(0, len(keys), step)]
+    runs = [sort_run(keys[start : start + step]) for start in range(0, len(keys), step)]
     sample = sorted([key for run in runs for key in run[::-64]], reverse=True)
     result: list[bytes] = []
     for last in reversed(sample[:: step // 64]):
@@ -23,5 +23,5 @@ def sorted_in_steps(keys: list[bytes], step: int = 4096, pause: Pause = tuple) -
             end = bisect_right(run, last)
             part += run[:end]
             del run[:end]
-        result += one_step(part)
+        result += sort_run(part)
     return result

@@ -14,44 +14,46 @@ from etcd_raft.store.mvcc.record import Reply
 #: The comparison begins so: its target is the revision of the last change; `result` is left out, which means "equal".
 _BY_MOD_REVISION: Final = b"\x10\x02\x1a"
 #: The lengths around a longer key may take two bytes; such transactions are read in the general way.
-_LONGEST_KEY: Final = 110
+_MAX_KEY_BYTES: Final = 110
 
 
-def read(request: bytes) -> tuple[bytes, int, int, int, int] | None:
+def parse(request: bytes) -> tuple[bytes, int, int, int, int] | None:
     """Key, expected revision, start and end of the value, and lease; None if the transaction has another form.
 
     `request` is a log entry: one byte for its type, then the TxnRequest.
     """
     try:
-        return _read(request)
+        return _parse(request)
     except IndexError:  # truncated, or another form
         return None
 
 
-def _read(request: bytes) -> tuple[bytes, int, int, int, int] | None:
-    if request[1] != 0x0A or request[3:6] != _BY_MOD_REVISION or not 0 < request[6] <= _LONGEST_KEY:
+def _parse(request: bytes) -> tuple[bytes, int, int, int, int] | None:
+    if request[1] != 0x0A or request[3:6] != _BY_MOD_REVISION or not 0 < request[6] <= _MAX_KEY_BYTES:
         return None
-    named = request[6 : 7 + request[6]]  # the key after its length, as it must be repeated below
-    position = 6 + len(named)
-    expected, position = _number(request, position, 0x30)
+    sized_key = request[6 : 7 + request[6]]  # the key after its length, as it must be repeated below
+    position = 6 + len(sized_key)
+    expected, position = _read_tagged_varint(request, position, 0x30)
     if position != 3 + request[2]:
         return None
-    size, position = _number(request, position, 0x12)
+    size, position = _read_tagged_varint(request, position, 0x12)
     success_end = position + size
-    size, position = _number(request, position, 0x12)
-    value = position + 1 + len(named)
-    if position + size != success_end or request[position] != 0x0A or request[position + 1 : value] != named:
+    size, position = _read_tagged_varint(request, position, 0x12)
+    value = position + 1 + len(sized_key)
+    if position + size != success_end or request[position] != 0x0A or request[position + 1 : value] != sized_key:
         return None
-    size, value = _number(request, value, 0x12)
-    end, lease, position = value + size, 0, value + size
+    size, value = _read_tagged_varint(request, value, 0x12)
+    end = value + size
+    lease = 0
+    position = value + size
     if end < success_end:
-        lease, position = _number(request, end, 0x18)
-    if position != success_end or (position != len(request) and request[position:] != _get(named)):
+        lease, position = _read_tagged_varint(request, end, 0x18)
+    if position != success_end or (position != len(request) and request[position:] != _encode_failure_range(sized_key)):
         return None
-    return named[1:], expected, value, end, lease
+    return sized_key[1:], expected, value, end, lease
 
 
-def _number(request: bytes, position: int, tag: int) -> tuple[int, int]:
+def _read_tagged_varint(request: bytes, position: int, tag: int) -> tuple[int, int]:
     """The varint after this tag, and the position after it. Raises IndexError if there is another tag, or if the number
     is longer than it must be: protobuf rejects some of these, and every member has to read an entry of the log.
     """
@@ -69,30 +71,30 @@ def _number(request: bytes, position: int, tag: int) -> tuple[int, int]:
     raise IndexError
 
 
-def _get(named: bytes) -> bytes:
+def _encode_failure_range(sized_key: bytes) -> bytes:
     """`TxnRequest.failure` with a RangeRequest of this key."""
-    size = len(named)
-    return bytes((0x1A, size + 3, 0x0A, size + 1, 0x0A)) + named
+    size = len(sized_key)
+    return bytes((0x1A, size + 3, 0x0A, size + 1, 0x0A)) + sized_key
 
 
-def swap(space: Keyspace, leases: LeaseTable, request: bytes) -> Reply | None:
+def swap(keyspace: Keyspace, leases: LeaseTable, request: bytes) -> Reply | None:
     """Applies a compare-and-swap transaction on the fast path.
 
     Returns None if it has another form or would write nothing; `transaction.transact` must then handle it.
     """
-    found = read(request)
-    if found is None:
+    parsed = parse(request)
+    if parsed is None:
         return None
-    key, expected, start, end, lease = found
-    old = space.live.get(key)
+    key, expected, start, end, lease = parsed
+    old = keyspace.live.get(key)
     if (old.mod if old is not None else 0) != expected or (lease and lease not in leases.leases):
         return None
-    record, _ = space.put(key, request[start:end], lease, space.revision + 1)
-    space.commit((record,))
-    before = old.lease if old is not None else 0
-    if before != lease:
-        leases.move(record.key, before, lease)
-    written = varint(record.mod)
-    size = len(written)
+    record, _ = keyspace.put(key, request[start:end], lease, keyspace.revision + 1)
+    keyspace.commit((record,))
+    old_lease = old.lease if old is not None else 0
+    if old_lease != lease:
+        leases.reattach(record.key, old_lease, lease)
+    encoded_revision = varint(record.mod)
+    size = len(encoded_revision)
     # Succeeded; a response with a PutResponse whose header has only the revision.
-    return Reply(record.mod, bytes((0x10, 1, 0x1A, size + 5, 0x12, size + 3, 0x0A, size + 1, 0x18)) + written)
+    return Reply(record.mod, bytes((0x10, 1, 0x1A, size + 5, 0x12, size + 3, 0x0A, size + 1, 0x18)) + encoded_revision)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final, TypeVar
 
-from component_base.varints import number, sized
+from component_base.varints import bytes_field, varint_field
 from etcd_raft.store.lease.table import LeaseTable
 from etcd_raft.store.mvcc.keyspace import Keyspace, range_bounds
 from etcd_raft.store.mvcc.reading import check_revision, range_body
@@ -30,11 +30,11 @@ class WriteTxn:
 
     __slots__ = ("_leases", "_space", "changes", "revision")
 
-    def __init__(self, space: Keyspace, leases: LeaseTable) -> None:
-        self._space = space
+    def __init__(self, keyspace: Keyspace, leases: LeaseTable) -> None:
+        self._space = keyspace
         self._leases = leases
         self.changes: list[KeyRecord] = []
-        self.revision = space.revision + 1
+        self.revision = keyspace.revision + 1
 
     def finish(self) -> int:
         """Returns the store's new revision."""
@@ -47,24 +47,26 @@ class WriteTxn:
         return self.revision if self.changes else self.revision - 1
 
     def put(self, request: rpc_pb2.PutRequest) -> bytes:
-        key, value, lease = request.key, request.value, request.lease
+        key = request.key
+        value = request.value
+        lease = request.lease
         if request.ignore_value or request.ignore_lease:
-            present = self._space.live[key]
+            current = self._space.live[key]
             if request.ignore_value:
-                value = decode_kv(present.field).value
+                value = decode_kv(current.field).value
             if request.ignore_lease:
-                lease = present.lease
+                lease = current.lease
         record, old = self._space.put(key, value, lease, self.revision)
         self.changes.append(record)
-        before = old.lease if old is not None else 0
-        if before != lease:
-            self._leases.move(record.key, before, lease)
+        old_lease = old.lease if old is not None else 0
+        if old_lease != lease:
+            self._leases.reattach(record.key, old_lease, lease)
         return old.field if request.prev_kv and old is not None else b""
 
     def delete_range(self, request: rpc_pb2.DeleteRangeRequest) -> bytes:
         records = self._space.records(request.key, range_bounds(request.range_end))
         self.delete(records)
-        body = number(b"\x10", len(records))
+        body = varint_field(b"\x10", len(records))
         if request.prev_kv:
             body += b"".join([as_field_3(record.field) for record in records])
         return body
@@ -73,64 +75,64 @@ class WriteTxn:
         for record in records:
             self.changes.append(self._space.delete(record, self.revision))
             if record.lease:
-                self._leases.move(record.key, record.lease, 0)
+                self._leases.reattach(record.key, record.lease, 0)
 
     def run(self, request: rpc_pb2.TxnRequest, path: Iterator[bool], reads: bool) -> bytes:
         """Executes a transaction. `path` yields the comparison results for it and its nested transactions, in order."""
         succeeded = next(path)
         parts = [b"\x10\x01"] if succeeded else []
         for operation in request.success if succeeded else request.failure:
-            parts.append(sized(b"\x1a", self._operation(operation, path, reads)))
+            parts.append(bytes_field(b"\x1a", self._run_operation(operation, path, reads)))
         return b"".join(parts)
 
-    def _operation(self, operation: rpc_pb2.RequestOp, path: Iterator[bool], reads: bool) -> bytes:
+    def _run_operation(self, operation: rpc_pb2.RequestOp, path: Iterator[bool], reads: bool) -> bytes:
         kind = operation.WhichOneof("request")
         if kind == "request_put":
             body = self.put(operation.request_put)
-            return sized(b"\x12", revision_header(self.seen_revision) + body)
+            return bytes_field(b"\x12", revision_header(self.seen_revision) + body)
         if kind == "request_range" and reads:
             body = range_body(self._space, operation.request_range, self.changes)
-            return sized(b"\x0a", revision_header(self.seen_revision) + body)
+            return bytes_field(b"\x0a", revision_header(self.seen_revision) + body)
         if kind == "request_delete_range":
             body = self.delete_range(operation.request_delete_range)
-            return sized(b"\x1a", revision_header(self.seen_revision) + body)
+            return bytes_field(b"\x1a", revision_header(self.seen_revision) + body)
         if kind == "request_txn":
             # As in etcd, the response of a nested transaction has an empty header.
-            return sized(b"\x22", b"\x0a\x00" + self.run(operation.request_txn, path, reads))
+            return bytes_field(b"\x22", b"\x0a\x00" + self.run(operation.request_txn, path, reads))
         return b""
 
 
-def put(space: Keyspace, leases: LeaseTable, request: rpc_pb2.PutRequest) -> Reply:
+def put(keyspace: Keyspace, leases: LeaseTable, request: rpc_pb2.PutRequest) -> Reply:
     _check_lease(leases, request)
-    _check_present(space, request)
-    write = WriteTxn(space, leases)
+    _check_present(keyspace, request)
+    write = WriteTxn(keyspace, leases)
     body = write.put(request)
     return Reply(write.finish(), body)
 
 
-def put_plain(space: Keyspace, leases: LeaseTable, request: bytes) -> Reply:
+def put_plain(keyspace: Keyspace, leases: LeaseTable, request: bytes) -> Reply:
     """Applies a put with only a key and a value, the most common write. `request` includes its type byte."""
-    record, old = space.put(key_of_plain(request), b"", 0, space.revision + 1, request)
-    space.commit((record,))
+    record, old = keyspace.put(key_of_plain(request), b"", 0, keyspace.revision + 1, request)
+    keyspace.commit((record,))
     if old is not None and old.lease:
-        leases.move(record.key, old.lease, 0)
+        leases.reattach(record.key, old.lease, 0)
     return Reply(record.mod, b"")
 
 
-def delete_range(space: Keyspace, leases: LeaseTable, request: rpc_pb2.DeleteRangeRequest) -> Reply:
-    write = WriteTxn(space, leases)
+def delete_range(keyspace: Keyspace, leases: LeaseTable, request: rpc_pb2.DeleteRangeRequest) -> Reply:
+    write = WriteTxn(keyspace, leases)
     body = write.delete_range(request)
     return Reply(write.finish(), body)
 
 
-def transact(space: Keyspace, leases: LeaseTable, request: rpc_pb2.TxnRequest, reads: bool = True) -> Reply:
+def transact(keyspace: Keyspace, leases: LeaseTable, request: rpc_pb2.TxnRequest, reads: bool = True) -> Reply:
     """Evaluates and applies a transaction.
 
     Without `reads`, ranges are only validated: a response too large for memory must not crash all members for good.
     """
-    path = list(_path(space, request))
-    _check(space, leases, request, iter(path))
-    write = WriteTxn(space, leases)
+    path = list(_evaluate_branches(keyspace, request))
+    _check(keyspace, leases, request, iter(path))
+    write = WriteTxn(keyspace, leases)
     body = write.run(request, iter(path), reads)
     return Reply(write.finish(), body)
 
@@ -165,27 +167,27 @@ def is_serializable(request: rpc_pb2.TxnRequest) -> bool:
     )
 
 
-def _path(space: Keyspace, request: rpc_pb2.TxnRequest) -> Iterator[bool]:
+def _evaluate_branches(keyspace: Keyspace, request: rpc_pb2.TxnRequest) -> Iterator[bool]:
     """Evaluates all comparisons on the state before the outermost transaction."""
-    succeeded = all(_holds(space, comparison) for comparison in request.compare)
+    succeeded = all(_evaluate_comparison(keyspace, comparison) for comparison in request.compare)
     yield succeeded
     for operation in request.success if succeeded else request.failure:
         if operation.HasField("request_txn"):
-            yield from _path(space, operation.request_txn)
+            yield from _evaluate_branches(keyspace, operation.request_txn)
 
 
-def _check(space: Keyspace, leases: LeaseTable, request: rpc_pb2.TxnRequest, path: Iterator[bool]) -> None:
+def _check(keyspace: Keyspace, leases: LeaseTable, request: rpc_pb2.TxnRequest, path: Iterator[bool]) -> None:
     for operation in request.success if next(path) else request.failure:
         kind = operation.WhichOneof("request")
         if kind == "request_put":
-            _check_present(space, operation.request_put)
+            _check_present(keyspace, operation.request_put)
             _check_lease(leases, operation.request_put)
         elif kind == "request_range":
             revision = operation.request_range.revision
             # Elsewhere a negative revision means the present; within a transaction, etcd takes it for compacted.
-            check_revision(space, 1 if revision < 0 else revision)
+            check_revision(keyspace, 1 if revision < 0 else revision)
         elif kind == "request_txn":
-            _check(space, leases, operation.request_txn, path)
+            _check(keyspace, leases, operation.request_txn, path)
 
 
 def _check_lease(leases: LeaseTable, request: rpc_pb2.PutRequest) -> None:
@@ -193,38 +195,40 @@ def _check_lease(leases: LeaseTable, request: rpc_pb2.PutRequest) -> None:
         raise etcd_error("requested lease not found")
 
 
-def _check_present(space: Keyspace, request: rpc_pb2.PutRequest) -> None:
-    if (request.ignore_value or request.ignore_lease) and request.key not in space.live:
+def _check_present(keyspace: Keyspace, request: rpc_pb2.PutRequest) -> None:
+    if (request.ignore_value or request.ignore_lease) and request.key not in keyspace.live:
         raise etcd_error("key not found")
 
 
-def _holds(space: Keyspace, comparison: rpc_pb2.Compare) -> bool:
+def _evaluate_comparison(keyspace: Keyspace, comparison: rpc_pb2.Compare) -> bool:
     """A range without keys is compared like an absent key."""
-    records = space.records(comparison.key, range_bounds(comparison.range_end))
+    records = keyspace.records(comparison.key, range_bounds(comparison.range_end))
     return all(_compare(comparison, record) for record in records) if records else _compare(comparison, None)
 
 
 def _compare(comparison: rpc_pb2.Compare, record: KeyRecord | None) -> bool:
     target = comparison.target
     if target == _VALUE:
-        return record is not None and _result(comparison.result, decode_kv(record.field).value, comparison.value)
+        return record is not None and _apply_operator(
+            comparison.result, decode_kv(record.field).value, comparison.value
+        )
     if target == _MOD:
-        return _result(comparison.result, record.mod if record else 0, comparison.mod_revision)
+        return _apply_operator(comparison.result, record.mod if record else 0, comparison.mod_revision)
     if target == _CREATE:
-        return _result(comparison.result, record.create if record else 0, comparison.create_revision)
+        return _apply_operator(comparison.result, record.create if record else 0, comparison.create_revision)
     if target == _VERSION:
-        return _result(comparison.result, record.version if record else 0, comparison.version)
+        return _apply_operator(comparison.result, record.version if record else 0, comparison.version)
     if target == _LEASE:
-        return _result(comparison.result, record.lease if record else 0, comparison.lease)
-    return _result(comparison.result, 0, 0)
+        return _apply_operator(comparison.result, record.lease if record else 0, comparison.lease)
+    return _apply_operator(comparison.result, 0, 0)
 
 
-def _result(operator: int, have: T, want: T) -> bool:
+def _apply_operator(operator: int, actual: T, expected: T) -> bool:
     if operator == _EQUAL:
-        return have == want
+        return actual == expected
     if operator == _GREATER:
-        return have > want
+        return actual > expected
     if operator == _LESS:
-        return have < want
+        return actual < expected
     # As in etcd, an unknown operator always holds.
-    return operator != _NOT_EQUAL or have != want
+    return operator != _NOT_EQUAL or actual != expected

@@ -11,7 +11,7 @@ from typing import Protocol
 
 from component_base.varints import varint
 from etcd_raft.store.mvcc.keyspace import Keyspace, in_range
-from etcd_raft.store.mvcc.record import LENGTH, KeyRecord
+from etcd_raft.store.mvcc.record import LENGTH_MASK, KeyRecord
 from etcd_raft.store.mvcc.wire import as_field_3
 
 
@@ -20,8 +20,8 @@ class Batch:
 
     __slots__ = ("_encoded", "_space", "first", "last", "records")
 
-    def __init__(self, space: Keyspace, records: list[KeyRecord], first: int, last: int) -> None:
-        self._space = space
+    def __init__(self, keyspace: Keyspace, records: list[KeyRecord], first: int, last: int) -> None:
+        self._space = keyspace
         self.records = records
         self.first = first
         self.last = last
@@ -30,21 +30,21 @@ class Batch:
     def events(self, prev_kv: bool, no_put: bool, no_delete: bool) -> bytes:
         """The encoded `WatchResponse.events` fields; empty if the filters leave no event."""
         kind = (prev_kv, no_put, no_delete)
-        found = self._encoded.get(kind)
-        if found is None:
-            found = self._encoded[kind] = b"".join(
+        encoded = self._encoded.get(kind)
+        if encoded is None:
+            encoded = self._encoded[kind] = b"".join(
                 [
-                    self._event(record, prev_kv)
+                    self._encode_event(record, prev_kv)
                     for record in self.records
                     if not (no_put if record.version else no_delete)
                 ]
             )
-        return found
+        return encoded
 
-    def _event(self, record: KeyRecord, prev_kv: bool) -> bytes:
+    def _encode_event(self, record: KeyRecord, prev_kv: bool) -> bytes:
         inner = record.field if record.version else b"\x08\x01" + record.field
         if prev_kv and record.version != 1 and record.mod > self._space.compacted:
-            previous = self._space.at(record.key, record.mod - 1)
+            previous = self._space.get_at(record.key, record.mod - 1)
             if previous is not None:
                 inner += as_field_3(previous.field)
         return b"\x5a" + varint(len(inner)) + inner
@@ -57,7 +57,7 @@ class WatchSink(Protocol):
         """Delivers events. Returns False if there is no room: nothing is delivered, and the watcher falls behind."""
         ...
 
-    def fall_behind(self, watcher: "Watcher") -> None:
+    def on_unsynced(self, watcher: "Watcher") -> None:
         """Called when a watcher becomes unsynced and must read the history with `catch_up`."""
         ...
 
@@ -65,7 +65,7 @@ class WatchSink(Protocol):
 class Watcher:
     """Watches one range. `next_revision` is the first revision that it has not received yet."""
 
-    __slots__ = ("current", "end", "needs", "no_delete", "no_put", "prev_kv", "sink", "start", "watch_id")
+    __slots__ = ("end", "is_synced", "next_revision", "no_delete", "no_put", "prev_kv", "sink", "start", "watch_id")
 
     def __init__(
         self,
@@ -73,7 +73,7 @@ class Watcher:
         watch_id: int,
         start: bytes,
         end: bytes | None,
-        needs: int,
+        next_revision: int,
         prev_kv: bool = False,
         no_put: bool = False,
         no_delete: bool = False,
@@ -82,11 +82,11 @@ class Watcher:
         self.watch_id = watch_id
         self.start = start
         self.end = end
-        self.needs = needs
+        self.next_revision = next_revision
         self.prev_kv = prev_kv
         self.no_put = no_put
         self.no_delete = no_delete
-        self.current = False
+        self.is_synced = False
 
 
 class _Group:
@@ -104,42 +104,42 @@ class _Group:
 class WatchTable:
     """All watchers of one member. `publish` is called after each batch of commits."""
 
-    def __init__(self, space: Keyspace) -> None:
-        self._space = space
+    def __init__(self, keyspace: Keyspace) -> None:
+        self._space = keyspace
         self._groups: dict[tuple[bytes, bytes | None], _Group] = {}
         self._keys: dict[bytes, _Group] = {}
         self._prefixes: dict[int, dict[bytes, _Group]] = {}
         self._ranges: list[_Group] = []
-        self._published = space.revision
+        self._published = keyspace.revision
 
-    def reset(self, space: Keyspace) -> None:
+    def reset(self, keyspace: Keyspace) -> None:
         """A snapshot has replaced the state: all watchers continue in the new history, from the revision they need."""
         for group in list(self._groups.values()):
             for watcher in list(group.watchers):
-                watcher.needs = max(watcher.needs, self._published + 1)
+                watcher.next_revision = max(watcher.next_revision, self._published + 1)
                 self._leave(group, watcher)
-                watcher.sink.fall_behind(watcher)
-        self._space = space
-        self._published = space.revision
+                watcher.sink.on_unsynced(watcher)
+        self._space = keyspace
+        self._published = keyspace.revision
 
     # -- Watchers
 
     @property
-    def current_count(self) -> int:
+    def synced_count(self) -> int:
         return sum(len(group.watchers) for group in self._groups.values())
 
     def add(self, watcher: Watcher) -> None:
         """Registers a watcher as synced if it needs no past changes; otherwise it must catch up first."""
-        if watcher.needs > self._space.revision:
+        if watcher.next_revision > self._space.revision:
             self._join(watcher)
 
     def remove(self, watcher: Watcher) -> None:
-        if watcher.current:
+        if watcher.is_synced:
             self._leave(self._groups[watcher.start, watcher.end], watcher)
 
     def is_compacted(self, watcher: Watcher) -> bool:
         """Whether the revision that it needs next was compacted, which can only happen to a watcher that is behind."""
-        return not watcher.current and watcher.needs < self._space.compacted
+        return not watcher.is_synced and watcher.next_revision < self._space.compacted
 
     def catch_up(self, watcher: Watcher, revisions: int, size: int) -> Batch | None:
         """The next part of the history: at most so many revisions, and fewer if they reach `size` bytes.
@@ -147,19 +147,20 @@ class WatchTable:
         None if this part has no changes for the watcher. The watcher is synced when it has read everything.
         """
         assert not self.is_compacted(watcher), "the caller has checked for compaction"
-        first, last = watcher.needs, min(self._space.revision, watcher.needs + revisions - 1)
-        found: list[KeyRecord] = []
+        first = watcher.next_revision
+        last = min(self._space.revision, watcher.next_revision + revisions - 1)
+        records: list[KeyRecord] = []
         for record in self._space.history(first, last):
             if record.mod > last:
                 break
             if in_range(record.key, watcher.start, watcher.end):
-                found.append(record)
-                size -= record.place & LENGTH
+                records.append(record)
+                size -= record.extent & LENGTH_MASK
                 if size <= 0:
                     last = record.mod
-        watcher.needs = max(watcher.needs, last + 1)
+        watcher.next_revision = max(watcher.next_revision, last + 1)
         self.add(watcher)
-        return Batch(self._space, found, first, last) if found else None
+        return Batch(self._space, records, first, last) if records else None
 
     # -- Publishing
 
@@ -168,37 +169,38 @@ class WatchTable:
 
         Do not prune the key space before this call: a compaction may already cover changes that were not offered yet.
         """
-        space = self._space
+        keyspace = self._space
         first = self._published + 1
-        if space.revision < first:
+        if keyspace.revision < first:
             return
-        self._published = space.revision
+        self._published = keyspace.revision
         if not self._groups:
             return
         touched: dict[_Group, None] = {}
-        for record in space.changes_since(first - 1):
+        for record in keyspace.changes_since(first - 1):
             for group in self._matching(record.key):
                 group.pending.append(record)
                 touched[group] = None
         for group in touched:
-            records, group.pending = group.pending, []
-            self._offer(group, Batch(space, records, first, space.revision))
+            records = group.pending
+            group.pending = []
+            self._offer(group, Batch(keyspace, records, first, keyspace.revision))
 
     def _offer(self, group: _Group, batch: Batch) -> None:
         for watcher in list(group.watchers):
-            if watcher.needs > batch.first:
+            if watcher.next_revision > batch.first:
                 # The watcher may start at a later revision, within this batch or after it.
-                later = [record for record in batch.records if record.mod >= watcher.needs]
+                later = [record for record in batch.records if record.mod >= watcher.next_revision]
                 if not later:
                     continue
-                offered = Batch(self._space, later, watcher.needs, batch.last)
+                offered = Batch(self._space, later, watcher.next_revision, batch.last)
             else:
                 offered = batch
             events = offered.events(watcher.prev_kv, watcher.no_put, watcher.no_delete)
             if events and not watcher.sink.offer(watcher, events, batch.last):
-                watcher.needs = max(watcher.needs, batch.first)
+                watcher.next_revision = max(watcher.next_revision, batch.first)
                 self._leave(group, watcher)
-                watcher.sink.fall_behind(watcher)
+                watcher.sink.on_unsynced(watcher)
 
     def _matching(self, key: bytes) -> Iterator[_Group]:
         group = self._keys.get(key)
@@ -226,11 +228,11 @@ class WatchTable:
             else:
                 self._ranges.append(group)
         group.watchers[watcher] = None
-        watcher.current = True
+        watcher.is_synced = True
 
     def _leave(self, group: _Group, watcher: Watcher) -> None:
         del group.watchers[watcher]
-        watcher.current = False
+        watcher.is_synced = False
         if group.watchers:
             return
         del self._groups[group.start, group.end]
@@ -245,9 +247,9 @@ class WatchTable:
             self._ranges.remove(group)
 
 
-def all_current(watchers: Iterable[Watcher], revision: int) -> bool:
+def all_synced(watchers: Iterable[Watcher], revision: int) -> bool:
     """Whether a progress notice for that revision is correct for all of them: none is behind, and none starts later."""
-    return all(watcher.current and watcher.needs <= revision + 1 for watcher in watchers)
+    return all(watcher.is_synced and watcher.next_revision <= revision + 1 for watcher in watchers)
 
 
 def _is_prefix(start: bytes, end: bytes) -> bool:

@@ -4,7 +4,7 @@ A key's `KeyValue` is encoded once, when it is written, as field 2 of the surrou
 `PutResponse.prev_kv` and `Event.kv` all have that number. A response then only joins bytes.
 """
 
-from component_base.varints import number, read_varint, sized, small_varint, varint
+from component_base.varints import bytes_field, read_varint, small_varint, varint, varint_field
 from skiff_pb.etcd import rpc_pb2
 
 #: The first byte of a field with number 2 that contains bytes.
@@ -17,22 +17,28 @@ def encode_kv(key: bytes, value: bytes, create: int, mod: int, version: int, lea
 
     Every member does this for every write, and it takes half as long as encoding a message object.
     """
-    written = varint(mod)
-    created = written if create == mod else varint(create)
-    head = b"\x0a%b%b\x10%b\x18%b\x20%b" % (small_varint(len(key)), key, created, written, small_varint(version))
-    before = b"\x2a" + small_varint(len(value)) if value else b""
-    after = b"\x30" + varint(lease) if lease else b""
-    size = len(head) + len(before) + len(value) + len(after)
-    return b"".join((b"\x12", small_varint(size), head, before, value, after))
+    mod_varint = varint(mod)
+    create_varint = mod_varint if create == mod else varint(create)
+    head = b"\x0a%b%b\x10%b\x18%b\x20%b" % (
+        small_varint(len(key)),
+        key,
+        create_varint,
+        mod_varint,
+        small_varint(version),
+    )
+    value_header = b"\x2a" + small_varint(len(value)) if value else b""
+    lease_field = b"\x30" + varint(lease) if lease else b""
+    size = len(head) + len(value_header) + len(value) + len(lease_field)
+    return b"".join((b"\x12", small_varint(size), head, value_header, value, lease_field))
 
 
 def kv_size(request: bytes, create: int, mod: int, version: int) -> int:
     """How many bytes `encode_kv` makes of a plain request."""
-    size = len(request) + 2 + _width(create) + _width(mod) + _width(version)
-    return size + 1 + _width(size)
+    size = len(request) + 2 + _varint_size(create) + _varint_size(mod) + _varint_size(version)
+    return size + 1 + _varint_size(size)
 
 
-def _width(value: int) -> int:
+def _varint_size(value: int) -> int:
     return 1 if value < 128 else (value.bit_length() + 6) // 7
 
 
@@ -72,7 +78,7 @@ def _value_start(request: bytes, position: int) -> int:
 
 
 def encode_tombstone(key: bytes, mod: int) -> bytes:
-    return sized(b"\x12", rpc_pb2.KeyValue(key=key, mod_revision=mod).SerializeToString())
+    return bytes_field(b"\x12", rpc_pb2.KeyValue(key=key, mod_revision=mod).SerializeToString())
 
 
 def decode_kv(field: bytes) -> rpc_pb2.KeyValue:
@@ -87,4 +93,4 @@ def as_field_3(field: bytes) -> bytes:
 
 def revision_header(revision: int) -> bytes:
     """The header in the responses within a transaction, which only contains the revision."""
-    return sized(b"\x0a", number(b"\x18", revision))
+    return bytes_field(b"\x0a", varint_field(b"\x18", revision))

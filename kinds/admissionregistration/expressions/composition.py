@@ -13,7 +13,7 @@ from apimachinery.cel.errors import CelError, CostExceededError
 from apimachinery.cel.types import Type
 from apimachinery.fields import Errors, Path, invalid, required
 from component_base.string_cache import cached_if_short
-from kinds.admissionregistration.expressions.conditions import CompilationResult, compiled, environment
+from kinds.admissionregistration.expressions.conditions import CompilationResult, build_environment, compile_expression
 from kinds.admissionregistration.expressions.mutation import JSON_PATCH, OBJECT, PATCHES, PatchTypes
 
 
@@ -24,22 +24,22 @@ class LazyVariables(Mapping[str, Any]):
         self.bindings: Mapping[str, Any] = {}
         self._programs = programs
         self._budget = budget
-        self._known: dict[str, Any] = {}
+        self._cache: dict[str, Any] = {}
 
     def __getitem__(self, name: str) -> Any:
-        if name not in self._known:
-            self._known[name] = self._evaluate(name)
-        if isinstance(found := self._known[name], CelError):
-            raise found
-        return found
+        if name not in self._cache:
+            self._cache[name] = self._evaluate(name)
+        if isinstance(value := self._cache[name], CelError):
+            raise value
+        return value
 
     def _evaluate(self, name: str) -> Any:
         """Returns the variable's value, or the CelError if it fails. Raises CostExceededError."""
-        one = self._programs[name]
-        if one.program is None:
-            return CelError(f'composited variable "{name}" fails to compile: {one.error}')
+        compilation = self._programs[name]
+        if compilation.program is None:
+            return CelError(f'composited variable "{name}" fails to compile: {compilation.error}')
         try:
-            return one.program.run(self.bindings, self._budget)
+            return compilation.program.run(self.bindings, self._budget)
         except CostExceededError:
             raise
         except CelError as error:
@@ -64,33 +64,38 @@ class CompositedCompiler:
         self._types: dict[str, Type] = {}
         self.variables: dict[str, CompilationResult] = {}
         self._composes = composes
-        for one in spec.get("variables") or ():
-            self.add(one["name"], one["expression"])
+        for variable in spec.get("variables") or ():
+            self.add_variable(variable["name"], variable["expression"])
 
-    def add(self, name: str, text: str) -> CompilationResult:
+    def add_variable(self, name: str, text: str) -> CompilationResult:
         """Adds a variable, which can use the ones before it."""
-        found = self.variables[name] = compiled(self._environment(authorizer=True), text)
-        self._types[name] = found.program.type if found.program is not None else types.DYN
-        return found
+        result = self.variables[name] = compile_expression(self._environment(authorizer=True), text)
+        self._types[name] = result.program.type if result.program is not None else types.DYN
+        return result
 
     def _environment(self, *, authorizer: bool, patches: bool = False) -> Environment:
-        known = self._types if self._composes else None
+        variable_types = self._types if self._composes else None
         objects, libraries = ((types.DYN, PatchTypes()), (PATCHES,)) if patches else (None, ())
-        return environment(
-            params=self._params, authorizer=authorizer, variables=known, objects=objects, libraries=libraries
+        return build_environment(
+            params=self._params, authorizer=authorizer, variables=variable_types, objects=objects, libraries=libraries
         )
 
     def compile(
-        self, texts: Sequence[str], wanted: Sequence[Type], *, authorizer: bool = True, patches: bool = False
+        self,
+        expressions: Sequence[str],
+        result_types: Sequence[Type],
+        *,
+        authorizer: bool = True,
+        patches: bool = False,
     ) -> list[CompilationResult | None]:
         """Compiles each expression against the allowed result types; an empty expression gives None."""
         env = self._environment(authorizer=authorizer, patches=patches)
-        return [compiled(env, text, wanted) if text else None for text in texts]
+        return [compile_expression(env, text, result_types) if text else None for text in expressions]
 
-    def bound(self, plus: Callable[..., Mapping[str, Any]], budget: Budget) -> Mapping[str, Any]:
+    def bind_variables(self, extend_bindings: Callable[..., Mapping[str, Any]], budget: Budget) -> Mapping[str, Any]:
         """Returns the request's bindings with the policy's `variables`, added through `extend_bindings`."""
         variables = LazyVariables(self.variables, budget)
-        variables.bindings = plus(variables=variables)
+        variables.bindings = extend_bindings(variables=variables)
         return variables.bindings
 
 
@@ -106,10 +111,10 @@ KINDS: dict[str, tuple[Sequence[Type], bool, bool]] = {
 }
 
 
-@cached_if_short(1024, longest=4096)
+@cached_if_short(1024, max_length=4096)
 def match_condition_error(text: str, *, params: bool) -> str:
     """Returns the compile error of a match condition, or "" if it is valid."""
-    return compiled(environment(params=params), text, (types.BOOL,)).error
+    return compile_expression(build_environment(params=params), text, (types.BOOL,)).error
 
 
 class PolicyExpressions:
@@ -119,18 +124,18 @@ class PolicyExpressions:
         composes = bool(spec.get("variables") or spec.get("mutations"))
         self._expressions = CompositedCompiler({"paramKind": spec.get("paramKind")}, composes=composes)
 
-    def variable(self, name: str, text: str, path: Path, missing: str) -> Errors:
+    def validate_variable(self, name: str, text: str, path: Path, missing: str) -> Errors:
         if not text.strip():
             return [required(path, missing)]
-        wrong = self._expressions.add(name, text).error
-        return [invalid(path, text, wrong)] if wrong else []
+        error = self._expressions.add_variable(name, text).error
+        return [invalid(path, text, error)] if error else []
 
     def check(self, kind: str, text: str, path: Path, missing: str = "") -> Errors:
         """Validates one expression. `kind` is a key of `KINDS`; `missing` is the message if it is empty."""
         if not text.strip():
             return [required(path, missing)]
-        wanted, authorizer, trimmed = KINDS[kind]
-        given = text.strip() if trimmed else text
+        result_types, authorizer, trimmed = KINDS[kind]
+        source = text.strip() if trimmed else text
         patches = kind in PATCH_TYPES
-        (found,) = self._expressions.compile([given], wanted, authorizer=authorizer, patches=patches)
-        return [invalid(path, text, found.error)] if found is not None and found.error else []
+        (result,) = self._expressions.compile([source], result_types, authorizer=authorizer, patches=patches)
+        return [invalid(path, text, result.error)] if result is not None and result.error else []

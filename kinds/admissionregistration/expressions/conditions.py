@@ -19,20 +19,24 @@ from apimachinery.fields import aggregate
 REQUEST = types.struct("kubernetes.AdmissionRequest")
 NAMESPACE = types.struct("kubernetes.Namespace")
 VARIABLES = types.struct("kubernetes.variables")
-_TEXTS = types.list_of(types.STRING)
+_STRING_LIST = types.list_of(types.STRING)
 _LABELS = types.map_of(types.STRING, types.STRING)
 
 
 @lru_cache(maxsize=1)
-def _structs() -> dict[str, Mapping[str, FieldType]]:
-    kind, resource = types.struct("kubernetes.GroupVersionKind"), types.struct("kubernetes.GroupVersionResource")
-    user, text = types.struct("kubernetes.UserInfo"), types.STRING
-    metadata, spec = types.struct("kubernetes.NamespaceMetadata"), types.struct("kubernetes.NamespaceSpec")
-    status, condition = types.struct("kubernetes.NamespaceStatus"), types.struct("kubernetes.NamespaceCondition")
+def _struct_types() -> dict[str, Mapping[str, FieldType]]:
+    kind = types.struct("kubernetes.GroupVersionKind")
+    resource = types.struct("kubernetes.GroupVersionResource")
+    user = types.struct("kubernetes.UserInfo")
+    text = types.STRING
+    metadata = types.struct("kubernetes.NamespaceMetadata")
+    spec = types.struct("kubernetes.NamespaceSpec")
+    status = types.struct("kubernetes.NamespaceStatus")
+    condition = types.struct("kubernetes.NamespaceCondition")
     return {
         kind.name: fields(group=text, version=text, kind=text),
         resource.name: fields(group=text, version=text, resource=text),
-        user.name: fields(username=text, uid=text, groups=_TEXTS, extra=types.map_of(text, _TEXTS)),
+        user.name: fields(username=text, uid=text, groups=_STRING_LIST, extra=types.map_of(text, _STRING_LIST)),
         REQUEST.name: fields(
             **dict.fromkeys(("subResource", "requestSubResource", "name", "namespace", "operation"), text),
             **dict.fromkeys(("kind", "requestKind"), kind),
@@ -45,15 +49,15 @@ def _structs() -> dict[str, Mapping[str, FieldType]]:
             **dict.fromkeys(("labels", "annotations"), _LABELS),
             **dict.fromkeys(("creationTimestamp", "deletionTimestamp"), types.TIMESTAMP),
             **dict.fromkeys(("deletionGracePeriodSeconds", "generation"), types.INT),
-            finalizers=_TEXTS,
+            finalizers=_STRING_LIST,
         ),
-        spec.name: fields(finalizers=_TEXTS),
+        spec.name: fields(finalizers=_STRING_LIST),
         status.name: fields(conditions=types.list_of(condition), phase=text),
         condition.name: fields(status=text, type=text, lastTransitionTime=types.TIMESTAMP, message=text, reason=text),
     }
 
 
-def environment(
+def build_environment(
     *,
     params: bool = False,
     authorizer: bool = True,
@@ -69,8 +73,13 @@ def environment(
     """
     from apimachinery.cel.libraries.authorizer import AUTHORIZER_TYPE, RESOURCE_TYPE
 
-    what, known = objects or (types.DYN, None)
-    names: dict[str, Type] = {"object": what, "oldObject": what, "namespaceObject": NAMESPACE, "request": REQUEST}
+    object_type, object_provider = objects or (types.DYN, None)
+    names: dict[str, Type] = {
+        "object": object_type,
+        "oldObject": object_type,
+        "namespaceObject": NAMESPACE,
+        "request": REQUEST,
+    }
     if variables is not None:
         names["variables"] = VARIABLES
     if params:
@@ -78,8 +87,8 @@ def environment(
     if authorizer:
         names["authorizer"] = AUTHORIZER_TYPE
         names["authorizer.requestResource"] = RESOURCE_TYPE
-    provider = known if known is not None else ObjectTypes()
-    provider.structs = {**provider.structs, **_structs()}
+    provider = object_provider if object_provider is not None else ObjectTypes()
+    provider.structs = {**provider.structs, **_struct_types()}
     provider.structs[VARIABLES.name] = fields(**(variables or {}))
     return Environment(names, provider, libraries)
 
@@ -107,16 +116,16 @@ class CompilationResult:
             raise CelError(f"expression '{self.text}' resulted in error: {error}") from error
 
 
-def compiled(env: Environment, text: str, wanted: Sequence[Type] = ()) -> CompilationResult:
+def compile_expression(env: Environment, text: str, result_types: Sequence[Type] = ()) -> CompilationResult:
     """Compiles an expression and checks that its result type is in `result_types` (empty: any type)."""
     try:
         program = env.compile(text)
     except CelCompileError as error:
         return CompilationResult(text, None, f"compilation failed: {error}")
-    if wanted and program.type not in wanted:
-        shown = f"one of [{' '.join(map(str, wanted))}]" if len(wanted) > 1 else str(wanted[0])
+    if result_types and program.type not in result_types:
+        expected = f"one of [{' '.join(map(str, result_types))}]" if len(result_types) > 1 else str(result_types[0])
         got = "null_type" if program.type.kind is types.CelKind.NULL else program.type  # as in upstream
-        return CompilationResult(text, None, f"must evaluate to {shown} but got {got}")
+        return CompilationResult(text, None, f"must evaluate to {expected} but got {got}")
     return CompilationResult(text, program)
 
 
@@ -137,7 +146,9 @@ class MatchConditions:
 
     def __init__(self, conditions: Iterable[Mapping[str, Any]], *, params: bool = False) -> None:
         env = _condition_environment(params)
-        self._conditions = [compiled(env, str(one.get("expression") or ""), (types.BOOL,)) for one in conditions]
+        self._conditions = [
+            compile_expression(env, str(condition.get("expression") or ""), (types.BOOL,)) for condition in conditions
+        ]
 
     def __bool__(self) -> bool:
         return bool(self._conditions)
@@ -145,7 +156,7 @@ class MatchConditions:
     def evaluate(self, bindings: Mapping[str, Any], *, fail: bool) -> MatchResult:
         """Evaluates the conditions; `fail` is whether the failure policy is Fail. May raise `Undecided`."""
         budget = Budget(MATCH_CONDITIONS_BUDGET)
-        wrong: list[str] = []
+        errors: list[str] = []
         for condition in self._conditions:
             try:
                 if condition.run(bindings, budget) is False:
@@ -153,12 +164,12 @@ class MatchConditions:
             except OutOfBudgetError as error:
                 return MatchResult(False, str(error) if fail else "")
             except CelError as error:
-                wrong.append(str(error))
-        if not wrong:
+                errors.append(str(error))
+        if not errors:
             return MatchResult(True)
-        return MatchResult(False, aggregate(wrong) if fail else "")
+        return MatchResult(False, aggregate(errors) if fail else "")
 
 
 @lru_cache(maxsize=2)
 def _condition_environment(params: bool) -> Environment:
-    return environment(params=params)
+    return build_environment(params=params)

@@ -8,7 +8,7 @@ from typing import Any
 
 from apimachinery.cel import types
 from apimachinery.cel.errors import CelError
-from apimachinery.cel.libraries.standard import by_first
+from apimachinery.cel.libraries.standard import first_arg_cost
 from apimachinery.cel.library import Library
 from apimachinery.cel.time_values import Duration, Timestamp
 from apimachinery.cel.types import FieldType, ObjectTypes
@@ -19,7 +19,7 @@ _PATCH_FIELDS = types.fields(**{"op": types.STRING, "from": types.STRING, "path"
 PATCHES = Library()
 
 
-@PATCHES.function("jsonpatch.escapeKey(string) -> string", "string_jsonpatch_escapeKey_string", by_first)
+@PATCHES.function("jsonpatch.escapeKey(string) -> string", "string_jsonpatch_escapeKey_string", first_arg_cost)
 def _escape_key(text: str) -> str:
     return text.replace("~", "~0").replace("/", "~1")
 
@@ -27,35 +27,35 @@ def _escape_key(text: str) -> str:
 class PatchTypes(ObjectTypes):
     """The CEL type provider for mutations: `JSONPatch`, and `Object` and its nested types with arbitrary fields."""
 
-    def known(self, name: str) -> bool:
-        return _is_object(name) or name == JSON_PATCH.name or super().known(name)
+    def has_type(self, name: str) -> bool:
+        return _is_object(name) or name == JSON_PATCH.name or super().has_type(name)
 
-    def field(self, name: str, wanted: str) -> FieldType | None:
+    def field(self, name: str, field_name: str) -> FieldType | None:
         if _is_object(name):
-            return FieldType(types.DYN, wanted)
+            return FieldType(types.DYN, field_name)
         if name == JSON_PATCH.name:
-            return _PATCH_FIELDS.get(wanted)
-        return super().field(name, wanted)
+            return _PATCH_FIELDS.get(field_name)
+        return super().field(name, field_name)
 
 
 def _is_object(name: str) -> bool:
     return name == OBJECT.name or name.startswith(f"{OBJECT.name}.")
 
 
-def check_names(value: Any, path: str) -> None:
+def check_type_names(value: Any, path: str) -> None:
     """Raises CelError if an object's type does not match the field that contains it."""
     if isinstance(value, TypedObject):
         if value.name != path:
-            what = f'unexpected type name "{value.name}", expected "{path}"'
-            raise CelError(f"type mismatch: {what}, which matches field name path from root Object type")
-        for name, one in value.items():
-            check_names(one, f"{path}.{name}")
+            message = f'unexpected type name "{value.name}", expected "{path}"'
+            raise CelError(f"type mismatch: {message}, which matches field name path from root Object type")
+        for name, item in value.items():
+            check_type_names(item, f"{path}.{name}")
     elif isinstance(value, list):
-        for one in value:
-            check_names(one, path)
+        for item in value:
+            check_type_names(item, path)
     elif isinstance(value, Mapping):
-        for one in value.values():
-            check_names(one, path)
+        for item in value.values():
+            check_type_names(item, path)
 
 
 def to_json(value: Any) -> Any:
@@ -65,16 +65,16 @@ def to_json(value: Any) -> Any:
     if isinstance(value, int):
         return int(value)
     if isinstance(value, list):
-        return [to_json(one) for one in value]
+        return [to_json(item) for item in value]
     if isinstance(value, Mapping):
         if not all(isinstance(key, str) for key in value):
             raise CelError("map keys must be strings")
-        return {key: to_json(one) for key, one in value.items()}
+        return {key: to_json(item) for key, item in value.items()}
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
     if isinstance(value, Timestamp | Duration):
         return str(value)
     if isinstance(value, Optional) and value.present:
         return to_json(value.value)
-    what = "JSONPath valueExpression evaluated to a type that could not marshal to JSON"
-    raise CelError(f"{what}: {type_name(value)}")
+    message = "JSONPath valueExpression evaluated to a type that could not marshal to JSON"
+    raise CelError(f"{message}: {type_name(value)}")

@@ -8,12 +8,17 @@ from typing import Any
 
 from apimachinery.cel import types
 from apimachinery.cel.types import FieldType, ObjectTypes, Type
-from kinds.custom.rules.decl_types import spellings
+from kinds.custom.rules.decl_types import cel_field_names
 
 Schema = Mapping[str, Any]
-_SIMPLE = {"boolean": types.BOOL, "number": types.DOUBLE, "integer": types.INT, "string": types.STRING}
-_TEXTS = {"byte": types.BYTES, "duration": types.DURATION, "date": types.TIMESTAMP, "date-time": types.TIMESTAMP}
-_EITHER = "int-or-string"
+_SCALAR_TYPES = {"boolean": types.BOOL, "number": types.DOUBLE, "integer": types.INT, "string": types.STRING}
+_STRING_FORMAT_TYPES = {
+    "byte": types.BYTES,
+    "duration": types.DURATION,
+    "date": types.TIMESTAMP,
+    "date-time": types.TIMESTAMP,
+}
+_INT_OR_STRING = "int-or-string"
 
 
 class SchemaTypes(ObjectTypes):
@@ -28,53 +33,55 @@ class SchemaTypes(ObjectTypes):
         """Adds `components.schemas` of a document."""
         self._schemas.update(schemas)
 
-    def kind(self, group: str, version: str, kind: str) -> Type | None:
+    def type_for_kind(self, group: str, version: str, kind: str) -> Type | None:
         """The type of a kind, None if there is no schema for it."""
-        wanted = {"group": group, "version": version, "kind": kind}
+        gvk = {"group": group, "version": version, "kind": kind}
         for name, schema in self._schemas.items():
-            if wanted in (schema.get("x-kubernetes-group-version-kind") or ()):
-                return self._type({"$ref": name}, name)
+            if gvk in (schema.get("x-kubernetes-group-version-kind") or ()):
+                return self._cel_type({"$ref": name}, name)
         return None
 
-    def known(self, name: str) -> bool:
-        return name in self._schemas or name in self._inline or super().known(name)
+    def has_type(self, name: str) -> bool:
+        return name in self._schemas or name in self._inline or super().has_type(name)
 
-    def field(self, name: str, wanted: str) -> FieldType | None:
+    def field(self, name: str, field_name: str) -> FieldType | None:
         if name not in self.structs:
             self.structs[name] = self._fields(name)
-        return super().field(name, wanted)
+        return super().field(name, field_name)
 
     def _fields(self, name: str) -> dict[str, FieldType]:
         schema = self._inline.get(name) or self._schemas.get(name) or {}
-        found: dict[str, FieldType] = {}
-        for key, one in (schema.get("properties") or {}).items():
-            names = spellings(key)
-            what = self._type(one, f"{name}.{key}") if names else None
-            if what is not None:
-                found |= dict.fromkeys(names, FieldType(what, key))
-        return found
+        field_types: dict[str, FieldType] = {}
+        for key, subschema in (schema.get("properties") or {}).items():
+            names = cel_field_names(key)
+            cel_type = self._cel_type(subschema, f"{name}.{key}") if names else None
+            if cel_type is not None:
+                field_types |= dict.fromkeys(names, FieldType(cel_type, key))
+        return field_types
 
-    def _type(self, schema: Schema, place: str) -> Type | None:
+    def _cel_type(self, schema: Schema, type_name: str) -> Type | None:
         """Returns the CEL type of a schema, or None if expressions cannot use it."""
-        reference = schema.get("$ref") or next((one.get("$ref") for one in schema.get("allOf") or ()), None)
+        reference = schema.get("$ref") or next((subschema.get("$ref") for subschema in schema.get("allOf") or ()), None)
         if reference:
-            place = str(reference).rpartition("/")[2]
-            schema = self._schemas.get(place) or {}
-        if schema.get("x-kubernetes-int-or-string") or schema.get("format") == _EITHER:
+            type_name = str(reference).rpartition("/")[2]
+            schema = self._schemas.get(type_name) or {}
+        if schema.get("x-kubernetes-int-or-string") or schema.get("format") == _INT_OR_STRING:
             return types.DYN
-        kind, items, more = schema.get("type"), schema.get("items"), schema.get("additionalProperties")
+        kind = schema.get("type")
+        items = schema.get("items")
+        additional = schema.get("additionalProperties")
         if kind == "array":
-            item = self._type(items, f"{place}.@idx") if items else None
+            item = self._cel_type(items, f"{type_name}.@idx") if items else None
             return types.list_of(item) if item is not None else None
         if kind == "object":
-            if isinstance(more, Mapping):
-                value = self._type(more, f"{place}.@elem")
+            if isinstance(additional, Mapping):
+                value = self._cel_type(additional, f"{type_name}.@elem")
                 return types.map_of(types.STRING, value) if value is not None else None
             if not reference:
-                self._inline[place] = schema
-            return types.struct(place)
+                self._inline[type_name] = schema
+            return types.struct(type_name)
         if kind == "string":
-            return _TEXTS.get(schema.get("format") or "", types.STRING)
+            return _STRING_FORMAT_TYPES.get(schema.get("format") or "", types.STRING)
         if kind is None and schema.get("oneOf"):
             return types.STRING
-        return _SIMPLE.get(str(kind))
+        return _SCALAR_TYPES.get(str(kind))

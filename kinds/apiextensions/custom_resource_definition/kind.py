@@ -10,10 +10,10 @@ from apimachinery.schema.build import KEPT_EMPTY_SCHEMA_FIELDS
 from kinds.apiextensions.custom_resource_definition import validation as custom_resource_definition_validation
 from kinds.apiextensions.custom_resource_definition.schemas import version_schemas, walk_schemas
 from kinds.custom.schema import LIST_TYPE
-from kinds.parts.table_cells import DEFAULT, NAME, Cells
+from kinds.parts.table_cells import DEFAULT_COLUMNS, NAME, Cells
 
 
-def default(obj: Obj) -> None:
+def set_defaults(obj: Obj) -> None:
     spec = obj.setdefault("spec", {})
     names = spec.setdefault("names", {})
     kind = names.get("kind", "")
@@ -28,11 +28,11 @@ def default(obj: Obj) -> None:
             status["storedVersions"] = stored[:1]
 
 
-def record_stored_version(definition: Obj) -> None:
+def record_stored_version(crd: Obj) -> None:
     """Adds the CRD's storage version to `status.storedVersions`."""
-    for version in definition.get("spec", {}).get("versions") or ():
+    for version in crd.get("spec", {}).get("versions") or ():
         if version.get("storage"):
-            status = definition["status"] = dict(definition.get("status") or {})
+            status = crd["status"] = dict(crd.get("status") or {})
             stored = list(status.get("storedVersions") or ())
             if version.get("name") not in stored:
                 stored.append(version.get("name"))
@@ -40,21 +40,21 @@ def record_stored_version(definition: Obj) -> None:
             return
 
 
-def without_empty_parts(definition: Obj) -> Obj:
+def drop_empty_schema_fields(crd: Obj) -> Obj:
     """Returns the CRD without empty lists and maps in its schemas; the metadata is shared, not copied.
 
     Only validation distinguishes empty values from absent ones.
     """
-    if not _empty_parts(definition):
-        return definition
-    rest = {**definition, "spec": copy.deepcopy(definition["spec"])}
-    for schema, field in _empty_parts(rest):
+    if not _empty_schema_fields(crd):
+        return crd
+    result = {**crd, "spec": copy.deepcopy(crd["spec"])}
+    for schema, field in _empty_schema_fields(result):
         schema.pop(field, None)
-    return rest
+    return result
 
 
-def _empty_parts(definition: Obj) -> list[tuple[Obj, str]]:
-    schemas = walk_schemas(*version_schemas(definition))
+def _empty_schema_fields(crd: Obj) -> list[tuple[Obj, str]]:
+    schemas = walk_schemas(*version_schemas(crd))
     return [
         (schema, field)
         for schema in schemas
@@ -64,17 +64,18 @@ def _empty_parts(definition: Obj) -> list[tuple[Obj, str]]:
 
 
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
-    now, then = (
-        {text for schema in walk_schemas(*version_schemas(one)) for text in _schema_warnings(schema)}
-        for one in (obj, old or {})
+    new_warnings, old_warnings = (
+        {text for schema in walk_schemas(*version_schemas(crd)) for text in _schema_warnings(schema)}
+        for crd in (obj, old or {})
     )
-    return sorted(now - then)
+    return sorted(new_warnings - old_warnings)
 
 
 def _schema_warnings(schema: Obj) -> Iterator[str]:
     from apimachinery.formats import known_format
 
-    name, kind = schema.get("format") or "", schema.get("type") or ""
+    name = schema.get("format") or ""
+    kind = schema.get("type") or ""
     if name and not known_format(name, (kind,) if kind else ()):
         yield f"unrecognized format {quote(name)}"
     items = schema.get("items")
@@ -85,34 +86,34 @@ def _schema_warnings(schema: Obj) -> Iterator[str]:
         )
 
 
-def row(obj: Obj, now: float) -> Cells:
-    return [",".join(sorted(one["name"] for one in (obj.get("spec") or {}).get("versions") or ()))]
+def table_row(obj: Obj, now: float) -> Cells:
+    return [",".join(sorted(version["name"] for version in (obj.get("spec") or {}).get("versions") or ()))]
 
 
 CUSTOM_RESOURCE_DEFINITION = Kind(
     "apiextensions.k8s.io/v1 customresourcedefinitions CustomResourceDefinition c all short=crd,crds "
     "cat=api-extensions status:status key=apiextensions.k8s.io/customresourcedefinitions",
-    defaults=default,
+    defaults=set_defaults,
     rules=Rules(
-        create=custom_resource_definition_validation.create,
-        update=custom_resource_definition_validation.update,
+        create=custom_resource_definition_validation.validate_create,
+        update=custom_resource_definition_validation.validate_update,
         create_on_update=False,
         core_finalizers=False,
-        subresources={"status": custom_resource_definition_validation.status_update},
+        subresources={"status": custom_resource_definition_validation.validate_status_update},
     ),
     columns=(
         NAME,
         "Group|string||0|The API group of the custom resource.|spec.group",
         "Scope|string||0|Whether the resource is namespaced or cluster-scoped.|spec.scope",
         "Versions|string||0|The names of all versions.",
-        DEFAULT[1],
+        DEFAULT_COLUMNS[1],
     ),
-    row=row,
-    advice=warnings,
-    first_status={"conditions": None, "acceptedNames": {"plural": "", "kind": ""}, "storedVersions": None},
-    generation=("spec",),
-    needs_version=True,
+    row=table_row,
+    warnings=warnings,
+    initial_status={"conditions": None, "acceptedNames": {"plural": "", "kind": ""}, "storedVersions": None},
+    generation_fields=("spec",),
+    requires_resource_version=True,
     prepare_for_create=lambda obj, now: record_stored_version(obj),
     prepare_for_update=lambda obj, old, now: record_stored_version(obj),
-    stored=without_empty_parts,
+    to_stored=drop_empty_schema_fields,
 )

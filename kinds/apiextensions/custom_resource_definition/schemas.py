@@ -9,134 +9,147 @@ from dataclasses import dataclass, replace
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, FieldError, Path, forbidden, invalid, not_supported, required
-from kinds.apiextensions.custom_resource_definition.structural import list_type, map_type, structural
-from kinds.custom.schema import EMBEDDED, INT_OR_STRING, META_FIELDS, PRESERVE, RULES, Schema
+from kinds.apiextensions.custom_resource_definition.structural import (
+    validate_list_type,
+    validate_map_type,
+    validate_structural,
+)
+from kinds.custom.schema import EMBEDDED, INT_OR_STRING, META_FIELDS, PRESERVE, VALIDATIONS, Schema
 
 TYPES = ("array", "boolean", "integer", "number", "object", "string")
 _FORBIDDEN = ("id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref")
-_COUNT_EMPTY = ("additionalItems", "dependencies", "$ref")
+_FORBIDDEN_EVEN_IF_EMPTY = ("additionalItems", "dependencies", "$ref")
 #: In the order in which upstream looks for them.
-_UNREADABLE = ("id", "$schema", "$ref", "patternProperties", "dependencies", "additionalItems", "definitions")
+_UNSUPPORTED_FIELDS = ("id", "$schema", "$ref", "patternProperties", "dependencies", "additionalItems", "definitions")
 REASONS = ("FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired")
-_AT_ROOT = (
+_ALLOWED_AT_ROOT = (
     "description", "type", "format", "title", "maximum", "exclusiveMaximum", "minimum", "exclusiveMinimum",
     "maxLength", "minLength", "pattern", "maxItems", "minItems", "uniqueItems", "multipleOf", "required", "items",
-    "properties", "externalDocs", "example", PRESERVE, RULES,
+    "properties", "externalDocs", "example", PRESERVE, VALIDATIONS,
 )  # fmt: skip
 _BEFORE_TYPE = {"id", "$schema", "$ref"}
-_SAY_NOTHING_EMPTY = frozenset(("id", "$schema", "nullable", EMBEDDED, INT_OR_STRING))
-_AT_ROOT_TEXT = (
+_UNSET_IF_EMPTY = frozenset(("id", "$schema", "nullable", EMBEDDED, INT_OR_STRING))
+_ROOT_FIELDS_MESSAGE = (
     "only [Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum MaxLength MinLength Pattern "
     "MaxItems MinItems UniqueItems MultipleOf Required Items Properties ExternalDocs Example XPreserveUnknownFields "
     "XValidations] fields are allowed at the root of the schema if the status subresource is enabled"
 )
 
 
-def validation(holder: Obj | None, status: bool, path: Path) -> Errors:
+def validate_openapi_schema(holder: Obj | None, status: bool, path: Path) -> Errors:
     """Validates the `openAPIV3Schema` in `holder`. With the `status` subresource, the root allows fewer keywords."""
     schema = (holder or {}).get("openAPIV3Schema")
     if schema is None:
         return []
-    place = path.child("openAPIV3Schema")
-    found = [*_root(schema, path)] if status else []
+    schema_path = path.child("openAPIV3Schema")
+    errors = [*_validate_root(schema, path)] if status else []
     if schema.get("nullable"):
-        found.append(forbidden(path.child("openAPIV3Schema.nullable"), "nullable cannot be true at the root"))
+        errors.append(forbidden(path.child("openAPIV3Schema.nullable"), "nullable cannot be true at the root"))
     unsupported = unsupported_field_error(schema)
-    structural_errors = [] if unsupported else structural(schema, place) or [*_defaults(schema, place)]
-    keyword_errors = [*_schema(schema, place, _Context(), root=True)]
-    found += structural_errors + keyword_errors
-    if unsupported and not found:
-        found.append(invalid(place, "", unsupported))
-    return found if structural_errors or unsupported else [*found, *_expressions(schema, place, keyword_errors)]
+    structural_errors = (
+        [] if unsupported else validate_structural(schema, schema_path) or [*_validate_defaults(schema, schema_path)]
+    )
+    keyword_errors = [*_validate_schema(schema, schema_path, _Context(), root=True)]
+    errors += structural_errors + keyword_errors
+    if unsupported and not errors:
+        errors.append(invalid(schema_path, "", unsupported))
+    return (
+        errors
+        if structural_errors or unsupported
+        else [*errors, *_validate_cel_rules(schema, schema_path, keyword_errors)]
+    )
 
 
-def violations(versions: Iterable[Obj]) -> Errors:
+def structural_violations(versions: Iterable[Obj]) -> Errors:
     """Yields the reasons why the schemas of a CRD's versions are not structural."""
-    for place, version in Path("spec", "versions").items(versions):
+    for schema_path, version in Path("spec", "versions").items(versions):
         schema = (version.get("schema") or {}).get("openAPIV3Schema")
         if schema is not None and not unsupported_field_error(schema):
-            yield from structural(schema, place.child("schema", "openAPIV3Schema"))
+            yield from validate_structural(schema, schema_path.child("schema", "openAPIV3Schema"))
 
 
-def _defaults(schema: Obj, path: Path) -> Errors:
+def _validate_defaults(schema: Obj, path: Path) -> Errors:
     if not has_defaults(schema):
         return []
-    from kinds.apiextensions.custom_resource_definition.defaults_in_schemas import check
+    from kinds.apiextensions.custom_resource_definition.defaults_in_schemas import validate_defaults
 
-    return check(schema, path)
+    return validate_defaults(schema, path)
 
 
-def _expressions(schema: Obj, path: Path, refused: list[FieldError]) -> Errors:
+def _validate_cel_rules(schema: Obj, path: Path, earlier_errors: list[FieldError]) -> Errors:
     """Compiles the CEL rules of those subschemas that have no `earlier_errors`."""
-    if not any(one.get(RULES) for one in walk_schemas(schema)):
+    if not any(subschema.get(VALIDATIONS) for subschema in walk_schemas(schema)):
         return []
     # Imported lazily: most CRDs have no CEL rules.
-    from kinds.apiextensions.custom_resource_definition.cel_validation import check
+    from kinds.apiextensions.custom_resource_definition.cel_validation import validate_cel_rules
 
-    return check(schema, path, [one.path for one in refused])
+    return validate_cel_rules(schema, path, [error.path for error in earlier_errors])
 
 
-def _root(schema: Obj, path: Path) -> Errors:
+def _validate_root(schema: Obj, path: Path) -> Errors:
     """The first error at the root, in upstream's order of fields: some fields come before `type`."""
     # Empty texts and false do not count as set; an empty list, an empty map and 0 do.
     present = {
-        field for field, value in schema.items() if value or (value is not None and field not in _SAY_NOTHING_EMPTY)
+        field for field, value in schema.items() if value or (value is not None and field not in _UNSET_IF_EMPTY)
     }
-    disallowed = present - set(_AT_ROOT)
-    kind = schema.get("type")
-    if kind and kind != "object" and not disallowed & _BEFORE_TYPE:
+    disallowed = present - set(_ALLOWED_AT_ROOT)
+    schema_type = schema.get("type")
+    if schema_type and schema_type != "object" and not disallowed & _BEFORE_TYPE:
         detail = 'only "object" is allowed as the type at the root of the schema if the status subresource is enabled'
-        return [invalid(path.child("openAPIV3Schema.type"), kind, detail)]
-    return [invalid(path.child("openAPIV3Schema"), schema, _AT_ROOT_TEXT)] if disallowed else []
+        return [invalid(path.child("openAPIV3Schema.type"), schema_type, detail)]
+    return [invalid(path.child("openAPIV3Schema"), schema, _ROOT_FIELDS_MESSAGE)] if disallowed else []
 
 
 def unsupported_field_error(schema: Obj) -> str:
     """Returns the error for a keyword that structural schemas cannot have, or "". Other checks reject it, too."""
-    for field in _UNREADABLE:
+    for field in _UNSUPPORTED_FIELDS:
         if schema.get(field) is not None if field == "additionalItems" else schema.get(field):
             return f"OpenAPIV3Schema '{'schema' if field == '$schema' else field}' is not supported"
     inner = [schema["not"]] if isinstance(schema.get("not"), dict) else []
-    inner += [one for field in ("allOf", "anyOf", "oneOf") for one in schema.get(field) or ()]
+    inner += [subschema for field in ("allOf", "anyOf", "oneOf") for subschema in schema.get(field) or ()]
     if found := next(filter(None, map(unsupported_field_error, inner)), ""):
         return found
     if schema.get(PRESERVE) is False:
         return f"internal error: '{PRESERVE}' must be true or undefined"
-    items, more = schema.get("items"), schema.get("additionalProperties")
+    items = schema.get("items")
+    additional = schema.get("additionalProperties")
     if items and isinstance(items, list):
         return "OpenAPIV3Schema 'items' must be a schema, but is an array"
-    inner = [items, *(schema.get("properties") or {}).values(), more]
-    return next(filter(None, (unsupported_field_error(one) for one in inner if isinstance(one, dict))), "")
+    inner = [items, *(schema.get("properties") or {}).values(), additional]
+    return next(
+        filter(None, (unsupported_field_error(subschema) for subschema in inner if isinstance(subschema, dict))), ""
+    )
 
 
-def version_schemas(definition: Obj) -> Iterator[Obj]:
-    for version in (definition.get("spec") or {}).get("versions") or ():
+def version_schemas(crd: Obj) -> Iterator[Obj]:
+    for version in (crd.get("spec") or {}).get("versions") or ():
         schema = (version.get("schema") or {}).get("openAPIV3Schema")
         if schema is not None:
             yield schema
 
 
 def has_defaults(schema: Obj) -> bool:
-    return any(one.get("default") is not None for one in walk_schemas(schema))
+    return any(subschema.get("default") is not None for subschema in walk_schemas(schema))
 
 
 def walk_schemas(*schemas: Obj) -> Iterator[Obj]:
     """Yields the given schemas and all schemas nested in them."""
-    rest = list(schemas)
-    while rest:
-        yield (schema := rest.pop())
-        rest += [one for _, one in children(schema)]
+    pending = list(schemas)
+    while pending:
+        yield (schema := pending.pop())
+        pending += [subschema for _, subschema in child_schemas(schema)]
 
 
-def children(schema: Obj) -> Iterator[tuple[str, Obj]]:
+def child_schemas(schema: Obj) -> Iterator[tuple[str, Obj]]:
     """The schemas directly inside a schema, each with the last part of its path."""
     for field in ("additionalProperties", "items", "not"):
         if isinstance(schema.get(field), dict):
             yield field, schema[field]
-    for name, one in (schema.get("properties") or {}).items():
-        yield f"properties[{name}]", one
+    for name, subschema in (schema.get("properties") or {}).items():
+        yield f"properties[{name}]", subschema
     for field in ("allOf", "oneOf", "anyOf"):
-        for index, one in enumerate(schema.get(field) or ()):
-            yield f"{field}[{index}]", one
+        for index, subschema in enumerate(schema.get(field) or ()):
+            yield f"{field}[{index}]", subschema
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,40 +160,43 @@ class _Context:
     inside_meta: bool = False
 
 
-def _schema(schema: Obj, path: Path, context: _Context, *, root: bool = False) -> Errors:
-    yield from _vocabulary(schema, path, context)
+def _validate_schema(schema: Obj, path: Path, context: _Context, *, root: bool = False) -> Errors:
+    yield from _validate_keywords(schema, path, context)
     if schema.get("properties") and schema.get("additionalProperties") not in (None, True):
         yield forbidden(path.child("additionalProperties"), "additionalProperties and properties are mutual exclusive")
-    for part, one in children(schema):
-        inner, name = context, part.removeprefix("properties[").removesuffix("]")
+    for part, subschema in child_schemas(schema):
+        inner = context
+        name = part.removeprefix("properties[").removesuffix("]")
         if part == "additionalProperties" and context.inside_meta:
             inner = replace(context, no_defaults="inside additionalProperties applying to object metadata")
         elif part != name and name in META_FIELDS and (root or schema.get(EMBEDDED)):
             inner = _Context(f"in top-level {name}" if root else context.no_defaults, inside_meta=True)
-        yield from _schema(one, path.child(part), inner)
+        yield from _validate_schema(subschema, path.child(part), inner)
     # These keywords are forbidden (`items` only as a list), but their subschemas are still validated.
     for field in ("definitions", "dependencies", "items"):
-        for place, one in path.each(schema, field) if field != "items" or isinstance(schema.get(field), list) else ():
-            yield from _schema(one, place, context) if isinstance(one, dict) else ()
+        for schema_path, subschema in (
+            path.each(schema, field) if field != "items" or isinstance(schema.get(field), list) else ()
+        ):
+            yield from _validate_schema(subschema, schema_path, context) if isinstance(subschema, dict) else ()
     if schema.get(PRESERVE) is False:
         yield invalid(path.child(PRESERVE), False, "must be true or undefined")
-    yield from map_type(schema, path)
-    yield from list_type(schema, path)
-    for where, rule in path.each(schema, RULES):
-        yield from _rule(rule, where)
-        yield from _rule_field(rule, schema, where)
+    yield from validate_map_type(schema, path)
+    yield from validate_list_type(schema, path)
+    for rule_path, rule in path.each(schema, VALIDATIONS):
+        yield from _validate_rule(rule, rule_path)
+        yield from _validate_rule_field_path(rule, schema, rule_path)
 
 
-def _vocabulary(schema: Obj, path: Path, context: _Context) -> Errors:
-    kind = schema.get("type") or ""
-    if kind and kind not in TYPES:
-        yield not_supported(path.child("type"), kind, TYPES)
+def _validate_keywords(schema: Obj, path: Path, context: _Context) -> Errors:
+    schema_type = schema.get("type") or ""
+    if schema_type and schema_type not in TYPES:
+        yield not_supported(path.child("type"), schema_type, TYPES)
     if schema.get("default") is not None and context.no_defaults:
         yield forbidden(path.child("default"), f"must not be set {context.no_defaults}")
     for field in _FORBIDDEN:
-        if schema.get(field) or (schema.get(field) is not None and field in _COUNT_EMPTY):
+        if schema.get(field) or (schema.get(field) is not None and field in _FORBIDDEN_EVEN_IF_EMPTY):
             yield forbidden(path.child(field), f"{field} is not supported")
-    if kind == "null":
+    if schema_type == "null":
         yield forbidden(path.child("type"), "type cannot be set to null, use nullable as an alternative")
     if schema.get("items") and isinstance(schema["items"], list):
         yield forbidden(path.child("items"), "items must be a schema object and not an array")
@@ -191,32 +207,33 @@ def _vocabulary(schema: Obj, path: Path, context: _Context) -> Errors:
         yield forbidden(path.child("uniqueItems"), detail)
 
 
-def _rule_field(rule: Obj, schema: Obj, path: Path) -> Errors:
+def _validate_rule_field_path(rule: Obj, schema: Obj, path: Path) -> Errors:
     """Checks that the schema has the field that a rule names in `fieldPath`."""
     if not rule.get("fieldPath") or unsupported_field_error(schema):
         return []
-    from kinds.custom.rules.compiled import field_path  # loads CEL, so import it late
+    from kinds.custom.rules.compiled import resolve_field_path  # loads CEL, so import it late
 
     try:
-        field_path(rule["fieldPath"], Schema(schema))
+        resolve_field_path(rule["fieldPath"], Schema(schema))
     except ValueError:
         return [invalid(path.child("fieldPath"), rule["fieldPath"], "must be a valid path")]
     return []
 
 
-def _breaks(text: str) -> bool:
+def _has_line_breaks(text: str) -> bool:
     return "\n" in text or "\r" in text
 
 
-def _rule(rule: Obj, path: Path) -> Errors:
-    text, message = rule.get("rule") or "", rule.get("message") or ""
+def _validate_rule(rule: Obj, path: Path) -> Errors:
+    text = rule.get("rule") or ""
+    message = rule.get("message") or ""
     if not text.strip():
         yield required(path.child("rule"), "rule is not specified")
     elif message and not message.strip():
         yield invalid(path.child("message"), message, "must be non-empty if specified")
-    elif _breaks(message.strip()):
+    elif _has_line_breaks(message.strip()):
         yield invalid(path.child("message"), message, "must not contain line breaks")
-    elif _breaks(text.strip()) and not message.strip():
+    elif _has_line_breaks(text.strip()) and not message.strip():
         yield required(path.child("message"), "message must be specified if rule contains line breaks")
     expression = rule.get("messageExpression") or ""
     if expression and not expression.strip():
@@ -227,5 +244,5 @@ def _rule(rule: Obj, path: Path) -> Errors:
     field = rule.get("fieldPath") or ""
     if field and not field.strip():
         yield invalid(path.child("fieldPath"), field, "must be non-empty if specified")
-    if _breaks(field):
+    if _has_line_breaks(field):
         yield invalid(path.child("fieldPath"), field, "must not contain line breaks")

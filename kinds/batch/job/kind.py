@@ -3,90 +3,93 @@
 from apimachinery import Obj, timestamps
 from apimachinery.fields import Path, Warnings
 from apimachinery.kind import Kind, Rules
-from apimachinery.selectable import Selectable, StatusView, text
+from apimachinery.selectable import Selectable, StatusView, field_value_text
 from kinds.batch.job import status, strategy
 from kinds.batch.job import validation as job_validation
 from kinds.parts import ages
-from kinds.parts.table_cells import AGE, NAME, TEMPLATE, Cells, parts
+from kinds.parts.table_cells import AGE, NAME, TEMPLATE_COLUMNS, Cells, spec_and_status
 from kinds.podspec import defaults
-from kinds.podspec.api_warnings import is_changed, name, template_of
+from kinds.podspec.api_warnings import generation_changed, name_warnings, pod_template_warnings
 
 
-def default(obj: Obj) -> None:
+def set_defaults(obj: Obj) -> None:
     labels = (obj["spec"].get("template") or {}).get("metadata", {}).get("labels")
     metadata = obj.setdefault("metadata", {})
     if labels and not metadata.get("labels"):
         metadata["labels"] = labels  # the same dict: labels that the template gets later are the Job's, too
-    defaults.template(obj["spec"])
+    defaults.set_template_defaults(obj["spec"])
 
 
 def warnings(obj: Obj, old: Obj | None) -> Warnings:
     if old is None:
-        yield from name(obj)
-    if is_changed(obj, old):
+        yield from name_warnings(obj)
+    if generation_changed(obj, old):
         yield from spec_warnings(obj["spec"], Path("spec"))
 
 
 def spec_warnings(spec: Obj, path: Path) -> Warnings:
-    many = (spec.get("completions") or 0) > 100_000 and (spec.get("parallelism") or 0) > 10_000
-    if many and spec.get("completionMode") == "Indexed":
+    is_large = (spec.get("completions") or 0) > 100_000 and (spec.get("parallelism") or 0) > 10_000
+    if is_large and spec.get("completionMode") == "Indexed":
         yield (
             f"{path}: In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than "
             "10^4, Kubernetes might not be able to track completedIndexes when a big number of indexes fail"
         )
-    yield from template_of(spec.get("template"), path.child("template"))
+    yield from pod_template_warnings(spec.get("template"), path.child("template"))
 
 
-def row(obj: Obj, now: float) -> Cells:
-    spec, status = parts(obj)
-    done, wanted, parallel = status.get("succeeded") or 0, spec.get("completions"), spec.get("parallelism") or 0
-    if wanted is not None:
-        completions = f"{done}/{wanted}"
+def table_row(obj: Obj, now: float) -> Cells:
+    spec, status = spec_and_status(obj)
+    succeeded = status.get("succeeded") or 0
+    desired = spec.get("completions")
+    parallel = spec.get("parallelism") or 0
+    if desired is not None:
+        completions = f"{succeeded}/{desired}"
     else:
-        completions = f"{done}/1 of {parallel}" if parallel > 1 else f"{done}/1"
-    started, ended = status.get("startTime"), status.get("completionTime")
+        completions = f"{succeeded}/1 of {parallel}" if parallel > 1 else f"{succeeded}/1"
+    started = status.get("startTime")
+    ended = status.get("completionTime")
     seconds = timestamps.parse_or(ended, now) - timestamps.parse_or(started, now)
-    return [_job_state(obj), completions, ages.human(seconds) if started else ""]
+    return [_job_state(obj), completions, ages.human_duration(seconds) if started else ""]
 
 
 def _job_state(obj: Obj) -> str:
     """Returns the Job's Status cell: the true condition with the highest precedence, or "Running"."""
-    listed = (obj.get("status") or {}).get("conditions") or ()
-    states = {one.get("type"): one.get("status") == "True" for one in reversed(listed)}
+    conditions = (obj.get("status") or {}).get("conditions") or ()
+    states = {condition.get("type"): condition.get("status") == "True" for condition in reversed(conditions)}
     states["Terminating"] = bool((obj.get("metadata") or {}).get("deletionTimestamp"))
     order = ("Complete", "Failed", "Terminating", "Suspended", "FailureTarget", "SuccessCriteriaMet")
-    return next((one for one in order if states.get(one)), "Running")
+    return next((state for state in order if states.get(state)), "Running")
 
 
 JOB = Kind(
     "batch/v1 jobs Job n all cat=all status:status",
-    defaults=default,
+    defaults=set_defaults,
     rules=Rules(
-        create=job_validation.job,
-        update=job_validation.job_update,
+        create=job_validation.validate_job,
+        update=job_validation.validate_job_update,
         create_on_update=False,
         meta_on_update=True,
-        subresources={"status": status.update},
+        subresources={"status": status.validate_status_update},
     ),
-    advice=warnings,
+    warnings=warnings,
     columns=(
         NAME,
         "Status|string||0|Status of the job.",
         "Completions|string||0|JobStatus.succeeded",
         "Duration|string||0|How long the job has been running, or ran.",
         AGE,
-        *TEMPLATE,
+        *TEMPLATE_COLUMNS,
         "Selector|string||1|JobSpec.selector|?spec.selector=<none>",
     ),
-    row=row,
-    first_status={},
-    generation=("spec",),
+    row=table_row,
+    initial_status={},
+    generation_fields=("spec",),
     orphans_by_default=True,
-    prepare_for_create=strategy.create,
-    finish=strategy.label,
+    prepare_for_create=strategy.prepare_for_create,
+    canonicalize=strategy.set_default_labels,
     selectable=Selectable(
         StatusView,
-        lambda view: {"status.successful": text((view.status or {}).get("succeeded", 0))},
-        complaint='field label "{name}" not supported for Job',
+        lambda view: {"status.successful": field_value_text((view.status or {}).get("succeeded", 0))},
+        unsupported_message='field label "{name}" not supported for Job',
     ),
 )

@@ -6,7 +6,7 @@ JOB_NAME_LABELS = ("job-name", "batch.kubernetes.io/job-name")
 CONTROLLER_UID_LABELS = ("controller-uid", "batch.kubernetes.io/controller-uid")
 
 
-def create(job: Obj, now: str) -> None:
+def prepare_for_create(job: Obj, now: str) -> None:
     """Select the job's pods by its uid, unless the user manages the selector; a conflict is left for validation."""
     spec = job.setdefault("spec", {})
     if spec.get("manualSelector"):
@@ -19,11 +19,11 @@ def create(job: Obj, now: str) -> None:
         labels.setdefault(label, metadata.get("uid", ""))
     if spec.get("selector") is None:
         spec["selector"] = {}
-    matched = spec["selector"].setdefault("matchLabels", {})
-    matched.setdefault(CONTROLLER_UID_LABELS[1], metadata.get("uid", ""))
+    match_labels = spec["selector"].setdefault("matchLabels", {})
+    match_labels.setdefault(CONTROLLER_UID_LABELS[1], metadata.get("uid", ""))
 
 
-def label(job: Obj, is_new: bool) -> None:
+def set_default_labels(job: Obj, is_new: bool) -> None:
     """Copies the pod template's labels to a Job without labels, also on status updates."""
     if not job["metadata"].get("labels") and (labels := job["spec"]["template"].get("metadata", {}).get("labels")):
         job["metadata"]["labels"] = dict(labels)

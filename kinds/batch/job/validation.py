@@ -8,124 +8,133 @@ from apimachinery.fields import SPEC, Errors, Path, invalid, not_supported, requ
 from apimachinery.selectors import from_label_selector
 from kinds.batch.indexes import count_indexes
 from kinds.batch.job.strategy import CONTROLLER_UID_LABELS, JOB_NAME_LABELS
-from kinds.parts.fields import take
-from kinds.parts.metadata import immutable, label_selector
-from kinds.podspec.validation import pod_template
+from kinds.parts.fields import copy_field
+from kinds.parts.metadata import validate_immutable, validate_label_selector
+from kinds.podspec.validation import validate_pod_template
 
 NAME = Path("metadata", "name")
 
 
-def job(obj: Obj, *, prefixed: bool = True) -> Errors:
-    spec, meta = obj.get("spec") or {}, obj.get("metadata") or {}
-    yield from _generated_selector(spec, meta, prefixed)
-    yield from _whole_spec(spec)
-    name, completions = meta.get("name") or "", spec.get("completions") or 0
+def validate_job(obj: Obj, *, require_prefixed_labels: bool = True) -> Errors:
+    spec = obj.get("spec") or {}
+    meta = obj.get("metadata") or {}
+    yield from _validate_generated_selector(spec, meta, require_prefixed_labels)
+    yield from _validate_spec_and_selector(spec)
+    name = meta.get("name") or ""
+    completions = spec.get("completions") or 0
     if spec.get("completionMode") == "Indexed" and completions > 0:
         hostname = f"{name}-{completions - 1}"
         if names.dns1123_label(hostname):
             yield invalid(NAME, name, f"will not able to create pod with invalid DNS label: {hostname}")
 
 
-def _generated_selector(spec: Obj, meta: Obj, prefixed: bool) -> Errors:
+def _validate_generated_selector(spec: Obj, meta: Obj, prefixed: bool) -> Errors:
     if spec.get("manualSelector") or spec.get("selector") is None:
         return
-    uid, name = meta.get("uid") or "", meta.get("name") or ""
+    uid = meta.get("uid") or ""
+    name = meta.get("name") or ""
     if not uid:
         yield required(Path("metadata", "uid"))
     labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or {}
-    wanted = {CONTROLLER_UID_LABELS[0]: uid, JOB_NAME_LABELS[0]: name}
+    expected = {CONTROLLER_UID_LABELS[0]: uid, JOB_NAME_LABELS[0]: name}
     if prefixed:
-        wanted |= {CONTROLLER_UID_LABELS[1]: uid, JOB_NAME_LABELS[1]: name}
-    for key, value in wanted.items():
-        place = SPEC.child("template", "metadata", "labels").key(key)
+        expected |= {CONTROLLER_UID_LABELS[1]: uid, JOB_NAME_LABELS[1]: name}
+    for key, value in expected.items():
+        field_path = SPEC.child("template", "metadata", "labels").key(key)
         if key not in labels:
-            yield required(place, f"must be '{value}'")
+            yield required(field_path, f"must be '{value}'")
         elif labels[key] != value:
-            yield invalid(place, labels, f"must be '{value}'")
-    if _misses(spec["selector"], wanted):
+            yield invalid(field_path, labels, f"must be '{value}'")
+    if _selector_mismatches(spec["selector"], expected):
         yield invalid(SPEC.child("selector"), spec["selector"], "`selector` not auto-generated")
 
 
-def _misses(selector: Obj | None, labels: Obj) -> bool:
+def _selector_mismatches(selector: Obj | None, labels: Obj) -> bool:
     try:
         return not from_label_selector(selector).matches(labels)
     except ValueError:
         return False
 
 
-def _whole_spec(spec: Obj) -> Errors:
-    yield from job_spec(spec, SPEC)
-    wanted = spec.get("selector")
-    if wanted is None:
+def _validate_spec_and_selector(spec: Obj) -> Errors:
+    yield from validate_job_spec(spec, SPEC)
+    selector = spec.get("selector")
+    if selector is None:
         yield required(SPEC.child("selector"))
-    yield from label_selector(wanted, SPEC.child("selector"))
+    yield from validate_label_selector(selector, SPEC.child("selector"))
     labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or {}
-    if _misses(wanted, labels):
-        place = SPEC.child("template", "metadata", "labels")
-        yield invalid(place, labels or None, "`selector` does not match template `labels`")
+    if _selector_mismatches(selector, labels):
+        field_path = SPEC.child("template", "metadata", "labels")
+        yield invalid(field_path, labels or None, "`selector` does not match template `labels`")
 
 
-def job_spec(spec: Obj, path: Path) -> Errors:
+def validate_job_spec(spec: Obj, path: Path) -> Errors:
     """Validates a JobSpec, in a Job or in a CronJob's template."""
-    failure, success = spec.get("podFailurePolicy"), spec.get("successPolicy")
+    failure = spec.get("podFailurePolicy")
+    success = spec.get("successPolicy")
     if failure is not None:
-        yield from _failure_policy(spec, failure, path.child("podFailurePolicy", "rules"))
+        yield from _validate_pod_failure_policy(spec, failure, path.child("podFailurePolicy", "rules"))
     if success is not None and spec.get("completionMode") == "Indexed":
-        yield from _success_policy(spec, success, path.child("successPolicy", "rules"))
+        yield from _validate_success_policy(spec, success, path.child("successPolicy", "rules"))
     replacement = spec.get("podReplacementPolicy")
-    known = ("Failed",) if failure is not None else ("Failed", "TerminatingOrFailed")
-    if replacement is not None and replacement not in known:
-        yield not_supported(path.child("podReplacementPolicy"), replacement, known)
-    yield from pod_template(spec.get("template") or {}, path.child("template"))
-    yield from _restart_policy(spec, path.child("template", "spec", "restartPolicy"))
+    supported = ("Failed",) if failure is not None else ("Failed", "TerminatingOrFailed")
+    if replacement is not None and replacement not in supported:
+        yield not_supported(path.child("podReplacementPolicy"), replacement, supported)
+    yield from validate_pod_template(spec.get("template") or {}, path.child("template"))
+    yield from _validate_restart_policy(spec, path.child("template", "spec", "restartPolicy"))
 
 
-def _failure_policy(spec: Obj, policy: Obj, path: Path) -> Errors:
+def _validate_pod_failure_policy(spec: Obj, policy: Obj, path: Path) -> Errors:
     pod = (spec.get("template") or {}).get("spec") or {}
-    known = {one.get("name") for field in ("containers", "initContainers") for one in pod.get(field) or ()}
-    for place, rule in path.items(policy.get("rules")):
+    container_names = {
+        container.get("name") for field in ("containers", "initContainers") for container in pod.get(field) or ()
+    }
+    for field_path, rule in path.items(policy.get("rules")):
         if rule.get("action") == "FailIndex" and spec.get("backoffLimitPerIndex") is None:
-            yield invalid(place.child("action"), "FailIndex", "requires the backoffLimitPerIndex to be set")
+            yield invalid(field_path.child("action"), "FailIndex", "requires the backoffLimitPerIndex to be set")
         if (codes := rule.get("onExitCodes")) is not None:
-            yield from _exit_codes(codes, known, place.child("onExitCodes"))
+            yield from _validate_exit_codes(codes, container_names, field_path.child("onExitCodes"))
 
 
-def _exit_codes(codes: Obj, known: set[Any], path: Path) -> Errors:
-    container, values = codes.get("containerName"), codes.get("values") or []
-    if container is not None and container not in known:
+def _validate_exit_codes(codes: Obj, container_names: set[Any], path: Path) -> Errors:
+    container = codes.get("containerName")
+    values = codes.get("values") or []
+    if container is not None and container not in container_names:
         detail = "must be one of the container or initContainer names in the pod template"
         yield invalid(path.child("containerName"), container, detail)
-    place = path.child("values")
+    field_path = path.child("values")
     if codes.get("operator") == "In" and 0 in values:
-        yield invalid(place.index(values.index(0)), 0, "must not be 0 for the In operator")
+        yield invalid(field_path.index(values.index(0)), 0, "must not be 0 for the In operator")
     if values != sorted(values):
-        yield invalid(place, values, "must be ordered")
+        yield invalid(field_path, values, "must be ordered")
 
 
-def _success_policy(spec: Obj, policy: Obj, path: Path) -> Errors:
-    rules, completions = policy.get("rules") or (), spec.get("completions") or 0
-    for place, rule in path.items(rules):
-        count, indexes = rule.get("succeededCount"), rule.get("succeededIndexes")
+def _validate_success_policy(spec: Obj, policy: Obj, path: Path) -> Errors:
+    rules = policy.get("rules") or ()
+    completions = spec.get("completions") or 0
+    for field_path, rule in path.items(rules):
+        count = rule.get("succeededCount")
+        indexes = rule.get("succeededIndexes")
         if count is None and indexes is None:
-            yield required(place, "at least one of succeededCount or succeededIndexes must be specified")
+            yield required(field_path, "at least one of succeededCount or succeededIndexes must be specified")
         total = 0
         if indexes is not None:
-            where = place.child("succeededIndexes")
+            child_path = field_path.child("succeededIndexes")
             try:
                 total = count_indexes(indexes, completions)
-            except ValueError as wrong:
-                yield invalid(where, indexes, f"error parsing succeededIndexes: {wrong}")
+            except ValueError as error:
+                yield invalid(child_path, indexes, f"error parsing succeededIndexes: {error}")
         if count is not None:
-            where = place.child("succeededCount")
+            child_path = field_path.child("succeededCount")
             if count > completions:
                 detail = f"must be less than or equal to {completions} (the number of specified completions)"
-                yield invalid(where, count, detail)
+                yield invalid(child_path, count, detail)
             if indexes is not None and count > total:
-                what = "the number of indexes in the specified succeededIndexes field"
-                yield invalid(where, count, f"must be less than or equal to {total} ({what})")
+                explanation = "the number of indexes in the specified succeededIndexes field"
+                yield invalid(child_path, count, f"must be less than or equal to {total} ({explanation})")
 
 
-def _restart_policy(spec: Obj, path: Path) -> Errors:
+def _validate_restart_policy(spec: Obj, path: Path) -> Errors:
     policy = ((spec.get("template") or {}).get("spec") or {}).get("restartPolicy") or ""
     if policy in {"", "Always"}:
         return [required(path, 'valid values: "OnFailure", "Never"')]
@@ -136,43 +145,47 @@ def _restart_policy(spec: Obj, path: Path) -> Errors:
     return []
 
 
-def job_update(new: Obj, old: Obj) -> Errors:
-    spec, before = new.get("spec") or {}, old.get("spec") or {}
-    had = ((before.get("template") or {}).get("metadata") or {}).get("labels") or {}
+def validate_job_update(new: Obj, old: Obj) -> Errors:
+    spec, old_spec = new.get("spec") or {}, old.get("spec") or {}
+    old_labels = ((old_spec.get("template") or {}).get("metadata") or {}).get("labels") or {}
     # Jobs that are older than these labels need not have them.
-    yield from job(new, prefixed=JOB_NAME_LABELS[1] in had and CONTROLLER_UID_LABELS[1] in had)
-    done, done_before = spec.get("completions"), before.get("completions")
+    yield from validate_job(
+        new, require_prefixed_labels=JOB_NAME_LABELS[1] in old_labels and CONTROLLER_UID_LABELS[1] in old_labels
+    )
+    completions, old_completions = spec.get("completions"), old_spec.get("completions")
     if spec.get("completionMode") != "Indexed":
-        yield from immutable(done, done_before, SPEC.child("completions"))
-    elif done is not None and done != done_before and done != spec.get("parallelism"):
-        yield invalid(SPEC.child("completions"), done, "can only be modified in tandem with spec.parallelism")
-    yield from immutable(spec.get("selector"), before.get("selector"), SPEC.child("selector"))
-    yield from _template_update(spec, before, old.get("status") or {})
+        yield from validate_immutable(completions, old_completions, SPEC.child("completions"))
+    elif completions is not None and completions != old_completions and completions != spec.get("parallelism"):
+        yield invalid(SPEC.child("completions"), completions, "can only be modified in tandem with spec.parallelism")
+    yield from validate_immutable(spec.get("selector"), old_spec.get("selector"), SPEC.child("selector"))
+    yield from _validate_template_update(spec, old_spec, old.get("status") or {})
     for field in ("completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy", "successPolicy"):
-        yield from immutable(spec.get(field), before.get(field), SPEC.child(field))
+        yield from validate_immutable(spec.get(field), old_spec.get(field), SPEC.child(field))
 
 
-def _template_update(spec: Obj, before: Obj, status: Obj) -> Errors:
+def _validate_template_update(spec: Obj, old_spec: Obj, status: Obj) -> Errors:
     """Validates template immutability. A suspended Job without pods may change resources and scheduling directives."""
-    template, known = spec.get("template") or {}, copy.deepcopy(before.get("template") or {})
-    conditions = {one.get("type"): one.get("status") for one in status.get("conditions") or ()}
-    suspended = bool(before.get("suspend"))
+    template, old_template = spec.get("template") or {}, copy.deepcopy(old_spec.get("template") or {})
+    conditions = {condition.get("type"): condition.get("status") for condition in status.get("conditions") or ()}
+    suspended = bool(old_spec.get("suspend"))
     mutable = suspended and (not status.get("startTime") or conditions.get("Suspended") == "True")
     if not mutable or status.get("active"):
-        return immutable(template, known, SPEC.child("template"))
-    pod, known_pod = template.get("spec") or {}, known.setdefault("spec", {})
+        return validate_immutable(template, old_template, SPEC.child("template"))
+    pod = template.get("spec") or {}
+    old_pod = old_template.setdefault("spec", {})
     for field in ("nodeSelector", "tolerations", "schedulingGates"):
-        take(known_pod, pod, field)
-    affinity, known_affinity = pod.get("affinity"), dict(known_pod.get("affinity") or {})
-    take(known_affinity, affinity or {}, "nodeAffinity")
-    if known_affinity or affinity is not None:
-        known_pod["affinity"] = known_affinity
+        copy_field(old_pod, pod, field)
+    affinity, old_affinity = pod.get("affinity"), dict(old_pod.get("affinity") or {})
+    copy_field(old_affinity, affinity or {}, "nodeAffinity")
+    if old_affinity or affinity is not None:
+        old_pod["affinity"] = old_affinity
     else:
-        known_pod.pop("affinity", None)
+        old_pod.pop("affinity", None)
     for field in ("containers", "initContainers"):
-        mine, theirs = pod.get(field) or [], known_pod.get(field) or []
-        if len(mine) == len(theirs):
-            for one, other in zip(mine, theirs, strict=True):
-                if one.get("name") == other.get("name"):
-                    take(other, one, "resources")
-    return immutable(pod, known_pod, SPEC.child("template.spec"))
+        containers = pod.get(field) or []
+        old_containers = old_pod.get(field) or []
+        if len(containers) == len(old_containers):
+            for container, old_container in zip(containers, old_containers, strict=True):
+                if container.get("name") == old_container.get("name"):
+                    copy_field(old_container, container, "resources")
+    return validate_immutable(pod, old_pod, SPEC.child("template.spec"))

@@ -4,12 +4,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from apimachinery import Obj, timestamps
-from apimachinery.conditions import condition, is_true
+from apimachinery.conditions import find_condition, is_condition_true
 from kinds.parts import ages
 from kinds.parts.table_cells import NONE
 
 
-def conditions(pod: Obj) -> list[Obj] | None:
+def row_conditions(pod: Obj) -> list[Obj] | None:
     """The row condition with which `kubectl get` recognises completed pods."""
     phase = (pod.get("status") or {}).get("phase")
     message = {"Succeeded": "The pod has completed successfully.", "Failed": "The pod failed."}.get(phase or "")
@@ -28,23 +28,27 @@ class _ContainerCounts:
 
     def add(self, status: Obj) -> None:
         self.restarts += status.get("restartCount") or 0
-        ended = (status.get("lastState") or {}).get("terminated")
-        if ended is not None:
-            self.last_restart = max(self.last_restart, timestamps.parse_or(ended.get("finishedAt"), 0.0))
+        terminated = (status.get("lastState") or {}).get("terminated")
+        if terminated is not None:
+            self.last_restart = max(self.last_restart, timestamps.parse_or(terminated.get("finishedAt"), 0.0))
 
 
-def row(pod: Obj, now: float) -> list[Any]:
-    spec, status, meta = pod.get("spec") or {}, pod.get("status") or {}, pod.get("metadata") or {}
+def table_row(pod: Obj, now: float) -> list[Any]:
+    spec = pod.get("spec") or {}
+    status = pod.get("status") or {}
+    meta = pod.get("metadata") or {}
     sidecars = {c.get("name") for c in spec.get("initContainers") or () if c.get("restartPolicy") == "Always"}
     total = len(spec.get("containers") or ()) + len(sidecars)
     reason = status.get("reason") or status.get("phase") or ""
-    if condition(pod, "PodScheduled").get("reason") == "SchedulingGated":
+    if find_condition(pod, "PodScheduled").get("reason") == "SchedulingGated":
         reason = "SchedulingGated"
-    counts, sidecar_counts = _ContainerCounts(), _ContainerCounts()
+    counts = _ContainerCounts()
+    sidecar_counts = _ContainerCounts()
     init_reason = _init_state(spec, status, sidecars, counts, sidecar_counts)
     reason = init_reason or reason
-    if init_reason is None or is_true(pod, "Initialized"):
-        counts.restarts, counts.last_restart = sidecar_counts.restarts, sidecar_counts.last_restart
+    if init_reason is None or is_condition_true(pod, "Initialized"):
+        counts.restarts = sidecar_counts.restarts
+        counts.last_restart = sidecar_counts.last_restart
         reason = _running_state(pod, reason, counts)
     if meta.get("deletionTimestamp"):
         if status.get("reason") == "NodeLost":
@@ -53,9 +57,10 @@ def row(pod: Obj, now: float) -> list[Any]:
             reason = "Terminating"
     restarts = str(counts.restarts)
     if counts.restarts and counts.last_restart:
-        restarts = f"{counts.restarts} ({ages.human(now - counts.last_restart)} ago)"
-    addresses, gates = status.get("podIPs") or (), spec.get("readinessGates") or ()
-    passed = sum(is_true(pod, gate.get("conditionType") or "") for gate in gates)
+        restarts = f"{counts.restarts} ({ages.human_duration(now - counts.last_restart)} ago)"
+    addresses = status.get("podIPs") or ()
+    gates = spec.get("readinessGates") or ()
+    passed = sum(is_condition_true(pod, gate.get("conditionType") or "") for gate in gates)
     return [
         f"{counts.ready}/{total}",
         reason,
@@ -71,17 +76,18 @@ def _init_state(
     spec: Obj, status: Obj, sidecars: set[Any], counts: _ContainerCounts, sidecar_counts: _ContainerCounts
 ) -> str | None:
     """The state of the first unfinished init container, None if there is none."""
-    for index, one in enumerate(status.get("initContainerStatuses") or ()):
-        counts.add(one)
-        sidecar = one.get("name") in sidecars
+    for index, container_status in enumerate(status.get("initContainerStatuses") or ()):
+        counts.add(container_status)
+        sidecar = container_status.get("name") in sidecars
         if sidecar:
-            sidecar_counts.add(one)
-        state = one.get("state") or {}
-        terminated, waiting = state.get("terminated"), state.get("waiting") or {}
+            sidecar_counts.add(container_status)
+        state = container_status.get("state") or {}
+        terminated = state.get("terminated")
+        waiting = state.get("waiting") or {}
         if terminated is not None and not terminated.get("exitCode"):
             continue
-        if sidecar and one.get("started"):
-            counts.ready += 1 if one.get("ready") else 0
+        if sidecar and container_status.get("started"):
+            counts.ready += 1 if container_status.get("ready") else 0
             continue
         if terminated is not None:
             return "Init:" + _termination_reason(terminated)
@@ -91,32 +97,33 @@ def _init_state(
     return None
 
 
-def _termination_reason(ended: Obj) -> str:
-    if ended.get("reason"):
-        return str(ended["reason"])
-    if ended.get("signal"):
-        return f"Signal:{ended['signal']}"
-    return f"ExitCode:{ended.get('exitCode') or 0}"
+def _termination_reason(terminated: Obj) -> str:
+    if terminated.get("reason"):
+        return str(terminated["reason"])
+    if terminated.get("signal"):
+        return f"Signal:{terminated['signal']}"
+    return f"ExitCode:{terminated.get('exitCode') or 0}"
 
 
 def _running_state(pod: Obj, reason: str, counts: _ContainerCounts) -> str:
     running = False
     error = ""
-    for one in reversed((pod.get("status") or {}).get("containerStatuses") or ()):
-        counts.add(one)
-        state = one.get("state") or {}
-        terminated, waiting = state.get("terminated"), state.get("waiting") or {}
+    for container_status in reversed((pod.get("status") or {}).get("containerStatuses") or ()):
+        counts.add(container_status)
+        state = container_status.get("state") or {}
+        terminated = state.get("terminated")
+        waiting = state.get("waiting") or {}
         if waiting.get("reason"):
             reason = waiting["reason"]
         elif terminated is not None:
             reason = _termination_reason(terminated)
             if terminated.get("exitCode"):
                 error = reason
-        elif one.get("ready") and state.get("running") is not None:
+        elif container_status.get("ready") and state.get("running") is not None:
             running = True
             counts.ready += 1
     if reason == "Completed":
-        if running and is_true(pod, "Ready"):
+        if running and is_condition_true(pod, "Ready"):
             return "Running"
         if error:
             return error

@@ -3,7 +3,7 @@
 from msgspec import Struct
 
 from apimachinery import Obj
-from apimachinery.content_cache import ContentCache, content
+from apimachinery.content_cache import ContentCache, content_key
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import Metadata, Selectable
 from kinds.core.pod import columns as pod_columns
@@ -11,7 +11,7 @@ from kinds.core.pod import status, strategy
 from kinds.core.pod import validation as pod_validation
 from kinds.parts.table_cells import AGE, NAME
 from kinds.podspec import defaults
-from kinds.podspec.api_warnings import name, pod_spec
+from kinds.podspec.api_warnings import name_warnings, pod_spec_warnings
 from kinds.podspec.security import kubernetes_annotations
 from kinds.podspec.validation import spec_cache_key, validation_options
 
@@ -41,8 +41,9 @@ class Pod(Struct, gc=False):
     status: _PodStatus | None = None
 
 
-def _read(pod: Pod) -> dict[str, str]:
-    spec, status = pod.spec or _PodSpec(), pod.status or _PodStatus()
+def _selectable_fields(pod: Pod) -> dict[str, str]:
+    spec = pod.spec or _PodSpec()
+    status = pod.status or _PodStatus()
     return {
         "spec.nodeName": spec.nodeName or "",
         "spec.restartPolicy": spec.restartPolicy or "",
@@ -56,44 +57,45 @@ def _read(pod: Pod) -> dict[str, str]:
     }
 
 
-SELECTABLE = Selectable(Pod, _read, aliases={"spec.host": "spec.nodeName"})
+SELECTABLE = Selectable(Pod, _selectable_fields, aliases={"spec.host": "spec.nodeName"})
 
 #: Caches the pod specs that cause no warnings.
-_silent: ContentCache[bool] = ContentCache()
+_warning_free_specs: ContentCache[bool] = ContentCache()
 
 
-def pod(obj: Obj, old: Obj | None) -> list[str]:
+def pod_warnings(obj: Obj, old: Obj | None) -> list[str]:
     if old is not None:
         return []
-    spec, annotations = obj["spec"], kubernetes_annotations(obj["metadata"].get("annotations") or {})
-    text = spec_cache_key(spec, validation_options(spec, obj["metadata"]))
-    if text:
-        text += content(annotations)
-        if _silent.get(text):
-            return name(obj, pod=True)
-    found = [*pod_spec(spec, annotations, None)]
-    if text and not found:
-        _silent.keep(text, True)
-    return name(obj, pod=True) + found
+    spec = obj["spec"]
+    annotations = kubernetes_annotations(obj["metadata"].get("annotations") or {})
+    cache_key = spec_cache_key(spec, validation_options(spec, obj["metadata"]))
+    if cache_key:
+        cache_key += content_key(annotations)
+        if _warning_free_specs.get(cache_key):
+            return name_warnings(obj, pod=True)
+    warnings = [*pod_spec_warnings(spec, annotations, None)]
+    if cache_key and not warnings:
+        _warning_free_specs.put(cache_key, True)
+    return name_warnings(obj, pod=True) + warnings
 
 
 POD = Kind(
     "v1 pods Pod n all short=po cat=all attach:connect:PodAttachOptions binding:create:Binding "
     "ephemeralcontainers:status eviction:create:Eviction:policy/v1 exec:connect:PodExecOptions log:get "
     "portforward:connect:PodPortForwardOptions proxy:proxy:PodProxyOptions resize:status status:status",
-    defaults=defaults.pod,
+    defaults=defaults.set_pod_defaults,
     rules=Rules(
-        parts={"ResourceHealth": status.health},
-        create=pod_validation.create,
-        update=pod_validation.update,
+        parts={"ResourceHealth": status.validate_resource_health},
+        create=pod_validation.validate_create,
+        update=pod_validation.validate_update,
         create_on_update=False,
         subresources={
-            "status": status.status_update,
-            "ephemeralcontainers": pod_validation.ephemeral_containers_update,
-            "resize": pod_validation.resize_update,
+            "status": status.validate_status_update,
+            "ephemeralcontainers": pod_validation.validate_ephemeral_containers_update,
+            "resize": pod_validation.validate_resize,
         },
     ),
-    advice=pod,
+    warnings=pod_warnings,
     columns=(
         NAME,
         "Ready|string||0|Ready containers out of all containers.",
@@ -105,16 +107,19 @@ POD = Kind(
         "Nominated Node|string||1|PodStatus.nominatedNodeName",
         "Readiness Gates|string||1|PodSpec.readinessGates",
     ),
-    row=pod_columns.row,
-    first_status={},
-    generation=("spec",),
-    returned_when_deleted=True,
-    prepare_for_create=strategy.create,
-    prepare_for_update=strategy.update,
-    status_update=strategy.status_update,
-    through={"ephemeralcontainers": strategy.ephemeral_containers_update, "resize": strategy.resize_update},
-    kept_by_status=("deletionTimestamp", "ownerReferences"),
-    stored=strategy.as_stored,
-    row_conditions=pod_columns.conditions,
+    row=pod_columns.table_row,
+    initial_status={},
+    generation_fields=("spec",),
+    return_deleted_object=True,
+    prepare_for_create=strategy.prepare_for_create,
+    prepare_for_update=strategy.prepare_for_update,
+    prepare_for_status_update=strategy.prepare_for_status_update,
+    prepare_for_subresource={
+        "ephemeralcontainers": strategy.prepare_ephemeral_containers_update,
+        "resize": strategy.prepare_for_resize,
+    },
+    preserved_on_status_update=("deletionTimestamp", "ownerReferences"),
+    to_stored=strategy.drop_empty_overhead,
+    row_conditions=pod_columns.row_conditions,
     selectable=SELECTABLE,
 )

@@ -5,16 +5,16 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.fields import Path
 from apimachinery.kind import RESET_BY_STATUS
-from kinds.parts.fields import take
+from kinds.parts.fields import copy_field
 from kinds.podspec import resources
 from kinds.podspec.defaults import mirror_service_account
-from kinds.podspec.node_matching import pod_terms
+from kinds.podspec.node_matching import pod_affinity_terms
 from kinds.podspec.security import APP_ARMOR_DETAIL, APP_ARMOR_PREFIX
 
 ANNOTATIONS = Path("metadata").child("annotations")
 
 
-def create(pod: Obj, now: str) -> list[str]:
+def prepare_for_create(pod: Obj, now: str) -> list[str]:
     """Prepares a new pod: sets the Pending status and merges matchLabelKeys into selectors. Returns warnings."""
     warnings = _sync_app_armor_fields(pod)
     spec = pod.setdefault("spec", {})
@@ -32,7 +32,7 @@ def create(pod: Obj, now: str) -> list[str]:
             }
         ]
     labels = (pod.get("metadata") or {}).get("labels") or {}
-    for term in pod_terms(spec.get("affinity") or {}):
+    for term in pod_affinity_terms(spec.get("affinity") or {}):
         _merge_label_keys(term, "matchLabelKeys", "In", labels)
         _merge_label_keys(term, "mismatchLabelKeys", "NotIn", labels)
     for constraint in spec.get("topologySpreadConstraints") or ():
@@ -40,27 +40,28 @@ def create(pod: Obj, now: str) -> list[str]:
     return warnings
 
 
-def update(pod: Obj, old: Obj, now: str) -> None:
-    pod.update(as_stored(pod))
+def prepare_for_update(pod: Obj, old: Obj, now: str) -> None:
+    pod.update(drop_empty_overhead(pod))
     mirror_service_account(pod.setdefault("spec", {}))
 
 
 def _sync_app_armor_fields(pod: Obj) -> list[str]:
     """Converts profile annotations to fields, since kubelets only read the fields. Returns warnings."""
-    annotations, spec = (pod.get("metadata") or {}).get("annotations") or {}, pod.get("spec") or {}
+    annotations = (pod.get("metadata") or {}).get("annotations") or {}
+    spec = pod.get("spec") or {}
     is_windows = (spec.get("os") or {}).get("name") == "windows"
     if is_windows or not any(key.startswith(APP_ARMOR_PREFIX) for key in annotations):
         return []
-    found = []
-    around = (spec.get("securityContext") or {}).get("appArmorProfile")
+    warnings = []
+    pod_profile = (spec.get("securityContext") or {}).get("appArmorProfile")
     for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
         key = APP_ARMOR_PREFIX + (container.get("name") or "")
         profile = app_armor_profile(annotations.get(key, ""))
-        own = container.get("securityContext") or {}
-        if profile is not None and profile != around and own.get("appArmorProfile") is None:
-            container["securityContext"] = {**own, "appArmorProfile": profile}
-            found.append(f"{ANNOTATIONS.key(key)}: {APP_ARMOR_DETAIL}")
-    return found
+        security_context = container.get("securityContext") or {}
+        if profile is not None and profile != pod_profile and security_context.get("appArmorProfile") is None:
+            container["securityContext"] = {**security_context, "appArmorProfile": profile}
+            warnings.append(f"{ANNOTATIONS.key(key)}: {APP_ARMOR_DETAIL}")
+    return warnings
 
 
 def app_armor_profile(annotation: str) -> Obj | None:
@@ -82,63 +83,64 @@ def _merge_label_keys(term: Obj, field: str, operator: str, labels: Obj) -> None
             selector.setdefault("matchExpressions", []).append(requirement)
 
 
-def status_update(pod: Obj, old: Obj, now: str) -> None:
+def prepare_for_status_update(pod: Obj, old: Obj, now: str) -> None:
     """Keeps the QoS class and observed generations, which a kubelet's status update must not change, and the names of
     claims, which old clients leave out.
     """
-    status, status_before = pod.setdefault("status", {}), old.get("status") or {}
+    status, old_status = pod.setdefault("status", {}), old.get("status") or {}
     for field in ("resourceClaimStatuses", "extendedResourceClaimStatus"):
         if status.get(field) is None:
-            take(status, status_before, field)
+            copy_field(status, old_status, field)
     for field in ("qosClass", "observedGeneration"):
-        if not status.get(field) and status_before.get(field):
-            status[field] = status_before[field]
-    known: dict[str, list[Any]] = {}
-    for condition in status_before.get("conditions") or ():
-        known.setdefault(condition.get("type", ""), []).append(condition.get("observedGeneration"))
+        if not status.get(field) and old_status.get(field):
+            status[field] = old_status[field]
+    old_generations: dict[str, list[Any]] = {}
+    for condition in old_status.get("conditions") or ():
+        old_generations.setdefault(condition.get("type", ""), []).append(condition.get("observedGeneration"))
     for condition in status.get("conditions") or ():
-        generations = known.get(condition.get("type", ""))
+        generations = old_generations.get(condition.get("type", ""))
         generation = generations.pop(0) if generations else None
         if not condition.get("observedGeneration") and generation:
             condition["observedGeneration"] = generation
 
 
-def ephemeral_containers_update(pod: Obj, old: Obj, now: str) -> None:
+def prepare_ephemeral_containers_update(pod: Obj, old: Obj, now: str) -> None:
     """Prepares a write to the ephemeralcontainers subresource: only `spec.ephemeralContainers` may change."""
     _keep_all_but_spec(pod, old)
-    given, pod["spec"] = pod.get("spec") or {}, dict(old.get("spec") or {})
-    take(pod["spec"], given, "ephemeralContainers")
+    new_spec, pod["spec"] = pod.get("spec") or {}, dict(old.get("spec") or {})
+    copy_field(pod["spec"], new_spec, "ephemeralContainers")
 
 
 def _keep_all_but_spec(pod: Obj, old: Obj) -> None:
     for field in RESET_BY_STATUS:
-        take(pod["metadata"], old["metadata"], field)
-    take(pod, old, "status")
+        copy_field(pod["metadata"], old["metadata"], field)
+    copy_field(pod, old, "status")
 
 
-def resize_update(pod: Obj, old: Obj, now: str) -> None:
+def prepare_for_resize(pod: Obj, old: Obj, now: str) -> None:
     """Keeps everything except resources and resize policies; validation reports added, removed or renamed
     containers.
     """
-    spec, before = pod.get("spec") or {}, old.get("spec") or {}
-    if any(len(spec.get(field) or ()) != len(before.get(field) or ()) for field in ("containers", "initContainers")):
+    spec, old_spec = pod.get("spec") or {}, old.get("spec") or {}
+    if any(len(spec.get(field) or ()) != len(old_spec.get(field) or ()) for field in ("containers", "initContainers")):
         return  # left unchanged for validation to reject
     _keep_all_but_spec(pod, old)
-    merged = dict(before)
+    merged = dict(old_spec)
     for field in ("containers", "initContainers"):
-        wanted, known = spec.get(field) or [], before.get(field) or []
-        if [one.get("name") for one in wanted] != [one.get("name") for one in known]:
+        new_containers = spec.get(field) or []
+        old_containers = old_spec.get(field) or []
+        if [entry.get("name") for entry in new_containers] != [entry.get("name") for entry in old_containers]:
             return
-        if known:
-            merged[field] = [dict(one) for one in known]
-            for container, new in zip(merged[field], wanted, strict=True):
-                take(container, new, "resources")
-                take(container, new, "resizePolicy")
-    take(merged, spec, "resources")
+        if old_containers:
+            merged[field] = [dict(entry) for entry in old_containers]
+            for container, new in zip(merged[field], new_containers, strict=True):
+                copy_field(container, new, "resources")
+                copy_field(container, new, "resizePolicy")
+    copy_field(merged, spec, "resources")
     pod["spec"] = merged
 
 
-def as_stored(pod: Obj) -> Obj:
+def drop_empty_overhead(pod: Obj) -> Obj:
     """The pod without an empty `overhead`, which is kept for admission."""
     spec = pod.get("spec") or {}
     if "overhead" not in spec or spec["overhead"]:

@@ -3,14 +3,14 @@
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Warnings
 from apimachinery.kind import Kind, Rules
-from apimachinery.selectable import in_spec
+from apimachinery.selectable import selectable_spec_fields
 from kinds.core.service import strategy
 from kinds.core.service import validation as service_validation
-from kinds.parts.addresses import address, balancer_addresses, network
-from kinds.parts.table_cells import AGE, NAME, NONE, Cells, parts
+from kinds.parts.addresses import cidr_warnings, format_load_balancer_addresses, ip_warnings
+from kinds.parts.table_cells import AGE, NAME, NONE, Cells, spec_and_status
 
 
-def default(obj: Obj) -> None:
+def set_defaults(obj: Obj) -> None:
     spec = obj["spec"]
     if spec["sessionAffinity"] == "None":
         spec.pop("sessionAffinityConfig", None)
@@ -24,35 +24,39 @@ def default(obj: Obj) -> None:
 
 def warnings(obj: Obj, old: Obj | None) -> Warnings:
     spec = obj["spec"]
-    kind, external = spec.get("type"), spec.get("externalIPs") or ()
-    headless = kind == "ClusterIP" and spec.get("clusterIP") == "None"
-    if service_validation.HINTS in (obj["metadata"].get("annotations") or ()):
-        old_key, new_key = service_validation.HINTS, service_validation.MODE
+    service_type = spec.get("type")
+    external = spec.get("externalIPs") or ()
+    headless = service_type == "ClusterIP" and spec.get("clusterIP") == "None"
+    if service_validation.TOPOLOGY_HINTS in (obj["metadata"].get("annotations") or ()):
+        old_key = service_validation.TOPOLOGY_HINTS
+        new_key = service_validation.TOPOLOGY_MODE
         yield f"annotation {old_key} is deprecated, please use {new_key} instead"
     if spec.get("clusterIP") not in (None, "", "None"):
-        yield from [text for place, one in SPEC.each(spec, "clusterIPs") for text in address(one, place)]
+        yield from [
+            text for item_path, value in SPEC.each(spec, "clusterIPs") for text in ip_warnings(value, item_path)
+        ]
     if headless:
         fields = [field for field in ("loadBalancerIP", "externalIPs") if spec.get(field)]
         if spec.get("sessionAffinity") != "None":
             fields.append("SessionAffinity")
         yield from [f"spec.{field} is ignored for headless services" for field in fields]
-    yield from [text for place, one in SPEC.each(spec, "externalIPs") for text in address(one, place)]
-    if external and not headless and kind != "ExternalName":
+    yield from [text for item_path, value in SPEC.each(spec, "externalIPs") for text in ip_warnings(value, item_path)]
+    if external and not headless and service_type != "ExternalName":
         yield "spec.externalIPs is deprecated and may no longer be implemented in some clusters"
     if spec.get("loadBalancerIP"):
-        yield from address(spec["loadBalancerIP"], SPEC.child("loadBalancerIP"))
-    for place, one in SPEC.each(spec, "loadBalancerSourceRanges"):
-        yield from network(one, place)
-    if kind == "ExternalName" and external:
+        yield from ip_warnings(spec["loadBalancerIP"], SPEC.child("loadBalancerIP"))
+    for item_path, value in SPEC.each(spec, "loadBalancerSourceRanges"):
+        yield from cidr_warnings(value, item_path)
+    if service_type == "ExternalName" and external:
         yield 'spec.externalIPs is ignored when spec.type is "ExternalName"'
-    if kind != "ExternalName" and spec.get("externalName"):
+    if service_type != "ExternalName" and spec.get("externalName"):
         yield 'spec.externalName is ignored when spec.type is not "ExternalName"'
     if spec.get("trafficDistribution") == "PreferClose":
         yield 'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'
 
 
-def row(obj: Obj, now: float) -> Cells:
-    spec, _ = parts(obj)
+def table_row(obj: Obj, now: float) -> Cells:
+    spec, _ = spec_and_status(obj)
     ports = [
         f"{port.get('port') or 0}{':' + str(port['nodePort']) if port.get('nodePort') else ''}/{port.get('protocol')}"
         for port in spec.get("ports") or ()
@@ -62,14 +66,14 @@ def row(obj: Obj, now: float) -> Cells:
 
 
 def _external_addresses(obj: Obj) -> str:
-    spec, status = parts(obj)
-    given = spec.get("externalIPs") or []
+    spec, status = spec_and_status(obj)
+    external_ips = spec.get("externalIPs") or []
     match spec.get("type"):
         case "ClusterIP" | "NodePort":
-            return ",".join(given) or NONE
+            return ",".join(external_ips) or NONE
         case "LoadBalancer":
-            balancer = balancer_addresses(status)
-            return ",".join([*([balancer] if balancer else []), *given]) or "<pending>"
+            balancer = format_load_balancer_addresses(status)
+            return ",".join([*([balancer] if balancer else []), *external_ips]) or "<pending>"
         case "ExternalName":
             return str(spec.get("externalName") or "")
     return "<unknown>"
@@ -77,15 +81,15 @@ def _external_addresses(obj: Obj) -> str:
 
 SERVICE = Kind(
     "v1 services Service n all short=svc cat=all proxy:proxy:ServiceProxyOptions status:status key=services/specs",
-    defaults=default,
+    defaults=set_defaults,
     rules=Rules(
         name=names.dns1123_label,
-        create=service_validation.create,
-        update=service_validation.update,
+        create=service_validation.validate_service,
+        update=service_validation.validate_update,
         create_on_update=False,
-        subresources={"status": service_validation.status_update},
+        subresources={"status": service_validation.validate_status_update},
     ),
-    advice=warnings,
+    warnings=warnings,
     columns=(
         NAME,
         "Type|string||0|ServiceSpec.type|spec.type",
@@ -95,12 +99,12 @@ SERVICE = Kind(
         AGE,
         "Selector|string||1|ServiceSpec.selector|spec.selector=<none>",
     ),
-    row=row,
-    first_status={"loadBalancer": {}},
-    created_by_put=True,
-    returned_when_deleted=True,
-    prepare_for_create=strategy.create,
-    prepare_for_update=strategy.update,
-    selectable=in_spec(clusterIP="", type=""),
-    shown=(b'"type":"ExternalName"', strategy.shown),
+    row=table_row,
+    initial_status={"loadBalancer": {}},
+    allow_create_on_update=True,
+    return_deleted_object=True,
+    prepare_for_create=strategy.prepare_for_create,
+    prepare_for_update=strategy.prepare_for_update,
+    selectable=selectable_spec_fields(clusterIP="", type=""),
+    read_decorator=(b'"type":"ExternalName"', strategy.decorate_on_read),
 )

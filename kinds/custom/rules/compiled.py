@@ -8,20 +8,20 @@ from msgspec.structs import replace
 
 from apimachinery import Obj
 from apimachinery.cel import types
-from apimachinery.cel.ast import CelNode, Ident, nodes
+from apimachinery.cel.ast import CelNode, Ident, walk_nodes
 from apimachinery.cel.environment import Budget, Environment, Program
 from apimachinery.cel.errors import CelCompileError, CelError, CostExceededError, OutOfBudgetError
 from apimachinery.cel.types import ObjectTypes, Type
 from apimachinery.cel.values import NONE, Optional
 from apimachinery.fields import OMITTED, ErrorKind, FieldError, Path, invalid
-from kinds.custom.rules.cost_estimator import UNBOUNDED, estimate
-from kinds.custom.rules.decl_types import DeclType, converter, declare, name_types
+from kinds.custom.rules.cost_estimator import UNBOUNDED, estimate_cost
+from kinds.custom.rules.decl_types import DeclType, register_types, schema_decl_type, value_converter
 from kinds.custom.schema import Schema
 
 SELF, OLD = "self", "oldSelf"
 MAX_MESSAGE_BYTES = 5 * 1024
 _PART = re.compile(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\.)*)'\]")
-_UNQUOTED = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "'": "'", "\\": "\\"}
+_ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "'": "'", "\\": "\\"}
 
 
 class AbortValidationError(Exception):
@@ -38,15 +38,15 @@ class CompiledRule:
         self.message: Program | None = None
         self.cost = self.message_cost = 0
         env = node.environment(optional_old=self.optional_old)
-        self.program, self.error = _compiled(
+        self.program, self.error = _compile(
             env, raw["rule"], types.BOOL, "compilation failed: ", "cel expression must evaluate to a bool"
         )
-        self.uses_old = self.program is not None and uses(self.program.tree, OLD)
+        self.uses_old = self.program is not None and references_identifier(self.program.tree, OLD)
         if self.program is not None and node.declared is not None:
-            self.cost = _worst(self.program, node.declared)
+            self.cost = _max_cost(self.program, node.declared)
         text = raw.get("messageExpression") or ""
         if text and self.program is not None:
-            self.message, self.message_error = _compiled(
+            self.message, self.message_error = _compile(
                 env,
                 text,
                 types.STRING,
@@ -54,37 +54,39 @@ class CompiledRule:
                 "messageExpression must evaluate to a string",
             )
             if self.message is not None and node.declared is not None:
-                self.message_cost = _worst(self.message, node.declared)
+                self.message_cost = _max_cost(self.message, node.declared)
         try:
-            self.field = field_path(raw.get("fieldPath") or "", schema)
+            self.field = resolve_field_path(raw.get("fieldPath") or "", schema)
         except ValueError:
             self.field = ""
 
     @property
-    def shown(self) -> str:
+    def display_text(self) -> str:
         """The text that represents the rule in messages."""
         message: str = self.raw.get("message") or self.raw["rule"]
         return message.strip()
 
 
-def _worst(program: Program, declared: DeclType) -> int:
+def _max_cost(program: Program, declared: DeclType) -> int:
     try:
-        return estimate(program.tree, declared)
+        return estimate_cost(program.tree, declared)
     except RecursionError:
         return UNBOUNDED
 
 
-def _compiled(env: Environment, text: str, wanted: Type, head: str, otherwise: str) -> tuple[Program | None, str]:
+def _compile(
+    env: Environment, text: str, result_type: Type, error_prefix: str, type_error: str
+) -> tuple[Program | None, str]:
     try:
         program = env.compile(text)
     except CelCompileError as error:
-        return None, f"{head}{error}"
-    return (program, "") if program.type == wanted else (None, otherwise)
+        return None, f"{error_prefix}{error}"
+    return (program, "") if program.type == result_type else (None, type_error)
 
 
-def uses(tree: CelNode, name: str) -> bool:
+def references_identifier(tree: CelNode, name: str) -> bool:
     """Whether an expression uses a name."""
-    return any(isinstance(node, Ident) and node.name.removeprefix(".") == name for node in nodes(tree))
+    return any(isinstance(node, Ident) and node.name.removeprefix(".") == name for node in walk_nodes(tree))
 
 
 class RuleNode:
@@ -92,23 +94,25 @@ class RuleNode:
 
     def __init__(self, schema: Schema, *, root: bool) -> None:
         self.schema = schema
-        self.declared = declare(schema, root=root)
+        self.declared = schema_decl_type(schema, root=root)
         self._provider = ObjectTypes()
-        self._kind = name_types(self.declared, "selfType", self._provider) if self.declared is not None else types.DYN
+        self._self_type = (
+            register_types(self.declared, "selfType", self._provider) if self.declared is not None else types.DYN
+        )
         self._environments: dict[bool, Environment] = {}
-        self._convert = converter(schema)
+        self._convert = value_converter(schema)
         self.rules = [CompiledRule(raw, schema, self) for raw in schema.rules if (raw.get("rule") or "").strip()]
 
     def environment(self, *, optional_old: bool) -> Environment:
-        found = self._environments.get(optional_old)
-        if found is None:
-            old = types.optional_of(self._kind) if optional_old else self._kind
-            found = self._environments[optional_old] = Environment({SELF: self._kind, OLD: old}, self._provider)
-        return found
+        env = self._environments.get(optional_old)
+        if env is None:
+            old = types.optional_of(self._self_type) if optional_old else self._self_type
+            env = self._environments[optional_old] = Environment({SELF: self._self_type, OLD: old}, self._provider)
+        return env
 
-    def value(self, given: Any) -> Any:
+    def to_cel_value(self, json_value: Any) -> Any:
         """Converts a JSON value for use in expressions."""
-        return given if self._convert is None or given is None else self._convert(given)
+        return json_value if self._convert is None or json_value is None else self._convert(json_value)
 
     def run(self, value: Any, old: Any, path: Path, budget: Budget, *, unchanged: bool) -> Iterator[FieldError]:
         """Evaluates the rules for one value and yields errors; `old` is None without an old value.
@@ -120,10 +124,11 @@ class RuleNode:
         if budget.remaining <= 0:
             yield invalid(path, kind, str(OutOfBudgetError()))
             raise AbortValidationError
-        current, former = self.value(value), self.value(old)
+        current = self.to_cel_value(value)
+        former = self.to_cel_value(old)
         plain = {SELF: current, OLD: former}
         optional = {SELF: current, OLD: NONE if old is None else Optional(former)}
-        shown = OMITTED if kind in {"object", "array"} else value
+        bad_value = OMITTED if kind in {"object", "array"} else value
         for rule in self.rules:
             if rule.program is None:
                 yield invalid(path, kind, f"rule compile error: {rule.error}")
@@ -132,23 +137,23 @@ class RuleNode:
                 continue
             bindings = optional if rule.optional_old else plain
             try:
-                fits = rule.program.run(bindings, budget)
+                result = rule.program.run(bindings, budget)
             except CelError as error:
-                yield invalid(path, kind, _failure(error, rule))
+                yield invalid(path, kind, _evaluation_error_message(error, rule))
                 if isinstance(error, CostExceededError | OutOfBudgetError):
                     raise AbortValidationError from None
                 continue
-            if fits is True:
+            if result is True:
                 continue
-            place = path.child(rule.field) if rule.field else path
-            complaint = self._complaint(rule, bindings, budget, place, shown)
+            error_path = path.child(rule.field) if rule.field else path
+            errors = self._violation_errors(rule, bindings, budget, error_path, bad_value)
             if unchanged and not rule.uses_old:
                 # Take only the error, not the abort: a costly message must not let changed values pass unchecked.
-                yield replace(next(complaint), tolerated=True)
+                yield replace(next(errors), tolerated=True)
             else:
-                yield from complaint
+                yield from errors
 
-    def _complaint(
+    def _violation_errors(
         self, rule: CompiledRule, bindings: dict[str, Any], budget: Budget, path: Path, value: Any
     ) -> Iterator[FieldError]:
         detail = ""
@@ -156,37 +161,37 @@ class RuleNode:
             try:
                 detail = rule.message.run(bindings, budget).strip()
             except OutOfBudgetError:
-                what = "messageExpression evaluation failed due to running out of cost budget"
-                yield invalid(path, value, f"{what}, no further validation rules will be run")
+                reason = "messageExpression evaluation failed due to running out of cost budget"
+                yield invalid(path, value, f"{reason}, no further validation rules will be run")
                 raise AbortValidationError from None
             except CostExceededError:
-                what = "no further validation rules will be run due to call cost exceeds limit for messageExpression"
-                yield invalid(path, value, f'{what}: "{rule.raw["messageExpression"]}"')
+                reason = "no further validation rules will be run due to call cost exceeds limit for messageExpression"
+                yield invalid(path, value, f'{reason}: "{rule.raw["messageExpression"]}"')
                 raise AbortValidationError from None
             except CelError:
                 detail = ""
             if len(detail.encode()) > MAX_MESSAGE_BYTES or "\n" in detail:
                 detail = ""
         if not detail:
-            detail = rule.shown if rule.raw.get("message") else f"failed rule: {rule.shown}"
+            detail = rule.display_text if rule.raw.get("message") else f"failed rule: {rule.display_text}"
         yield FieldError(ErrorKind(rule.raw.get("reason") or ErrorKind.INVALID), str(path), value, detail)
 
 
-def _failure(error: CelError, rule: CompiledRule) -> str:
+def _evaluation_error_message(error: CelError, rule: CompiledRule) -> str:
     if isinstance(error, OutOfBudgetError):
         return str(error)
     if isinstance(error, CostExceededError):
-        what = "no further validation rules will be run due to call cost exceeds limit for rule"
-        return f"'{error}': {what}: {rule.shown}"
+        reason = "no further validation rules will be run due to call cost exceeds limit for rule"
+        return f"'{error}': {reason}: {rule.display_text}"
     if str(error).startswith("no such overload"):
-        what = "call arguments did not match a supported operator, function or macro signature for rule"
-        return f"'{error}': {what}: {rule.shown}"
-    return f"{error} evaluating rule: {rule.shown}"
+        reason = "call arguments did not match a supported operator, function or macro signature for rule"
+        return f"'{error}': {reason}: {rule.display_text}"
+    return f"{error} evaluating rule: {rule.display_text}"
 
 
-def field_path(text: str, schema: Schema) -> str:
+def resolve_field_path(text: str, schema: Schema) -> str:
     """Converts `.a['b']` to the path of a field. Raises ValueError if the schema has no such field."""
-    place: Path | None = None
+    path: Path | None = None
     current: Schema | bool | None = schema
     offset = 0
     while offset < len(text):
@@ -194,19 +199,19 @@ def field_path(text: str, schema: Schema) -> str:
         if match is None or not isinstance(current, Schema):
             raise ValueError(text)
         offset = match.end()
-        name = match[1] if match[1] is not None else re.sub(r"\\(.)", _unquoted, match[2])
+        name = match[1] if match[1] is not None else re.sub(r"\\(.)", _unescape, match[2])
         if current.properties:
             current = current.properties.get(name)
-            place = place.child(name) if place is not None else Path(name)
+            path = path.child(name) if path is not None else Path(name)
         else:
             current = current.additional
-            place = (place if place is not None else Path()).key(name)
+            path = (path if path is not None else Path()).key(name)
         if not isinstance(current, Schema):
             raise ValueError(text)
-    return str(place) if place is not None else ""
+    return str(path) if path is not None else ""
 
 
-def _unquoted(match: re.Match[str]) -> str:
-    if match[1] not in _UNQUOTED:
+def _unescape(match: re.Match[str]) -> str:
+    if match[1] not in _ESCAPES:
         raise ValueError(match[0])
-    return _UNQUOTED[match[1]]
+    return _ESCAPES[match[1]]

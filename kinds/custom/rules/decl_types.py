@@ -14,14 +14,14 @@ from apimachinery.cel.parser import RESERVED
 from apimachinery.cel.time_values import Duration, parse_timestamp
 from apimachinery.cel.types import CelKind, FieldType, ObjectTypes, Type
 from apimachinery.cel.values import KeyedList, NullableObject
-from apimachinery.formats import nanoseconds
+from apimachinery.formats import duration_nanoseconds
 from kinds.custom.schema import Schema
 
-MAX_REQUEST = 3 * 1024 * 1024
-_SIMPLE = {"boolean": (types.BOOL, 4), "number": (types.DOUBLE, 1), "integer": (types.INT, 1)}
+MAX_REQUEST_BYTES = 3 * 1024 * 1024
+_SCALAR_TYPES = {"boolean": (types.BOOL, 4), "number": (types.DOUBLE, 1), "integer": (types.INT, 1)}
 #: format of a string -> type, maximum length, minimum length in JSON
 _FORMATS = {
-    "byte": (types.BYTES, MAX_REQUEST - 2, 2),
+    "byte": (types.BYTES, MAX_REQUEST_BYTES - 2, 2),
     "duration": (types.DURATION, 32, 3),
     "date": (types.TIMESTAMP, 12, 12),
     "date-time": (types.TIMESTAMP, 32, 21),
@@ -47,12 +47,12 @@ def unescape(name: str) -> str:
     return _ESCAPED.sub(lambda match: _NAMES.get(match[0], match[0]), name)
 
 
-def spellings(name: str) -> tuple[str, ...]:
+def cel_field_names(name: str) -> tuple[str, ...]:
     """All names that expressions may use for a field: reserved words also work unescaped."""
-    spelled = escape(name)
-    if spelled is None:
+    escaped = escape(name)
+    if escaped is None:
         return ()
-    return (spelled, name) if name in RESERVED else (spelled,)
+    return (escaped, name) if name in RESERVED else (escaped,)
 
 
 class DeclType:
@@ -62,16 +62,16 @@ class DeclType:
     bytes.
     """
 
-    __slots__ = ("element", "fields", "least", "most", "type")
+    __slots__ = ("element", "fields", "max_size", "min_size", "type")
 
-    def __init__(self, kind: Type, most: int, least: int) -> None:
+    def __init__(self, kind: Type, max_size: int, min_size: int) -> None:
         self.type = kind
-        self.most = most
-        self.least = least
+        self.max_size = max_size
+        self.min_size = min_size
         self.element: DeclType | None = None
         self.fields: dict[str, tuple[str, DeclType]] | None = None
 
-    def at(self, name: str) -> "DeclType | None":
+    def child(self, name: str) -> "DeclType | None":
         """The node to which one step of a path leads."""
         if name in {"@items", "@values"}:
             return self.element
@@ -81,106 +81,113 @@ class DeclType:
         return found[1] if found is not None else None
 
 
-def declare(schema: Schema, *, root: bool = False) -> DeclType | None:
+def schema_decl_type(schema: Schema, *, root: bool = False) -> DeclType | None:
     """Returns the CEL type of a schema, or None if CEL cannot use it. `root` adds apiVersion, kind and metadata."""
     if len(schema.types) == 2:
-        most = schema.max_length * 4 if schema.max_length is not None else MAX_REQUEST - 2
-        return DeclType(types.DYN, max(0, most), 1)
+        max_size = schema.max_length * 4 if schema.max_length is not None else MAX_REQUEST_BYTES - 2
+        return DeclType(types.DYN, max(0, max_size), 1)
     kind = schema.types[0] if schema.types else ""
     if kind == "array":
-        element = declare(schema.items, root=schema.items.embedded) if schema.items is not None else None
+        element = schema_decl_type(schema.items, root=schema.items.embedded) if schema.items is not None else None
         if element is None:
             return None
-        most = schema.max_items if schema.max_items is not None else (MAX_REQUEST - 2) // (element.least + 1)
-        found = DeclType(types.list_of(element.type), max(0, most), 2)
-        found.element = element
-        return found
+        max_size = (
+            schema.max_items if schema.max_items is not None else (MAX_REQUEST_BYTES - 2) // (element.min_size + 1)
+        )
+        decl_type = DeclType(types.list_of(element.type), max(0, max_size), 2)
+        decl_type.element = element
+        return decl_type
     if kind == "object":
-        return _object(schema, root=root)
+        return _object_type(schema, root=root)
     if kind == "string":
-        return _string(schema)
-    simple = _SIMPLE.get(kind)
+        return _string_type(schema)
+    simple = _SCALAR_TYPES.get(kind)
     return DeclType(simple[0], 0, simple[1]) if simple is not None else None
 
 
-def _object(schema: Schema, *, root: bool) -> DeclType | None:
+def _object_type(schema: Schema, *, root: bool) -> DeclType | None:
     if isinstance(schema.additional, Schema) and not root:
-        value = declare(schema.additional, root=schema.additional.embedded)
+        value = schema_decl_type(schema.additional, root=schema.additional.embedded)
         if value is None:
             return None
         limit = schema.max_properties
-        most = limit if limit is not None else (MAX_REQUEST - 2) // (value.least + 6)
-        found = DeclType(types.map_of(types.STRING, value.type), max(0, most), 2)
-        found.element = value
-        return found
-    found = DeclType(types.struct("object"), 0, 2)
-    found.fields = {}
-    for name, one in {**schema.properties, **(_every(schema) if root else {})}.items():
-        field = declare(one, root=one.embedded)
+        max_size = limit if limit is not None else (MAX_REQUEST_BYTES - 2) // (value.min_size + 6)
+        decl_type = DeclType(types.map_of(types.STRING, value.type), max(0, max_size), 2)
+        decl_type.element = value
+        return decl_type
+    decl_type = DeclType(types.struct("object"), 0, 2)
+    decl_type.fields = {}
+    for name, subschema in {**schema.properties, **(_root_field_schemas(schema) if root else {})}.items():
+        field = schema_decl_type(subschema, root=subschema.embedded)
         if field is None:
             continue
-        spelled = escape(name)
-        if spelled is not None:
-            found.fields[spelled] = (name, field)
-        if name in schema.required and not one.has_default:
-            found.least += len(name) + field.least + 4
-    return found
+        escaped = escape(name)
+        if escaped is not None:
+            decl_type.fields[escaped] = (name, field)
+        if name in schema.required and not subschema.has_default:
+            decl_type.min_size += len(name) + field.min_size + 4
+    return decl_type
 
 
-def _string(schema: Schema) -> DeclType:
+def _string_type(schema: Schema) -> DeclType:
     special = _FORMATS.get(schema.format)
     limit = schema.max_length
     if special is not None:
-        kind, most, least = special
+        kind, max_size, min_size = special
         if schema.format == "byte" and limit is not None:
-            most = max(0, limit)
-        return DeclType(kind, most, least)
+            max_size = max(0, limit)
+        return DeclType(kind, max_size, min_size)
     if limit is not None:
         return DeclType(types.STRING, max(0, limit) * 4, 2)
     if schema.enum:
-        return DeclType(types.STRING, max(len(str(one).encode()) for one in schema.enum), 2)
-    return DeclType(types.STRING, MAX_REQUEST - 2, 2)
+        return DeclType(types.STRING, max(len(str(value).encode()) for value in schema.enum), 2)
+    return DeclType(types.STRING, MAX_REQUEST_BYTES - 2, 2)
 
 
-def _every(schema: Schema) -> dict[str, Schema]:
+def _root_field_schemas(schema: Schema) -> dict[str, Schema]:
     """The fields that every object has. Names are short, so that rules about them cost little."""
-    metadata, text = schema.properties.get("metadata"), {"type": "string"}
+    metadata = schema.properties.get("metadata")
+    text = {"type": "string"}
     names = {}
-    for name, most in (("name", 253), ("generateName", 252)):
-        known = metadata.properties.get(name) if metadata is not None else None
-        own = known.max_length if known is not None and known.max_length is not None else most
-        names[name] = text | {"maxLength": min(own, most)}
-    found = {
+    for name, max_size in (("name", 253), ("generateName", 252)):
+        declared = metadata.properties.get(name) if metadata is not None else None
+        max_length = declared.max_length if declared is not None and declared.max_length is not None else max_size
+        names[name] = text | {"maxLength": min(max_length, max_size)}
+    schemas = {
         "kind": Schema(text),
         "apiVersion": Schema(text),
         "metadata": Schema({"type": "object", "properties": names}),
     }
-    if metadata is not None and found.keys() <= schema.properties.keys() and names.keys() <= metadata.properties.keys():
-        found["metadata"].properties = metadata.properties | found["metadata"].properties
-    return found
+    if (
+        metadata is not None
+        and schemas.keys() <= schema.properties.keys()
+        and names.keys() <= metadata.properties.keys()
+    ):
+        schemas["metadata"].properties = metadata.properties | schemas["metadata"].properties
+    return schemas
 
 
-def name_types(declared: DeclType, name: str, provider: ObjectTypes) -> Type:
+def register_types(declared: DeclType, name: str, provider: ObjectTypes) -> Type:
     """Names object types by their position, registers them with the provider, and returns the type."""
     if declared.fields is not None:
         declared.type = types.struct(name)
         fields: dict[str, FieldType] = {}
-        for spelled, (key, field) in declared.fields.items():
-            found = FieldType(name_types(field, f"{name}.{spelled}", provider), key)
-            fields |= dict.fromkeys(spellings(key), found)
+        for escaped, (key, field) in declared.fields.items():
+            field_type = FieldType(register_types(field, f"{name}.{escaped}", provider), key)
+            fields |= dict.fromkeys(cel_field_names(key), field_type)
         provider.structs[name] = fields
     elif declared.element is not None:
         if declared.type.kind is CelKind.MAP:
-            declared.type = types.map_of(types.STRING, name_types(declared.element, f"{name}.@elem", provider))
+            declared.type = types.map_of(types.STRING, register_types(declared.element, f"{name}.@elem", provider))
         else:
-            declared.type = types.list_of(name_types(declared.element, f"{name}.@idx", provider))
+            declared.type = types.list_of(register_types(declared.element, f"{name}.@idx", provider))
     return declared.type
 
 
 Convert = Callable[[Any], Any]
 
 
-def converter(schema: Schema) -> Convert | None:
+def value_converter(schema: Schema) -> Convert | None:
     """The function that converts a JSON value to its declared type; None if no conversion is needed, as in most
     cases.
     """
@@ -188,25 +195,29 @@ def converter(schema: Schema) -> Convert | None:
     if kind == "number":
         return lambda value: float(value) if type(value) is int else value
     if kind == "string":
-        return _STRINGS.get(schema.format)
+        return _FORMAT_CONVERTERS.get(schema.format)
     if kind == "array" and schema.items is not None:
-        return _list_converter(schema, converter(schema.items))
-    fields = {name: found for name, one in schema.properties.items() if (found := converter(one)) is not None}
-    rest = converter(schema.additional) if isinstance(schema.additional, Schema) else None
-    hides_nulls = any(one.nullable for one in schema.properties.values())
-    if not fields and rest is None and not hides_nulls:
+        return _list_converter(schema, value_converter(schema.items))
+    fields = {
+        name: convert_field
+        for name, subschema in schema.properties.items()
+        if (convert_field := value_converter(subschema)) is not None
+    }
+    convert_additional = value_converter(schema.additional) if isinstance(schema.additional, Schema) else None
+    hides_nulls = any(subschema.nullable for subschema in schema.properties.values())
+    if not fields and convert_additional is None and not hides_nulls:
         return None
 
     def convert(value: Any) -> Any:
         if not isinstance(value, dict):
             return value
         # To rules, a field that is null is absent; in a map, the key is there.
-        found = NullableObject(value) if hides_nulls else dict(value)
-        for name, one in found.items():
-            change = fields.get(name, rest)
-            if change is not None and one is not None:
-                found[name] = change(one)
-        return found
+        result = NullableObject(value) if hides_nulls else dict(value)
+        for name, item in result.items():
+            convert_item = fields.get(name, convert_additional)
+            if convert_item is not None and item is not None:
+                result[name] = convert_item(item)
+        return result
 
     return convert
 
@@ -219,28 +230,28 @@ def _list_converter(schema: Schema, inner: Convert | None) -> Convert | None:
     def convert(value: Any) -> Any:
         if not isinstance(value, list):
             return value
-        items = value if inner is None else [None if one is None else inner(one) for one in value]
+        items = value if inner is None else [None if item is None else inner(item) for item in value]
         return KeyedList(items, schema.list_keys) if keyed else items
 
     return convert
 
 
-def _read(parse: Convert) -> Convert:
+def _lenient_converter(parse: Convert) -> Convert:
     """Wraps a parser so that unparsable values are returned unchanged."""
 
     def convert(value: Any) -> Any:
         try:
-            found = parse(value) if isinstance(value, str) else None
+            parsed = parse(value) if isinstance(value, str) else None
         except ValueError:
-            found = None
-        return value if found is None else found
+            parsed = None
+        return value if parsed is None else parsed
 
     return convert
 
 
-_STRINGS: dict[str, Convert] = {
-    "byte": _read(base64.b64decode),
-    "date": _read(lambda text: parse_timestamp(f"{text}T00:00:00Z")),
-    "date-time": _read(parse_timestamp),
-    "duration": _read(lambda text: Duration(nanoseconds(text))),
+_FORMAT_CONVERTERS: dict[str, Convert] = {
+    "byte": _lenient_converter(base64.b64decode),
+    "date": _lenient_converter(lambda text: parse_timestamp(f"{text}T00:00:00Z")),
+    "date-time": _lenient_converter(parse_timestamp),
+    "duration": _lenient_converter(lambda text: Duration(duration_nanoseconds(text))),
 }

@@ -5,13 +5,13 @@ from typing import TYPE_CHECKING, Any
 
 from apimachinery.fields import FieldError, Path
 from kinds.custom.schema import Schema
-from kinds.custom.validate import ABSENT, correlated, is_unchanged
+from kinds.custom.validate import ABSENT, correlate_items, is_unchanged
 
 if TYPE_CHECKING:
     from apimachinery.cel.environment import Budget
 
 
-def walk(schema: Schema, value: Any, old: Any, path: Path) -> Iterator[FieldError]:
+def evaluate_rules(schema: Schema, value: Any, old: Any, path: Path) -> Iterator[FieldError]:
     """The errors from all rules for an object, outer nodes before inner ones; nulls are skipped.
 
     `old` is `ABSENT` on creation, and for values whose old state cannot be found (items of atomic lists, new fields).
@@ -21,13 +21,14 @@ def walk(schema: Schema, value: Any, old: Any, path: Path) -> Iterator[FieldErro
     return _run(schema, value, old, path, root=True, ratchets=True)
 
 
-def walk_default(schema: Schema, path: Path) -> list[FieldError]:
+def evaluate_rules_for_default(schema: Schema, path: Path) -> list[FieldError]:
     """The errors from all rules for a schema's default value.
 
     An object can get the default on creation and keep it on updates, so the rules are evaluated for it first as an
     unchanged value and then as a new one. No error is tolerated because the value is unchanged.
     """
-    value, root = schema.default, schema.embedded
+    value = schema.default
+    root = schema.embedded
     return list(_run(schema, value, value, path, root=root, ratchets=False)) or list(
         _run(schema, value, ABSENT, path, root=root, ratchets=False)
     )
@@ -41,12 +42,12 @@ def _run(schema: Schema, value: Any, old: Any, path: Path, *, root: bool, ratche
     from kinds.custom.rules.compiled import AbortValidationError
 
     try:
-        yield from _Walk(Budget(), ratchets).node(schema, value, old, path, unchanged=False, root=root)
+        yield from _RuleEvaluator(Budget(), ratchets).evaluate(schema, value, old, path, unchanged=False, root=root)
     except AbortValidationError:
         return
 
 
-class _Walk:
+class _RuleEvaluator:
     """One evaluation of an object's rules. `ratchets`: unchanged values may keep violating rules that they violated
     before.
     """
@@ -55,30 +56,32 @@ class _Walk:
         self._budget = budget
         self._ratchets = ratchets
 
-    def node(
+    def evaluate(
         self, schema: Schema, value: Any, old: Any, path: Path, *, unchanged: bool, root: bool = False
     ) -> Iterator[FieldError]:
         if not schema.has_rules or value is None:
             return
         if schema.rules:
             unchanged = unchanged or (self._ratchets and is_unchanged(value, old, schema))
-            former = None if old is ABSENT else old
+            old_value = None if old is ABSENT else old
             # Compiled when first needed, and kept as long as the schema.
             if schema.compiled is None:
                 from kinds.custom.rules.compiled import RuleNode
 
                 schema.compiled = RuleNode(schema, root=root or schema.embedded)
             node: RuleNode = schema.compiled
-            yield from node.run(value, former, path, self._budget, unchanged=unchanged)
+            yield from node.run(value, old_value, path, self._budget, unchanged=unchanged)
         if isinstance(value, dict):
-            before = old if isinstance(old, dict) else {}
+            old_fields = old if isinstance(old, dict) else {}
             for name, item in value.items():
-                known = schema.child(name)
-                if known is not None and known.has_rules:
-                    place = path.child(name) if name in schema.properties else path.key(name)
-                    yield from self.node(known, item, before.get(name, ABSENT), place, unchanged=unchanged)
+                field_schema = schema.child(name)
+                if field_schema is not None and field_schema.has_rules:
+                    field_path = path.child(name) if name in schema.properties else path.key(name)
+                    yield from self.evaluate(
+                        field_schema, item, old_fields.get(name, ABSENT), field_path, unchanged=unchanged
+                    )
         elif isinstance(value, list) and schema.items is not None and schema.items.has_rules:
             unchanged = unchanged or (self._ratchets and is_unchanged(value, old, schema))
-            items = correlated(value, old, schema)
+            items = correlate_items(value, old, schema)
             for index, item in enumerate(value):
-                yield from self.node(schema.items, item, items[index], path.index(index), unchanged=unchanged)
+                yield from self.evaluate(schema.items, item, items[index], path.index(index), unchanged=unchanged)

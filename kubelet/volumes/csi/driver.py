@@ -29,7 +29,7 @@ _MODES = {
 
 
 #: After these errors the driver may have finished the call, or still be at work. After all others it has done nothing.
-_UNCERTAIN = {Code.CANCELLED, Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE, Code.RESOURCE_EXHAUSTED, Code.ABORTED}
+_UNCERTAIN_CODES = {Code.CANCELLED, Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE, Code.RESOURCE_EXHAUSTED, Code.ABORTED}
 
 
 #: (namespace, name).
@@ -67,9 +67,9 @@ def source_from_pv(name: str, spec: Obj, read_only: bool) -> CsiSource:
         read_only=read_only or bool(source.get("readOnly")),
         access_modes=tuple(spec.get("accessModes") or ()),
         mount_options=tuple(spec.get("mountOptions") or ()),
-        stage_secret=_secret(source.get("nodeStageSecretRef")),
-        publish_secret=_secret(source.get("nodePublishSecretRef")),
-        expand_secret=_secret(source.get("nodeExpandSecretRef")),
+        stage_secret=_secret_name(source.get("nodeStageSecretRef")),
+        publish_secret=_secret_name(source.get("nodePublishSecretRef")),
+        expand_secret=_secret_name(source.get("nodeExpandSecretRef")),
         is_block=spec.get("volumeMode") == "Block",
     )
 
@@ -79,30 +79,31 @@ def source_from_inline_volume(pod: Pod, volume: Volume) -> CsiSource:
     source: Obj = {**(volume.csi or {}), "volumeHandle": f"csi-{digest}"}
     if secret := source.get("nodePublishSecretRef"):
         source["nodePublishSecretRef"] = {**secret, "namespace": pod.metadata.namespace}
-    made = source_from_pv(volume.name, {"csi": source, "accessModes": ["ReadWriteOnce"]}, read_only=False)
-    return replace(made, is_ephemeral=True)
+    csi_source = source_from_pv(volume.name, {"csi": source, "accessModes": ["ReadWriteOnce"]}, read_only=False)
+    return replace(csi_source, is_ephemeral=True)
 
 
-def _secret(reference: Obj | None) -> SecretName | None:
+def _secret_name(reference: Obj | None) -> SecretName | None:
     return (reference.get("namespace") or "", reference["name"]) if reference else None
 
 
 class CsiCallError(VolumeError):
     """A CSI call failed. Carries the driver's message and gRPC code."""
 
-    def __init__(self, words: str, code: Code) -> None:
-        super().__init__(words)
+    def __init__(self, message: str, code: Code) -> None:
+        super().__init__(message)
         self.code = code
 
     @property
     def is_final(self) -> bool:
         """Whether the operation has definitely failed, rather than possibly finished or still running."""
-        return self.code not in _UNCERTAIN
+        return self.code not in _UNCERTAIN_CODES
 
 
 class CsiNodeClient:
     def __init__(self, name: str, socket: str) -> None:
-        self.name, self.socket = name, socket
+        self.name = name
+        self.socket = socket
         self._channel = Http2Channel(f"unix://{socket}")
         self._capabilities: frozenset[int] | None = None
 
@@ -111,30 +112,30 @@ class CsiNodeClient:
         try:
             return await self._channel.unary(_NODE, method, request, timeout=timeout or TIMEOUT)
         except RpcError as error:
-            raise CsiCallError(error.told, error.code) from error
+            raise CsiCallError(error.go_message, error.code) from error
 
-    async def node(self) -> csi.NodeGetInfoResponse:
+    async def node_get_info(self) -> csi.NodeGetInfoResponse:
         return await self.call("NodeGetInfo", csi.Empty())
 
-    async def can(self, capability: int) -> bool:
+    async def has_capability(self, capability: int) -> bool:
         """Returns whether the driver has a NodeServiceCapability, a value of `NODE_CAPABILITY`."""
         if self._capabilities is None:
             response = await self.call("NodeGetCapabilities", csi.Empty())
-            self._capabilities = frozenset(one.rpc.type for one in response.capabilities)
+            self._capabilities = frozenset(entry.rpc.type for entry in response.capabilities)
         return capability in self._capabilities
 
-    async def capability(self, source: CsiSource, group: int | None) -> csi.VolumeCapability:
+    async def volume_capability(self, source: CsiSource, fs_group: int | None) -> csi.VolumeCapability:
         """Builds the CSI VolumeCapability for a volume and a pod's fsGroup."""
-        finer = await self.can(NODE_CAPABILITY.SINGLE_NODE_MULTI_WRITER)
-        mode = _MODES.get(next(iter(source.access_modes), "ReadWriteOnce"), (_Mode.UNKNOWN,) * 2)[finer]
+        supports_multi_writer = await self.has_capability(NODE_CAPABILITY.SINGLE_NODE_MULTI_WRITER)
+        mode = _MODES.get(next(iter(source.access_modes), "ReadWriteOnce"), (_Mode.UNKNOWN,) * 2)[supports_multi_writer]
         result = csi.VolumeCapability(access_mode=_Mode(mode=mode))
         if source.is_block:
             result.block.SetInParent()
             return result
         result.mount.fs_type = source.fs_type
         result.mount.mount_flags.extend(source.mount_options)
-        if group is not None and await self.can(NODE_CAPABILITY.VOLUME_MOUNT_GROUP):
-            result.mount.volume_mount_group = str(group)
+        if fs_group is not None and await self.has_capability(NODE_CAPABILITY.VOLUME_MOUNT_GROUP):
+            result.mount.volume_mount_group = str(fs_group)
         return result
 
     async def close(self) -> None:

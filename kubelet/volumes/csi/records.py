@@ -10,8 +10,8 @@ from typing import Any, Protocol
 import msgspec
 
 from component_base.clock import Clock
-from component_base.isolated_io import isolated
-from component_base.locks import Locks
+from component_base.isolated_io import run_isolated
+from component_base.locks import KeyedLocks
 from component_base.pki import write_private
 from component_base.rpc import Code
 from kubeclient.contracts.volumes import CsiVolume
@@ -21,8 +21,8 @@ from kubelet.volumes.payload import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
 
 log = logging.getLogger(__name__)
-FOLDER = "kubernetes.io~csi"
-NAME = "vol_data.json"
+PLUGIN_DIR = "kubernetes.io~csi"
+RECORD_FILE = "vol_data.json"
 
 
 class CsiVolumeRecord(msgspec.Struct, frozen=True):
@@ -44,23 +44,23 @@ class CsiVolumeRecord(msgspec.Struct, frozen=True):
 
 class CsiDriverLookup(Protocol):
     def find(self, name: str) -> CsiNodeClient: ...
-    async def ask_again(self, name: str) -> None: ...
+    async def refresh_node_info(self, name: str) -> None: ...
 
 
 def load_published(root: Path) -> dict[Path, CsiVolumeRecord]:
     """Loads the CSI volume records of all pods, keyed by volume directory."""
-    files = (root / "pods").glob(f"*/volumes/{FOLDER}/*/{NAME}")
+    files = (root / "pods").glob(f"*/volumes/{PLUGIN_DIR}/*/{RECORD_FILE}")
     return {file.parent: record for file, record in _read_valid(files)}
 
 
-def load_orphaned(root: Path, used: Mapping[Path, CsiVolumeRecord]) -> dict[str, CsiVolumeRecord]:
+def load_orphaned(root: Path, published: Mapping[Path, CsiVolumeRecord]) -> dict[str, CsiVolumeRecord]:
     """Loads the records of staged volumes that no pod uses, keyed by staging path.
 
     A pod's record takes precedence over a staging record, since it is removed last.
     """
     plugins = root / "plugins/kubernetes.io/csi"
     files = (*plugins.glob("*/*/globalmount.json"), *plugins.glob("volumeDevices/staging/*.json"))
-    staged = {record.staging for record in used.values()}
+    staged = {record.staging for record in published.values()}
     return {record.staging: record for _, record in _read_valid(files) if record.staging not in staged}
 
 
@@ -72,32 +72,32 @@ def _read_valid(files: Iterable[Path]) -> Iterator[tuple[Path, CsiVolumeRecord]]
             log.error("ignoring corrupt CSI volume record %s: %s", file, error)
 
 
-def write(home: Path, record: CsiVolumeRecord) -> None:
+def write(volume_dir: Path, record: CsiVolumeRecord) -> None:
     Path(record.target).parent.mkdir(mode=0o750, parents=True, exist_ok=True)
-    write_private(home / NAME, msgspec.json.encode(record))
+    write_private(volume_dir / RECORD_FILE, msgspec.json.encode(record))
 
 
-def forget(home: Path, record: CsiVolumeRecord) -> None:
+def remove_published(volume_dir: Path, record: CsiVolumeRecord) -> None:
     """Removes a pod volume's record and its empty directories."""
     target = Path(record.target)
     if target.is_file() and target.stat().st_size == 0:
         target.unlink()  # the mount point of a block device
     remove_empty(target, target.parent)
-    (home / NAME).unlink(missing_ok=True)
-    remove_empty(home)
+    (volume_dir / RECORD_FILE).unlink(missing_ok=True)
+    remove_empty(volume_dir)
 
 
-def note_staged(record: CsiVolumeRecord) -> None:
+def write_staging_record(record: CsiVolumeRecord) -> None:
     write_private(Path(f"{record.staging}.json"), msgspec.json.encode(record))
 
 
-def drop_note(record: CsiVolumeRecord) -> None:
+def remove_staging_record(record: CsiVolumeRecord) -> None:
     Path(f"{record.staging}.json").unlink(missing_ok=True)
 
 
-def forget_staged(record: CsiVolumeRecord) -> None:
+def remove_staged(record: CsiVolumeRecord) -> None:
     remove_empty(Path(record.staging))
-    drop_note(record)
+    remove_staging_record(record)
     remove_empty(Path(record.staging).parent)
 
 
@@ -109,7 +109,7 @@ def remove_empty(*directories: Path) -> None:
 
 
 #: Seconds between attempts, doubled after each.
-FIRST_PAUSE, LONGEST_PAUSE = 2.0, 122.0
+INITIAL_RETRY_DELAY, MAX_RETRY_DELAY = 2.0, 122.0
 
 
 class Unstager:
@@ -121,67 +121,71 @@ class Unstager:
 
     def __init__(
         self,
-        left: dict[str, CsiVolumeRecord],
+        pending: dict[str, CsiVolumeRecord],
         drivers: CsiDriverLookup,
         mounts: Mounts,
         clock: Clock,
-        locks: Locks,
-        use_changed: Callable[[], None],
+        locks: KeyedLocks,
+        on_in_use_change: Callable[[], None],
     ) -> None:
         """`pending` holds the volumes left staged before a kubelet restart, by staging path."""
-        self.left, self._drivers, self._mounts = left, drivers, mounts
-        self._clock, self._locks, self._use_changed = clock, locks, use_changed
-        self._news = asyncio.Event()
+        self.pending = pending
+        self._drivers = drivers
+        self._mounts = mounts
+        self._clock = clock
+        self._locks = locks
+        self._on_in_use_change = on_in_use_change
+        self._wake = asyncio.Event()
 
     async def run(self) -> None:
-        pause = FIRST_PAUSE
+        delay = INITIAL_RETRY_DELAY
         while True:
-            if not self.left:
-                self._news.clear()
-                await self._news.wait()
-                pause = FIRST_PAUSE
-            await self._clock.sleep(pause)
-            for staging in list(self.left):
+            if not self.pending:
+                self._wake.clear()
+                await self._wake.wait()
+                delay = INITIAL_RETRY_DELAY
+            await self._clock.sleep(delay)
+            for staging in list(self.pending):
                 await self.unstage(staging)
-            pause = min(2 * pause, LONGEST_PAUSE)
+            delay = min(2 * delay, MAX_RETRY_DELAY)
 
-    async def leave(self, record: CsiVolumeRecord) -> None:
+    async def enqueue(self, record: CsiVolumeRecord) -> None:
         """Queues a volume for unstaging after its last pod has unpublished it. The caller holds the volume's lock."""
-        await asyncio.to_thread(note_staged, record)
-        self.left[record.staging] = record
-        self._news.set()
+        await asyncio.to_thread(write_staging_record, record)
+        self.pending[record.staging] = record
+        self._wake.set()
 
-    async def take_over(self, staging: str) -> bool:
+    async def cancel_unstage(self, staging: str) -> bool:
         """Cancels unstaging for a new pod, whose record already exists. Returns whether the volume may
         still be staged.
         """
-        record = self.left.pop(staging, None)
+        record = self.pending.pop(staging, None)
         if record is not None:
-            await asyncio.to_thread(drop_note, record)
+            await asyncio.to_thread(remove_staging_record, record)
         return record is not None
 
     async def unstage(self, staging: str) -> None:
         """Calls NodeUnstageVolume unless another pod has taken the volume over. Driver errors are only logged."""
-        record = self.left.get(staging)
+        record = self.pending.get(staging)
         if record is None:
             return
-        async with self._locks.of((record.driverName, record.volumeHandle)):
-            if self.left.get(staging) is not record:
+        async with self._locks.for_key((record.driverName, record.volumeHandle)):
+            if self.pending.get(staging) is not record:
                 return
             request = csi.NodeUnstageVolumeRequest(volume_id=record.volumeHandle, staging_target_path=staging)
             try:
                 driver = self._drivers.find(record.driverName)
-                await undo(driver, "NodeUnstageVolume", request, staging, self._mounts)
+                await call_teardown(driver, "NodeUnstageVolume", request, staging, self._mounts)
             except (VolumeError, OSError) as error:
                 log.warning("cannot unstage %s of %s, will retry: %s", record.volumeHandle, record.driverName, error)
                 return
-            await asyncio.to_thread(forget_staged, record)
-            del self.left[staging]
+            await asyncio.to_thread(remove_staged, record)
+            del self.pending[staging]
         if record.attached:
-            self._use_changed()
+            self._on_in_use_change()
 
 
-async def undo(driver: CsiNodeClient, method: str, request: Any, path: str, mounts: Mounts) -> None:
+async def call_teardown(driver: CsiNodeClient, method: str, request: Any, path: str, mounts: Mounts) -> None:
     """Calls NodeUnpublishVolume or NodeUnstageVolume. Raises `CsiCallError` or OSError.
 
     On NOT_FOUND, unmounts the path itself: the volume was deleted while mounted, as happens after a forced pod
@@ -192,4 +196,4 @@ async def undo(driver: CsiNodeClient, method: str, request: Any, path: str, moun
     except CsiCallError as error:
         if error.code is not Code.NOT_FOUND:
             raise
-        await isolated(path, unmount_all, mounts, Path(path))
+        await run_isolated(path, unmount_all, mounts, Path(path))

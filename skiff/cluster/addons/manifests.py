@@ -35,37 +35,40 @@ def objects(settings: ClusterSettings, ca_pem: str, kubelet_ca_pem: str, server:
     """(collection path, object) in the order of creation."""
     ports = {"dns_ip": settings.dns_ip, "dns": settings.ports.dns, "dns_metrics": settings.ports.dns_metrics}
     return [
-        *part("dns", **ports),
-        *part("nodes"),
-        *(part("classic") if settings.classic_tokens else ()),
+        *load_section("dns", **ports),
+        *load_section("nodes"),
+        *(load_section("classic") if settings.classic_tokens else ()),
         ("/api/v1/namespaces/kube-public/configmaps", cluster_info(ca_pem, server)),
         ("/api/v1/namespaces/kube-system/configmaps", cluster_settings(settings)),
         ("/api/v1/namespaces/kube-system/configmaps", config_map(KUBELET_SERVING_CA, {"ca.crt": kubelet_ca_pem})),
-        *part("metrics"),
-        *(scraped(settings) if settings.metrics == "pods" else ()),
-        *part("ingress"),
+        *load_section("metrics"),
+        *(scrape_targets(settings) if settings.metrics == "pods" else ()),
+        *load_section("ingress"),
     ]
 
 
-def scraped(settings: ClusterSettings) -> list[tuple[str, Obj]]:
+def scrape_targets(settings: ClusterSettings) -> list[tuple[str, Obj]]:
     """Returns the objects through which Prometheus discovers the components, for `skiff up --metrics=pods`."""
     ports = settings.ports
-    return part("scraped", scheduler=ports.scheduler, controllers=ports.controller_manager, proxy=ports.proxy_metrics)
+    return load_section(
+        "scraped", scheduler=ports.scheduler, controllers=ports.controller_manager, proxy=ports.proxy_metrics
+    )
 
 
-def part(name: str, **values: object) -> list[tuple[str, Obj]]:
+def load_section(name: str, **values: object) -> list[tuple[str, Obj]]:
     """Returns (collection path, object) for each object in a section of `objects.yaml`, with `values` substituted."""
     import yaml  # few commands need it
 
     text = Template(Path(__file__).with_name("objects.yaml").read_text()).safe_substitute(values)
-    found = []
+    result = []
     for body in yaml.safe_load(text)[name]:
         body["metadata"]["labels"] = LABELS | body["metadata"].get("labels", {})
-        namespace, version = body["metadata"].get("namespace"), body["apiVersion"]
-        place = f"/apis/{version}" if "/" in version else f"/api/{version}"
-        place += f"/namespaces/{namespace}" if namespace else ""
-        found.append((f"{place}/{body['kind'].lower()}s", body))
-    return found
+        namespace = body["metadata"].get("namespace")
+        version = body["apiVersion"]
+        prefix = f"/apis/{version}" if "/" in version else f"/api/{version}"
+        prefix += f"/namespaces/{namespace}" if namespace else ""
+        result.append((f"{prefix}/{body['kind'].lower()}s", body))
+    return result
 
 
 def cluster_settings(settings: ClusterSettings) -> Obj:
@@ -93,12 +96,12 @@ def storage_class(*, default: bool) -> Obj:
     return {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": metadata, **STORAGE_CLASS}
 
 
-def ingress_class(present: list[Obj]) -> Obj:
+def ingress_class(existing: list[Obj]) -> Obj:
     """Returns skiff's IngressClass, marked as default unless one of `existing` is."""
-    annotations = [one["metadata"].get("annotations") or {} for one in present]
-    has_default = any(each.get(DEFAULT_INGRESS_CLASS) == "true" for each in annotations)
-    chosen = {} if has_default else {DEFAULT_INGRESS_CLASS: "true"}
-    metadata = {"name": INGRESS_CLASS, "labels": LABELS, "annotations": chosen}
+    annotations = [other["metadata"].get("annotations") or {} for other in existing]
+    has_default = any(other_annotations.get(DEFAULT_INGRESS_CLASS) == "true" for other_annotations in annotations)
+    own_annotations = {} if has_default else {DEFAULT_INGRESS_CLASS: "true"}
+    metadata = {"name": INGRESS_CLASS, "labels": LABELS, "annotations": own_annotations}
     return {"metadata": metadata, "spec": {"controller": INGRESS_CONTROLLER}}
 
 

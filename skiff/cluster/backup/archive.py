@@ -22,7 +22,7 @@ import msgspec
 FORMAT = 1
 CONTENTS, SETTINGS, STORE, KEYS = "backup.json", "cluster.json", "store.db", "pki"
 #: Below KEYS: a copy of the EncryptionConfiguration that --extra-config names.
-OWN_ENCRYPTION = "extra-config-encryption.yaml"
+CUSTOM_ENCRYPTION_CONFIG = "extra-config-encryption.yaml"
 #: Maximum size of a file in the archive, except for the datastore snapshot.
 MAX_BYTES = 16 << 20
 _CHUNK = 1 << 20
@@ -55,29 +55,30 @@ class Contents(msgspec.Struct, frozen=True):
 def write_archive(path: Path, files: Mapping[str, Path], summary: Summary) -> None:
     """Writes an archive that only its owner can read. `files` maps archive member names to source paths."""
     # Read once, since a certificate may be renewed between hashing and archiving.
-    small = {name: source.read_bytes() for name, source in files.items() if name != STORE}
+    small_files = {name: source.read_bytes() for name, source in files.items() if name != STORE}
 
-    def opened(name: str) -> io.BytesIO | io.BufferedReader:
-        return io.BytesIO(small[name]) if name in small else files[name].open("rb")
+    def open_source(name: str) -> io.BytesIO | io.BufferedReader:
+        return io.BytesIO(small_files[name]) if name in small_files else files[name].open("rb")
 
     sums = {}
     for name in files:
-        with opened(name) as file:
+        with open_source(name) as file:
             sums[name] = hashlib.file_digest(file, "sha256").hexdigest()
     contents = msgspec.json.encode(Contents(FORMAT, sums, summary))
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as output:
         with tarfile.open(fileobj=output, mode="w") as archive:
             _add(archive, CONTENTS, io.BytesIO(contents), len(contents))
             for name, source in files.items():
-                with opened(name) as file:
-                    _add(archive, name, file, len(small[name]) if name in small else source.stat().st_size)
+                with open_source(name) as file:
+                    _add(archive, name, file, len(small_files[name]) if name in small_files else source.stat().st_size)
         output.flush()
         os.fsync(output.fileno())
 
 
 def _add(archive: tarfile.TarFile, name: str, file: IO[bytes], size: int) -> None:
     entry = tarfile.TarInfo(name)
-    entry.size, entry.mode = size, 0o600
+    entry.size = size
+    entry.mode = 0o600
     archive.addfile(entry, file)
 
 
@@ -85,25 +86,25 @@ def read_contents(path: Path) -> Contents:
     """Returns the table of contents, without verifying the files. Raises ArchiveError, OSError."""
     try:
         with tarfile.open(path, "r:") as archive:
-            return _contents(archive)
+            return _parse_contents(archive)
     except (tarfile.TarError, EOFError, ValueError) as error:
         raise ArchiveError(str(error)) from error
 
 
-def unpack(path: Path, folder: Path) -> Contents:
+def unpack(path: Path, directory: Path) -> Contents:
     """Extracts and verifies the archive into an empty directory.
 
     Raises ArchiveError or OSError, possibly after extracting some files.
     """
     try:
         with tarfile.open(path, "r:") as archive:
-            contents = _contents(archive)
+            contents = _parse_contents(archive)
             missing = dict(contents.sums)
             while (entry := archive.next()) is not None:
                 expected = missing.pop(entry.name, None)
                 if expected is None or not _is_expected(entry):
                     raise ArchiveError(f"it contains the unexpected file {entry.name!r}; use another copy")
-                if _extract(archive, entry, folder / entry.name) != expected:
+                if _extract(archive, entry, directory / entry.name) != expected:
                     raise ArchiveError(f"it is corrupt: checksum mismatch for {entry.name}; use another copy")
     except (tarfile.TarError, EOFError, ValueError) as error:
         raise ArchiveError(f"it is corrupt or not a skiff backup ({error}); use another copy") from error
@@ -112,24 +113,26 @@ def unpack(path: Path, folder: Path) -> Contents:
     return contents
 
 
-def _contents(archive: tarfile.TarFile) -> Contents:
+def _parse_contents(archive: tarfile.TarFile) -> Contents:
     entry = archive.next()
-    if entry is None or entry.name != CONTENTS or not _is_plain(entry) or entry.size > MAX_BYTES:
+    if entry is None or entry.name != CONTENTS or not _is_regular_file(entry) or entry.size > MAX_BYTES:
         raise ArchiveError("it is not a skiff backup; pass a file written by `skiff backup`")
     file = archive.extractfile(entry)
     assert file is not None
     data = file.read()
     try:
         # Later formats may have other fields, so the number is read alone first.
-        found = msgspec.json.decode(data, type=dict[str, object]).get("format")
-        if found == FORMAT:
+        format_version = msgspec.json.decode(data, type=dict[str, object]).get("format")
+        if format_version == FORMAT:
             return msgspec.json.decode(data, type=Contents)
     except msgspec.MsgspecError as error:
         raise ArchiveError(f"it is corrupt: {CONTENTS} is not readable ({error}); use another copy") from error
-    raise ArchiveError(f"it has format {found}, and this skiff reads format {FORMAT}; use the skiff that wrote it")
+    raise ArchiveError(
+        f"it has format {format_version}, and this skiff reads format {FORMAT}; use the skiff that wrote it"
+    )
 
 
-def _is_plain(entry: tarfile.TarInfo) -> bool:
+def _is_regular_file(entry: tarfile.TarInfo) -> bool:
     """Returns False for links, devices, directories and sparse files, which can expand far beyond the archive's
     size.
     """
@@ -138,7 +141,7 @@ def _is_plain(entry: tarfile.TarInfo) -> bool:
 
 def _is_expected(entry: tarfile.TarInfo) -> bool:
     """Returns whether the entry belongs in a state directory and its name has no path traversal."""
-    if not _is_plain(entry):
+    if not _is_regular_file(entry):
         return False
     if entry.name == STORE:
         return True

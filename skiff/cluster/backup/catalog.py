@@ -86,15 +86,15 @@ def by_id(backups: Sequence[NodeBackup], prefix: str) -> NodeBackup:
 def newest(backups: Sequence[NodeBackup], node: str) -> NodeBackup:
     """Returns the newest backup, preferring those of `node`. Raises SettingsError rather than guess."""
     candidates = [backup for backup in backups if backup.node == node] or backups
-    choose = "choose one with --snapshot; `skiff backup --list --repository ...` shows them"
+    hint = "choose one with --snapshot; `skiff backup --list --repository ...` shows them"
     if not candidates:
-        raise SettingsError(f"the repository has no backup for node {node}; {choose}")
+        raise SettingsError(f"the repository has no backup for node {node}; {hint}")
     if len({(backup.cluster_id, backup.node) for backup in candidates}) > 1:
-        raise SettingsError(f"the repository has backups of several clusters or nodes; {choose}")
+        raise SettingsError(f"the repository has backups of several clusters or nodes; {hint}")
     last = candidates[-1]
     if any(backup.defects < last.defects for backup in candidates):
         defects = ", ".join(sorted(last.defects))
-        raise SettingsError(f"the newest backup, {last.id[:8]}, is worse than an older one ({defects}); {choose}")
+        raise SettingsError(f"the newest backup, {last.id[:8]}, is worse than an older one ({defects}); {hint}")
     return last
 
 

@@ -14,18 +14,18 @@ from component_base.clock import SystemClock
 from component_base.durability import sync_directory
 from component_base.rpc import RpcError
 from kubeclient.etcd3 import EtcdClient
-from skiff.cluster.backup.archive import KEYS, OWN_ENCRYPTION, SETTINGS, STORE, Summary, write_archive
+from skiff.cluster.backup.archive import CUSTOM_ENCRYPTION_CONFIG, KEYS, SETTINGS, STORE, Summary, write_archive
 from skiff.cluster.backup.journal import DIES_WITH_PARENT
 from skiff.cluster.config import node_state, plan
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.pki import encryption, transaction
 
-SNAPSHOT_SECONDS = 600.0
+SNAPSHOT_TIMEOUT_SECONDS = 600.0
 #: Clients may have seen revisions after the backup's. The new ones are higher, so that clients list everything again.
-REVISIONS_AHEAD = 1_000_000_000
+REVISION_BUMP = 1_000_000_000
 #: They are also higher than all since an earlier restore, because no datastore sustains this write rate.
-REVISIONS_IN_A_SECOND = 10_000
+MAX_REVISIONS_PER_SECOND = 10_000
 #: A cluster is empty if it has none of these, except for what every new cluster has.
 USER_RESOURCES = "deployments", "statefulsets", "cronjobs", "persistentvolumeclaims", "secrets", "configmaps", "pods"
 _BUILT_IN = re.compile(r"kube-(system|public|node-lease)/.*|.*/kube-root-ca\.crt|.*/default-token(-\w+)?")
@@ -33,29 +33,29 @@ _BUILT_IN = re.compile(r"kube-(system|public|node-lease)/.*|.*/kube-root-ca\.crt
 _UID = re.compile(rb"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
-def save(config: ClusterSettings, layout: Layout, file: Path, say: Callable[[str], None]) -> Summary:
+def save(config: ClusterSettings, layout: Layout, file: Path, report: Callable[[str], None]) -> Summary:
     """Writes a backup file atomically and durably. Raises SettingsError, OSError."""
     # Listed first, since `rglob` skips directories that it may not read.
     os.listdir(layout.pki)
     files = {SETTINGS: layout.settings}
-    if own_keys := config.extra_config.get(encryption.FLAG):
-        files[f"{KEYS}/{OWN_ENCRYPTION}"] = Path(own_keys)
+    if encryption_config := config.extra_config.get(encryption.FLAG):
+        files[f"{KEYS}/{CUSTOM_ENCRYPTION_CONFIG}"] = Path(encryption_config)
     # Next to the target, so that the last step is a rename; only the owner can read the directory.
     with tempfile.TemporaryDirectory(prefix=f".{file.name}.", dir=file.absolute().parent) as name:
         if config.etcd_servers:
-            say(f"the datastore is external: back it up separately ({', '.join(config.etcd_servers)})")
+            report(f"the datastore is external: back it up separately ({', '.join(config.etcd_servers)})")
             summary = Summary(cluster_id=node_state.load(layout).cluster_id, time=SystemClock().now())
         else:
             files[STORE] = Path(name) / STORE
             summary = asyncio.run(_fetch_snapshot(config, layout, files[STORE]))
-            say(f"datastore: {files[STORE].stat().st_size / 1e6:.1f} MB")
+            report(f"datastore: {files[STORE].stat().st_size / 1e6:.1f} MB")
         staged = Path(name) / "archive"
         with transaction.locked(layout):  # a rotation must not replace keys while they are read
             keys = sorted(path for path in layout.pki.rglob("*") if path.is_file() and path.suffix != ".part")
             write_archive(staged, {f"{KEYS}/{path.relative_to(layout.pki)}": path for path in keys} | files, summary)
         staged.replace(file)
     sync_directory(file.absolute().parent)
-    say(f"settings and {len(keys)} keys and certificates")
+    report(f"settings and {len(keys)} keys and certificates")
     return summary
 
 
@@ -65,7 +65,7 @@ async def _fetch_snapshot(config: ClusterSettings, layout: Layout, target: Path)
             # Its linearizable read comes first, so that a follower's snapshot has all acknowledged writes.
             summary = await _summarize(etcd, layout)
             with target.open("xb") as output:
-                async with aclosing(etcd.snapshot(SNAPSHOT_SECONDS)) as chunks:
+                async with aclosing(etcd.snapshot(SNAPSHOT_TIMEOUT_SECONDS)) as chunks:
                     async for chunk in chunks:
                         output.write(chunk)
             return summary
@@ -77,10 +77,10 @@ async def _fetch_snapshot(config: ClusterSettings, layout: Layout, target: Path)
 
 
 async def _summarize(etcd: EtcdClient, layout: Layout) -> Summary:
-    async def names(resource: str) -> list[str]:
+    async def list_names(resource: str) -> list[str]:
         prefix = f"/registry/{resource}".encode()
-        found = await etcd.range(prefix + b"/", prefix + b"0", keys_only=True, serializable=True)
-        return [item.key[len(prefix) + 1 :].decode() for item in found.kvs]
+        response = await etcd.range(prefix + b"/", prefix + b"0", keys_only=True, serializable=True)
+        return [item.key[len(prefix) + 1 :].decode() for item in response.kvs]
 
     defects = {"empty"}
     try:
@@ -90,21 +90,21 @@ async def _summarize(etcd: EtcdClient, layout: Layout) -> Summary:
         defects.add("no-quorum")
     uid = _UID.search(namespace.value) if namespace else None
     for resource in USER_RESOURCES:
-        if not all(map(_BUILT_IN.fullmatch, await names(resource))):
+        if not all(map(_BUILT_IN.fullmatch, await list_names(resource))):
             defects.remove("empty")
             break
     return Summary(
         cluster_id=uid[0].decode() if uid else node_state.load(layout).cluster_id,
         time=SystemClock().now(),
         defects=frozenset(defects),
-        volumes=tuple(await names("persistentvolumes")),
+        volumes=tuple(await list_names("persistentvolumes")),
     )
 
 
 def build_data_directory(config: ClusterSettings, snapshot: Path, target: Path) -> None:
     """Creates the data directory of a new datastore whose only member is this node. Raises SettingsError."""
     peer = etcd_members.peer_url(config)
-    command = plan.service(
+    command = plan.module_command(
         "etcd_raft",
         "restore",
         str(snapshot),
@@ -114,10 +114,10 @@ def build_data_directory(config: ClusterSettings, snapshot: Path, target: Path) 
         f"--initial-advertise-peer-urls={peer}",
         # IDs derive from the token and the URLs. With the old ones, former members would replicate into this one.
         f"--initial-cluster-token={secrets.token_hex(8)}",
-        f"--bump-revision={REVISIONS_AHEAD}",
-        f"--least-revision={int(SystemClock().now() * REVISIONS_IN_A_SECOND)}",
+        f"--bump-revision={REVISION_BUMP}",
+        f"--least-revision={int(SystemClock().now() * MAX_REVISIONS_PER_SECOND)}",
         "--mark-compacted",
     )
-    done = subprocess.run([*DIES_WITH_PARENT, *command], capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise SettingsError(f"the datastore cannot be restored: {done.stderr.strip()}")
+    result = subprocess.run([*DIES_WITH_PARENT, *command], capture_output=True, text=True, check=False)
+    if result.returncode:
+        raise SettingsError(f"the datastore cannot be restored: {result.stderr.strip()}")

@@ -45,7 +45,8 @@ def export(entries: list[Obj], layout: Layout, target: Path) -> list[str]:
 
     (target / "blobs" / "sha256").mkdir(parents=True)
     (target / "oci-layout").write_text('{"imageLayoutVersion":"1.0.0"}')
-    exported, failures = [], []
+    exported = []
+    failures = []
     for entry in entries:
         try:
             manifest = json.loads(add_blob(entry).read_bytes())
@@ -58,7 +59,7 @@ def export(entries: list[Obj], layout: Layout, target: Path) -> list[str]:
     return failures
 
 
-async def import_restored(layout: Layout, say: Callable[[str], None]) -> None:
+async def import_restored(layout: Layout, report: Callable[[str], None]) -> None:
     """Loads the images that a restore has left for the running node. Existing tags stay as they are.
 
     Raises RpcError, SettingsError.
@@ -67,12 +68,12 @@ async def import_restored(layout: Layout, say: Callable[[str], None]) -> None:
     index = directory / "index.json"
     if index.exists():
         async with open_images(f"unix://{layout.containerd_socket}") as images:
-            known = {tag for image in await images.all() for tag in image.tags}
+            existing_tags = {tag for image in await images.all() for tag in image.tags}
             entries = json.loads(index.read_bytes())["manifests"]
-            _write_index(directory, [entry for entry in entries if entry["annotations"][_NAME] not in known])
+            _write_index(directory, [entry for entry in entries if entry["annotations"][_NAME] not in existing_tags])
             try:
                 for name in await images.load(str(directory)):
-                    say(f"restored image {name}")
+                    report(f"restored image {name}")
             except (ArchiveError, ValueError) as error:
                 raise SettingsError(
                     f"cannot load the restored images: {error}; to skip them, remove {directory}"

@@ -17,7 +17,7 @@ HOSTNAME = "kubernetes.io/hostname"
 T = TypeVar("T")
 
 
-def call(config: ClusterSettings, layout: Layout, request: Callable[[RestClient], Awaitable[T]]) -> T:
+def call_api(config: ClusterSettings, layout: Layout, request: Callable[[RestClient], Awaitable[T]]) -> T:
     """Calls the API as administrator, or on a worker as its kubelet. Raises SettingsError."""
     kubeconfig = layout.own_kubeconfig(config.role)
 
@@ -41,7 +41,8 @@ async def pods_on(node: str, client: RestClient) -> list[Obj]:
 
 def claims_of(pod: Obj) -> list[str]:
     """Returns the pod's PVCs as NAMESPACE/NAME."""
-    namespace, names = pod["metadata"]["namespace"], []
+    namespace = pod["metadata"]["namespace"]
+    names = []
     for volume in pod["spec"].get("volumes") or ():
         if "persistentVolumeClaim" in volume:
             names.append(volume["persistentVolumeClaim"]["claimName"])

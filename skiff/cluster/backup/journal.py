@@ -47,7 +47,7 @@ def check_finished(layout: Layout) -> None:
     """Raises SettingsError if an interrupted command has left the node in a state in which it must not start."""
     if journal := pending(layout):
         raise SettingsError(f"moving data in {layout.state} was interrupted; run `{journal.command}` to complete it")
-    if layout.unfinished.exists() and not layout.settings.exists():
+    if layout.restore_staging.exists() and not layout.settings.exists():
         raise SettingsError(
             f"a restore to {layout.state} was interrupted; run `skiff restore` with the same backup again"
         )
@@ -98,10 +98,10 @@ def copy(source: Path, target: Path) -> None:
     """Replaces `target` by a durable copy that keeps owners, links, holes and extended attributes. Raises OSError."""
     remove(target)
     command = ["cp", "--archive", "--no-target-directory", "--", str(source), str(target)]
-    done = subprocess.run([*DIES_WITH_PARENT, *command], capture_output=True, text=True, check=False)
-    if done.returncode:
+    result = subprocess.run([*DIES_WITH_PARENT, *command], capture_output=True, text=True, check=False)
+    if result.returncode:
         remove(target)
-        raise OSError(done.stderr.strip().partition("\n")[0])
+        raise OSError(result.stderr.strip().partition("\n")[0])
     sync_filesystem(target.parent)
 
 

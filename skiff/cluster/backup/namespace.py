@@ -11,21 +11,21 @@ from apimachinery.errors import StatusError, tolerate
 from apiserver.encryption.offline import decode_stored, resource_of
 from component_base.clock import Clock
 from etcd_raft.entry import snapshot_items
-from kubeclient.rest import MERGE, RestClient
+from kubeclient.rest import MERGE_PATCH, RestClient
 from kubelet.volumes.standard import ClaimRecord, is_standard
 from skiff.cluster.backup import namespace_plan
 from skiff.cluster.backup.archive import STORE
-from skiff.cluster.backup.namespace_plan import CLAIMS, CLUSTER_SCOPED, VOLUMES, Saved
-from skiff.cluster.backup.restore import Unpacked
+from skiff.cluster.backup.namespace_plan import CLAIMS, CLUSTER_SCOPED, VOLUMES, SavedObject
+from skiff.cluster.backup.restore import UnpackedBackup
 from skiff.cluster.config.settings import SettingsError
 
 #: Failed objects are retried, since a CRD, ServiceAccount or webhook that they need may only just have been created.
-RETRY_PAUSES = 0.0, 0.5, 1.0, 2.0, 4.0
+RETRY_DELAYS = 0.0, 0.5, 1.0, 2.0, 4.0
 #: Marks an object whose owner references are still to be restored.
 OWNERS_PENDING = "backup.skiff.dev/owners-pending"
 
 
-def read(backup: Unpacked, namespace: str) -> list[Saved]:
+def read(backup: UnpackedBackup, namespace: str) -> list[SavedObject]:
     """Returns the objects to restore. Raises SettingsError, OSError."""
 
     def resource(key: str) -> str:
@@ -43,13 +43,15 @@ def read(backup: Unpacked, namespace: str) -> list[Saved]:
         decoded = asyncio.run(decode_stored(items, keys if keys.exists() else None))
     except ValueError as error:
         raise SettingsError(f"the backup cannot be read: {error}") from error
-    objects = namespace_plan.select([Saved(resource(key), body) for key, body in sorted(decoded.items())], namespace)
+    objects = namespace_plan.select(
+        [SavedObject(resource(key), body) for key, body in sorted(decoded.items())], namespace
+    )
     if not objects or objects[0].resource != "namespaces":
         raise SettingsError(f"this backup has no namespace {namespace!r}; `skiff backup --list` shows older ones")
     return objects
 
 
-async def check(objects: Sequence[Saved], client: RestClient) -> None:
+async def check_conflicts(objects: Sequence[SavedObject], client: RestClient) -> None:
     """Raises SettingsError if the cluster's present objects would keep pods from getting their restored volumes."""
     for saved in objects:
         live = await client.find(saved.path) if saved.resource in ("namespaces", CLAIMS, VOLUMES) else None
@@ -65,20 +67,22 @@ async def check(objects: Sequence[Saved], client: RestClient) -> None:
                 "pods, delete it, and run this again"
             )
         is_bound = saved.resource == VOLUMES and live["status"].get("phase") == "Bound"
-        if is_bound and (claim := str(ClaimRecord.of(live))) != str(ClaimRecord.of(saved.body)):
+        if is_bound and (claim := str(ClaimRecord.from_pv(live))) != str(ClaimRecord.from_pv(saved.body)):
             raise SettingsError(f"{saved} now belongs to PVC {claim}; delete that first")
 
 
-async def create(objects: Sequence[Saved], clock: Clock, say: Callable[[str], None], client: RestClient) -> list[str]:
+async def create(
+    objects: Sequence[SavedObject], clock: Clock, report: Callable[[str], None], client: RestClient
+) -> list[str]:
     """Creates the missing objects. Returns a message for each that could not be restored."""
     live: dict[str, Obj] = {}
     errors: dict[str, str] = {}
-    for pause in RETRY_PAUSES:
+    for pause in RETRY_DELAYS:
         await clock.sleep(pause)
         for saved in objects:
             if saved.path not in live:
                 try:
-                    live[saved.path] = await _ensure(saved, say, client)
+                    live[saved.path] = await _ensure(saved, report, client)
                     errors.pop(saved.path, None)
                 except (StatusError, SettingsError) as error:
                     errors[saved.path] = f"{saved} was not restored: {error}"
@@ -95,11 +99,11 @@ async def create(objects: Sequence[Saved], clock: Clock, say: Callable[[str], No
             if len(owners) == len(references) or not errors:
                 metadata["annotations"] = {OWNERS_PENDING: None}
             with tolerate(404):
-                await client.patch(saved.path, {"metadata": metadata}, MERGE)
+                await client.patch(saved.path, {"metadata": metadata}, MERGE_PATCH)
     return list(errors.values())
 
 
-async def _ensure(saved: Saved, say: Callable[[str], None], client: RestClient) -> Obj:
+async def _ensure(saved: SavedObject, report: Callable[[str], None], client: RestClient) -> Obj:
     body = namespace_plan.manifest(saved)
     live = await client.find(saved.path)
     if live is None:
@@ -108,27 +112,27 @@ async def _ensure(saved: Saved, say: Callable[[str], None], client: RestClient) 
             raise SettingsError("its storage was deleted with it, and only `standard` volumes are backed up")
         if saved.body["metadata"].get("ownerReferences"):
             body["metadata"]["annotations"] = {**(body["metadata"].get("annotations") or {}), OWNERS_PENDING: ""}
-        live = await _create(saved, body, say, client)
-        say(f"{saved} created")
+        live = await _create(saved, body, report, client)
+        report(f"{saved} created")
     elif saved.resource == VOLUMES and live["status"].get("phase") == "Released":
         reference = {**body["spec"]["claimRef"], "uid": None, "resourceVersion": None}
-        await client.patch(saved.path, {"spec": {"claimRef": reference}}, MERGE)
+        await client.patch(saved.path, {"spec": {"claimRef": reference}}, MERGE_PATCH)
     elif str(saved) == "serviceaccounts/default" and live["metadata"]["uid"] != saved.body["metadata"]["uid"]:
         # A controller creates it with the namespace, without imagePullSecrets and the like.
         missing = {field: value for field, value in body.items() if field not in live}
         metadata = {field: value for field, value in body["metadata"].items() if field not in live["metadata"]}
-        await client.patch(saved.path, {**missing, "metadata": metadata}, MERGE)
+        await client.patch(saved.path, {**missing, "metadata": metadata}, MERGE_PATCH)
     else:
-        say(f"{saved} exists and is unchanged")
+        report(f"{saved} exists and is unchanged")
     return live
 
 
-async def _create(saved: Saved, body: Obj, say: Callable[[str], None], client: RestClient) -> Obj:
+async def _create(saved: SavedObject, body: Obj, report: Callable[[str], None], client: RestClient) -> Obj:
     try:
         return await client.create(saved.collection, body)
     except StatusError as error:
         relaxed = namespace_plan.without_allocations(body, error.message) if saved.resource == "services" else body
         if relaxed == body:
             raise
-        say(f"warning: {saved} gets a new address: {error.message}")
-        return await _create(saved, relaxed, say, client)
+        report(f"warning: {saved} gets a new address: {error.message}")
+        return await _create(saved, relaxed, report, client)

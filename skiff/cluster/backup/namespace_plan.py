@@ -30,7 +30,7 @@ _STALE_ANNOTATIONS = (
 
 
 @dataclass(frozen=True, slots=True)
-class Saved:
+class SavedObject:
     """An object of a backup. `resource` is PLURAL.GROUP, or PLURAL in the core group."""
 
     resource: str
@@ -42,7 +42,8 @@ class Saved:
 
     @property
     def collection(self) -> str:
-        version, namespace = self.body["apiVersion"], self.body["metadata"].get("namespace")
+        version = self.body["apiVersion"]
+        namespace = self.body["metadata"].get("namespace")
         scope = f"/namespaces/{namespace}" if namespace else ""
         return f"/{'apis' if '/' in version else 'api'}/{version}{scope}/{self.resource.partition('.')[0]}"
 
@@ -54,27 +55,30 @@ class Saved:
         return f"{self.resource}/{self.name}"
 
 
-def select(objects: Sequence[Saved], namespace: str) -> list[Saved]:
+def select(objects: Sequence[SavedObject], namespace: str) -> list[SavedObject]:
     """Returns the namespace and its objects with their CRDs and PersistentVolumes, in the order of creation."""
     live = [saved for saved in objects if not saved.body["metadata"].get("deletionTimestamp")]
-    inside = [saved for saved in live if saved.body["metadata"].get("namespace") == namespace]
-    selecting = {saved.name for saved in inside if saved.resource == "services" and saved.body["spec"].get("selector")}
-    inside = [saved for saved in inside if not _is_skipped(saved, selecting)]
-    needed = {("namespaces", namespace), *((CRDS, saved.resource) for saved in inside)}
-    needed |= {(VOLUMES, saved.body["spec"].get("volumeName")) for saved in inside if saved.resource == CLAIMS}
+    namespaced = [saved for saved in live if saved.body["metadata"].get("namespace") == namespace]
+    services_with_selector = {
+        saved.name for saved in namespaced if saved.resource == "services" and saved.body["spec"].get("selector")
+    }
+    namespaced = [saved for saved in namespaced if not _is_skipped(saved, services_with_selector)]
+    needed = {("namespaces", namespace), *((CRDS, saved.resource) for saved in namespaced)}
+    needed |= {(VOLUMES, saved.body["spec"].get("volumeName")) for saved in namespaced if saved.resource == CLAIMS}
     required = (saved for saved in live if (saved.resource, saved.name) in needed)
-    chosen = [*(saved for saved in required if not _is_foreign_volume(saved, namespace)), *inside]
-    return sorted(chosen, key=lambda saved: _ORDER.index(saved.resource if saved.resource in _ORDER else ""))
+    selected = [*(saved for saved in required if not _is_foreign_volume(saved, namespace)), *namespaced]
+    return sorted(selected, key=lambda saved: _ORDER.index(saved.resource if saved.resource in _ORDER else ""))
 
 
-def _is_foreign_volume(saved: Saved, namespace: str) -> bool:
+def _is_foreign_volume(saved: SavedObject, namespace: str) -> bool:
     """Returns whether this is another namespace's PersistentVolume. A pending PVC can name any volume."""
     claim = saved.body["spec"].get("claimRef") if saved.resource == VOLUMES else None
     return claim is not None and claim.get("namespace") != namespace
 
 
-def _is_skipped(saved: Saved, services_with_selector: set[str]) -> bool:
-    metadata, status = saved.body["metadata"], saved.body.get("status") or {}
+def _is_skipped(saved: SavedObject, services_with_selector: set[str]) -> bool:
+    metadata = saved.body["metadata"]
+    status = saved.body.get("status") or {}
     controllers = [owner["kind"] for owner in metadata.get("ownerReferences") or () if owner.get("controller")]
     if saved.resource in _TRANSIENT or (saved.resource in _DERIVED and controllers):
         return True
@@ -93,15 +97,17 @@ def _is_skipped(saved: Saved, services_with_selector: set[str]) -> bool:
     return False
 
 
-def manifest(saved: Saved) -> Obj:
+def manifest(saved: SavedObject) -> Obj:
     """Returns the object without status and server-assigned fields.
 
     Owner references are added once the new UIDs are known.
     """
     body = copy.deepcopy(saved.body)
     body.pop("status", None)
-    kept = "name", "namespace", "labels", "annotations", "managedFields"
-    metadata = body["metadata"] = {field: value for field, value in body["metadata"].items() if field in kept}
+    preserved_fields = "name", "namespace", "labels", "annotations", "managedFields"
+    metadata = body["metadata"] = {
+        field: value for field, value in body["metadata"].items() if field in preserved_fields
+    }
     _drop(metadata.get("annotations"), _STALE_ANNOTATIONS)
     spec = body.get("spec") or {}
     match saved.resource:

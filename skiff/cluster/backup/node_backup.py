@@ -10,7 +10,7 @@ from pathlib import Path
 from apimachinery import Obj
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
-from component_base.safe_paths import deepest_first
+from component_base.safe_paths import walk_bottom_up
 from kinds.parts import ages
 from kubelet.volumes.standard import ClaimRecord, StandardVolumes, is_standard
 from skiff.cluster.backup import catalog, datastore, hooks, images, inventory, journal, retention, worker_passwords
@@ -27,9 +27,12 @@ PASSES = 2
 class BackupRun:
     """One backup. A failure of one pod, volume or image does not stop it, but is added to `problems`."""
 
-    def __init__(self, config: ClusterSettings, layout: Layout, restic: Restic, say: Callable[[str], None]) -> None:
+    def __init__(self, config: ClusterSettings, layout: Layout, restic: Restic, report: Callable[[str], None]) -> None:
         worker_passwords.check_owner(restic.access.password, config.role, config.node_name)
-        self._config, self._layout, self._restic, self._say = config, layout, restic, say
+        self._config = config
+        self._layout = layout
+        self._restic = restic
+        self._progress = report
         self._volumes = StandardVolumes(storage.volumes_directory(layout))
         self._cluster_id = (
             node_state.load(layout).cluster_id or hashlib.sha256((layout.pki / "ca.crt").read_bytes()).hexdigest()
@@ -49,25 +52,26 @@ class BackupRun:
             journal.remove(staging)
 
     def _run(self, staging: Path, interval: float) -> str:
-        config, layout = self._config, self._layout
+        config = self._config
+        layout = self._layout
         # A schedule never creates a repository: it would do so on the root disk while the backup disk is unmounted.
         snapshots = self._restic.snapshots(create=not interval)
         worker_passwords.check_contents(self._restic.access.password, catalog.parse(snapshots))
         has_datastore = config.role == "control-plane"
         if has_datastore:
-            summary = datastore.save(config, layout, staging / CLUSTER_FILE, self._say)
+            summary = datastore.save(config, layout, staging / CLUSTER_FILE, self._progress)
             self._cluster_id = summary.cluster_id
             self._defects |= summary.defects
-        pods = inventory.call(config, layout, partial(inventory.pods_on, config.node_name))
-        bound = inventory.call(config, layout, partial(inventory.bound_volumes, config, pods))
+        pods = inventory.call_api(config, layout, partial(inventory.pods_on, config.node_name))
+        bound = inventory.call_api(config, layout, partial(inventory.bound_volumes, config, pods))
         claims = self._local_volumes(bound)
         self._check_coverage([pv for pv in bound if pv["metadata"]["name"] not in claims], catalog.parse(snapshots))
         parent = next(reversed(self._volume_snapshots(snapshots)), "")
         try:
-            self._report("hook-failed", hooks.run_all(hooks.PRE, pods, config, layout, self._say))
+            self._record_problems("hook-failed", hooks.run_all(hooks.PRE, pods, config, layout, self._progress))
             volumes_snapshot = self._store_volumes(claims, pods, parent)
         finally:
-            self.problems += hooks.run_all(hooks.POST, pods, config, layout, self._say)
+            self.problems += hooks.run_all(hooks.POST, pods, config, layout, self._progress)
         self._export_images(staging / IMAGES)
         backup = NodeBackup(
             node=config.node_name,
@@ -87,7 +91,8 @@ class BackupRun:
 
     def rotate(self, keep: int) -> None:
         """Removes this node's expired scheduled backups, and its volume snapshots that no backup refers to."""
-        snapshots, now = self._restic.snapshots(), SystemClock().now()
+        snapshots = self._restic.snapshots()
+        now = SystemClock().now()
         own = self._config.node_name, self._cluster_id
         backups = [backup for backup in catalog.parse(snapshots) if (backup.node, backup.cluster_id) == own]
         expired = retention.expired([backup for backup in backups if backup.interval and backup.time <= now], keep)
@@ -103,18 +108,20 @@ class BackupRun:
         own = [snapshot for snapshot in snapshots if snapshot.get("hostname") == self._config.node_name]
         return [snapshot["id"] for snapshot in own if {*self._volume_tags()} <= {*(snapshot.get("tags") or ())}]
 
-    def _report(self, defect: str, problems: Sequence[str]) -> None:
+    def _record_problems(self, defect: str, problems: Sequence[str]) -> None:
         if problems:
             self._defects.add(defect)
             self.problems += problems
 
     def _local_volumes(self, bound: Sequence[Obj]) -> dict[str, str]:
         """Returns NAMESPACE/PVC by volume name, also for directories that have no PersistentVolume."""
-        known = {volume["metadata"]["name"]: ClaimRecord.of(volume) for volume in bound}
+        known = {volume["metadata"]["name"]: ClaimRecord.from_pv(volume) for volume in bound}
         claims = {}
         for name in self._volumes.names():
             if (path := self._volumes.directory / name).is_symlink():
-                self._report(f"lacks-{name}", [f"{path} is a symbolic link; use a bind mount to have it backed up"])
+                self._record_problems(
+                    f"lacks-{name}", [f"{path} is a symbolic link; use a bind mount to have it backed up"]
+                )
             else:
                 claims[name] = str(known.get(name) or self._volumes.claim(name))
         return claims
@@ -124,11 +131,12 @@ class BackupRun:
         now = SystemClock().now()
         worker_backups = cache(self._worker_backups)
         for volume in others:
-            name, title = volume["metadata"]["name"], f"PVC {ClaimRecord.of(volume)}"
+            name = volume["metadata"]["name"]
+            title = f"PVC {ClaimRecord.from_pv(volume)}"
             if not is_standard(volume):
-                self._say(f"warning: {title} is not backed up: it is not a `standard` volume")
+                self._progress(f"warning: {title} is not backed up: it is not a `standard` volume")
             elif (node := inventory.node_of(volume)) == self._config.node_name:
-                self._report(f"lacks-{name}", [f"{title} has no directory {self._volumes.directory / name}"])
+                self._record_problems(f"lacks-{name}", [f"{title} has no directory {self._volumes.directory / name}"])
             elif (
                 backup := catalog.current_backup_of(name, backups, now)
                 or catalog.current_backup_of(name, worker_backups(node), now)
@@ -140,36 +148,40 @@ class BackupRun:
             elif backup.defects & {"hook-failed", "unreadable-files"}:
                 self.problems.append(f"{title}: the last backup of node {node} is incomplete; repeat it there")
             else:
-                self._say(f"{title} was backed up by node {node} {ages.human(max(0, now - backup.time))} ago")
+                self._progress(
+                    f"{title} was backed up by node {node} {ages.human_duration(max(0, now - backup.time))} ago"
+                )
 
     def _worker_backups(self, node: str) -> list[NodeBackup]:
         """Returns the backups in a worker's repository; none if it is missing or unreadable."""
         try:
             # Without a cache: the worker chooses its repository's ID, which names the cache directory.
-            return catalog.parse(Restic(self._restic.access.for_worker(node), None, self._say).snapshots())
+            return catalog.parse(Restic(self._restic.access.for_worker(node), None, self._progress).snapshots())
         except (SettingsError, ValueError) as error:
-            self._say(f"node {node} has no readable repository of its own: {error}")
+            self._progress(f"node {node} has no readable repository of its own: {error}")
             return []
 
     def _store_volumes(self, claims: dict[str, str], pods: Sequence[Obj], parent: str) -> str:
         if not claims:
             self._defects.add("no-volumes")
             return ""
-        directory, names = self._volumes.directory, list(claims)
-        self._say(f"volumes: {', '.join(claims.values())}")
+        directory = self._volumes.directory
+        names = list(claims)
+        self._progress(f"volumes: {', '.join(claims.values())}")
         after = {name: fingerprint(directory / name) for name in names}
         for _ in range(PASSES):
             parent, error = self._restic.backup(directory, names, self._config.node_name, self._volume_tags(), parent)
-            before, after = after, {name: fingerprint(directory / name) for name in names}
+            before = after
+            after = {name: fingerprint(directory / name) for name in names}
             if before == after:
                 break
-        self._report("unreadable-files", [f"some files could not be read: {error}"] if error else [])
+        self._record_problems("unreadable-files", [f"some files could not be read: {error}"] if error else [])
         with_hook = {claim for pod in pods if hooks.annotation(pod, hooks.PRE) for claim in inventory.claims_of(pod)}
         for name in names:
             if not (directory / name).exists():
-                self._say(f"PVC {claims.pop(name)} was deleted during the backup")
+                self._progress(f"PVC {claims.pop(name)} was deleted during the backup")
             elif before[name] != after[name] and claims[name] not in with_hook:
-                self._say(
+                self._progress(
                     f"warning: PVC {claims[name]} changed while it was read, so a database in it may be inconsistent; "
                     f"let its pod write a dump with the annotation {hooks.PREFIX}{hooks.PRE}"
                 )
@@ -178,14 +190,14 @@ class BackupRun:
     def _export_images(self, target: Path) -> None:
         entries = []
         if self._config.container_runtime == "docker":
-            self._say("warning: Docker's images are not backed up; use `docker save`")
+            self._progress("warning: Docker's images are not backed up; use `docker save`")
         elif self._config.pods:
             try:
                 entries = asyncio.run(images.local_images(self._layout))
             except (RpcError, ValueError) as error:
-                self._report("lacks-images", [f"cannot list the images: {error}"])
-        self._say(f"local images: {len(entries)}")
-        self._report("lacks-images", images.export(entries, self._layout, target))
+                self._record_problems("lacks-images", [f"cannot list the images: {error}"])
+        self._progress(f"local images: {len(entries)}")
+        self._record_problems("lacks-images", images.export(entries, self._layout, target))
 
 
 def fingerprint(directory: Path) -> bytes:
@@ -194,9 +206,9 @@ def fingerprint(directory: Path) -> bytes:
     try:
         root = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            for parent, name in deepest_first(root, through_mounts=True):
-                found = os.lstat(name, dir_fd=parent)
-                digest.update(b"%d %d %d," % (found.st_ino, found.st_size, found.st_ctime_ns))
+            for parent, name in walk_bottom_up(root, through_mounts=True):
+                file_stat = os.lstat(name, dir_fd=parent)
+                digest.update(b"%d %d %d," % (file_stat.st_ino, file_stat.st_size, file_stat.st_ctime_ns))
         finally:
             os.close(root)
     except OSError:  # it is changing right now

@@ -41,7 +41,7 @@ def read_password(file: Path | None) -> str:
     return password
 
 
-class Access(msgspec.Struct, frozen=True):
+class RepositoryAccess(msgspec.Struct, frozen=True):
     """The location and credentials of a repository."""
 
     location: str
@@ -49,7 +49,7 @@ class Access(msgspec.Struct, frozen=True):
     environment: Mapping[str, str] = {}
 
     @classmethod
-    def of(cls, location: str, password_file: Path | None) -> "Access":
+    def from_flags(cls, location: str, password_file: Path | None) -> "RepositoryAccess":
         """Completes the flags from the environment. Raises SettingsError, OSError.
 
         A worker's password selects that worker's repository below `location`.
@@ -64,10 +64,10 @@ class Access(msgspec.Struct, frozen=True):
             raise SettingsError("--repository: pass a directory, or a URL like s3:https://HOST/BUCKET")
         return cls(worker_passwords.location_for(os.path.abspath(location), password), password)
 
-    def for_worker(self, node: str) -> "Access":
+    def for_worker(self, node: str) -> "RepositoryAccess":
         """Returns the access to a worker's repository below this one. Raises SettingsError."""
         password = worker_passwords.derive(self.password, node)
-        return Access(worker_passwords.location_for(self.location, password), password, self.environment)
+        return RepositoryAccess(worker_passwords.location_for(self.location, password), password, self.environment)
 
     def __repr__(self) -> str:
         return re.sub(r"//[^/]*@", "//", self.location)
@@ -76,10 +76,11 @@ class Access(msgspec.Struct, frozen=True):
 class Restic:
     """A wrapper around the restic binary. All methods raise ResticError."""
 
-    def __init__(self, access: Access, cache: Path | None, say: Callable[[str], None]) -> None:
+    def __init__(self, access: RepositoryAccess, cache: Path | None, report: Callable[[str], None]) -> None:
         if shutil.which("restic") is None:
             raise ResticError("--repository needs restic; install it, for example with `apt install restic`")
-        self.access, self._say = access, say
+        self.access = access
+        self._report = report
         self._cache_flag = f"--cache-dir={cache}" if cache else "--no-cache"
         overridden = ("RESTIC_PASSWORD", "RESTIC_REPOSITORY")
         self._environment = {
@@ -98,7 +99,7 @@ class Restic:
             if not create or "unable to open config file" not in str(error):
                 raise
         self._run("init", timeout=CONNECT_SECONDS)
-        self._say(f"created repository {self.access}; without its password nothing can be restored")
+        self._report(f"created repository {self.access}; without its password nothing can be restored")
         return []
 
     def backup(
@@ -109,11 +110,12 @@ class Restic:
         Returns the snapshot's ID, and an error message if some files could not be read.
         """
         flags = [f"--host={host}", *(f"--tag={tag}" for tag in tags), f"--parent={parent}" if parent else "--force"]
-        done = self._run("backup", "--json", *flags, "--", *names, directory=directory)
-        summary = next(orjson.loads(line) for line in done.stdout.splitlines() if b'"snapshot_id"' in line)
-        total, added = summary["total_bytes_processed"] / 1e6, summary["data_added"] / 1e6
-        self._say(f"stored {total:.1f} MB, of which {added:.1f} MB are new")
-        return summary["snapshot_id"], _message(done) if done.returncode else ""
+        result = self._run("backup", "--json", *flags, "--", *names, directory=directory)
+        summary = next(orjson.loads(line) for line in result.stdout.splitlines() if b'"snapshot_id"' in line)
+        total = summary["total_bytes_processed"] / 1e6
+        added = summary["data_added"] / 1e6
+        self._report(f"stored {total:.1f} MB, of which {added:.1f} MB are new")
+        return summary["snapshot_id"], _error_message(result) if result.returncode else ""
 
     def restore(self, snapshot: str, names: Sequence[str], target: Path) -> None:
         """Extracts and verifies entries of a snapshot's root. Works on read-only repositories."""
@@ -135,21 +137,22 @@ class Restic:
         self, *arguments: str, directory: Path | None = None, timeout: float = MAX_SECONDS
     ) -> subprocess.CompletedProcess[bytes]:
         for attempt in range(LOCK_ATTEMPTS):
-            done = self._run_once(arguments, directory, timeout)
-            if not done.returncode or (arguments[0], done.returncode) == ("backup", INCOMPLETE):
-                return done
-            if b"already locked" not in done.stderr:
+            result = self._run_once(arguments, directory, timeout)
+            if not result.returncode or (arguments[0], result.returncode) == ("backup", INCOMPLETE):
+                return result
+            if b"already locked" not in result.stderr:
                 break
-            self._say("waiting for another user of the repository")
+            self._report("waiting for another user of the repository")
             time.sleep(LOCK_PAUSE_SECONDS if attempt else 0)
             self._run_once(["unlock"], None, CONNECT_SECONDS)  # removes only stale locks
-        message = _message(done).replace(self.access.location, str(self.access))
+        message = _error_message(result).replace(self.access.location, str(self.access))
         raise ResticError(f"repository {self.access}: restic {arguments[0]} failed: {message}")
 
     def _run_once(
         self, arguments: Sequence[str], directory: Path | None, timeout: float
     ) -> subprocess.CompletedProcess[bytes]:
-        command, pipe = [*DIES_WITH_PARENT, "restic", self._cache_flag, *arguments], subprocess.PIPE
+        command = [*DIES_WITH_PARENT, "restic", self._cache_flag, *arguments]
+        pipe = subprocess.PIPE
         with subprocess.Popen(
             command, cwd=directory, env=self._environment, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe
         ) as process:
@@ -157,13 +160,15 @@ class Restic:
                 try:
                     output, errors = process.communicate(timeout=PROGRESS_SECONDS)
                     return subprocess.CompletedProcess(command, process.returncode, output, errors)
-                except subprocess.TimeoutExpired as running:
-                    found = re.findall(rb'"percent_done":([-\d.e]+),', (running.output or b"")[-4096:])
-                    self._say(f"restic {arguments[0]}: {f'{float(found[-1]):.0%}' if found else 'running'}")
+                except subprocess.TimeoutExpired as expired:
+                    percentages = re.findall(rb'"percent_done":([-\d.e]+),', (expired.output or b"")[-4096:])
+                    self._report(
+                        f"restic {arguments[0]}: {f'{float(percentages[-1]):.0%}' if percentages else 'running'}"
+                    )
             process.kill()
         raise ResticError(f"repository {self.access}: restic {arguments[0]} timed out; check the URL and the network")
 
 
-def _message(done: subprocess.CompletedProcess[bytes]) -> str:
-    lines = done.stderr.decode(errors="replace").strip().splitlines()
-    return " ".join(lines[-4:])[-1000:] or f"exit code {done.returncode}"
+def _error_message(result: subprocess.CompletedProcess[bytes]) -> str:
+    lines = result.stderr.decode(errors="replace").strip().splitlines()
+    return " ".join(lines[-4:])[-1000:] or f"exit code {result.returncode}"

@@ -19,15 +19,15 @@ from apimachinery import Obj
 from component_base.clock import SystemClock
 from component_base.durability import make_directories
 from component_base.pki import CertificateAuthority, spki_hash, write_private
-from kubeclient.kubeconfig import APISERVERS
+from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.cluster.backup import archive, datastore, journal, volume_data
-from skiff.cluster.backup.archive import KEYS, OWN_ENCRYPTION, SETTINGS, STORE, ArchiveError, Summary
+from skiff.cluster.backup.archive import CUSTOM_ENCRYPTION_CONFIG, KEYS, SETTINGS, STORE, ArchiveError, Summary
 from skiff.cluster.backup.journal import Move
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import storage
 from skiff.cluster.host.node_ip import for_restore
-from skiff.cluster.host.probe import accepts
+from skiff.cluster.host.probe import accepts_connections
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.pki import ca_rotation, certificates, encryption, revocation, transaction
 
@@ -35,7 +35,7 @@ _DATA_FLAGS = "etcd.data-dir", "etcd.wal-dir"
 
 
 @dataclass(frozen=True, slots=True)
-class Unpacked:
+class UnpackedBackup:
     """A verified backup file."""
 
     directory: Path
@@ -45,40 +45,40 @@ class Unpacked:
     @property
     def encryption_config(self) -> Path:
         """The EncryptionConfiguration with which the snapshot can be read."""
-        own = self.config.extra_config.get(encryption.FLAG)
-        saved = self.directory / KEYS / (OWN_ENCRYPTION if own else ENCRYPTION)
-        return Path(own) if own and not saved.exists() else saved
+        custom_path = self.config.extra_config.get(encryption.FLAG)
+        saved = self.directory / KEYS / (CUSTOM_ENCRYPTION_CONFIG if custom_path else ENCRYPTION)
+        return Path(custom_path) if custom_path and not saved.exists() else saved
 
 
 @dataclass(frozen=True, slots=True)
 class RestorePlan:
-    backup: Unpacked
+    backup: UnpackedBackup
     #: The node's settings after the restore.
     config: ClusterSettings
     is_same_cluster: bool
     #: Whether the node keeps its CAs. The backup's may have been rotated out since, and must not be trusted again.
     keeps_keys: bool
     #: Where the replaced files go.
-    aside: Path
+    replaced_directory: Path
 
 
 @contextmanager
 def staging_directory(layout: Layout) -> Iterator[Path]:
     """Yields an empty private directory, and removes it unless a journal still needs it."""
-    journal.remove(layout.unfinished)
+    journal.remove(layout.restore_staging)
     existed = layout.state.exists()
     make_directories(layout.state)
-    layout.unfinished.mkdir(mode=0o700)
+    layout.restore_staging.mkdir(mode=0o700)
     try:
-        yield layout.unfinished
+        yield layout.restore_staging
     finally:
         if journal.pending(layout) is None:
-            journal.remove(layout.unfinished)
+            journal.remove(layout.restore_staging)
         if not existed and not any(layout.state.iterdir()):
             layout.state.rmdir()
 
 
-def unpack(file: Path, directory: Path) -> Unpacked:
+def unpack(file: Path, directory: Path) -> UnpackedBackup:
     """Extracts and verifies a backup file. Raises SettingsError, OSError."""
     try:
         contents = archive.unpack(file, directory)
@@ -87,7 +87,7 @@ def unpack(file: Path, directory: Path) -> Unpacked:
         raise SettingsError(f"{file} cannot be restored: {error}") from error
     if config is None or config.role != "control-plane":
         raise SettingsError(f"{file} cannot be restored: it has no control-plane settings")
-    return Unpacked(directory, config, contents.summary)
+    return UnpackedBackup(directory, config, contents.summary)
 
 
 def current_settings(layout: Layout) -> ClusterSettings | None:
@@ -101,7 +101,7 @@ def replaces_data(layout: Layout) -> bool:
     return layout.settings.exists() or bool(_entries(layout.etcd) or _entries(layout.pki))
 
 
-def prepare(backup: Unpacked, layout: Layout, node_ip: str, restore_keys: bool) -> RestorePlan:
+def prepare(backup: UnpackedBackup, layout: Layout, node_ip: str, restore_keys: bool) -> RestorePlan:
     """Builds the new datastore in the staging directory, and changes nothing else. Raises SettingsError, OSError.
 
     `node_ip` is the value of --node-ip, or "".
@@ -133,21 +133,22 @@ def prepare(backup: Unpacked, layout: Layout, node_ip: str, restore_keys: bool) 
     )
     keeps_keys = is_same_cluster and not restore_keys and _has_intact_keys(layout)
     if is_same_cluster and not keeps_keys:
-        revocation.local(layout)  # `moves` needs it, and must not fail after the node has stopped
+        revocation.read_local(layout)  # `moves` needs it, and must not fail after the node has stopped
     config = _stage_encryption(backup, config, layout, keeps_keys)
     if not config.etcd_servers:
         datastore.build_data_directory(config, backup.directory / STORE, backup.directory / "etcd")
-    aside = layout.before_restore / f"{datetime.fromtimestamp(SystemClock().now(), UTC):%Y%m%dT%H%M%S.%fZ}"
-    return RestorePlan(backup, config, is_same_cluster, keeps_keys, aside)
+    replaced_directory = layout.before_restore / f"{datetime.fromtimestamp(SystemClock().now(), UTC):%Y%m%dT%H%M%S.%fZ}"
+    return RestorePlan(backup, config, is_same_cluster, keeps_keys, replaced_directory)
 
 
 def moves(plan: RestorePlan, layout: Layout) -> list[Move]:
     """Returns the moves that apply the plan. The node must be stopped."""
     staged = plan.backup.directory
     settings.save(staged / SETTINGS, plan.config)
-    old, new = _datastore_entries(layout), _entries(staged / "etcd")
+    old = _datastore_entries(layout)
+    new = _entries(staged / "etcd")
     if plan.keeps_keys:
-        old += [layout.pki / ENCRYPTION, layout.kubeconfigs / APISERVERS]
+        old += [layout.pki / ENCRYPTION, layout.kubeconfigs / APISERVERS_FILE]
         new += [staged / KEYS / ENCRYPTION]
     else:
         if plan.is_same_cluster:  # in another cluster, the same names are other users and nodes
@@ -160,7 +161,7 @@ def moves(plan: RestorePlan, layout: Layout) -> list[Move]:
     for private in (layout.pki, *([layout.before_restore] if old else [])):
         private.mkdir(mode=0o700, exist_ok=True)
     return [
-        *((path, plan.aside / path.relative_to(layout.state)) for path in old),
+        *((path, plan.replaced_directory / path.relative_to(layout.state)) for path in old),
         *((path, layout.state / path.relative_to(staged)) for path in (*new, staged / SETTINGS)),
     ]
 
@@ -179,7 +180,11 @@ def _datastore_entries(layout: Layout) -> list[Path]:
 
 async def _check_peers_are_down(config: ClusterSettings, layout: Layout) -> None:
     for url in map(urlsplit, etcd_members.known_urls(config, layout)):
-        if url.hostname and url.hostname != config.node_ip and await accepts(url.hostname, config.ports.etcd_peer):
+        if (
+            url.hostname
+            and url.hostname != config.node_ip
+            and await accepts_connections(url.hostname, config.ports.etcd_peer)
+        ):
             raise SettingsError(
                 f"the control-plane node at {url.hostname} is running and would continue with the present data; run "
                 "`skiff down` on all other control-plane nodes first. If only this node is damaged, "
@@ -187,7 +192,7 @@ async def _check_peers_are_down(config: ClusterSettings, layout: Layout) -> None
             )
 
 
-def _is_same_cluster(backup: Unpacked, layout: Layout) -> bool:
+def _is_same_cluster(backup: UnpackedBackup, layout: Layout) -> bool:
     if backup.summary.cluster_id and backup.summary.cluster_id == node_state.load(layout).cluster_id:
         return True
     # Earlier versions recorded no ID. These two files are rotated independently of each other.
@@ -209,17 +214,19 @@ def _has_intact_keys(layout: Layout) -> bool:
         return False
 
 
-def _stage_encryption(backup: Unpacked, config: ClusterSettings, layout: Layout, keeps_keys: bool) -> ClusterSettings:
+def _stage_encryption(
+    backup: UnpackedBackup, config: ClusterSettings, layout: Layout, keeps_keys: bool
+) -> ClusterSettings:
     """Stages an EncryptionConfiguration that can read the backup, and returns settings that use it.
 
     A file named by --extra-config is never written. It stays in use if it has all keys of the backup.
     """
-    own = config.extra_config.get(encryption.FLAG)
-    if own:
-        current = _read(Path(own))
+    custom_path = config.extra_config.get(encryption.FLAG)
+    if custom_path:
+        current = _read_or_empty(Path(custom_path))
     else:
-        current = _read(layout.pki / ENCRYPTION) if keeps_keys else b""
-    merged = merge_encryption(current, _read(backup.encryption_config))
+        current = _read_or_empty(layout.pki / ENCRYPTION) if keeps_keys else b""
+    merged = merge_encryption(current, _read_or_empty(backup.encryption_config))
     if merged:
         write_private(backup.directory / KEYS / ENCRYPTION, merged)
     if merged == current:
@@ -228,7 +235,7 @@ def _stage_encryption(backup: Unpacked, config: ClusterSettings, layout: Layout,
     return msgspec.structs.replace(config, extra_config=flags)
 
 
-def _read(path: Path) -> bytes:
+def _read_or_empty(path: Path) -> bytes:
     return path.read_bytes() if path.exists() else b""
 
 
@@ -252,8 +259,8 @@ def merge_encryption(current: bytes, saved: bytes) -> bytes:
 
 def _add_provider(providers: list[Obj], provider: Obj) -> None:
     kind = next(iter(provider))
-    same = [known[kind] for known in providers if kind in known]
-    if same and "keys" in provider[kind]:
-        same[0]["keys"] += [key for key in provider[kind]["keys"] if key not in same[0]["keys"]]
-    elif all(known.get("name") != provider[kind].get("name") for known in same):
+    same_kind = [existing[kind] for existing in providers if kind in existing]
+    if same_kind and "keys" in provider[kind]:
+        same_kind[0]["keys"] += [key for key in provider[kind]["keys"] if key not in same_kind[0]["keys"]]
+    elif all(existing.get("name") != provider[kind].get("name") for existing in same_kind):
         providers.append(provider)

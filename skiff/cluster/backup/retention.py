@@ -36,10 +36,10 @@ def expired(backups: Sequence[T], keep: int) -> list[T]:
     ]
 
 
-def rotate_files(backups: schedule.Backups, now: float) -> None:
+def rotate_files(backups: schedule.BackupSchedule, now: float) -> None:
     """Deletes this node's expired backup files. Unreadable files neither count nor are deleted. Raises OSError."""
     readable = {}
-    for _, path in schedule.made(backups, now):
+    for _, path in schedule.list_backups(backups, now):
         with suppress(archive.ArchiveError, OSError):
             readable[path] = archive.read_contents(path).summary
     old = expired(list(readable.values()), backups.keep)

@@ -8,7 +8,7 @@ import msgspec
 
 from component_base.pki import write_private
 from kinds.parts import ages
-from skiff.cluster.backup.restic import Access
+from skiff.cluster.backup.restic import RepositoryAccess
 from skiff.cluster.config import schedule
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import storage
@@ -16,7 +16,7 @@ from skiff.cluster.host.preflight import Finding
 from skiff.cluster.supervisor import launch, status
 
 #: A backup is overdue after this multiple of its interval.
-OVERDUE = 1.5
+OVERDUE_FACTOR = 1.5
 GRACE_SECONDS = 1800.0
 
 
@@ -27,7 +27,7 @@ class RepositorySchedule(schedule.Timing, frozen=True, kw_only=True):
     rotate the original's backups.
     """
 
-    access: Access
+    access: RepositoryAccess
     keep: int
     #: What went wrong in the last attempt.
     problems: tuple[str, ...] = ()
@@ -45,12 +45,12 @@ def load(layout: Layout) -> RepositorySchedule | None:
         ) from error
 
 
-def save(layout: Layout, planned: RepositorySchedule) -> None:
-    write_private(layout.backup_repository, msgspec.json.encode(planned))
+def save(layout: Layout, repository_schedule: RepositorySchedule) -> None:
+    write_private(layout.backup_repository, msgspec.json.encode(repository_schedule))
 
 
 @contextmanager
-def backup_lock(layout: Layout, say: Callable[[str], None]) -> Iterator[None]:
+def backup_lock(layout: Layout, report: Callable[[str], None]) -> Iterator[None]:
     """Excludes other backups and restores. Not the lock of `workflow`: a long upload must not delay a shutdown."""
     layout.run.mkdir(mode=0o711, parents=True, exist_ok=True)
     path = layout.run / "backup.lock"
@@ -59,7 +59,7 @@ def backup_lock(layout: Layout, say: Callable[[str], None]) -> Iterator[None]:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            say("waiting for a running backup or restore")
+            report("waiting for a running backup or restore")
             fcntl.flock(file, fcntl.LOCK_EX)
         yield
 
@@ -69,21 +69,27 @@ def inspect(config: ClusterSettings, layout: Layout, now: float) -> Iterator[Fin
     supervisor = status.read(layout.status) if launch.supervisor_pid(layout) else None
     uptime = now - supervisor.started if supervisor else 0.0
 
-    def timeliness(subject: str, place: object, last: float, interval: float) -> Finding:
+    def check_age(subject: str, location: object, last: float, interval: float) -> Finding:
         # Right after boot, a due backup has not had time to run yet.
-        is_late = now - last > OVERDUE * interval and uptime > GRACE_SECONDS
-        detail = f"the latest in {place} is {ages.human(max(0, now - last))} old" if last else f"none in {place} yet"
-        return Finding(subject, not is_late, detail, "a backup is overdue; `skiff logs supervisor` shows why")
+        is_overdue = now - last > OVERDUE_FACTOR * interval and uptime > GRACE_SECONDS
+        detail = (
+            f"the latest in {location} is {ages.human_duration(max(0, now - last))} old"
+            if last
+            else f"none in {location} yet"
+        )
+        return Finding(subject, not is_overdue, detail, "a backup is overdue; `skiff logs supervisor` shows why")
 
     if files := config.backup_schedule(layout):
-        last = max((time for time, _ in schedule.made(files, now)), default=0.0)
-        yield timeliness("datastore backups", files.folder, last, files.every_seconds)
+        last = max((time for time, _ in schedule.list_backups(files, now)), default=0.0)
+        yield check_age("datastore backups", files.folder, last, files.every_seconds)
     elif config.role == "control-plane" and not config.etcd_servers:
         yield Finding("datastore backups", False, "turned off", "`skiff backup --every 12h` turns them on", fatal=False)
-    if planned := load(layout):
-        yield timeliness("volume backups", planned.access, planned.last, planned.every_seconds)
-        for problem in planned.problems:
+    if repository_schedule := load(layout):
+        yield check_age(
+            "volume backups", repository_schedule.access, repository_schedule.last, repository_schedule.every_seconds
+        )
+        for problem in repository_schedule.problems:
             yield Finding("volume backups", False, problem, "after fixing this, run `skiff backup --now`")
     elif any(storage.volumes_directory(layout).glob("pvc-*")):
-        advice = "schedule them: `skiff backup --repository DIRECTORY --password-file FILE --every 24h`"
-        yield Finding("volume backups", False, "not scheduled for this node's volumes", advice, fatal=False)
+        hint = "schedule them: `skiff backup --repository DIRECTORY --password-file FILE --every 24h`"
+        yield Finding("volume backups", False, "not scheduled for this node's volumes", hint, fatal=False)

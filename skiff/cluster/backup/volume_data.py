@@ -52,7 +52,8 @@ def staging_directory(directory: Path, layout: Layout) -> Iterator[Path]:
 
 def download(restic: Restic, backup: NodeBackup, names: Sequence[str], staging: Path) -> list[Move]:
     """Extracts volumes, and returns the moves that put them in place and the present data into the trash."""
-    volumes, moves = StandardVolumes(staging.parent), list[Move]()
+    volumes = StandardVolumes(staging.parent)
+    moves = list[Move]()
     if not names:
         return moves
     reject_mount_points([volumes.directory / name for name in names])
@@ -88,24 +89,25 @@ def check_new_directory(old: Path, new: Path, layout: Layout) -> None:
 def check_resumable(new: Path, layout: Layout) -> None:
     """Raises SettingsError if the target of an interrupted move is gone, since resuming deletes the sources."""
     # The staging directory is removed only after the settings name the new directory and its disk is recorded.
-    is_recorded = str(new.resolve()) in record.names(layout, record.VOLUMES) or not settings.of(layout).pods
+    is_recorded = str(new.resolve()) in record.names(layout, record.VOLUMES) or not settings.require(layout).pods
     if not ((new / STAGING).is_dir() or (is_recorded and storage.volumes_directory(layout) == new)):
         raise SettingsError(f"the data already moved to {new} are missing; mount its disk and run this again")
 
 
-def relocate(old: Path, staging: Path, say: Callable[[str], None]) -> list[Move]:
+def relocate(old: Path, staging: Path, report: Callable[[str], None]) -> list[Move]:
     """Returns the moves that relocate all volumes. The node must be stopped.
 
     Data for another filesystem are copied here, before the journal begins, so that a full disk changes nothing.
     Links remain at the old paths, which PersistentVolumes still name.
     """
-    new, moves = staging.parent, list[Move]()
+    new = staging.parent
+    moves = list[Move]()
     for link in filter(_is_forwarding_link, new.glob("*")):
         link.unlink()
     for source in _contents(old):
         target = new / source.name
         if source.lstat().st_dev != new.stat().st_dev:
-            say(f"copying {source.name}")
+            report(f"copying {source.name}")
             journal.copy(source, staging / source.name)
             moves.append((staging / source.name, target))
         moves.append((source, target))  # only removes the source if the copy is in place
@@ -131,6 +133,6 @@ def reject_mount_points(paths: Sequence[Path]) -> None:
     table = mount_table.read()
     for path in paths:
         real = os.path.realpath(path)
-        for point in mount_table.points_below(os.path.dirname(real), table):
-            if Path(point).is_relative_to(real):
-                raise SettingsError(f"{point} is a mount point, which cannot be moved; unmount it first")
+        for mount_point in mount_table.mount_points_under(os.path.dirname(real), table):
+            if Path(mount_point).is_relative_to(real):
+                raise SettingsError(f"{mount_point} is a mount point, which cannot be moved; unmount it first")

@@ -12,7 +12,7 @@ from typing import Any, Literal
 import msgspec
 
 from component_base.pki import write_file
-from kubeclient.kubeconfig import APISERVERS
+from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout, SettingsError
 
@@ -53,7 +53,7 @@ def has_datastore(layout: Layout) -> bool:
 
 def has_run(layout: Layout) -> bool:
     """Returns whether there is any trace of components having run here."""
-    traces = layout.status, layout.log_of("kube_proxy"), layout.kubelet / "pods", layout.kubeconfigs / APISERVERS
+    traces = layout.status, layout.log_path("kube_proxy"), layout.kubelet / "pods", layout.kubeconfigs / APISERVERS_FILE
     return any(path.exists() for path in traces)
 
 
@@ -63,7 +63,7 @@ def _infer_stage(layout: Layout) -> Stage:
     except SettingsError:
         return "initialized"
     if stored is None:
-        return "initialized" if has_datastore(layout) or layout.log_of("kube_proxy").exists() else "new"
+        return "initialized" if has_datastore(layout) or layout.log_path("kube_proxy").exists() else "new"
     if stored.role == "worker":
         return "joined"
     if layout.etcd.exists() or has_run(layout):

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from component_base.hosts import authority
-from kubeclient.kubeconfig import APISERVERS
+from component_base.hosts import join_host_port
+from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.cluster.config import profiles
 from skiff.cluster.config.settings import ENCRYPTION, EXTERNAL_ETCD_FILES, ClusterSettings, Layout
 
@@ -53,54 +53,56 @@ class Process:
 
 
 #: List flags that are ordered or cannot be extended: the user's value replaces the default.
-REPLACED = {"authorization-mode", "cluster-dns", "etcd-servers", "kubelet-preferred-address-types"}
+NON_ADDITIVE_FLAGS = {"authorization-mode", "cluster-dns", "etcd-servers", "kubelet-preferred-address-types"}
 
 
 def processes(settings: ClusterSettings, layout: Layout) -> list[Process]:
     """Returns the node's processes in start order. They stop in reverse order."""
-    found: list[Process] = []
+    planned: list[Process] = []
     if settings.role == "control-plane":
-        found += [] if settings.etcd_servers else [etcd(settings, layout)]
-        found += [apiserver(settings, layout), controller_manager(settings, layout), scheduler(settings, layout)]
+        planned += [] if settings.etcd_servers else [etcd(settings, layout)]
+        planned += [apiserver(settings, layout), controller_manager(settings, layout), scheduler(settings, layout)]
     if settings.pods:
-        found += [containerd(layout)] if settings.container_runtime != "docker" else []
-        found += [cri_shim(settings, layout)] if settings.container_runtime != "containerd" else []
-        found.append(kubelet(settings, layout))
+        planned += [containerd(layout)] if settings.container_runtime != "docker" else []
+        planned += [cri_shim(settings, layout)] if settings.container_runtime != "containerd" else []
+        planned.append(kubelet(settings, layout))
     # Also on control-plane nodes without pods, to reach the Services of webhooks and aggregated APIs.
-    found.append(kube_proxy(settings, layout))
+    planned.append(kube_proxy(settings, layout))
     if settings.pods:
-        found.append(cluster_dns(settings, layout))
+        planned.append(cluster_dns(settings, layout))
     extra = [(name.partition("."), value) for name, value in settings.extra_config.items()]
-    for place, process in enumerate(found):
+    for index, process in enumerate(planned):
         # User flags go last, since the last value wins. Values of other list flags are appended to the defaults.
-        given = {flag: value for (service_name, _, flag), value in extra if service_name == process.name}
-        argv = [one for one in process.argv if one[2:].partition("=")[0] not in REPLACED & given.keys()]
+        overrides = {flag: value for (component, _, flag), value in extra if component == process.name}
+        argv = [arg for arg in process.argv if arg[2:].partition("=")[0] not in NON_ADDITIVE_FLAGS & overrides.keys()]
         argv += profiles.flags(process.name, settings, layout)
-        argv += [f"--{flag}={value}" for flag, value in given.items()]
+        argv += [f"--{flag}={value}" for flag, value in overrides.items()]
         unprivileged = process.name in UNPRIVILEGED
         score = CRITICAL_OOM_SCORE_ADJ if unprivileged else DAEMON_OOM_SCORE_ADJ
-        found[place] = replace(process, argv=tuple(argv), unprivileged=unprivileged, oom_score_adj=score)
-    return found
+        planned[index] = replace(process, argv=tuple(argv), unprivileged=unprivileged, oom_score_adj=score)
+    return planned
 
 
-def service(module: str, *flags: str) -> tuple[str, ...]:
+def module_command(module: str, *flags: str) -> tuple[str, ...]:
     return (sys.executable, "-m", module, *flags)
 
 
-def _ours(module: str, flags: Sequence[str], probe: Probe, needs: tuple[str, ...]) -> Process:
-    return Process(module, service(module, *flags), probe, needs)
+def _component_process(module: str, flags: Sequence[str], probe: Probe, needs: tuple[str, ...]) -> Process:
+    return Process(module, module_command(module, *flags), probe, needs)
 
 
-def _own_apiserver(settings: ClusterSettings) -> tuple[str, ...]:
+def _apiserver_dependency(settings: ClusterSettings) -> tuple[str, ...]:
     return ("apiserver",) if settings.role == "control-plane" else ()
 
 
 def etcd(settings: ClusterSettings, layout: Layout) -> Process:
-    pki, ports = layout.pki / "etcd", settings.ports
-    client, peer = settings.url(ports.etcd_client), settings.url(ports.etcd_peer)
-    local = f"unix://{layout.store_socket},https://127.0.0.1:{ports.etcd_client}"
+    pki = layout.pki / "etcd"
+    ports = settings.ports
+    client = settings.url(ports.etcd_client)
+    peer = settings.url(ports.etcd_peer)
+    local = f"unix://{layout.etcd_socket},https://127.0.0.1:{ports.etcd_client}"
     on_lan = settings.etcd_on_lan and settings.node_ip != "127.0.0.1"
-    founders = {**settings.store_peers, settings.node_name: peer}
+    initial_cluster = {**settings.store_peers, settings.node_name: peer}
     flags = [
         f"--name={settings.node_name}",
         f"--data-dir={layout.etcd}",
@@ -108,8 +110,8 @@ def etcd(settings: ClusterSettings, layout: Layout) -> Process:
         f"--advertise-client-urls={client}",
         "--listen-peer-urls=" + (peer if on_lan else f"https://127.0.0.1:{ports.etcd_peer}"),
         f"--initial-advertise-peer-urls={peer}",
-        f"--peer-hosts-file={layout.kubeconfigs / APISERVERS}",
-        f"--initial-cluster={','.join(f'{name}={url}' for name, url in founders.items())}",
+        f"--peer-hosts-file={layout.kubeconfigs / APISERVERS_FILE}",
+        f"--initial-cluster={','.join(f'{name}={url}' for name, url in initial_cluster.items())}",
         f"--initial-cluster-state={'existing' if settings.store_peers else 'new'}",
         f"--cert-file={pki / 'server.crt'}",
         f"--key-file={pki / 'server.key'}",
@@ -123,26 +125,27 @@ def etcd(settings: ClusterSettings, layout: Layout) -> Process:
         "--patient-prefix=/registry/leases/",
     ]
     # Ready once it is a voting member: a learner does not serve apiservers.
-    return Process("etcd", service("etcd_raft", *flags), Probe(url="http://127.0.0.1:2381/readyz"))
+    return Process("etcd", module_command("etcd_raft", *flags), Probe(url="http://127.0.0.1:2381/readyz"))
 
 
 def apiserver(settings: ClusterSettings, layout: Layout) -> Process:
-    pki, ports = layout.pki, settings.ports
-    etcd_servers = settings.etcd_servers or (f"unix://{layout.store_socket}", *settings.store_members)
+    pki = layout.pki
+    ports = settings.ports
+    etcd_servers = settings.etcd_servers or (f"unix://{layout.etcd_socket}", *settings.store_members)
     etcd = ("etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")
-    store_ca, store_certificate, store_key = EXTERNAL_ETCD_FILES if settings.etcd_certificates else etcd
+    etcd_ca, etcd_certificate, etcd_key = EXTERNAL_ETCD_FILES if settings.etcd_certificates else etcd
     flags = [
         f"--advertise-address={settings.node_ip}",
-        f"--bind-address={settings.everywhere}",
+        f"--bind-address={settings.wildcard_address}",
         f"--secure-port={ports.apiserver}",
         f"--etcd-servers={','.join(etcd_servers)}",
         *([] if settings.etcd_servers else ["--etcd-follow-members"]),
-        f"--etcd-cafile={pki / store_ca}",
-        f"--etcd-certfile={pki / store_certificate}",
-        f"--etcd-keyfile={pki / store_key}",
+        f"--etcd-cafile={pki / etcd_ca}",
+        f"--etcd-certfile={pki / etcd_certificate}",
+        f"--etcd-keyfile={pki / etcd_key}",
         f"--encryption-provider-config={pki / ENCRYPTION}",
         "--encryption-provider-config-automatic-reload=true",
-        *_certificate(pki / "apiserver"),
+        *_tls_flags(pki / "apiserver"),
         f"--client-ca-file={pki / 'ca.crt'}",
         f"--service-cluster-ip-range={settings.service_cidr}",
         f"--service-account-issuer=https://kubernetes.default.svc.{settings.cluster_domain}",
@@ -168,15 +171,16 @@ def apiserver(settings: ClusterSettings, layout: Layout) -> Process:
     ]
     client = pki / "apiserver-kubelet-client.crt", pki / "apiserver-kubelet-client.key"
     probe = Probe(url=f"https://127.0.0.1:{ports.apiserver}/readyz", ca=pki / "ca.crt", client=client)
-    return _ours("apiserver", flags, probe, needs=() if settings.etcd_servers else ("etcd",))
+    return _component_process("apiserver", flags, probe, needs=() if settings.etcd_servers else ("etcd",))
 
 
 def controller_manager(settings: ClusterSettings, layout: Layout) -> Process:
-    pki, port = layout.pki, settings.ports.controller_manager
-    off = ["-load-balancer-controller"] if "load-balancer" in settings.disabled_addons else []
-    controllers = ["*", "bootstrap-signer-controller", "token-cleaner-controller", *off]
+    pki = layout.pki
+    port = settings.ports.controller_manager
+    disabled = ["-load-balancer-controller"] if "load-balancer" in settings.disabled_addons else []
+    controllers = ["*", "bootstrap-signer-controller", "token-cleaner-controller", *disabled]
     flags = [
-        *_led(settings, layout, "controller-manager.conf", port),
+        *_leader_elected_flags(settings, layout, "controller-manager.conf", port),
         f"--cluster-cidr={settings.pod_cidr}",
         f"--service-cluster-ip-range={settings.service_cidr}",
         f"--node-cidr-mask-size-ipv4={settings.node_cidr_mask}",
@@ -197,36 +201,39 @@ def controller_manager(settings: ClusterSettings, layout: Layout) -> Process:
             )
         ),
     ]
-    return _ours("controller_manager", flags, Probe(url=f"https://127.0.0.1:{port}/healthz"), needs=("apiserver",))
+    return _component_process(
+        "controller_manager", flags, Probe(url=f"https://127.0.0.1:{port}/healthz"), needs=("apiserver",)
+    )
 
 
 def scheduler(settings: ClusterSettings, layout: Layout) -> Process:
     port = settings.ports.scheduler
-    flags = _led(settings, layout, "scheduler.conf", port)
-    return _ours("scheduler", flags, Probe(url=f"https://127.0.0.1:{port}/healthz"), needs=("apiserver",))
+    flags = _leader_elected_flags(settings, layout, "scheduler.conf", port)
+    return _component_process("scheduler", flags, Probe(url=f"https://127.0.0.1:{port}/healthz"), needs=("apiserver",))
 
 
-def _led(settings: ClusterSettings, layout: Layout, file: str, port: int) -> tuple[str, ...]:
+def _leader_elected_flags(settings: ClusterSettings, layout: Layout, file: str, port: int) -> tuple[str, ...]:
     """Returns the flags shared by the leader-elected components.
 
     The identity is the node name, so a restarted component reacquires its Lease immediately. Renewing less often than
     upstream saves fsyncs on an idle datastore.
     """
-    kubeconfig, certificate = layout.kubeconfigs / file, _certificate(layout.pki / "kubelet-server")
+    kubeconfig = layout.kubeconfigs / file
+    certificate = _tls_flags(layout.pki / "kubelet-server")
     return (
         f"--kubeconfig={kubeconfig}",
         f"--authentication-kubeconfig={kubeconfig}",
         f"--authorization-kubeconfig={kubeconfig}",
         f"--secure-port={port}",
-        f"--bind-address={settings.everywhere if settings.metrics == 'pods' else '127.0.0.1'}",
+        f"--bind-address={settings.wildcard_address if settings.metrics == 'pods' else '127.0.0.1'}",
         *(certificate if settings.metrics == "pods" else ()),
         f"--leader-elect-identity={settings.node_name}",
         "--leader-elect-retry-period=5s",
     )
 
 
-def _certificate(files: Path) -> tuple[str, str]:
-    return f"--tls-cert-file={files}.crt", f"--tls-private-key-file={files}.key"
+def _tls_flags(path_prefix: Path) -> tuple[str, str]:
+    return f"--tls-cert-file={path_prefix}.crt", f"--tls-private-key-file={path_prefix}.key"
 
 
 def containerd(layout: Layout) -> Process:
@@ -249,20 +256,24 @@ def cri_shim(settings: ClusterSettings, layout: Layout) -> Process:
         f"--kubelet-certificate-authority={layout.pki / 'kubelet-ca.crt'}",
         f"--hostname-override={settings.node_name}",
     ]
-    return _ours("cri_shim", flags, Probe(socket=layout.cri_socket), needs=() if on_docker else ("containerd",))
+    return _component_process(
+        "cri_shim", flags, Probe(socket=layout.cri_socket), needs=() if on_docker else ("containerd",)
+    )
 
 
 def kubelet(settings: ClusterSettings, layout: Layout) -> Process:
-    runtime, socket = "cri_shim", layout.cri_socket
+    runtime = "cri_shim"
+    socket = layout.cri_socket
     if settings.container_runtime == "containerd":
-        runtime, socket = "containerd", layout.containerd_socket
+        runtime = "containerd"
+        socket = layout.containerd_socket
     bootstrap = layout.kubeconfigs / "bootstrap-kubelet.conf"
     labels = ",".join(f"{key}={value}" for key, value in settings.node_labels.items())
     flags = [
         f"--kubeconfig={layout.kubeconfigs / 'kubelet.conf'}",
         f"--hostname-override={settings.node_name}",
         f"--node-ip={','.join(settings.node_ips)}",
-        f"--address={settings.everywhere}",
+        f"--address={settings.wildcard_address}",
         f"--port={settings.ports.kubelet}",
         f"--container-runtime-endpoint=unix://{socket}",
         f"--root-dir={layout.kubelet}",
@@ -279,7 +290,7 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> Process:
     if settings.role == "worker":
         flags += [f"--bootstrap-kubeconfig={bootstrap}", "--rotate-server-certificates=true"]
     else:
-        flags += _certificate(layout.pki / "kubelet-server")
+        flags += _tls_flags(layout.pki / "kubelet-server")
         if "controller_manager.node-monitor-grace-period" not in settings.extra_config:
             # The Lease is renewed every 20 s, so twice per 50 s node monitor grace period. This halves the disk writes
             # of an idle single-node cluster.
@@ -289,14 +300,15 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> Process:
     if labels:
         flags.append(f"--node-labels={labels}")
     probe = Probe(url="http://127.0.0.1:10248/healthz")
-    return _ours("kubelet", flags, probe, needs=(runtime, *_own_apiserver(settings)))
+    return _component_process("kubelet", flags, probe, needs=(runtime, *_apiserver_dependency(settings)))
 
 
 def kube_proxy(settings: ClusterSettings, layout: Layout) -> Process:
-    port, serving = settings.ports.proxy_metrics, layout.pki / "kubelet-server"
+    port = settings.ports.proxy_metrics
+    serving = layout.pki / "kubelet-server"
     if settings.role == "worker":
         serving = layout.kubelet / "pki" / "kubelet"
-    secure = (f"--secure-metrics-address={authority(settings.node_ip, port)}", *_certificate(serving))
+    secure = (f"--secure-metrics-address={join_host_port(settings.node_ip, port)}", *_tls_flags(serving))
     flags = [
         f"--kubeconfig={layout.kubeconfigs / 'kube-proxy.conf'}",
         f"--hostname-override={settings.node_name}",
@@ -304,18 +316,18 @@ def kube_proxy(settings: ClusterSettings, layout: Layout) -> Process:
         # Each transaction only contains changes, so there is no need to collect them for a second.
         "--nftables-min-sync-period=200ms",
         f"--network-policy-socket={layout.policy_socket}",
-        f"--apiservers-file={layout.kubeconfigs / APISERVERS}",
+        f"--apiservers-file={layout.kubeconfigs / APISERVERS_FILE}",
         f"--metrics-bind-address=127.0.0.1:{port}",
         *(secure if settings.metrics == "pods" else ()),
-        f"--healthz-bind-address={authority(settings.everywhere, settings.ports.proxy_health)}",
+        f"--healthz-bind-address={join_host_port(settings.wildcard_address, settings.ports.proxy_health)}",
         *([f"--http-proxy-dir={layout.http_proxy}"] if settings.pods else []),
     ]
     probe = Probe(url=f"http://127.0.0.1:{settings.ports.proxy_health}/livez")
-    return _ours("kube_proxy", flags, probe, needs=_own_apiserver(settings))
+    return _component_process("kube_proxy", flags, probe, needs=_apiserver_dependency(settings))
 
 
 def cluster_dns(settings: ClusterSettings, layout: Layout) -> Process:
-    metrics = authority(settings.node_ip, settings.ports.dns_metrics)
+    metrics = join_host_port(settings.node_ip, settings.ports.dns_metrics)
     flags = [
         f"--kubeconfig={layout.kubeconfigs / 'cluster-dns.conf'}",
         f"--bind-address={settings.node_ip}",
@@ -325,7 +337,9 @@ def cluster_dns(settings: ClusterSettings, layout: Layout) -> Process:
         f"--service-address={settings.dns_ip}",
         f"--metrics-bind-address={metrics}",
     ]
-    return _ours("cluster_dns", flags, Probe(url=f"http://{metrics}/ready"), needs=_own_apiserver(settings))
+    return _component_process(
+        "cluster_dns", flags, Probe(url=f"http://{metrics}/ready"), needs=_apiserver_dependency(settings)
+    )
 
 
 def cni_directory() -> Path:

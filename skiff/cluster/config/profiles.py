@@ -17,7 +17,7 @@ def flags(component: str, settings: ClusterSettings, layout: Layout) -> list[str
         f"--admission-control-config-file={ADMISSION}",
         "--enable-admission-plugins=NodeRestriction,DenyServiceExternalIPs",
         f"--audit-policy-file={AUDIT_POLICY}",
-        f"--audit-log-path={layout.log_of('audit')}",
+        f"--audit-log-path={layout.log_path('audit')}",
         "--audit-log-maxage=30",
         "--audit-log-maxbackup=10",
         "--audit-log-maxsize=100",

@@ -15,7 +15,7 @@ DEFAULT_SECONDS, DEFAULT_KEEP = 12 * 3600.0, 7
 DEFAULT_DELAY = 600.0
 
 
-class Backups(msgspec.Struct, frozen=True, kw_only=True):
+class BackupSchedule(msgspec.Struct, frozen=True, kw_only=True):
     """A schedule for backup files.
 
     `keep` is the number of this node's backups to retain in `folder`, which nodes may share. "" is the default
@@ -28,36 +28,36 @@ class Backups(msgspec.Struct, frozen=True, kw_only=True):
     keep: int
 
 
-def file_for(wanted: Backups, now: float) -> Path:
-    return Path(wanted.folder) / f"{_beginning(wanted)}{datetime.fromtimestamp(now, UTC):%Y%m%dT%H%M%SZ}.tar"
+def backup_path(schedule: BackupSchedule, now: float) -> Path:
+    return Path(schedule.folder) / f"{_filename_prefix(schedule)}{datetime.fromtimestamp(now, UTC):%Y%m%dT%H%M%SZ}.tar"
 
 
-def _beginning(wanted: Backups) -> str:
-    return f"skiff-{wanted.node}-"
+def _filename_prefix(schedule: BackupSchedule) -> str:
+    return f"skiff-{schedule.node}-"
 
 
-def made(wanted: Backups, now: float) -> list[tuple[float, Path]]:
+def list_backups(schedule: BackupSchedule, now: float) -> list[tuple[float, Path]]:
     """Returns (timestamp, path) of this node's backups, oldest first.
 
     Skips files dated in the future: the clock was or is wrong, so their age is unknown.
     """
-    found = []
-    for path in Path(wanted.folder).glob(f"{_beginning(wanted)}*.tar"):
+    backups = []
+    for path in Path(schedule.folder).glob(f"{_filename_prefix(schedule)}*.tar"):
         with suppress(ValueError):
-            made = datetime.strptime(path.name.removeprefix(_beginning(wanted)), "%Y%m%dT%H%M%S%z.tar")
-            found.append((made.timestamp(), path))
-    return sorted(one for one in found if one[0] <= now)
+            created = datetime.strptime(path.name.removeprefix(_filename_prefix(schedule)), "%Y%m%dT%H%M%S%z.tar")
+            backups.append((created.timestamp(), path))
+    return sorted(backup for backup in backups if backup[0] <= now)
 
 
-def next_time(wanted: Backups, now: float) -> float:
+def next_time(schedule: BackupSchedule, now: float) -> float:
     """Returns the Unix time at which the next backup is due, or 0 if there is no backup yet."""
-    earlier = made(wanted, now)
-    return earlier[-1][0] + wanted.every_seconds if earlier else 0.0
+    earlier = list_backups(schedule, now)
+    return earlier[-1][0] + schedule.every_seconds if earlier else 0.0
 
 
-def leftovers(wanted: Backups) -> list[Path]:
+def leftovers(schedule: BackupSchedule) -> list[Path]:
     """Returns the temporary directories of this node's interrupted backups."""
-    return list(Path(wanted.folder).glob(f".{_beginning(wanted)}????????T??????Z.tar.*"))
+    return list(Path(schedule.folder).glob(f".{_filename_prefix(schedule)}????????T??????Z.tar.*"))
 
 
 class Timing(msgspec.Struct, frozen=True, kw_only=True):

@@ -17,10 +17,10 @@ from typing import Literal
 import msgspec
 
 from apimachinery.names import dns1123_subdomain
-from component_base.hosts import authority
+from component_base.hosts import join_host_port
 from kinds.networking.service_ranges import Network
 from kubeclient.contracts.load_balancers import LoadBalancerIPPool
-from skiff.cluster.config.schedule import DEFAULT_KEEP, DEFAULT_SECONDS, Backups
+from skiff.cluster.config.schedule import DEFAULT_KEEP, DEFAULT_SECONDS, BackupSchedule
 
 DEFAULT_STATE = Path("/var/lib/skiff")
 #: The kernel limits unix socket paths to 107 bytes, and the longest name below `run` takes 60.
@@ -36,7 +36,9 @@ class Layout:
     """`state` survives restarts, `run` contains sockets and pid files, `logs` has one file per component."""
 
     def __init__(self, state: Path, run: Path, logs: Path) -> None:
-        self.state, self.run, self.logs = state, run, logs
+        self.state = state
+        self.run = run
+        self.logs = logs
         #: Links to the pods' logs where log collectors expect them; only for the default state directory.
         self.log_links = () if logs.is_relative_to(state) else (logs.parent / "pods", logs.parent / "containers")
         self.settings = state / "cluster.json"
@@ -45,7 +47,7 @@ class Layout:
         self.kubeconfigs = state / "kubeconfig"
         self.admin_kubeconfig = self.kubeconfigs / "admin.conf"
         #: A marker that exists until the components have been notified of renewed kubeconfigs.
-        self.renewal = self.kubeconfigs / "renewal.part"
+        self.renewal_marker = self.kubeconfigs / "renewal.part"
         self.etcd = state / "etcd"
         self.kubelet = state / "kubelet"
         self.containerd_root = state / "containerd"
@@ -53,29 +55,34 @@ class Layout:
         self.containerd_config = state / "containerd.toml"
         self.containerd_socket = run / "containerd.sock"
         self.cri_socket = run / "cri.sock"
-        self.store_socket = run / "etcd.sock"
+        self.etcd_socket = run / "etcd.sock"
         #: Where the kubelet announces new pods to the proxy.
         self.policy_socket = run / "network-policies.sock"
         self.cni_configuration = state / "cni"
         self.shim = state / "cri-shim"
         #: Layers of `skiff image build`.
-        self.builds, self.builds_run = state / "builds", run / "builds"
+        self.builds = state / "builds"
+        self.builds_run = run / "builds"
         self.http_proxy = run / "http"
         #: The root filesystems of unprivileged components, and readable copies of code that only its owner may read.
-        self.sandboxes, self.code_cache = run / "sandboxes", state / "code-cache"
+        self.sandboxes = run / "sandboxes"
+        self.code_cache = state / "code-cache"
         self.status = run / "status.json"
         #: For the next supervisor: the command lines of components that it must not restart yet, and its own command
         #: line.
-        self.held_back, self.next_supervisor = run / "held-back.json", run / "next-supervisor.json"
+        self.held_back = run / "held-back.json"
+        self.next_supervisor = run / "next-supervisor.json"
         self.supervisor_pid = run / "supervisor.pid"
         #: Exists while a restore is in progress.
-        self.unfinished = state / "restore.part"
+        self.restore_staging = state / "restore.part"
         self.move_journal = state / "move-journal.json"
         #: What restores have replaced, and the images that the next start loads.
-        self.before_restore, self.restored_images = state / "before-restore", state / "restored-images"
+        self.before_restore = state / "before-restore"
+        self.restored_images = state / "restored-images"
         self.auto_backups = state / "auto-backups"
         #: The schedule and credentials of backups to a repository, and restic's cache.
-        self.backup_repository, self.backup_cache = state / "backup-repository.json", state / "backup-cache"
+        self.backup_repository = state / "backup-repository.json"
+        self.backup_cache = state / "backup-cache"
         self.default_volumes = self.kubelet / "node-folders"
 
     @classmethod
@@ -90,24 +97,32 @@ class Layout:
         return cls(state, state / "run", state / "log")
 
     @property
-    def parts(self) -> tuple[Path, ...]:
+    def owned_paths(self) -> tuple[Path, ...]:
         """All of skiff's files and directories.
 
         The settings come last, so that an interrupted deletion can be retried.
         """
         first = self.pki, self.kubeconfigs, self.etcd, self.kubelet, self.containerd_root, self.containerd_config
-        others = self.cni_configuration, self.shim, self.builds, self.code_cache, self.unfinished, self.run, self.logs
+        others = (
+            self.cni_configuration,
+            self.shim,
+            self.builds,
+            self.code_cache,
+            self.restore_staging,
+            self.run,
+            self.logs,
+        )
         backups = self.auto_backups, self.backup_repository, self.backup_cache
         restores = self.move_journal, self.before_restore, self.restored_images
         return *first, *backups, *restores, *others, self.settings
 
     @property
     def host_record(self) -> Path:
-        return self._outside("/etc/skiff/nodes", ".json")
+        return self._external_path("/etc/skiff/nodes", ".json")
 
     @property
     def command_lock(self) -> Path:
-        return self._outside("/run/skiff-locks", ".lock")
+        return self._external_path("/run/skiff-locks", ".lock")
 
     @contextmanager
     def lock_records(self) -> Iterator[None]:
@@ -117,7 +132,7 @@ class Layout:
             fcntl.flock(lock, fcntl.LOCK_EX)
             yield
 
-    def _outside(self, directory: str, suffix: str) -> Path:
+    def _external_path(self, directory: str, suffix: str) -> Path:
         """Returns the path of a file of this node that must not depend on the state directory's disk."""
         name = hashlib.sha256(os.fsencode(os.path.realpath(self.state))).hexdigest()[:16]
         return Path(os.environ.get("SKIFF_HOST_RECORD_DIR") or directory, name + suffix)
@@ -132,14 +147,14 @@ class Layout:
         """Returns the kubeconfig with which skiff calls the API on a node of this role."""
         return self.kubeconfigs / "kubelet.conf" if role == "worker" else self.super_admin_kubeconfig
 
-    def log_of(self, service: str) -> Path:
-        return self.logs / f"{service}.log"
+    def log_path(self, component: str) -> Path:
+        return self.logs / f"{component}.log"
 
 
 Role = Literal["control-plane", "worker"]
 
 #: For error messages that suggest this command: they must say what it deletes.
-PURGE = "`skiff delete`, which deletes this host's data,"
+DELETE_HINT = "`skiff delete`, which deletes this host's data,"
 
 
 class SettingsError(Exception):
@@ -194,19 +209,19 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     classic_tokens: bool = True  # whether kube-system/default has a long-lived token and read access
     metrics: Literal["host", "pods"] = "host"  # who can scrape the scheduler, controller manager and kube-proxy
     extra_config: Mapping[str, str] = {}  # additional flags of components: `COMPONENT.FLAG` -> value
-    backups: Backups | None = None  # this node's backup schedule
+    backups: BackupSchedule | None = None  # this node's backup schedule
     default_backups: bool = True  # whether the default schedule applies without `backups`
     volumes_dir: str = ""  # where `standard` volumes are; empty: `Layout.default_volumes`
 
     @property
     def dns_ip(self) -> str:
         """The tenth address of the Service CIDR, as in kubeadm."""
-        return str(ranges(self.service_cidr)[0][10])
+        return str(parse_cidrs(self.service_cidr)[0][10])
 
     @property
     def kubernetes_ip(self) -> str:
         """The first address of the Service CIDR, which Service default/kubernetes has."""
-        return str(ranges(self.service_cidr)[0][1])
+        return str(parse_cidrs(self.service_cidr)[0][1])
 
     @property
     def etcd_on_lan(self) -> bool:
@@ -218,71 +233,80 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
         return (self.node_ip, self.second_ip) if self.second_ip else (self.node_ip,)
 
     @property
-    def versions(self) -> tuple[int, ...]:
+    def ip_versions(self) -> tuple[int, ...]:
         """The IP versions of the pod CIDRs, primary first."""
-        return tuple(network.version for network in ranges(self.pod_cidr))
+        return tuple(network.version for network in parse_cidrs(self.pod_cidr))
 
     @property
-    def everywhere(self) -> str:
+    def wildcard_address(self) -> str:
         """The bind address for listening on all interfaces."""
-        return "::" if 6 in self.versions else "0.0.0.0"
+        return "::" if 6 in self.ip_versions else "0.0.0.0"
 
     @property
     def node_cidr_mask_ipv6(self) -> int:
         """The IPv6 node CIDR mask size: upstream's /64 if the pod CIDR is large enough, otherwise sized for 256
         nodes.
         """
-        return max(64, *(one.prefixlen + 8 for one in ranges(self.pod_cidr) if one.version == 6), 0)
+        return max(64, *(network.prefixlen + 8 for network in parse_cidrs(self.pod_cidr) if network.version == 6), 0)
 
-    def backup_schedule(self, layout: Layout) -> Backups | None:
+    def backup_schedule(self, layout: Layout) -> BackupSchedule | None:
         """Returns the schedule of this node's backup files, or None if it writes none."""
         default = str(layout.auto_backups)
         if self.backups is not None:
             return msgspec.structs.replace(self.backups, folder=self.backups.folder or default)
         if self.default_backups and self.role == "control-plane" and not self.etcd_servers:
-            return Backups(folder=default, node=self.node_name, every_seconds=DEFAULT_SECONDS, keep=DEFAULT_KEEP)
+            return BackupSchedule(folder=default, node=self.node_name, every_seconds=DEFAULT_SECONDS, keep=DEFAULT_KEEP)
         return None
 
     def url(self, port: int) -> str:
-        return f"https://{authority(self.node_ip, port)}"
+        return f"https://{join_host_port(self.node_ip, port)}"
 
 
-def ranges(cidrs: str) -> list[Network]:
+def parse_cidrs(cidrs: str) -> list[Network]:
     """Parses comma-separated CIDRs. Raises ValueError."""
     return [ipaddress.ip_network(cidr.strip()) for cidr in cidrs.split(",")]
 
 
 #: Immutable in an existing cluster, since certificates and objects contain them. `merge` allows adding a second CIDR.
-FIXED = "node_name", "role", "service_cidr", "pod_cidr", "node_cidr_mask", "cluster_domain", "container_runtime", "pods"
+IMMUTABLE_FIELDS = (
+    "node_name",
+    "role",
+    "service_cidr",
+    "pod_cidr",
+    "node_cidr_mask",
+    "cluster_domain",
+    "container_runtime",
+    "pods",
+)
 
 
 def validate(settings: ClusterSettings) -> ClusterSettings:
     """Raises SettingsError for values that would cause a less clear error later."""
-    found = []
+    parsed = []
     for flag, cidrs in (("--service-cidr", settings.service_cidr), ("--pod-cidr", settings.pod_cidr)):
         try:
-            found.append(ranges(cidrs))
+            parsed.append(parse_cidrs(cidrs))
         except ValueError as error:
             raise SettingsError(f"{flag}: {error}") from error
-        if len({network.version for network in found[-1]}) < len(found[-1]):
+        if len({network.version for network in parsed[-1]}) < len(parsed[-1]):
             raise SettingsError(f"{flag}: {cidrs} has more than one CIDR per IP family")
-    services, pods = found
-    if [one.version for one in services] != [one.version for one in pods][: len(services)]:
+    services, pods = parsed
+    if [network.version for network in services] != [network.version for network in pods][: len(services)]:
         example = "--service-cidr=10.96.0.0/16,fd00:10:96::/112 --pod-cidr=10.244.0.0/16,fd00:10:244::/56"
         raise SettingsError(f"--pod-cidr: must have the same IP families as --service-cidr, such as {example}")
-    for one, other in zip(services, pods, strict=False):
-        if one.overlaps(other):
-            raise SettingsError(f"--service-cidr: {one} overlaps --pod-cidr {other}")
-        if one.num_addresses < 16:
+    for network, pod_network in zip(services, pods, strict=False):
+        if network.overlaps(pod_network):
+            raise SettingsError(f"--service-cidr: {network} overlaps --pod-cidr {pod_network}")
+        if network.num_addresses < 16:
             raise SettingsError(
-                f"--service-cidr: {one} has too few addresses; use a /{one.max_prefixlen - 4} or larger"
+                f"--service-cidr: {network} has too few addresses; use a /{network.max_prefixlen - 4} or larger"
             )
-        if one.version == 6 and one.prefixlen < 64:
-            raise SettingsError(f"--service-cidr: {one} is larger than the apiserver can use; use a /64 or smaller")
-    for one in pods:
-        mask, longest = (settings.node_cidr_mask, 30) if one.version == 4 else (settings.node_cidr_mask_ipv6, 120)
-        if not one.prefixlen <= mask <= longest:
-            raise SettingsError(f"--pod-cidr: {one} cannot be split into /{mask} node CIDRs")
+        if network.version == 6 and network.prefixlen < 64:
+            raise SettingsError(f"--service-cidr: {network} is larger than the apiserver can use; use a /64 or smaller")
+    for network in pods:
+        mask, max_mask = (settings.node_cidr_mask, 30) if network.version == 4 else (settings.node_cidr_mask_ipv6, 120)
+        if not network.prefixlen <= mask <= max_mask:
+            raise SettingsError(f"--pod-cidr: {network} cannot be split into /{mask} node CIDRs")
     try:
         LoadBalancerIPPool(settings.load_balancer_pool)
     except ValueError as error:
@@ -294,28 +318,31 @@ def validate(settings: ClusterSettings) -> ClusterSettings:
         raise SettingsError('--registry-mirror: Docker has "registry-mirrors" in /etc/docker/daemon.json instead')
     if settings.registry_mirrors and settings.container_runtime != "shim":
         raise SettingsError("--registry-mirror: containerd's own plugin reads its hosts.toml instead; see its docs")
-    if wrong := dns1123_subdomain(settings.node_name):
-        raise SettingsError(f"--node-name: {settings.node_name!r}: {wrong[0]}")
+    if errors := dns1123_subdomain(settings.node_name):
+        raise SettingsError(f"--node-name: {settings.node_name!r}: {errors[0]}")
     return settings
 
 
 def check_mirrors(mirrors: Mapping[str, str]) -> None:
     for registry, url in mirrors.items():
         if not registry or "/" in registry or not url.startswith(("http://", "https://")):
-            given = f"{registry}={url}".rstrip("=")
-            raise SettingsError(f"--registry-mirror: {given!r} must look like docker.io=https://mirror.example:5000")
+            value = f"{registry}={url}".rstrip("=")
+            raise SettingsError(f"--registry-mirror: {value!r} must look like docker.io=https://mirror.example:5000")
 
 
-def merge(existing: ClusterSettings | None, node: ClusterSettings, given: frozenset[str]) -> ClusterSettings:
+def merge(
+    existing: ClusterSettings | None, requested: ClusterSettings, changed_fields: frozenset[str]
+) -> ClusterSettings:
     """Returns the stored settings with `changed_fields` taken from `requested`. Raises SettingsError."""
     if existing is None:
-        return validate(node)
+        return validate(requested)
     changes = {}
-    for name in given:
-        old, new = getattr(existing, name), getattr(node, name)
-        if name in FIXED and old != new and not (name.endswith("_cidr") and new.startswith(f"{old},")):
+    for name in changed_fields:
+        old = getattr(existing, name)
+        new = getattr(requested, name)
+        if name in IMMUTABLE_FIELDS and old != new and not (name.endswith("_cidr") and new.startswith(f"{old},")):
             flag = "--" + name.replace("_", "-")
-            raise SettingsError(f"{flag}: this cluster has {old}; run {PURGE} to recreate it with {new}")
+            raise SettingsError(f"{flag}: this cluster has {old}; run {DELETE_HINT} to recreate it with {new}")
         if name == "volumes_dir" and old != new:
             raise SettingsError(f"--volumes-dir is for a new node; run `skiff volumes move {new}` instead")
         if name == "registry_mirrors":
@@ -337,11 +364,11 @@ def load(path: Path) -> ClusterSettings | None:
         ) from error
 
 
-def of(layout: Layout) -> ClusterSettings:
+def require(layout: Layout) -> ClusterSettings:
     """Returns the stored settings. Raises SettingsError if there is no cluster."""
-    if (found := load(layout.settings)) is None:
+    if (stored := load(layout.settings)) is None:
         raise SettingsError(f"there is no cluster in {layout.state}; `skiff up` creates one")
-    return found
+    return stored
 
 
 def save(path: Path, settings: ClusterSettings) -> None:

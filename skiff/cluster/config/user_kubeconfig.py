@@ -17,11 +17,11 @@ import yaml
 from kubeclient.kubeconfig import KubeConfigError
 
 CONTEXT = "skiff"
-AUTHORITY = "certificate-authority-data"
+CA_DATA_KEY = "certificate-authority-data"
 SECTIONS = ("clusters", "contexts", "users")
 
 
-def paths_of_user(environment: Mapping[str, str]) -> list[Path]:
+def user_paths(environment: Mapping[str, str]) -> list[Path]:
     """The first file of $KUBECONFIG, else ~/.kube/config: where kubectl would write.
 
     Under sudo these are the files of root and of the calling user, who will probably use kubectl without sudo.
@@ -34,21 +34,23 @@ def paths_of_user(environment: Mapping[str, str]) -> list[Path]:
     return [home / ".kube" / "config" for home in dict.fromkeys(homes) if home.is_dir()]
 
 
-def add_context(existing: dict[str, Any] | None, ours: dict[str, Any], name: str) -> dict[str, Any]:
+def add_context(existing: dict[str, Any] | None, new_config: dict[str, Any], name: str) -> dict[str, Any]:
     """Returns `existing` with its cluster, user and context called `name` replaced by those of `new_config`."""
     merged: dict[str, Any] = {"apiVersion": "v1", "kind": "Config", "preferences": {}, **(existing or {})}
     for section in SECTIONS:
         others = [item for item in merged.get(section) or [] if item.get("name") != name]
-        merged[section] = [*others, *ours[section]]
+        merged[section] = [*others, *new_config[section]]
     merged["current-context"] = name
     return merged
 
 
-def with_context(environment: Mapping[str, str], admin: dict[str, Any] | None) -> Iterator[tuple[Path, dict[str, Any]]]:
+def find_with_context(
+    environment: Mapping[str, str], admin: dict[str, Any] | None
+) -> Iterator[tuple[Path, dict[str, Any]]]:
     """Yields the user's kubeconfigs whose `skiff` context points to the cluster of `admin`. Skips invalid files."""
-    for path in paths_of_user(environment):
+    for path in user_paths(environment):
         with contextlib.suppress(KubeConfigError):
-            if (existing := read(path)) is not None and leads_to(existing, CONTEXT, admin):
+            if (existing := read(path)) is not None and points_to_cluster(existing, CONTEXT, admin):
                 yield path, existing
 
 
@@ -59,50 +61,50 @@ def renew(environment: Mapping[str, str], admin: dict[str, Any] | None) -> list[
     """
     if admin is None:
         return []
-    failed = []
-    for path, theirs in with_context(environment, admin):
-        renewed = copy.deepcopy(theirs)
-        if admin["users"][0] not in (theirs.get("users") or []):
-            renewed["users"] = add_context(theirs, admin, CONTEXT)["users"]
+    errors = []
+    for path, user_config in find_with_context(environment, admin):
+        renewed = copy.deepcopy(user_config)
+        if admin["users"][0] not in (user_config.get("users") or []):
+            renewed["users"] = add_context(user_config, admin, CONTEXT)["users"]
         for item in renewed["clusters"]:
             if item.get("name") == CONTEXT:
-                item["cluster"][AUTHORITY] = admin["clusters"][0]["cluster"][AUTHORITY]
+                item["cluster"][CA_DATA_KEY] = admin["clusters"][0]["cluster"][CA_DATA_KEY]
         try:
-            if renewed != theirs:
+            if renewed != user_config:
                 write(path, renewed)
         except OSError as error:
-            failed.append(f"{path} keeps its old certificate: {error.strerror}")
-    return failed
+            errors.append(f"{path} keeps its old certificate: {error.strerror}")
+    return errors
 
 
-def leads_to(existing: Mapping[str, Any], name: str, admin: Mapping[str, Any] | None) -> bool:
+def points_to_cluster(existing: Mapping[str, Any], name: str, admin: Mapping[str, Any] | None) -> bool:
     """Returns whether the cluster called `name` is the one in the kubeconfig `admin`, since a host may have several.
 
     One common CA key is enough: the bundles differ during a rotation.
     """
-    ours = {key for item in (admin or {}).get("clusters") or [] for key in _ca_keys(item)}
-    return any(ours & _ca_keys(item) for item in existing.get("clusters") or [] if item.get("name") == name)
+    admin_keys = {key for item in (admin or {}).get("clusters") or [] for key in _ca_keys(item)}
+    return any(admin_keys & _ca_keys(item) for item in existing.get("clusters") or [] if item.get("name") == name)
 
 
 def _ca_keys(cluster: Mapping[str, Any]) -> set[bytes]:
     """Returns the public keys in the CA bundle of an entry of `clusters`; the bundle's text if it is not PEM."""
     from cryptography import x509  # slow to import, and most commands only read
 
-    encoded = str(cluster.get("cluster", {}).get(AUTHORITY))
+    encoded = str(cluster.get("cluster", {}).get(CA_DATA_KEY))
     try:
         bundle = x509.load_pem_x509_certificates(base64.b64decode(encoded))
     except ValueError:
         return {encoded.encode()}
-    return {x509.SubjectKeyIdentifier.from_public_key(one.public_key()).digest for one in bundle}
+    return {x509.SubjectKeyIdentifier.from_public_key(certificate.public_key()).digest for certificate in bundle}
 
 
 def remove_context(existing: dict[str, Any], name: str) -> dict[str, Any]:
-    left = dict(existing)
+    remaining = dict(existing)
     for section in SECTIONS:
-        left[section] = [item for item in existing.get(section) or [] if item.get("name") != name]
-    if left.get("current-context") == name:
-        left["current-context"] = left["contexts"][0]["name"] if left["contexts"] else ""
-    return left
+        remaining[section] = [item for item in existing.get(section) or [] if item.get("name") != name]
+    if remaining.get("current-context") == name:
+        remaining["current-context"] = remaining["contexts"][0]["name"] if remaining["contexts"] else ""
+    return remaining
 
 
 def read(path: Path) -> dict[str, Any] | None:
@@ -125,14 +127,14 @@ def write(path: Path, content: dict[str, Any]) -> None:
     from apimachinery.schema.yaml_body import Dumper  # slow to import, and most commands only read
 
     path = path.resolve()  # preserve a symlink
-    found = next(place for place in (path, *path.parents) if place.exists())
-    owner = found.stat()
+    nearest_existing = next(candidate for candidate in (path, *path.parents) if candidate.exists())
+    owner = nearest_existing.stat()
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o750)
-    part = path.with_name(path.name + ".skiff-part")
-    part.unlink(missing_ok=True)  # it may be a link to somewhere else, in a directory where others write
-    with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
+    temporary = path.with_name(path.name + ".skiff-part")
+    temporary.unlink(missing_ok=True)  # it may be a link to somewhere else, in a directory where others write
+    with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
         yaml.dump(content, file, Dumper, sort_keys=False)
     if os.geteuid() == 0:  # only root can chown; under sudo the file belongs to the calling user
-        for made in (part, *(directory for directory in path.parents if found in directory.parents)):
-            os.chown(made, owner.st_uid, owner.st_gid, follow_symlinks=False)
-    part.replace(path)
+        for created in (temporary, *(directory for directory in path.parents if nearest_existing in directory.parents)):
+            os.chown(created, owner.st_uid, owner.st_gid, follow_symlinks=False)
+    temporary.replace(path)

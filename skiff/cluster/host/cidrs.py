@@ -10,9 +10,9 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from kinds.networking.service_ranges import Network
-from kube_proxy.entry import PROTOCOL
+from kube_proxy.entry import ROUTE_PROTOCOL
 from kubelet.entry import BRIDGE
-from skiff.cluster.config.settings import ClusterSettings, SettingsError, ranges
+from skiff.cluster.config.settings import ClusterSettings, SettingsError, parse_cidrs
 from skiff.cluster.host import interfaces, service_routes
 
 #: Routes up to this prefix length are catch-alls, such as a VPN's 10.0.0.0/8 or 0.0.0.0/1.
@@ -43,7 +43,7 @@ def host_networks() -> list[HostNetwork]:
             description = f"this host's address {address} on {interface}"
             found += [HostNetwork(ip_network(address.ip), description), HostNetwork(address.network, description)]
     for route in interfaces.query("route", "show", "table", "all"):
-        is_ours = route.get("protocol") in (str(PROTOCOL), str(service_routes.PROTOCOL))
+        is_ours = route.get("protocol") in (str(ROUTE_PROTOCOL), str(service_routes.PROTOCOL))
         if is_ours or _is_ours(route.get("dev", "")) or route.get("type") in ("local", "broadcast", "throw"):
             continue
         where = f" on {route['dev']}" if "dev" in route else ""
@@ -68,7 +68,7 @@ def overlaps(cidrs: str, used: Sequence[HostNetwork]) -> list[tuple[Network, Hos
     """Returns each of the comma-separated CIDRs with each host network that it overlaps."""
     return [
         (cidr, entry)
-        for cidr in ranges(cidrs)
+        for cidr in parse_cidrs(cidrs)
         for entry in used
         if cidr.version == entry.network.version and cidr.overlaps(entry.network)
     ]
@@ -87,10 +87,10 @@ def choose(
     for field in sorted(new, key=lambda field: field not in given):
         avoided = used if field in given else [*used, *_nameservers()]
         for cidr, entry in overlaps(getattr(node, field), avoided):
-            if existing is not None and cidr in ranges(getattr(existing, field)):
+            if existing is not None and cidr in parse_cidrs(getattr(existing, field)):
                 continue
             problem = f"{cidr} overlaps {entry.description}"
-            own = [HostNetwork(network, "") for network in ranges(f"{node.pod_cidr},{node.service_cidr}")]
+            own = [HostNetwork(network, "") for network in parse_cidrs(f"{node.pod_cidr},{node.service_cidr}")]
             free = next((other for other in _ALTERNATIVES[field] if not overlaps(other, [*avoided, *own])), None)
             if field in given or free is None:
                 example = f", such as {free}" if free and cidr.version == 4 else ""

@@ -8,7 +8,7 @@ from skiff.cluster.config import plan
 from skiff.cluster.config.settings import DEFAULT_STATE, MAX_RUN_PATH, ClusterSettings, Layout, SettingsError
 
 #: The free disk space that the datastore and the logs need at startup.
-LEAST_BYTES = 16 << 20
+MIN_FREE_BYTES = 16 << 20
 
 
 def check_path(layout: Layout) -> None:
@@ -38,7 +38,7 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
         (layout.logs / link.name).mkdir(exist_ok=True)
         with contextlib.suppress(OSError):  # it is there, or another kubelet has a directory of its own
             link.symlink_to(f"{layout.logs.name}/{link.name}")
-    if shutil.disk_usage(layout.state).free < LEAST_BYTES:
+    if shutil.disk_usage(layout.state).free < MIN_FREE_BYTES:
         raise SettingsError(f"the disk of {layout.state} is full, so no component could start; free some space there")
     text = containerd_config(
         root=str(layout.containerd_root),
@@ -51,10 +51,10 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
     layout.containerd_config.write_text(text)
 
 
-def are_left(layout: Layout) -> bool:
+def has_leftovers(layout: Layout) -> bool:
     """Returns whether skiff's files remain without settings, as after an interrupted deletion.
 
     In a custom state directory, generic names like `log` or `etcd` are ignored, since they may belong to the user.
     """
-    certain = (layout.shim, layout.containerd_config, layout.unfinished, layout.node_state)
-    return any(part.exists() for part in (layout.parts if layout.state == DEFAULT_STATE else certain))
+    unambiguous = (layout.shim, layout.containerd_config, layout.restore_staging, layout.node_state)
+    return any(path.exists() for path in (layout.owned_paths if layout.state == DEFAULT_STATE else unambiguous))

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
 from component_base.clock import Clock
-from component_base.hosts import has_address, outward_address
+from component_base.hosts import default_route_ip, is_local_ip
 from skiff.cluster.config.settings import SettingsError
 from skiff.cluster.host import interfaces
 
@@ -29,79 +29,85 @@ POLL_SECONDS = 5.0
 ARP_IGNORE = Path("/proc/sys/net/ipv4/conf/all/arp_ignore")
 
 
-async def keep(
-    addresses: Sequence[str], clock: Clock, move: Callable[[], Awaitable[object]] | None = None, interface: str = ""
+async def maintain(
+    addresses: Sequence[str],
+    clock: Clock,
+    on_new_address: Callable[[], Awaitable[object]] | None = None,
+    interface: str = "",
 ) -> None:
     """Maintains the fallback address until cancelled, or until the host forbids it.
 
-    Calls `on_new_address` once the host has had a different address for two polls. Ignores IPv6 addresses. If `interface` is set, only an address on it counts.
+    Calls `on_new_address` once the host has had a different address for two polls. Ignores IPv6 addresses. If
+    `interface` is set, only an address on it counts.
     """
-    address, other = next((one for one in addresses if ":" not in one), ""), ""
-    may_be_kept = True  # left over from an earlier run
+    address = next((ip for ip in addresses if ":" not in ip), "")
+    new_address = ""
+    may_be_fallback = True  # left over from an earlier run
     while address:
-        if may_be_kept or not has_address(address):
+        if may_be_fallback or not is_local_ip(address):
             try:
-                may_be_kept = settle(address)
+                may_be_fallback = reconcile(address)
             except SettingsError as error:
                 log.warning("%s", error)
                 return
-            before, other = other, _replacement(interface) if may_be_kept else ""
-            if other and other == before and move is not None:
-                await move()
+            previous = new_address
+            new_address = _replacement(interface) if may_be_fallback else ""
+            if new_address and new_address == previous and on_new_address is not None:
+                await on_new_address()
         await clock.sleep(POLL_SECONDS)
 
 
 def _replacement(interface: str) -> str:
-    return interfaces.address_of(interface) if interface else outward_address()
+    return interfaces.address_of(interface) if interface else default_route_ip()
 
 
-def settle(address: str = "") -> bool:
+def reconcile(address: str = "") -> bool:
     """Adds `address` to loopback if no interface has it, and removes other fallback addresses. Takes a few
     milliseconds.
 
     Returns whether the fallback is in use. Raises SettingsError if the host forbids it, as some containers do.
     """
-    listed = _listed()
-    kept = {one for one, label in listed if label == LABEL}
-    wanted = "" if any(one == address and label != LABEL for one, label in listed) else address
-    for one in kept - {wanted}:
-        _ip("delete", one)
-        log.info("removed fallback address %s from the loopback interface", one)
-    if wanted and wanted not in kept:
-        loss = f"this host has lost its node IP {wanted} and"
+    assigned = _list_addresses()
+    fallbacks = {ip for ip, label in assigned if label == LABEL}
+    desired = "" if any(ip == address and label != LABEL for ip, label in assigned) else address
+    for ip in fallbacks - {desired}:
+        _run_ip_address("delete", ip)
+        log.info("removed fallback address %s from the loopback interface", ip)
+    if desired and desired not in fallbacks:
+        prefix = f"this host has lost its node IP {desired} and"
         try:
-            _answer("0", "3")
-            _ip("add", wanted, "scope", "host", "label", LABEL)
+            _swap_arp_ignore("0", "3")
+            _run_ip_address("add", desired, "scope", "host", "label", LABEL)
         except OSError as error:
-            raise SettingsError(f"{loss} cannot add it to the loopback interface: {error}") from None
-        log.warning("%s keeps it on the loopback interface; see `skiff doctor`", loss)
-    elif kept and not wanted:
-        _answer("3", "0")
-    return bool(wanted)
+            raise SettingsError(f"{prefix} cannot add it to the loopback interface: {error}") from None
+        log.warning("%s keeps it on the loopback interface; see `skiff doctor`", prefix)
+    elif fallbacks and not desired:
+        _swap_arp_ignore("3", "0")
+    return bool(desired)
 
 
-def is_kept(address: str) -> bool:
-    return (address, LABEL) in _listed()
+def is_fallback(address: str) -> bool:
+    return (address, LABEL) in _list_addresses()
 
 
-def _answer(before: str, after: str) -> None:
+def _swap_arp_ignore(expected: str, value: str) -> None:
     """Sets `arp_ignore` to `value` only if it is `expected`, to preserve custom settings."""
-    if ARP_IGNORE.read_text().strip() == before:
-        ARP_IGNORE.write_text(after)
+    if ARP_IGNORE.read_text().strip() == expected:
+        ARP_IGNORE.write_text(value)
 
 
-def _listed() -> set[tuple[str, str]]:
+def _list_addresses() -> set[tuple[str, str]]:
     """Returns the host's IPv4 addresses with their labels, usually interface names.
 
     Runs `ip`, since importing pyroute2 would increase the supervisor's memory use.
     """
-    done = subprocess.run(["ip", "-json", "-4", "address"], capture_output=True, check=False)
-    links = json.loads(done.stdout or "[]")
-    return {(one["local"], one.get("label", "")) for link in links for one in link.get("addr_info", ())}
+    result = subprocess.run(["ip", "-json", "-4", "address"], capture_output=True, check=False)
+    links = json.loads(result.stdout or "[]")
+    return {(entry["local"], entry.get("label", "")) for link in links for entry in link.get("addr_info", ())}
 
 
-def _ip(verb: str, address: str, *more: str) -> None:
-    command = ["ip", "address", verb, f"{address}/32", "dev", "lo", *more]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode and verb == "add":
-        raise OSError(done.stderr.strip())
+def _run_ip_address(verb: str, address: str, *extra_args: str) -> None:
+    command = ["ip", "address", verb, f"{address}/32", "dev", "lo", *extra_args]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    if result.returncode and verb == "add":
+        raise OSError(result.stderr.strip())

@@ -7,7 +7,7 @@ from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 from typing import Any
 from urllib.parse import urlsplit
 
-from component_base.hosts import source_towards
+from component_base.hosts import source_ip_for
 
 
 def query(*arguments: str) -> list[dict[str, Any]]:
@@ -45,5 +45,5 @@ def sources_towards(url: str) -> list[str]:
         resolved = socket.getaddrinfo(urlsplit(url).hostname, None, type=socket.SOCK_STREAM)
     except OSError:
         return []
-    sources = [ip_address(source) for entry in resolved if (source := source_towards(str(entry[4][0])))]
+    sources = [ip_address(source) for entry in resolved if (source := source_ip_for(str(entry[4][0])))]
     return [str(source) for source in sources if not source.is_loopback and not source.is_link_local]

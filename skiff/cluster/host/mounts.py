@@ -10,7 +10,7 @@ from skiff.cluster.host import record
 TIMEOUT_SECONDS = 30.0
 
 
-def of_components(layout: Layout) -> list[str]:
+def component_mounts(layout: Layout) -> list[str]:
     """Returns the mount points in the directories where the kubelet, CSI drivers and runtimes mount at run time."""
     directories = (
         layout.kubelet / "pods",
@@ -21,26 +21,28 @@ def of_components(layout: Layout) -> list[str]:
         layout.run,
     )
     table = mount_table.read()
-    return [point for directory in directories for point in mount_table.points_below(str(directory.resolve()), table)]
+    return [
+        point for directory in directories for point in mount_table.mount_points_under(str(directory.resolve()), table)
+    ]
 
 
 def unmount(layout: Layout) -> None:
     """Detaches the components' mounts, then the recorded ones. Raises SettingsError if any of the former remain."""
-    points = of_components(layout)
+    points = component_mounts(layout)
     for point in points:
         if any(other.startswith(f"{point}/") for other in points):
             # Unmounting inside a recursive bind mount would propagate to the original; see mount_namespaces(7).
             _run("mount", "--no-canonicalize", "--make-rprivate", point)
     for point in reversed(points):
         _detach(point)
-    for point in reversed(of_components(layout)):  # these were covered by others
+    for point in reversed(component_mounts(layout)):  # these were covered by others
         _detach(point)
-    if remaining := of_components(layout):
+    if remaining := component_mounts(layout):
         raise SettingsError(f"{remaining[0]} is still mounted; unmount it and run the command again")
     for point in record.names(layout, record.MOUNT):
         table = mount_table.read()
         if point in mount_table.self_binds(table):
-            if mount_table.points_below(point, table):
+            if mount_table.mount_points_under(point, table):
                 continue  # the user's disks would be detached with it
             _detach(point)
         with suppress(OSError):  # a node with a full disk must stop, too

@@ -7,9 +7,9 @@ import shlex
 import socket
 import subprocess
 
-from kube_proxy.entry import PROTOCOL
+from kube_proxy.entry import ROUTE_PROTOCOL
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
-from kubelet.entry import BRIDGE, COMMENT, NETWORK
+from kubelet.entry import BRIDGE, FIREWALL_RULE_COMMENT, NETWORK
 from skiff.cluster.config.settings import Layout, Ports
 from skiff.cluster.host import fallback_address, preflight, record, service_routes
 
@@ -18,8 +18,8 @@ TABLES = ("ip kube-proxy", "ip6 kube-proxy", "ip network-policies", "ip6 network
 
 def claim(layout: Layout, *, existing_bridge: bool = False) -> None:
     """Records what the components will create. An existing bridge of no known node needs `existing_bridge`."""
-    is_skiffs = existing_bridge or BRIDGE in record.of_other_nodes(layout, record.LINK)
-    if is_skiffs or BRIDGE not in (name for _, name in socket.if_nameindex()):
+    is_managed = existing_bridge or BRIDGE in record.of_other_nodes(layout, record.LINK)
+    if is_managed or BRIDGE not in (name for _, name in socket.if_nameindex()):
         record.add(layout, record.LINK, BRIDGE)
     record.add(layout, record.NFT_TABLE, *TABLES)
     record.add(layout, record.LABELLED, "addresses", "iptables-rules", "routes")
@@ -27,24 +27,24 @@ def claim(layout: Layout, *, existing_bridge: bool = False) -> None:
 
 def is_used_by_another_node() -> bool:
     """Returns whether a kubelet or kube-proxy is listening. Call it while this node's components are stopped."""
-    return any(preflight.port_owner("0.0.0.0", port) for port in (Ports().kubelet, Ports().proxy_health))
+    return any(preflight.port_conflict("0.0.0.0", port) for port in (Ports().kubelet, Ports().proxy_health))
 
 
 def release(layout: Layout) -> None:
     """Removes what would attract traffic to a stopped node: host ports and load balancer addresses."""
     if is_used_by_another_node() or not record.names(layout, record.LABELLED):
         return
-    for program in ("iptables", "ip6tables"):
-        for rule in _rules(program, "nat", "CNI-HOSTPORT-DNAT"):
-            if any(word.startswith(f'dnat name: "{NETWORK}"') for word in rule):
+    for binary in ("iptables", "ip6tables"):
+        for rule in _rules(binary, "nat", "CNI-HOSTPORT-DNAT"):
+            if any(arg.startswith(f'dnat name: "{NETWORK}"') for arg in rule):
                 pod_chain = rule[-1]
                 for change in (("-D", *rule), ("-F", pod_chain), ("-X", pod_chain)):
-                    _run(program, "-w", "-t", "nat", *change)
+                    _run(binary, "-w", "-t", "nat", *change)
     for v6 in (False, True):
         LoadBalancerIPs(v6).reconcile(())
     for family, table in (("-4", "default"), ("-6", "main")):
         _run("ip", family, "route", "flush", "table", table, "proto", str(service_routes.PROTOCOL))
-    fallback_address.settle()
+    fallback_address.reconcile()
 
 
 def remove(layout: Layout) -> None:
@@ -56,17 +56,17 @@ def remove(layout: Layout) -> None:
     for table in record.names(layout, record.NFT_TABLE):
         _run("nft", "delete", "table", *table.split())
     if record.names(layout, record.LABELLED):
-        for family, program in (("-4", "iptables"), ("-6", "ip6tables")):
-            _run("ip", family, "route", "flush", "proto", str(PROTOCOL))
-            for rule in _rules(program, "filter", "FORWARD"):
-                if COMMENT in rule:
-                    _run(program, "-w", "-D", *rule)
+        for family, binary in (("-4", "iptables"), ("-6", "ip6tables")):
+            _run("ip", family, "route", "flush", "proto", str(ROUTE_PROTOCOL))
+            for rule in _rules(binary, "filter", "FORWARD"):
+                if FIREWALL_RULE_COMMENT in rule:
+                    _run(binary, "-w", "-D", *rule)
 
 
-def _rules(program: str, table: str, chain: str) -> list[list[str]]:
+def _rules(binary: str, table: str, chain: str) -> list[list[str]]:
     """Returns each rule of a chain as arguments for `iptables -D`."""
-    listed = _run(program, "-w", "-t", table, "-S", chain).splitlines()
-    return [shlex.split(line)[1:] for line in listed if line.startswith("-A")]
+    lines = _run(binary, "-w", "-t", table, "-S", chain).splitlines()
+    return [shlex.split(line)[1:] for line in lines if line.startswith("-A")]
 
 
 def _run(*command: str) -> str:

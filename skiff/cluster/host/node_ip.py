@@ -10,7 +10,7 @@ from ipaddress import ip_address
 from msgspec.structs import replace
 
 from component_base.clock import Clock
-from component_base.hosts import has_address, outward_address
+from component_base.hosts import default_route_ip, is_local_ip
 from skiff.cluster.config.settings import ClusterSettings, SettingsError
 from skiff.cluster.host import fallback_address, interfaces, preflight
 
@@ -37,10 +37,11 @@ def select(node: ClusterSettings, flag: str = "", server: str = "") -> ClusterSe
         node = replace(node, node_ip="", second_ip="", explicit_node_ips=(), node_interface="")
         server = server or (node.server if node.role == "worker" else "")
     sources = interfaces.sources_towards(server) if server and not node.node_ip else []
-    if sources and sources[0] != outward_address(ip_address(sources[0]).version):
+    if sources and sources[0] != default_route_ip(ip_address(sources[0]).version):
         node = replace(node, node_interface=interfaces.interface_of(sources[0]))
-    chosen, explicit = [], []
-    for version in node.versions:
+    chosen = []
+    explicit = []
+    for version in node.ip_versions:
         previous = _of_version(node.node_ips, version)
         if address := _of_version([*given, *node.explicit_node_ips], version):
             explicit.append(address)
@@ -48,7 +49,7 @@ def select(node: ClusterSettings, flag: str = "", server: str = "") -> ClusterSe
             address = _of_version(sources, version) or _detect(node, previous, version)
         # The host holds a missing IPv4 address on its loopback interface, so that the components can start.
         can_be_held = version == 4 and address in (previous, fallback_address.OFFLINE_IP)
-        if not can_be_held and (address != previous or address in explicit) and not has_address(address):
+        if not can_be_held and (address != previous or address in explicit) and not is_local_ip(address):
             raise SettingsError(f"--node-ip: this host has no address {address}; `ip address` shows those that it has")
         chosen.append(address)
     if unused := [address for address in given if address not in chosen]:
@@ -61,21 +62,21 @@ def _of_version(addresses: Iterable[str], version: int) -> str:
 
 
 def _detect(node: ClusterSettings, previous: str, version: int) -> str:
-    if has_address(previous) and not fallback_address.is_kept(previous):
+    if is_local_ip(previous) and not fallback_address.is_fallback(previous):
         return previous
     if node.node_interface and (address := interfaces.address_of(node.node_interface, version) or previous):
         return address
-    if address := preflight.primary_ip(version, preflight.INNER_DEVICES) or previous:
+    if address := preflight.primary_ip(version, preflight.VIRTUAL_INTERFACES) or previous:
         return address
-    if version == node.versions[0] == 4:
+    if version == node.ip_versions[0] == 4:
         return fallback_address.OFFLINE_IP
-    raise SettingsError(f"--node-ip: {preflight.lacks(version)}; give it one or name it here")
+    raise SettingsError(f"--node-ip: {preflight.missing_address_message(version)}; give it one or name it here")
 
 
 def for_restore(node: ClusterSettings, flag: str) -> ClusterSettings:
     """Like `select`, for settings from a backup, whose addresses and interface may be those of another host."""
-    explicit = tuple(filter(has_address, node.explicit_node_ips))
-    interface = node.node_interface if has_address(node.node_ip) else ""
+    explicit = tuple(filter(is_local_ip, node.explicit_node_ips))
+    interface = node.node_interface if is_local_ip(node.node_ip) else ""
     return select(replace(node, explicit_node_ips=explicit, node_interface=interface), flag)
 
 
@@ -94,7 +95,7 @@ async def wait_for(addresses: Sequence[str], clock: Clock, say: Callable[[str], 
     """Waits up to `WAIT_SECONDS` until the host has these addresses, since a VPN or second link may come up late."""
     deadline = clock.monotonic() + WAIT_SECONDS
     for address in addresses:
-        if not has_address(address) and address != fallback_address.OFFLINE_IP:
+        if not is_local_ip(address) and address != fallback_address.OFFLINE_IP:
             say(f"waiting up to {WAIT_SECONDS:.0f} s for this host to get the node IP {address}")
-            while not has_address(address) and clock.monotonic() < deadline:
+            while not is_local_ip(address) and clock.monotonic() < deadline:
                 await clock.sleep(0.5)

@@ -36,7 +36,8 @@ async def _get(probe: Probe, certificate: tuple[Path, Path] | None) -> int:
         context = ssl.create_default_context(cafile=str(probe.ca))
     else:  # Health endpoints on loopback have self-signed certificates; no secrets are sent.
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     if certificate is not None:
         context.load_cert_chain(*certificate)
     # Ignore HTTP(S)_PROXY: probes are local.
@@ -44,7 +45,7 @@ async def _get(probe: Probe, certificate: tuple[Path, Path] | None) -> int:
         return (await client.get(probe.url)).status_code
 
 
-async def accepts(host: str, port: int, tls: ssl.SSLContext | None = None) -> bool:
+async def accepts_connections(host: str, port: int, tls: ssl.SSLContext | None = None) -> bool:
     try:
         async with asyncio.timeout(CONNECT_SECONDS):
             _, writer = await asyncio.open_connection(host, port, ssl=tls)

@@ -42,15 +42,15 @@ def of_other_nodes(layout: Layout, kind: str) -> list[str]:
 
 
 def add(layout: Layout, kind: str, *added: str) -> None:
-    _change(layout, kind, lambda present: {*present, *added})
+    _update(layout, kind, lambda present: {*present, *added})
 
 
 def discard(layout: Layout, kind: str, *removed: str) -> None:
-    _change(layout, kind, lambda present: set(present) - set(removed))
+    _update(layout, kind, lambda present: set(present) - set(removed))
 
 
 def replace(layout: Layout, kind: str, *desired: str) -> None:
-    _change(layout, kind, lambda _: desired)
+    _update(layout, kind, lambda _: desired)
 
 
 def remove(layout: Layout) -> None:
@@ -59,13 +59,13 @@ def remove(layout: Layout) -> None:
         _path(layout).unlink()
 
 
-def _fallback(layout: Layout) -> Path:
+def _fallback_path(layout: Layout) -> Path:
     """Returns where the record is on hosts with a read-only /etc."""
     return layout.state / "host-record.json"
 
 
 def _path(layout: Layout) -> Path:
-    return _fallback(layout) if _fallback(layout).exists() else layout.host_record
+    return _fallback_path(layout) if _fallback_path(layout).exists() else layout.host_record
 
 
 def _read(path: Path) -> Entries:
@@ -77,7 +77,7 @@ def _read(path: Path) -> Entries:
         raise SettingsError(f"{path} is damaged ({error}); check that all disks are mounted, then remove it") from error
 
 
-def _change(layout: Layout, kind: str, change: Callable[[list[str]], Iterable[str]]) -> None:
+def _update(layout: Layout, kind: str, change: Callable[[list[str]], Iterable[str]]) -> None:
     with layout.lock_records():
         entries = _read(_path(layout))
         entries["state-directory"] = [str(layout.state)]
@@ -88,4 +88,4 @@ def _change(layout: Layout, kind: str, change: Callable[[list[str]], Iterable[st
         except OSError as error:
             if error.errno != errno.EROFS:
                 raise
-            write_file(_fallback(layout), content, 0o644)
+            write_file(_fallback_path(layout), content, 0o644)

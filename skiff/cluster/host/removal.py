@@ -17,11 +17,11 @@ def record_preexisting(layout: Layout) -> None:
     """Records the user's files under names like `log` or `builds` before a node is created, so that deletion keeps
     them.
     """
-    if layout.settings.exists() or directories.are_left(layout) or node_state.load(layout).stage != "new":
+    if layout.settings.exists() or directories.has_leftovers(layout) or node_state.load(layout).stage != "new":
         return
     if record.names(layout, record.NODE):  # these are the remains of a damaged node
         return
-    entries = {entry for part in layout.parts for entry in part.glob("*")}
+    entries = {entry for owned_path in layout.owned_paths for entry in owned_path.glob("*")}
     entries -= {layout.run / "backup.lock", layout.pki / "outside-etcd"}  # commands create these first
     if names := [quote(os.fsencode(entry.relative_to(layout.state))) for entry in entries]:
         record.add(layout, record.PREEXISTING, *names)
@@ -41,8 +41,10 @@ def keeps_volumes(layout: Layout) -> bool:
 
 def _is_on_own_disk(layout: Layout) -> bool:
     """Returns whether deleting the kubelet's directory stops short of the default volumes directory."""
-    points = mount_table.storage_points(mount_table.read())
-    return any(path.is_symlink() or str(path.resolve()) in points for path in (layout.kubelet, layout.default_volumes))
+    mount_points = mount_table.storage_mount_points(mount_table.read())
+    return any(
+        path.is_symlink() or str(path.resolve()) in mount_points for path in (layout.kubelet, layout.default_volumes)
+    )
 
 
 def _shares_volumes(layout: Layout) -> bool:
@@ -62,8 +64,8 @@ def remove(layout: Layout) -> list[Path]:
     for link in layout.log_links:
         if link.is_symlink() and os.readlink(link) == f"{layout.logs.name}/{link.name}":
             link.unlink()
-    points = {Path(point) for point in mount_table.storage_points(mount_table.read())}
-    protected = set(points)
+    mount_points = {Path(point) for point in mount_table.storage_mount_points(mount_table.read())}
+    protected = set(mount_points)
     with contextlib.suppress(SettingsError):  # a node with a damaged record can be deleted, too
         protected |= _preexisting(layout)
     kept: list[Path] = []
@@ -73,9 +75,9 @@ def remove(layout: Layout) -> list[Path]:
                 # Other names are the owner's, or local-path-provisioner's on a disk that k3s has used.
                 if pattern != "pvc-*" or VOLUME_NAME.fullmatch(entry.name):
                     kept += _remove(entry, protected)
-    for part in (*layout.parts, layout.node_state):
-        kept += _remove(part, protected)
-    return sorted(set(kept) & points)
+    for owned_path in (*layout.owned_paths, layout.node_state):
+        kept += _remove(owned_path, protected)
+    return sorted(set(kept) & mount_points)
 
 
 def _own_entries(layout: Layout) -> dict[Path, tuple[str, ...]]:

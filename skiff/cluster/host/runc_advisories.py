@@ -14,7 +14,9 @@ FIXED_IN = {
     "CVE-2025-52565": ("1.2.8", "1.3.3", "1.4.0-rc.3"),
     "CVE-2025-52881": ("1.2.8", "1.3.3", "1.4.0-rc.3"),
 }
-ADVICE = "upgrade runc to 1.2.8, 1.3.3, 1.4.0 or a later release of these branches; until then, run only trusted images"
+UPGRADE_HINT = (
+    "upgrade runc to 1.2.8, 1.3.3, 1.4.0 or a later release of these branches; until then, run only trusted images"
+)
 #: Debian and Ubuntu backport fixes without changing the upstream version, and name them here.
 PACKAGE_CHANGELOG = Path("/usr/share/doc/runc/changelog.Debian.gz")
 _VERSION = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:[-~]rc\.?(\d+))?")
@@ -22,12 +24,13 @@ _VERSION = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:[-~]rc\.?(\d+))?")
 
 def known_escapes(version: str, changelog: str = "") -> list[str]:
     """Returns the escapes in a version, except those that its package's changelog names. Raises ValueError."""
-    installed, found = _parse(version), []
+    installed = _parse(version)
+    cves = []
     for identifier, releases in FIXED_IN.items():
         fix = next((fix for fix in map(_parse, releases) if fix[:2] >= installed[:2]), None)
         if fix is not None and installed < fix and identifier not in changelog:
-            found.append(identifier)
-    return found
+            cves.append(identifier)
+    return cves
 
 
 def _parse(version: str) -> tuple[float, ...]:

@@ -7,8 +7,8 @@ import logging
 import subprocess
 
 from component_base.clock import Clock
-from component_base.hosts import has_address, source_towards
-from skiff.cluster.config.settings import ClusterSettings, ranges
+from component_base.hosts import is_local_ip, source_ip_for
+from skiff.cluster.config.settings import ClusterSettings, parse_cidrs
 from skiff.cluster.host import interfaces
 
 log = logging.getLogger(__name__)
@@ -32,8 +32,8 @@ async def maintain(node: ClusterSettings, clock: Clock) -> None:
 def ensure(node: ClusterSettings) -> set[str]:
     """Adds the missing routes, and returns the errors."""
     errors = set()
-    for cidr, address in zip(ranges(node.service_cidr), node.node_ips, strict=False):
-        if source_towards(str(cidr[1])) or not has_address(address):
+    for cidr, address in zip(parse_cidrs(node.service_cidr), node.node_ips, strict=False):
+        if source_ip_for(str(cidr[1])) or not is_local_ip(address):
             continue
         # The table `default` is consulted last. IPv6 has no such table, and rejects what is routed to loopback.
         where = ("lo", "table", "default") if cidr.version == 4 else (interfaces.interface_of(address),)

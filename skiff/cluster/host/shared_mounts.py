@@ -16,23 +16,25 @@ from skiff.cluster.host import record
 log = logging.getLogger(__name__)
 
 
-def commands(directory: Path, mountinfo: str) -> list[list[str]]:
+def mount_commands(directory: Path, mountinfo: str) -> list[list[str]]:
     """Returns the commands that make `directory` a shared mount.
 
     Empty if it already is, or if they would hide mounts below it; a later start then retries.
     """
-    _, options = mount_table.mount_of(str(directory), mountinfo)
-    if any(option.startswith("shared:") for option in options) or mount_table.points_below(str(directory), mountinfo):
+    _, options = mount_table.find_mount(str(directory), mountinfo)
+    if any(option.startswith("shared:") for option in options) or mount_table.mount_points_under(
+        str(directory), mountinfo
+    ):
         return []
     return [["mount", "--bind", str(directory), str(directory)], ["mount", "--make-rshared", str(directory)]]
 
 
-def share(layout: Layout) -> None:
+def make_shared(layout: Layout) -> None:
     directory = layout.kubelet.resolve()
-    for command in commands(directory, mount_table.read()):
+    for command in mount_commands(directory, mount_table.read()):
         with suppress(OSError):  # the node must also start with a full disk
             record.add(layout, record.MOUNT, str(directory))
-        done = subprocess.run(command, check=False, capture_output=True, text=True)
-        if done.returncode != 0:
-            log.warning("pods with storage drivers will not start: %s: %s", " ".join(command), done.stderr.strip())
+        result = subprocess.run(command, check=False, capture_output=True, text=True)
+        if result.returncode != 0:
+            log.warning("pods with storage drivers will not start: %s: %s", " ".join(command), result.stderr.strip())
             return

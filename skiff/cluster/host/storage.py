@@ -10,9 +10,9 @@ from pathlib import Path
 
 from component_base import mount_table
 from component_base.pki import write_file
-from component_base.processes import text_of
+from component_base.processes import read_text_or_empty
 from skiff.cluster.config import node_state, settings
-from skiff.cluster.config.settings import PURGE, ClusterSettings, Layout, SettingsError
+from skiff.cluster.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import record
 
 FSTAB = Path("/etc/fstab")
@@ -20,10 +20,10 @@ FSTAB = Path("/etc/fstab")
 VOLUMES_MARKER = ".skiff-volumes"
 #: Patterns of skiff's entries in the etcd data directory, which may be a disk that holds other data, too.
 DATASTORE_ENTRIES = "member", "member.replaced-*", "lock"
-ACCEPT = "`skiff up --accept-storage-changes`"
-REJOIN = "`skiff join --control-plane` with the flags that `skiff token create --control-plane` prints there"
-RECOVER = (
-    f"If its disk is not mounted, mount it. If other control-plane nodes are running, run {REJOIN}. "
+ACCEPT_HINT = "`skiff up --accept-storage-changes`"
+REJOIN_HINT = "`skiff join --control-plane` with the flags that `skiff token create --control-plane` prints there"
+RECOVER_HINT = (
+    f"If its disk is not mounted, mount it. If other control-plane nodes are running, run {REJOIN_HINT}. "
     "Otherwise run `skiff restore` with a backup"
 )
 
@@ -31,7 +31,7 @@ RECOVER = (
 def volumes_directory(layout: Layout) -> Path:
     """Returns the directory of `standard` volumes; the default one if the settings are missing or damaged."""
     try:
-        return Path(settings.of(layout).volumes_dir or layout.default_volumes)
+        return Path(settings.require(layout).volumes_dir or layout.default_volumes)
     except SettingsError:
         return layout.default_volumes
 
@@ -53,7 +53,7 @@ def check_mounts(layout: Layout) -> None:
     if missing := missing_mounts(layout):
         raise SettingsError(
             f"{missing[0]} holds data of this node but is not mounted; mount it and try again. "
-            f"If you moved the data, or the disk is lost, run {ACCEPT}"
+            f"If you moved the data, or the disk is lost, run {ACCEPT_HINT}"
         )
 
 
@@ -61,24 +61,27 @@ def missing_mounts(layout: Layout) -> list[str]:
     """Returns the required mount points that are not mounted. Without a record, /etc/fstab says which are required."""
     required = record.names(layout, record.REQUIRED_MOUNT)
     if not record.exists(layout):
-        required = _holding_data(layout, mount_table.fstab_points(text_of(FSTAB)))
+        required = _holding_data(layout, mount_table.fstab_mount_points(read_text_or_empty(FSTAB)))
     return sorted(set(required) - set(_data_mounts(layout, required)))
 
 
 def check_state(layout: Layout) -> None:
     """Fails if the node has lost its settings, keys or datastore, or is half joined or half deleted."""
-    stage, stored = node_state.load(layout).stage, settings.load(layout.settings)
+    stage = node_state.load(layout).stage
+    stored = settings.load(layout.settings)
     check_not_deleting(layout)
     if stage == "joining":
-        raise SettingsError(f"this node has not finished joining; run `skiff join` again, or {PURGE} to start over")
+        raise SettingsError(
+            f"this node has not finished joining; run `skiff join` again, or {DELETE_HINT} to start over"
+        )
     if stored is None:
         if stage != "new" or record.names(layout, record.NODE):
             raise missing_settings(layout)
     elif stored.role == "control-plane" and stage != "new":
         if stage == "initialized" and not stored.etcd_servers and not node_state.has_datastore(layout):
-            raise SettingsError(f"the datastore in {layout.etcd} is missing. {RECOVER}. Both keep the volumes")
+            raise SettingsError(f"the datastore in {layout.etcd} is missing. {RECOVER_HINT}. Both keep the volumes")
         if not any(layout.pki.glob("ca.*")):
-            raise SettingsError(f"the cluster's CA in {layout.pki} is missing. {RECOVER}")
+            raise SettingsError(f"the cluster's CA in {layout.pki} is missing. {RECOVER_HINT}")
 
 
 def check_no_custom_datastore(layout: Layout) -> None:
@@ -96,13 +99,13 @@ def check_no_custom_datastore(layout: Layout) -> None:
 
 def check_not_deleting(layout: Layout) -> None:
     if node_state.load(layout).stage == "deleting":
-        raise SettingsError(f"the deletion of this node was interrupted; {PURGE} completes it")
+        raise SettingsError(f"the deletion of this node was interrupted; {DELETE_HINT} completes it")
 
 
 def missing_settings(layout: Layout) -> SettingsError:
     return SettingsError(
-        f"this host had a node in {layout.state}, but {layout.settings.name} is missing there. {RECOVER}. "
-        f"On a worker, run `skiff join`. To start over with an empty cluster, run {PURGE} first"
+        f"this host had a node in {layout.state}, but {layout.settings.name} is missing there. {RECOVER_HINT}. "
+        f"On a worker, run `skiff join`. To start over with an empty cluster, run {DELETE_HINT} first"
     )
 
 
@@ -114,7 +117,7 @@ def check_volumes(layout: Layout) -> None:
     if all(path.name == "lost+found" for path in directory.glob("*")):
         raise SettingsError(
             f"the volumes in {directory} are missing. If their disk is not mounted, mount it. "
-            f"Otherwise run `skiff restore` with a backup that has volumes, or {ACCEPT} to start without them"
+            f"Otherwise run `skiff restore` with a backup that has volumes, or {ACCEPT_HINT} to start without them"
         )
 
 
@@ -132,7 +135,7 @@ def accept(layout: Layout) -> None:
         record.replace(layout, record.VOLUMES, str(directory.resolve()))
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         try:
-            write_marker(directory, [*other_hosts(directory), _this_host()])
+            write_marker(directory, [*other_hosts(directory), _host_id()])
         except OSError:
             if not (directory / VOLUMES_MARKER).exists():  # a renamed host must start with a full disk, too
                 raise
@@ -141,8 +144,8 @@ def accept(layout: Layout) -> None:
 
 def other_hosts(directory: Path) -> list[str]:
     """Returns the other hosts that have used a volumes directory, as on a NAS, and whose nodes were not deleted."""
-    lines = text_of(directory / VOLUMES_MARKER).splitlines()
-    return sorted({line.removeprefix("host: ") for line in lines if line.startswith("host: ")} - {_this_host()})
+    lines = read_text_or_empty(directory / VOLUMES_MARKER).splitlines()
+    return sorted({line.removeprefix("host: ") for line in lines if line.startswith("host: ")} - {_host_id()})
 
 
 def check_not_shared(directory: Path) -> None:
@@ -160,19 +163,19 @@ def write_marker(directory: Path, hosts: list[str]) -> None:
     write_file(directory / VOLUMES_MARKER, "\n".join([*lines, ""]).encode(), 0o644)
 
 
-def _this_host() -> str:
+def _host_id() -> str:
     """Returns the hostname with a hash of machine-id(5).
 
     Neither is unique alone: a replacement host may reuse the name, and a clone the ID.
     """
-    machine = hashlib.sha256(f"skiff {text_of(Path('/etc/machine-id'))}".encode()).hexdigest()
+    machine = hashlib.sha256(f"skiff {read_text_or_empty(Path('/etc/machine-id'))}".encode()).hexdigest()
     return f"{os.uname().nodename} ({machine[:8]})"
 
 
-def restored(layout: Layout) -> None:
+def record_restore(layout: Layout) -> None:
     """Records that a restore has replaced the datastore. The next start learns the cluster's identity from it."""
     node_state.update(layout, stage="initialized", cluster_id="", etcd_cluster_id="")
-    record.replace(layout, record.NODE, settings.of(layout).node_name)
+    record.replace(layout, record.NODE, settings.require(layout).node_name)
     accept(layout)
 
 
@@ -195,14 +198,15 @@ def _data_mounts(layout: Layout, among: list[str] | None = None) -> list[str]:
     """Returns the mount points that hold data, or those `among` the given ones that are mounted."""
     for directory in data_directories(layout):
         os.path.exists(f"{directory}/.")  # triggers an automount
-    points = mount_table.storage_points(mount_table.read())
+    points = mount_table.storage_mount_points(mount_table.read())
     return _holding_data(layout, points) if among is None else [point for point in among if point in points]
 
 
 def _holding_data(layout: Layout, points: list[str]) -> list[str]:
     """Selects the mount points at or above a data directory, inside the datastore, or of a single volume."""
     directories = [directory.resolve() for directory in data_directories(layout)]
-    etcd, volumes = layout.etcd.resolve(), volumes_directory(layout).resolve()
+    etcd = layout.etcd.resolve()
+    volumes = volumes_directory(layout).resolve()
     return [
         str(point)
         for point in map(Path, set(points) - {"/"})

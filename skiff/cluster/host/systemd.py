@@ -17,53 +17,53 @@ from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.host import record, storage
 
 UNIT = "skiff.service"
-FOLDER = Path("/etc/systemd/system")
+UNIT_DIRECTORY = Path("/etc/systemd/system")
 NOTIFY_SOCKET = "NOTIFY_SOCKET"
 
 
-def text(layout: Layout, python: str = sys.executable) -> str:
+def render_unit(layout: Layout, python: str = sys.executable) -> str:
     """Returns the unit file. Raises SettingsError for a path that systemd does not support."""
     paths = {
         *(path.resolve() for path in storage.data_directories(layout)),
         *record.names(layout, record.REQUIRED_MOUNT),
     }
-    mounts = " ".join(sorted({f'"{_quoted(str(path), in_command=False)}"' for path in (*paths, Path(python).parent)}))
+    mounts = " ".join(sorted({f'"{_escape(str(path), in_command=False)}"' for path in (*paths, Path(python).parent)}))
     template = Path(__file__).with_name("unit.txt").read_text()
-    return template.format(mounts=mounts, python=_quoted(python), state=_quoted(layout.state))
+    return template.format(mounts=mounts, python=_escape(python), state=_escape(layout.state))
 
 
-def _quoted(path: Path | str, *, in_command: bool = True) -> str:
+def _escape(path: Path | str, *, in_command: bool = True) -> str:
     """Escapes a path for a unit file: `%` everywhere, `$` and spaces in commands. Raises SettingsError."""
-    written = str(path).replace("%", "%%")
-    if any(character in written for character in "\"'\\\n"):
+    escaped = str(path).replace("%", "%%")
+    if any(character in escaped for character in "\"'\\\n"):
         raise SettingsError(f"systemd does not support paths with quotes: {path}")
     if not in_command:
-        return written
-    written = written.replace("$", "$$")
-    return f'"{written}"' if " " in written else written
+        return escaped
+    escaped = escaped.replace("$", "$$")
+    return f'"{escaped}"' if " " in escaped else escaped
 
 
-def is_installed(layout: Layout, directory: Path = FOLDER) -> bool:
+def is_installed(layout: Layout, directory: Path = UNIT_DIRECTORY) -> bool:
     """Whether there is a unit that starts this cluster."""
     try:
-        return f"--state-dir={_quoted(layout.state)}\n" in (directory / UNIT).read_text()
+        return f"--state-dir={_escape(layout.state)}\n" in (directory / UNIT).read_text()
     except (OSError, SettingsError):
         return False
 
 
-def install(layout: Layout, directory: Path = FOLDER) -> None:
+def install(layout: Layout, directory: Path = UNIT_DIRECTORY) -> None:
     """Writes the unit and enables it. Raises SettingsError, OSError."""
     unit = directory / UNIT
     if unit.exists() and not is_installed(layout, directory):
         raise SettingsError(f"{unit} starts another cluster; `skiff uninstall` with its --state-dir removes it")
-    write_file(unit, text(layout).encode(), 0o644)
-    if directory == FOLDER:
+    write_file(unit, render_unit(layout).encode(), 0o644)
+    if directory == UNIT_DIRECTORY:
         _systemctl("enable", UNIT)
-        if systemd_runs():
+        if is_booted():
             _systemctl("daemon-reload")
 
 
-def refresh(layout: Layout, directory: Path = FOLDER) -> bool:
+def refresh(layout: Layout, directory: Path = UNIT_DIRECTORY) -> bool:
     """Updates an installed unit for a new template, other disks or a moved installation. Returns whether it changed.
 
     A unit that runs another existing installation is left to `skiff upgrade`. A disabled unit stays disabled.
@@ -75,31 +75,31 @@ def refresh(layout: Layout, directory: Path = FOLDER) -> bool:
     if python is None or (python.exists() and python.parent != Path(sys.executable).parent):
         return False
     changed = write_file(
-        directory / UNIT, text(layout, str(python) if python.exists() else sys.executable).encode(), 0o644
+        directory / UNIT, render_unit(layout, str(python) if python.exists() else sys.executable).encode(), 0o644
     )
-    if changed and directory == FOLDER and systemd_runs():
+    if changed and directory == UNIT_DIRECTORY and is_booted():
         _systemctl("daemon-reload")
     return changed
 
 
-def uninstall(layout: Layout, directory: Path = FOLDER) -> bool:
+def uninstall(layout: Layout, directory: Path = UNIT_DIRECTORY) -> bool:
     """Disables and removes the unit; running components continue. False if there is no unit of this cluster."""
     if not is_installed(layout, directory):
         return False
-    if directory == FOLDER:
+    if directory == UNIT_DIRECTORY:
         _systemctl("disable", UNIT)
     (directory / UNIT).unlink()
-    if directory == FOLDER and systemd_runs():
+    if directory == UNIT_DIRECTORY and is_booted():
         _systemctl("daemon-reload")
     return True
 
 
-def systemd_runs() -> bool:
+def is_booted() -> bool:
     """Returns whether the host was booted with systemd, like sd_booted(3)."""
     return Path("/run/systemd/system").is_dir()
 
 
-def is_in_charge(layout: Layout) -> bool:
+def is_unit_active(layout: Layout) -> bool:
     """Returns whether systemd is running this node's supervisor, and is not stopping it."""
     return _state(layout) in ("active", "activating", "reloading")
 
@@ -116,11 +116,11 @@ def is_restarting() -> bool:
 
 
 def _state(layout: Layout) -> str:
-    return _query("is-active", UNIT) if systemd_runs() and is_installed(layout) else ""
+    return _query("is-active", UNIT) if is_booted() and is_installed(layout) else ""
 
 
-def _query(*words: str) -> str:
-    return subprocess.run(["systemctl", *words], capture_output=True, text=True, check=False).stdout.strip()
+def _query(*args: str) -> str:
+    return subprocess.run(["systemctl", *args], capture_output=True, text=True, check=False).stdout.strip()
 
 
 def start(*, wait: bool) -> None:
@@ -134,13 +134,13 @@ def stop() -> None:
     _systemctl("stop", UNIT)
 
 
-def _systemctl(*words: str, check: bool = True) -> None:
+def _systemctl(*args: str, check: bool = True) -> None:
     try:
-        done = subprocess.run(["systemctl", *words], capture_output=True, text=True, check=False)
+        result = subprocess.run(["systemctl", *args], capture_output=True, text=True, check=False)
     except OSError as error:
         raise SettingsError(f"systemctl cannot be run ({error.strerror}); starting at boot needs systemd") from error
-    if done.returncode and check:
-        raise SettingsError(f"`systemctl {' '.join(words)}` failed: {done.stderr.strip()}")
+    if result.returncode and check:
+        raise SettingsError(f"`systemctl {' '.join(args)}` failed: {result.stderr.strip()}")
 
 
 def notify(state: str) -> None:

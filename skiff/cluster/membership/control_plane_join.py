@@ -15,7 +15,7 @@ from skiff.cluster.pki.bootstrap_tokens import SECRETS
 from skiff.cluster.pki.shared_keys import SharedKeys
 
 
-async def fetch(client: RestClient, target: JoinTarget, key: str) -> SharedKeys:
+async def fetch_shared_keys(client: RestClient, target: JoinTarget, key: str) -> SharedKeys:
     """The shared keys that were stored with this token. Raises SettingsError."""
     token_id = target.token.partition(".")[0]
     try:
@@ -30,15 +30,15 @@ async def fetch(client: RestClient, target: JoinTarget, key: str) -> SharedKeys:
         raise SettingsError(f"--server: {target.server} stopped responding: {error}") from error
 
 
-def control_plane_settings(learned: ClusterSettings, keys: SharedKeys) -> ClusterSettings:
+def control_plane_settings(discovered: ClusterSettings, keys: SharedKeys) -> ClusterSettings:
     """Returns the settings of a joining control-plane node.
 
     All apiservers use the same port, since Service default/kubernetes has only one.
     """
     return msgspec.structs.replace(
-        learned,
+        discovered,
         role="control-plane",
-        server=learned.url(keys.apiserver_port),
+        server=discovered.url(keys.apiserver_port),
         ports=Ports(apiserver=keys.apiserver_port),
         etcd_servers=keys.etcd_servers,
         etcd_certificates=EXTERNAL_ETCD_FILES[0] in keys.files,
@@ -70,11 +70,11 @@ async def leave(node: ClusterSettings, layout: Layout) -> str:
     return "the other control-plane nodes continue without this one"
 
 
-async def forget_node(node: ClusterSettings, layout: Layout) -> None:
+async def delete_node_object(node: ClusterSettings, layout: Layout) -> None:
     """Deletes this node's Node object and version record through another apiserver, since the local one has stopped."""
     try:
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
-            await versions.forget(client, node.node_name)
+            await versions.remove(client, node.node_name)
             await client.delete(f"/api/v1/nodes/{node.node_name}")
     except (StatusError, httpx.TransportError, OSError, KubeConfigError):
         return  # `kubectl delete node` can do it later; until then the node is only listed as NotReady.

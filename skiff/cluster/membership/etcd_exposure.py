@@ -8,41 +8,41 @@ from component_base.clock import Clock
 from component_base.rpc import RpcError
 from skiff.cluster.config import plan, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host.probe import Prober, accepts
+from skiff.cluster.host.probe import Prober, accepts_connections
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.supervisor import launch
-from skiff.cluster.workflow import Say
+from skiff.cluster.workflow import Reporter
 
 RESTART_SECONDS = 120.0
 
 
-async def expose(layout: Layout, clock: Clock, say: Say) -> None:
+async def expose(layout: Layout, clock: Clock, report: Reporter) -> None:
     """Makes the running datastore reachable for a control-plane node that is about to join. Raises SettingsError."""
-    node = settings.of(layout)
+    node = settings.require(layout)
     # The port, not only the setting: an earlier call may have been interrupted before the restart.
-    if node.etcd_servers or (node.etcd_on_lan and await accepts(node.node_ip, node.ports.etcd_peer)):
+    if node.etcd_servers or (node.etcd_on_lan and await accepts_connections(node.node_ip, node.ports.etcd_peer)):
         _save(node, layout, exposed=True)
         return
     if not launch.supervisor_pid(layout):
         raise SettingsError("the supervisor is not running; run `skiff up` first")
-    say(f"restarting the datastore, to listen on {node.node_ip} for other control-plane nodes")
+    report(f"restarting the datastore, to listen on {node.node_ip} for other control-plane nodes")
     _save(node, layout, exposed=True)
     await _restart(layout, clock)
 
 
-async def migrate(layout: Layout, clock: Clock, say: Say) -> None:
+async def migrate(layout: Layout, clock: Clock, report: Reporter) -> None:
     """Restricts an earlier version's single-member datastore to localhost. Raises SettingsError."""
-    node = settings.of(layout)
+    node = settings.require(layout)
     if node.etcd_exposed is not None or node.role == "worker" or node.etcd_servers:
         return
     try:
         async with etcd_members.client(layout, (etcd_members.client_url(node),)) as etcd:
-            is_alone = not node.store_peers and len(await etcd.members()) == 1
+            is_single_member = not node.store_peers and len(await etcd.members()) == 1
     except RpcError as error:
         raise SettingsError(f"cannot list the datastore's members: {error.message}; run this again") from error
-    _save(node, layout, exposed=not is_alone)
-    if is_alone:
-        say("restarting the datastore, to listen on localhost only until `skiff token create --control-plane`")
+    _save(node, layout, exposed=not is_single_member)
+    if is_single_member:
+        report("restarting the datastore, to listen on localhost only until `skiff token create --control-plane`")
         await _restart(layout, clock)
 
 
@@ -54,11 +54,11 @@ async def _restart(layout: Layout, clock: Clock) -> None:
     await launch.replace_supervisor(layout, clock)
     try:
         async with asyncio.timeout(RESTART_SECONDS):
-            async for process in launch.follow(layout, clock, RESTART_SECONDS):
+            async for process in launch.watch_startup(layout, clock, RESTART_SECONDS):
                 if process.name == "etcd" and process.state == "ready":
                     break
             # The status of the apiserver does not say whether it has reconnected.
-            while not await Prober().is_ready(plan.apiserver(settings.of(layout), layout).probe):
+            while not await Prober().is_ready(plan.apiserver(settings.require(layout), layout).probe):
                 await clock.sleep(launch.POLL_SECONDS)
     except TimeoutError:
-        raise SettingsError(f"the datastore has not restarted; {launch.end_of_log(layout, 'etcd')}") from None
+        raise SettingsError(f"the datastore has not restarted; {launch.log_tail(layout, 'etcd')}") from None

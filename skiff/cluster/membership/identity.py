@@ -11,7 +11,7 @@ from component_base.rpc import ClientTls, RpcError
 from kubeclient.etcd3 import EtcdClient
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
-from skiff.cluster.addons.bootstrap_objects import merge
+from skiff.cluster.addons.bootstrap_objects import patch_if_changed
 from skiff.cluster.addons.manifests import CLUSTER_SETTINGS
 from skiff.cluster.config import node_state
 from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout, SettingsError
@@ -24,7 +24,7 @@ PEER_TIMEOUT_SECONDS = 2.0
 EXTERNAL_TIMEOUT_SECONDS = 120.0
 
 
-async def published(client: RestClient) -> str:
+async def fetch_cluster_id(client: RestClient) -> str:
     """Returns the cluster's ID as nodes and join tokens can read it; "" if an earlier version runs the cluster."""
     try:
         return str(((await client.get(CONFIG_MAP)).get("data") or {}).get(KEY, ""))
@@ -34,32 +34,33 @@ async def published(client: RestClient) -> str:
 
 async def record(node: ClusterSettings, layout: Layout) -> None:
     """Records the identity of the running cluster. Raises SettingsError if another one was recorded."""
-    known = node_state.load(layout).cluster_id
+    recorded_id = node_state.load(layout).cluster_id
     if node.role == "worker":
-        if not known:
+        if not recorded_id:
             await _record_on_worker(layout)
         return
     try:
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             cluster_id = (await client.get("/api/v1/namespaces/kube-system"))["metadata"]["uid"]
-            if known not in ("", cluster_id):
+            if recorded_id not in ("", cluster_id):
                 raise SettingsError(
-                    f"the datastore holds cluster {cluster_id}, but this node belongs to {known}; run `skiff down` and "
-                    f"mount the right disk, or run `skiff restore`. To keep this datastore, run {storage.ACCEPT}"
+                    f"the datastore holds cluster {cluster_id}, "
+                    f"but this node belongs to {recorded_id}; run `skiff down` and "
+                    f"mount the right disk, or run `skiff restore`. To keep this datastore, run {storage.ACCEPT_HINT}"
                 )
-            await merge(client, CONFIG_MAP, {"data": {KEY: cluster_id}})
+            await patch_if_changed(client, CONFIG_MAP, {"data": {KEY: cluster_id}})
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(f"cannot read the cluster's identity: {error}; run `skiff up` again") from error
     node_state.update(layout, cluster_id=cluster_id)
-    if not node.etcd_servers and (own := await _etcd_cluster_id(layout, etcd_members.client_url(node))):
-        node_state.update(layout, etcd_cluster_id=own)
+    if not node.etcd_servers and (etcd_id := await _etcd_cluster_id(layout, etcd_members.client_url(node))):
+        node_state.update(layout, etcd_cluster_id=etcd_id)
 
 
 async def _record_on_worker(layout: Layout) -> None:
     try:
         config = KubeConfig.load(layout.kubeconfigs / "kubelet.conf")
         async with RestClient(config, "skiff") as client, asyncio.timeout(PEER_TIMEOUT_SECONDS):
-            node_state.update(layout, cluster_id=await published(client))
+            node_state.update(layout, cluster_id=await fetch_cluster_id(client))
     except (SettingsError, KubeConfigError, TimeoutError):
         return  # a worker also starts while the control plane is down; the next start records it
 
@@ -69,24 +70,24 @@ async def check_member(node: ClusterSettings, layout: Layout) -> None:
 
     Unreachable peers prove nothing: after a power loss, one node has to start first.
     """
-    own = node_state.load(layout).etcd_cluster_id
+    own_id = node_state.load(layout).etcd_cluster_id
     urls = [url for url in etcd_members.known_urls(node, layout) if urlsplit(url).hostname != node.node_ip]
     ids = await asyncio.gather(*(_etcd_cluster_id(layout, url) for url in urls))
-    peers = {url: found for url, found in zip(urls, ids, strict=True) if found}
+    peers = {url: peer_id for url, peer_id in zip(urls, ids, strict=True) if peer_id}
     if not peers:
         return
-    same_cluster = tuple(url for url, found in peers.items() if own in ("", found))
+    same_cluster = tuple(url for url, peer_id in peers.items() if own_id in ("", peer_id))
     if same_cluster:
         try:
             async with etcd_members.client(layout, same_cluster) as etcd, asyncio.timeout(PEER_TIMEOUT_SECONDS):
                 members = await etcd.members()
         except (RpcError, TimeoutError):
             return  # the quorum may need this member
-        if any(m.name == node.node_name or etcd_members.peer_url(node) in m.peer_urls for m in members):
+        if any(member.name == node.node_name or etcd_members.peer_url(node) in member.peer_urls for member in members):
             return
     raise SettingsError(
         f"the cluster at {urlsplit(next(iter(peers))).hostname} has continued without this node's etcd member, which "
-        f"was removed or predates a restore; run {storage.REJOIN}. That keeps the volumes"
+        f"was removed or predates a restore; run {storage.REJOIN_HINT}. That keeps the volumes"
     )
 
 
@@ -103,23 +104,26 @@ async def check_external_etcd(node: ClusterSettings, layout: Layout, clock: Cloc
     """Raises SettingsError unless the external etcd has a cluster's data, so that no apiserver initializes it."""
     if not node_state.load(layout).cluster_id:
         return
-    own = ("etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")
-    ca, certificate, key = (layout.pki / name for name in (EXTERNAL_ETCD_FILES if node.etcd_certificates else own))
+    default_files = ("etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")
+    ca, certificate, key = (
+        layout.pki / name for name in (EXTERNAL_ETCD_FILES if node.etcd_certificates else default_files)
+    )
     tls = ClientTls(ca, certificate, key) if node.etcd_servers[0].startswith("https:") else None
     prefix = node.extra_config.get("apiserver.etcd-prefix", "registry").strip("/")
-    where, deadline = ", ".join(node.etcd_servers), clock.monotonic() + EXTERNAL_TIMEOUT_SECONDS
-    async with EtcdClient(node.etcd_servers, tls, timeout=etcd_members.CALL_SECONDS) as etcd:
+    endpoints = ", ".join(node.etcd_servers)
+    deadline = clock.monotonic() + EXTERNAL_TIMEOUT_SECONDS
+    async with EtcdClient(node.etcd_servers, tls, timeout=etcd_members.RPC_TIMEOUT_SECONDS) as etcd:
         while True:
             try:
                 if await etcd.get(f"/{prefix}/namespaces/kube-system".encode()) is not None:
                     return
                 raise SettingsError(
-                    f"etcd at {where} does not have this cluster's data; restore its snapshot there, or run "
-                    f"{storage.ACCEPT} to start with an empty cluster"
+                    f"etcd at {endpoints} does not have this cluster's data; restore its snapshot there, or run "
+                    f"{storage.ACCEPT_HINT} to start with an empty cluster"
                 )
             except RpcError as error:
                 if clock.monotonic() >= deadline:
                     raise SettingsError(
-                        f"etcd at {where} does not respond ({error.message}); start it first"
+                        f"etcd at {endpoints} does not respond ({error.message}); start it first"
                     ) from error
             await clock.sleep(1.0)

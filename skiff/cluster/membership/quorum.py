@@ -19,33 +19,35 @@ from skiff.cluster.membership import etcd_members
 from skiff.cluster.supervisor import launch, status
 
 READY_SECONDS = 60.0
-ANSWER_SECONDS = 5.0
+PROBE_TIMEOUT_SECONDS = 5.0
 
 
-async def force_new_cluster(node: ClusterSettings, layout: Layout, clock: Clock, say: Callable[[str], None]) -> None:
+async def force_new_cluster(node: ClusterSettings, layout: Layout, clock: Clock, report: Callable[[str], None]) -> None:
     """Restarts etcd once with --force-new-cluster, making this node its only member. Raises SettingsError."""
     if node.etcd_servers:
         raise SettingsError("the datastore is external: start one of its members with --force-new-cluster")
     storage.check(layout)
-    await _check_others(node, layout)
-    alone = msgspec.structs.replace(node, store_peers={}, store_members=())
-    settings.save(layout.settings, alone)
-    etcd = next(each for each in plan.processes(alone, layout) if each.name == "etcd")
-    status.note(layout.held_back, {"etcd": (*etcd.argv, "--force-new-cluster")})
+    await _check_peers_unreachable(node, layout)
+    single_member = msgspec.structs.replace(node, store_peers={}, store_members=())
+    settings.save(layout.settings, single_member)
+    etcd = next(process for process in plan.processes(single_member, layout) if process.name == "etcd")
+    status.write_json(layout.held_back, {"etcd": (*etcd.argv, "--force-new-cluster")})
     try:
         await launch.replace_supervisor(layout, clock)
-        await _await_leader(alone, layout, clock)
+        await _await_leader(single_member, layout, clock)
     finally:  # With the flag, each later start of etcd would remove the members that have joined since.
-        status.note(layout.held_back, {})
+        status.write_json(layout.held_back, {})
         await launch.replace_supervisor(layout, clock)
-    await _await_leader(alone, layout, clock)
-    say("the datastore continues with this control-plane node alone")
+    await _await_leader(single_member, layout, clock)
+    report("the datastore continues with this control-plane node alone")
 
 
-async def _check_others(node: ClusterSettings, layout: Layout) -> None:
+async def _check_peers_unreachable(node: ClusterSettings, layout: Layout) -> None:
     urls = [url for url in etcd_members.known_urls(node, layout) if urlsplit(url).hostname != node.node_ip]
-    silent = await asyncio.gather(*(etcd_members.is_unreachable(layout, (url,), ANSWER_SECONDS) for url in urls))
-    reachable = [url for url, is_down in zip(urls, silent, strict=True) if not is_down]
+    unreachable = await asyncio.gather(
+        *(etcd_members.is_unreachable(layout, (url,), PROBE_TIMEOUT_SECONDS) for url in urls)
+    )
+    reachable = [url for url, is_down in zip(urls, unreachable, strict=True) if not is_down]
     if reachable:
         raise SettingsError(
             f"the control-plane node at {urlsplit(reachable[0]).hostname} responds. Start enough nodes for a quorum; "
@@ -54,13 +56,13 @@ async def _check_others(node: ClusterSettings, layout: Layout) -> None:
 
 
 async def _await_leader(node: ClusterSettings, layout: Layout, clock: Clock) -> None:
-    end = clock.monotonic() + READY_SECONDS
+    deadline = clock.monotonic() + READY_SECONDS
     async with etcd_members.client(layout, (etcd_members.client_url(node),)) as etcd:
         while True:
             try:
                 if len(await etcd.members()) == 1:
                     return
             except RpcError as error:
-                if clock.monotonic() >= end:
+                if clock.monotonic() >= deadline:
                     raise SettingsError(f"no leader ({error.message}); see `skiff logs etcd`") from error
             await clock.sleep(0.2)

@@ -21,23 +21,23 @@ import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from apimachinery.conditions import is_true
+from apimachinery.conditions import is_condition_true
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
-from component_base.hosts import authority
+from component_base.hosts import join_host_port
 from component_base.pki import spki_hash, write_private
-from kubeclient.contracts.bootstrap_tokens import TOKEN
-from kubeclient.contracts.cluster_info import CONTENT, SIGNATURE_PREFIX, signature
+from kubeclient.contracts.bootstrap_tokens import TOKEN_PATTERN
+from kubeclient.contracts.cluster_info import KUBECONFIG_KEY, SIGNATURE_PREFIX, signature
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from skiff.cluster.addons.manifests import CLUSTER_INFO, CLUSTER_SETTINGS
 from skiff.cluster.config import settings
-from skiff.cluster.config.settings import PURGE, ClusterSettings, Layout, SettingsError, validate
+from skiff.cluster.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError, validate
 from skiff.cluster.pki.certificates import AGENT_FILES
 
 DEFAULT_PORT = 6443
 #: controller_manager adds the signature a moment after a token was created.
-SIGNATURE_SECONDS, PAUSE_SECONDS = 10.0, 0.5
+SIGNATURE_SECONDS, POLL_INTERVAL_SECONDS = 10.0, 0.5
 _HASH = re.compile(r"sha256:[0-9a-f]{64}")
 
 
@@ -61,13 +61,13 @@ def server_url(server: str) -> str:
         raise SettingsError(f"--server: {server!r}: {error}") from None
     if url.scheme != "https" or not url.hostname or url.path.strip("/") or url.query:
         raise SettingsError(f"--server: {server!r} is not of the form https://HOST:PORT")
-    return f"https://{authority(url.hostname, port)}"
+    return f"https://{join_host_port(url.hostname, port)}"
 
 
-def invitation(server: str, token: str, ca_hash: str, ca_data: str = "") -> JoinTarget:
+def parse_join_target(server: str, token: str, ca_hash: str, ca_data: str = "") -> JoinTarget:
     """Validates the flags of `skiff join`. Raises SettingsError naming the invalid flag."""
-    found = server_url(server)
-    if not TOKEN.fullmatch(token):
+    url = server_url(server)
+    if not TOKEN_PATTERN.fullmatch(token):
         raise SettingsError("--token: not of the form abcdef.0123456789abcdef; `skiff token create` creates one")
     if not _HASH.fullmatch(ca_hash):
         raise SettingsError("--ca-hash: not of the form sha256:<64 hex digits>; `skiff token create` prints it")
@@ -80,7 +80,7 @@ def invitation(server: str, token: str, ca_hash: str, ca_data: str = "") -> Join
         is_valid = False
     if not is_valid:
         raise SettingsError("--ca-data: incomplete, or not the CA of --ca-hash; copy the whole join command again")
-    return JoinTarget(found, token, ca_hash, ca)
+    return JoinTarget(url, token, ca_hash, ca)
 
 
 async def discover(target: JoinTarget, clock: Clock, client: RestClient | None = None) -> bytes:
@@ -88,19 +88,19 @@ async def discover(target: JoinTarget, clock: Clock, client: RestClient | None =
     if target.ca:
         return target.ca
     client = client or RestClient(KubeConfig(target.server, insecure=True), "skiff", clock)
-    end = clock.monotonic() + SIGNATURE_SECONDS
+    deadline = clock.monotonic() + SIGNATURE_SECONDS
     try:
         while True:
-            found = await client.get(f"/api/v1/namespaces/kube-public/configmaps/{CLUSTER_INFO}")
-            authority = verified_ca(found, target)
-            if is_signed(found, target.token):
-                return authority
-            if clock.monotonic() >= end:
+            cluster_info = await client.get(f"/api/v1/namespaces/kube-public/configmaps/{CLUSTER_INFO}")
+            ca_pem = verified_ca(cluster_info, target)
+            if is_signed(cluster_info, target.token):
+                return ca_pem
+            if clock.monotonic() >= deadline:
                 raise SettingsError(
                     "--token: cluster-info is not signed with it: it is wrong or has expired, or lacks the usage "
                     "`signing`; `skiff token create` on the control plane creates a new one"
                 )
-            await clock.sleep(PAUSE_SECONDS)
+            await clock.sleep(POLL_INTERVAL_SECONDS)
     except StatusError as error:
         if error.code == 401:
             raise SettingsError(
@@ -131,44 +131,49 @@ async def allows_anonymous_discovery(server: str, ca: bytes) -> bool:
 def verified_ca(config_map: dict[str, Any], target: JoinTarget) -> bytes:
     """The CA whose key has the given hash; all others are ignored."""
     try:
-        document = yaml.safe_load(config_map["data"][CONTENT])
+        document = yaml.safe_load(config_map["data"][KUBECONFIG_KEY])
         encoded = document["clusters"][0]["cluster"]["certificate-authority-data"]
-        shown = x509.load_pem_x509_certificates(base64.b64decode(encoded, validate=True))
+        published = x509.load_pem_x509_certificates(base64.b64decode(encoded, validate=True))
     except (KeyError, IndexError, TypeError, ValueError, yaml.YAMLError) as error:
         raise SettingsError(f"the cluster-info of {target.server} contains no CA") from error
-    have = {each.public_bytes(Encoding.PEM): spki_hash(each.public_bytes(Encoding.PEM)) for each in shown}
-    vouched = [pem for pem, found in have.items() if hmac.compare_digest(found, target.ca_hash)]
-    if not vouched:
+    hashes = {
+        certificate.public_bytes(Encoding.PEM): spki_hash(certificate.public_bytes(Encoding.PEM))
+        for certificate in published
+    }
+    pinned = [pem for pem, key_hash in hashes.items() if hmac.compare_digest(key_hash, target.ca_hash)]
+    if not pinned:
         raise SettingsError(
-            f"--ca-hash: the CA of {target.server} has the hash {next(iter(have.values()))}, not "
+            f"--ca-hash: the CA of {target.server} has the hash {next(iter(hashes.values()))}, not "
             f"{target.ca_hash}: this is another cluster or a man-in-the-middle; no credentials were sent"
         )
-    return b"".join(vouched)
+    return b"".join(pinned)
 
 
 def is_signed(config_map: dict[str, Any], token: str) -> bool:
     identifier, _, secret = token.partition(".")
     data = config_map["data"]
-    wanted = signature(data[CONTENT], identifier, secret)
-    return hmac.compare_digest(str(data.get(SIGNATURE_PREFIX + identifier, "")).encode(), wanted.encode())
+    expected = signature(data[KUBECONFIG_KEY], identifier, secret)
+    return hmac.compare_digest(str(data.get(SIGNATURE_PREFIX + identifier, "")).encode(), expected.encode())
 
 
 #: The kubeconfigs of a worker's components.
-FILES = ("kubelet.conf", *AGENT_FILES)
+WORKER_KUBECONFIGS = ("kubelet.conf", *AGENT_FILES)
 
 
-async def learn(client: RestClient, target: JoinTarget, node_name: str, rejoining: bool = False) -> ClusterSettings:
+async def fetch_settings(
+    client: RestClient, target: JoinTarget, node_name: str, rejoining: bool = False
+) -> ClusterSettings:
     """Returns the settings for a worker. Its name must be free, unless it is `rejoining`. Raises SettingsError."""
     try:
-        found = await client.get(f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}")
-        taken = not rejoining and await is_ready(client, node_name)
+        config_map = await client.get(f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}")
+        name_taken = not rejoining and await is_ready(client, node_name)
     except StatusError as error:
-        raise SettingsError(_refused(error, target)) from error
+        raise SettingsError(_rejection_message(error, target)) from error
     except httpx.TransportError as error:
-        raise SettingsError(_unverified(error, target)) from error
-    if taken:
+        raise SettingsError(_transport_error_message(error, target)) from error
+    if name_taken:
         raise SettingsError(f"--node-name: a node {node_name} is in this cluster and Ready; choose another name")
-    return worker_settings(found.get("data") or {}, target.server, node_name)
+    return worker_settings(config_map.get("data") or {}, target.server, node_name)
 
 
 def worker_settings(data: dict[str, str], server: str, node_name: str) -> ClusterSettings:
@@ -195,10 +200,10 @@ def worker_settings(data: dict[str, str], server: str, node_name: str) -> Cluste
 
 
 async def is_ready(client: RestClient, name: str) -> bool:
-    return is_true(await client.find(f"/api/v1/nodes/{name}") or {}, "Ready")
+    return is_condition_true(await client.find(f"/api/v1/nodes/{name}") or {}, "Ready")
 
 
-def _refused(error: StatusError, target: JoinTarget) -> str:
+def _rejection_message(error: StatusError, target: JoinTarget) -> str:
     if error.code == 401:
         return "--token: it is wrong or has expired; `skiff token create` on the control plane creates a new one"
     if error.code == 403:
@@ -206,7 +211,7 @@ def _refused(error: StatusError, target: JoinTarget) -> str:
     return f"{target.server} rejected the request: {error.message}"
 
 
-def _unverified(error: httpx.TransportError, target: JoinTarget) -> str:
+def _transport_error_message(error: httpx.TransportError, target: JoinTarget) -> str:
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ssl.SSLCertVerificationError):
         cause = cause.__cause__ or cause.__context__
@@ -219,31 +224,31 @@ def _unverified(error: httpx.TransportError, target: JoinTarget) -> str:
     return f"--server: {target.server} stopped responding: {error}"
 
 
-async def follow(node: ClusterSettings, layout: Layout, server: str, clock: Clock) -> ClusterSettings:
+async def switch_server(node: ClusterSettings, layout: Layout, server: str, clock: Clock) -> ClusterSettings:
     """Points a worker at its control plane's new URL. Returns the updated settings.
 
     Raises SettingsError if `server` is unreachable or is another cluster.
     """
     try:
-        own = KubeConfig.load(layout.kubeconfigs / FILES[0])
+        kubeconfig = KubeConfig.load(layout.kubeconfigs / WORKER_KUBECONFIGS[0])
     except KubeConfigError as error:
         raise SettingsError(f"--server: this host has not joined {node.server} yet: {error}") from error
     try:
-        async with RestClient(dataclasses.replace(own, server=server, others=None), "skiff", clock) as client:
+        async with RestClient(dataclasses.replace(kubeconfig, server=server, others=None), "skiff", clock) as client:
             await client.get(f"/api/v1/nodes/{node.node_name}")
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(
             f"--server: this host belongs to {node.server}, and {server} is not that cluster "
-            f"({error}); run {PURGE} to leave it"
+            f"({error}); run {DELETE_HINT} to leave it"
         ) from error
-    for name in FILES:
-        lead(layout.kubeconfigs / name, server)
+    for name in WORKER_KUBECONFIGS:
+        set_server(layout.kubeconfigs / name, server)
     moved = msgspec.structs.replace(node, server=server)
     settings.save(layout.settings, moved)
     return moved
 
 
-def lead(kubeconfig: Path, server: str) -> None:
+def set_server(kubeconfig: Path, server: str) -> None:
     """Changes the server's address in the file, and nothing else."""
     content = yaml.safe_load(kubeconfig.read_text())
     for entry in content["clusters"]:

@@ -12,5 +12,5 @@ def adopt(layout: Layout) -> None:
     storage.record_mounts(layout)
     mounts.adopt(layout)
     network.claim(layout, existing_bridge=True)
-    record.replace(layout, record.NODE, settings.of(layout).node_name)
+    record.replace(layout, record.NODE, settings.require(layout).node_name)
     node_state.update(layout)

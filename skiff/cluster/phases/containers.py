@@ -7,31 +7,33 @@ import signal
 from pathlib import Path
 
 from component_base.clock import Clock
-from component_base.processes import children, server_of, start_ticks, terminate_pid, wait_for_pid
+from component_base.processes import child_pids, start_ticks, terminate_pid, unix_listener_pid, wait_for_pid
 from kubelet import entry as kubelet
 from skiff.cluster.config import plan
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.supervisor import launch, status
-from skiff.cluster.workflow import Say
+from skiff.cluster.workflow import Reporter
 
 CGROUPS = Path("/sys/fs/cgroup")
 EXIT_TIMEOUT_SECONDS = 10.0
 START_TIMEOUT_SECONDS = 60.0
 
 
-async def stop_pods(node: ClusterSettings, layout: Layout, max_grace: int | None, clock: Clock, say: Say) -> bool:
+async def stop_pods(
+    node: ClusterSettings, layout: Layout, max_grace: int | None, clock: Clock, report: Reporter
+) -> bool:
     """Stops all pods by the kubelet's rules; returns whether that worked. The kubelet must have exited."""
     runtimes = [process for process in plan.processes(node, layout) if process.name in ("containerd", "cri_shim")]
     try:
         for runtime in runtimes:
             if not await _ensure_running(runtime, layout, clock):
-                say(f"{runtime.name} failed to start; see `skiff logs {runtime.name}`")
+                report(f"{runtime.name} failed to start; see `skiff logs {runtime.name}`")
                 return False
         endpoint = node.extra_config.get("kubelet.container-runtime-endpoint", f"unix://{runtimes[-1].probe.socket}")
         kubeconfig = layout.kubeconfigs / "kubelet.conf"
-        return await kubelet.stop_all_pods(endpoint, kubeconfig, node.node_name, max_grace, clock, say)
+        return await kubelet.stop_all_pods(endpoint, kubeconfig, node.node_name, max_grace, clock, report)
     except OSError as error:
-        say(f"the container runtime is not available: {error}")
+        report(f"the container runtime is not available: {error}")
         return False
 
 
@@ -41,16 +43,16 @@ async def _ensure_running(runtime: plan.Process, layout: Layout, clock: Clock) -
     others = [process for process in current.processes if process.name != runtime.name]
     pid = next((p.pid for p in current.processes if p not in others and status.is_running(p.pid, p.argv)), 0)
     if not pid and not launch.supervisor_pid(layout):
-        pid = server_of(str(runtime.probe.socket)) or launch.start_detached(layout, runtime.argv, runtime.name)
+        pid = unix_listener_pid(str(runtime.probe.socket)) or launch.start_detached(layout, runtime.argv, runtime.name)
         # Recorded, so that a later phase stops it, or the next supervisor adopts it.
         current.processes = [*others, status.ProcessStatus(name=runtime.name, pid=pid, argv=list(runtime.argv))]
         try:
-            status.note(layout.status, current)
+            status.write_json(layout.status, current)
         except OSError:
             await terminate_pid(pid, EXIT_TIMEOUT_SECONDS)
             raise
     deadline = clock.monotonic() + START_TIMEOUT_SECONDS
-    while not server_of(str(runtime.probe.socket)):
+    while not unix_listener_pid(str(runtime.probe.socket)):
         if not (start_ticks(pid) or launch.supervisor_pid(layout)) or clock.monotonic() >= deadline:
             return False
         await clock.sleep(0.1)
@@ -59,8 +61,8 @@ async def _ensure_running(runtime: plan.Process, layout: Layout, clock: Clock) -
 
 def shims_of(layout: Layout) -> list[int]:
     """Returns the PIDs of the shims that this node's containerd has started."""
-    marks = {str(layout.containerd_state), str(layout.containerd_socket)}
-    return status.find(lambda argv: bool(marks.intersection(argv)) and "containerd-shim" in argv[0])
+    markers = {str(layout.containerd_state), str(layout.containerd_socket)}
+    return status.find(lambda argv: bool(markers.intersection(argv)) and "containerd-shim" in argv[0])
 
 
 async def kill_remaining(layout: Layout) -> None:
@@ -74,14 +76,16 @@ async def kill_remaining(layout: Layout) -> None:
 
 
 def _descendants(pid: int) -> list[int]:
-    return [each for child in children(pid) for each in (child, *_descendants(child))]
+    return [descendant for child in child_pids(pid) for descendant in (child, *_descendants(child))]
 
 
 def remove_cgroups(layout: Layout, root: Path = CGROUPS) -> None:
     """Removes the empty cgroups of this node's pods, which are identified by their UIDs."""
     pods = [directory.name for directory in (layout.kubelet / "pods").glob("*")]
-    tops = [top for above in ("", "*/", "*/*/") for top in root.glob(f"{above}kubepods")]  # controller, --cgroup-root
-    for parent in [parent for top in tops for parent in (top, *top.glob("*"))]:
+    kubepods_roots = [
+        top for above in ("", "*/", "*/*/") for top in root.glob(f"{above}kubepods")
+    ]  # controller, --cgroup-root
+    for parent in [parent for top in kubepods_roots for parent in (top, *top.glob("*"))]:
         for pod in pods:
             for directory, _, _ in os.walk(parent / f"pod{pod}", topdown=False):
                 with contextlib.suppress(OSError):

@@ -20,17 +20,17 @@ from skiff.cluster.backup.images import import_restored
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import versions
 from skiff.cluster.pki import published, worker_certificates
-from skiff.cluster.workflow import Say
+from skiff.cluster.workflow import Reporter
 
-NODE_SECONDS = 60.0
-TOKEN_SECONDS = 15.0
+NODE_READY_TIMEOUT_SECONDS = 60.0
+TOKEN_TIMEOUT_SECONDS = 15.0
 
 #: An event for each component.
-Ready = defaultdict[str, asyncio.Event]
+ReadyEvents = defaultdict[str, asyncio.Event]
 
 
 async def write_bootstrap_objects(
-    node: ClusterSettings, layout: Layout, apiserver_is_ready: asyncio.Event, say: Say
+    node: ClusterSettings, layout: Layout, apiserver_is_ready: asyncio.Event, report: Reporter
 ) -> None:
     await apiserver_is_ready.wait()
     try:
@@ -41,17 +41,17 @@ async def write_bootstrap_objects(
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(f"the bootstrap objects could not be written: {error}") from error
     if created:
-        say(f"{created} bootstrap objects: roles, Service kube-dns, cluster-info")
+        report(f"{created} bootstrap objects: roles, Service kube-dns, cluster-info")
 
 
 async def record_version(node: ClusterSettings, layout: Layout) -> None:
     """Records which version this control-plane node runs, for workers that are upgraded later. Raises SettingsError."""
-    version = versions.of_components(layout)
+    version = versions.running_version(layout)
     if not version:
         return
     try:
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
-            await versions.note(client, node.node_name, version)
+            await versions.record(client, node.node_name, version)
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(
             f"the version of this control-plane node could not be recorded: {error}; run this again"
@@ -64,20 +64,20 @@ async def renew_worker(node: ClusterSettings, layout: Layout, clock: Clock) -> l
     Keeps the current ones if the control plane is unreachable. Raises SettingsError.
     """
     bootstrap = layout.kubeconfigs / worker_certificates.BOOTSTRAP
-    advice = worker_certificates.rejoin_advice(node.node_name)
+    hint = worker_certificates.rejoin_hint(node.node_name)
     if worker_certificates.has_expired(layout, clock) and not bootstrap.exists():
-        raise SettingsError(f"the certificate of this node has expired; {advice}")
+        raise SettingsError(f"the certificate of this node has expired; {hint}")
     if not (layout.kubeconfigs / "kubelet.conf").exists():
         return []
     if not bootstrap.exists() and await worker_certificates.is_denied(layout, node.server):
-        raise SettingsError(f"the cluster denies this node, which was removed or has missed a CA rotation; {advice}")
+        raise SettingsError(f"the cluster denies this node, which was removed or has missed a CA rotation; {hint}")
     try:
         return await worker_certificates.renew(node, layout, clock)
     except (SettingsError, KubeConfigError):
         return []
 
 
-async def is_deleted(node: ClusterSettings, layout: Layout) -> bool:
+async def is_node_deleted(node: ClusterSettings, layout: Layout) -> bool:
     """Returns whether this host's Node object was deleted. As upstream, the kubelet only registers at startup."""
     try:
         async with RestClient(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), "skiff") as client:
@@ -86,22 +86,24 @@ async def is_deleted(node: ClusterSettings, layout: Layout) -> bool:
         return False
 
 
-async def wait_for_node(node: ClusterSettings, layout: Layout, clock: Clock, say: Say) -> None:
+async def wait_for_node(node: ClusterSettings, layout: Layout, clock: Clock, report: Reporter) -> None:
     name = node.node_name
     try:
         async with RestClient(KubeConfig.load(layout.own_kubeconfig(node.role)), "skiff") as client:
-            if said := await bootstrap_objects.wait_for_node(client, name, clock, NODE_SECONDS):
-                raise SettingsError(f"node {name} is not Ready: {said}; see `skiff logs kubelet`")
+            if reason := await bootstrap_objects.wait_for_node(client, name, clock, NODE_READY_TIMEOUT_SECONDS):
+                raise SettingsError(f"node {name} is not Ready: {reason}; see `skiff logs kubelet`")
             if node.role == "control-plane":
                 await bootstrap_objects.mark_control_plane(client, name)
-                if node.classic_tokens and not await bootstrap_objects.wait_for_token(client, clock, TOKEN_SECONDS):
-                    say("ServiceAccount kube-system/default has no token yet; see `skiff logs controller_manager`")
+                if node.classic_tokens and not await bootstrap_objects.wait_for_token(
+                    client, clock, TOKEN_TIMEOUT_SECONDS
+                ):
+                    report("ServiceAccount kube-system/default has no token yet; see `skiff logs controller_manager`")
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(f"node {name} could not be labelled: {error}") from error
-    say(f"node {name} is Ready")
+    report(f"node {name} is Ready")
 
 
-async def load_own_images(node: ClusterSettings, layout: Layout, ready: Ready, say: Say) -> None:
+async def load_builtin_images(node: ClusterSettings, layout: Layout, ready: ReadyEvents, report: Reporter) -> None:
     """Loads the toolbox image for samples and tests, unless the host has no static busybox.
 
     Also loads the pause image for containerd's own CRI plugin, which would try to pull it; the shim builds its own.
@@ -111,18 +113,18 @@ async def load_own_images(node: ClusterSettings, layout: Layout, ready: Ready, s
         if node.container_runtime == "docker":
             image = await asyncio.to_thread(toolbox_image)
             if await load_into_docker(node.docker_socket, image):
-                say(f"image {image.name}")
+                report(f"image {image.name}")
             return
-        await import_restored(layout, say)
+        await import_restored(layout, report)
         async with open_images(f"unix://{layout.containerd_socket}") as images:
-            known = {tag for image in await images.all() for tag in image.tags}
-            if node.container_runtime == "containerd" and DEFAULT_PAUSE_IMAGE not in known:
+            existing_tags = {tag for image in await images.all() for tag in image.tags}
+            if node.container_runtime == "containerd" and DEFAULT_PAUSE_IMAGE not in existing_tags:
                 await images.load_pause()
-                say(f"image {DEFAULT_PAUSE_IMAGE}")
-            if TOOLBOX_IMAGE not in known:
+                report(f"image {DEFAULT_PAUSE_IMAGE}")
+            if TOOLBOX_IMAGE not in existing_tags:
                 await images.load_toolbox()
-                say(f"image {TOOLBOX_IMAGE}")
+                report(f"image {TOOLBOX_IMAGE}")
     except NoBusyboxError as error:
-        say(f"skipping image skiff.local/toolbox: {error}")
+        report(f"skipping image skiff.local/toolbox: {error}")
     except RpcError as error:
         raise SettingsError(f"cannot load images on this node: {error.message}") from error

@@ -22,14 +22,14 @@ from skiff.cluster import workflow
 from skiff.cluster.backup import catalog, images, inventory, journal, namespace, restore, volume_data, worker_passwords
 from skiff.cluster.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
 from skiff.cluster.backup.journal import Journal, Move
-from skiff.cluster.backup.namespace_plan import VOLUMES, Saved
-from skiff.cluster.backup.restic import Access, Restic
+from skiff.cluster.backup.namespace_plan import VOLUMES, SavedObject
+from skiff.cluster.backup.restic import RepositoryAccess, Restic
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.host import removal, storage
 from skiff.cluster.phases import teardown
 from skiff.cluster.supervisor import launch
-from skiff.cluster.workflow import Phase, Say
+from skiff.cluster.workflow import Phase, Reporter
 
 COMMAND = "skiff restore"
 
@@ -47,7 +47,7 @@ class Options:
     """The flags of `skiff restore`. The backup is in either `file` or `repository`."""
 
     file: Path | None = None
-    repository: Access | None = None
+    repository: RepositoryAccess | None = None
     snapshot: str = ""
     namespace: str = ""
     volumes_only: bool = False
@@ -57,22 +57,22 @@ class Options:
 
 
 @dataclass
-class Restore:
+class RestoreContext:
     """The context of the phases, which fill in the remaining fields."""
 
     layout: Layout
     options: Options
     confirm: Confirmations
-    say: Say
+    report: Reporter
     cleanup: ExitStack = field(default_factory=ExitStack)
     restic: Restic | None = None
     #: A backup file has no volumes.
     source: NodeBackup = NodeBackup(node="", cluster_id="", time=0)  # noqa: RUF009 - immutable
     #: All backups in the repository.
     backups: Sequence[NodeBackup] = ()
-    backup: restore.Unpacked = field(init=False)
+    backup: restore.UnpackedBackup = field(init=False)
     plan: restore.RestorePlan | None = None
-    objects: Sequence[Saved] = ()
+    objects: Sequence[SavedObject] = ()
     volumes: Sequence[str] = ()
     #: The PVCs whose present data will be replaced.
     overwritten: Sequence[str] = ()
@@ -86,7 +86,7 @@ class Restore:
         return storage.volumes_directory(self.layout)
 
 
-def run(layout: Layout, options: Options, confirm: Confirmations, say: Say) -> list[str]:
+def run(layout: Layout, options: Options, confirm: Confirmations, report: Reporter) -> list[str]:
     """Completes an interrupted restore, then runs the requested one. Returns what could not be restored."""
     storage.check_mounts(layout)
     storage.check_not_deleting(layout)
@@ -100,7 +100,7 @@ def run(layout: Layout, options: Options, confirm: Confirmations, say: Say) -> l
     if interrupted is not None:
         if interrupted.command != COMMAND:
             journal.check_finished(layout)
-        say("completing the interrupted restore")
+        report("completing the interrupted restore")
         _complete(layout, interrupted)
         if interrupted.restored is not None and (not has_source or interrupted.subject == repr(options)):
             return []
@@ -108,52 +108,56 @@ def run(layout: Layout, options: Options, confirm: Confirmations, say: Say) -> l
             return ["the volumes are in place; repeat the original command with --keep-volumes to restore the rest"]
     if not has_source:
         raise SettingsError("pass a backup file or --repository; `skiff backup --list` shows the scheduled files")
-    phases: Sequence[Phase[Restore]] = NODE
+    phases: Sequence[Phase[RestoreContext]] = NODE_PHASES
     if options.namespace or options.volumes_only:
-        settings.of(layout)
-        phases = NAMESPACE if options.namespace else VOLUMES_ONLY
+        settings.require(layout)
+        phases = NAMESPACE_PHASES if options.namespace else VOLUMES_ONLY_PHASES
     removal.record_preexisting(layout)
-    context = Restore(layout, options, confirm, say)
+    context = RestoreContext(layout, options, confirm, report)
     with context.cleanup:
         context.cleanup.enter_context(restore.staging_directory(layout))
         workflow.run(phases, context)
     return context.problems
 
 
-def _fetch(context: Restore) -> None:
-    options, staging = context.options, context.layout.unfinished
+def _fetch(context: RestoreContext) -> None:
+    options = context.options
+    staging = context.layout.restore_staging
     if options.repository is not None:
-        restic = context.restic = Restic(options.repository, staging / "cache", context.say)
+        restic = context.restic = Restic(options.repository, staging / "cache", context.report)
         context.backups = catalog.parse(restic.snapshots())
         worker_passwords.check_contents(options.repository.password, context.backups)
-        source = context.source = _choose(context)
-        context.say(f"backup {source.id[:8]} of node {source.node}, from {timestamps.format(source.time)}")
+        source = context.source = _select_backup(context)
+        context.report(f"backup {source.id[:8]} of node {source.node}, from {timestamps.format(source.time)}")
         if defects := source.defects - {"no-volumes"}:
-            context.say(f"warning: this backup is marked {', '.join(sorted(defects))}")
+            context.report(f"warning: this backup is marked {', '.join(sorted(defects))}")
         restic.restore(source.id, [IMAGES] if options.volumes_only else [IMAGES, CLUSTER_FILE], staging)
     if not options.volumes_only:
         context.backup = restore.unpack(options.file or staging / CLUSTER_FILE, staging / "backup")
-        context.say("the backup is complete and undamaged")
+        context.report("the backup is complete and undamaged")
 
 
-def _choose(context: Restore) -> NodeBackup:
-    options, current = context.options, restore.current_settings(context.layout)
+def _select_backup(context: RestoreContext) -> NodeBackup:
+    options = context.options
+    current = restore.current_settings(context.layout)
     if options.snapshot:
-        chosen = catalog.by_id(context.backups, options.snapshot)
-        if not (chosen.has_datastore or options.volumes_only):
-            raise SettingsError(f"this backup is of worker {chosen.node}: join under that name, then restore it")
-        return chosen
+        selected = catalog.by_id(context.backups, options.snapshot)
+        if not (selected.has_datastore or options.volumes_only):
+            raise SettingsError(f"this backup is of worker {selected.node}: join under that name, then restore it")
+        return selected
     node = current.node_name if current else os.uname().nodename.lower()
     if options.volumes_only:
-        fitting = [backup for backup in context.backups if backup.node == node]
-        fitting = [backup for backup in fitting if not options.namespace or backup.volumes_in(options.namespace)]
+        candidates = [backup for backup in context.backups if backup.node == node]
+        candidates = [backup for backup in candidates if not options.namespace or backup.volumes_in(options.namespace)]
     else:
-        fitting = [backup for backup in context.backups if backup.has_datastore]
-    return catalog.newest(fitting, node)
+        candidates = [backup for backup in context.backups if backup.has_datastore]
+    return catalog.newest(candidates, node)
 
 
-def _prepare_datastore(context: Restore) -> None:
-    layout, options, summary = context.layout, context.options, context.backup.summary
+def _prepare_datastore(context: RestoreContext) -> None:
+    layout = context.layout
+    options = context.options
+    summary = context.backup.summary
     plan = restore.prepare(context.backup, layout, options.node_ip, options.restore_keys)
     if options.volumes_dir is not None:
         if layout.settings.exists() and options.volumes_dir != storage.volumes_directory(layout):
@@ -167,103 +171,108 @@ def _prepare_datastore(context: Restore) -> None:
             volume_data.check_dedicated(directory)
     context.plan = plan
     if restore.replaces_data(layout):
-        what = "datastore" if plan.keeps_keys else "datastore, keys and settings"
+        replaced = "datastore" if plan.keeps_keys else "datastore, keys and settings"
         origin = "a backup" if plan.is_same_cluster else "a backup of ANOTHER cluster"
         time = f" from {timestamps.format(summary.time)}" if summary.time else ""
-        context.confirm.replace_datastore(f"This stops the node and replaces its {what} with {origin}{time}.")
-        context.say(f"replaced files are moved to {plan.aside}")
+        context.confirm.replace_datastore(f"This stops the node and replaces its {replaced} with {origin}{time}.")
+        context.report(f"replaced files are moved to {plan.replaced_directory}")
 
 
-def _read_objects(context: Restore) -> None:
+def _read_objects(context: RestoreContext) -> None:
     if not context.options.volumes_only:
-        config = settings.of(context.layout)
+        config = settings.require(context.layout)
         if config.role == "worker":
             raise SettingsError("this host is a worker; restore objects on a control-plane node")
         context.objects = namespace.read(context.backup, context.options.namespace)
-        inventory.call(config, context.layout, partial(namespace.check, context.objects))
+        inventory.call_api(config, context.layout, partial(namespace.check_conflicts, context.objects))
 
 
-def _choose_volumes(context: Restore) -> None:
-    source, options = context.source, context.options
+def _choose_volumes(context: RestoreContext) -> None:
+    source = context.source
+    options = context.options
     names = source.volumes_in(options.namespace) if options.namespace else list(source.volumes)
-    node = (context.plan.config if context.plan else settings.of(context.layout)).node_name
+    node = (context.plan.config if context.plan else settings.require(context.layout)).node_name
     is_same_cluster = context.plan is not None or source.cluster_id == node_state.load(context.layout).cluster_id
     if source.node != node and is_same_cluster and not options.volumes_only:
         names = []  # the backup of another control-plane node, to which its volumes are bound
     existing = [name for name in names if os.path.lexists(context.volumes_directory / name)]
     claims = [source.volumes[name] for name in existing]
     if existing and context.confirm.overwrite_volumes(claims):
-        context.volumes, context.overwritten = names, claims
+        context.volumes = names
+        context.overwritten = claims
     else:
         context.volumes = [name for name in names if name not in existing]
 
 
-def _check_unused(context: Restore) -> None:
-    config = settings.of(context.layout)
-    for pod in inventory.call(config, context.layout, partial(inventory.pods_on, config.node_name)):
+def _check_unused(context: RestoreContext) -> None:
+    config = settings.require(context.layout)
+    for pod in inventory.call_api(config, context.layout, partial(inventory.pods_on, config.node_name)):
         if used := set(inventory.claims_of(pod)) & set(context.overwritten):
             raise SettingsError(f"pod {pod['metadata']['name']} uses PVC {min(used)}; scale it down and run this again")
 
 
-def _download(context: Restore) -> None:
+def _download(context: RestoreContext) -> None:
     layout = context.layout
     if context.restic is None:
         return
     if context.volumes:
-        context.say(f"volumes: {', '.join(context.source.volumes[name] for name in context.volumes)}")
+        context.report(f"volumes: {', '.join(context.source.volumes[name] for name in context.volumes)}")
         staging = context.cleanup.enter_context(volume_data.staging_directory(context.volumes_directory, layout))
         context.moves += volume_data.download(context.restic, context.source, context.volumes, staging)
-    if any((layout.unfinished / IMAGES).glob("blobs/*/*")):
+    if any((layout.restore_staging / IMAGES).glob("blobs/*/*")):
         journal.remove(layout.restored_images)
-        context.moves.append((layout.unfinished / IMAGES, layout.restored_images))
+        context.moves.append((layout.restore_staging / IMAGES, layout.restored_images))
 
 
-def _stop_node(context: Restore) -> None:
+def _stop_node(context: RestoreContext) -> None:
     if node_state.has_run(context.layout) and (context.plan or context.overwritten):
-        teardown.stop_node(context.layout, context.say)
+        teardown.stop_node(context.layout, context.report)
 
 
-def _apply(context: Restore) -> None:
-    layout, plan = context.layout, context.plan
+def _apply(context: RestoreContext) -> None:
+    layout = context.layout
+    plan = context.plan
     moves = [*context.moves, *(restore.moves(plan, layout) if plan else ())]
     if moves:
         summary = plan.backup.summary if plan else None
         _complete(layout, journal.begin(layout, COMMAND, repr(context.options), moves, summary))
     if context.overwritten:
-        context.say("the overwritten data are kept for a day unless the disk runs low; see `skiff volumes list`")
+        context.report("the overwritten data are kept for a day unless the disk runs low; see `skiff volumes list`")
 
 
-def _complete(layout: Layout, begun: Journal) -> None:
+def _complete(layout: Layout, move_journal: Journal) -> None:
     def finish() -> None:
         volumes = StandardVolumes(storage.volumes_directory(layout))
-        if begun.restored is not None:
-            storage.restored(layout)
-            node_state.update(layout, cluster_id=begun.restored.cluster_id)
-            for name in begun.restored.volumes:
+        if move_journal.restored is not None:
+            storage.record_restore(layout)
+            node_state.update(layout, cluster_id=move_journal.restored.cluster_id)
+            for name in move_journal.restored.volumes:
                 volumes.locate(name)
         storage.accept(layout)
-        if settings.of(layout).volumes_dir:
+        if settings.require(layout).volumes_dir:
             volume_data.make_private(volumes.directory)
         journal.remove(volumes.directory / volume_data.STAGING)
-        journal.remove(layout.unfinished)
+        journal.remove(layout.restore_staging)
 
-    journal.complete(layout, begun, finish)
+    journal.complete(layout, move_journal, finish)
 
 
-def _import_images(context: Restore) -> None:
+def _import_images(context: RestoreContext) -> None:
     if launch.supervisor_pid(context.layout):  # otherwise `skiff up` does it
         try:
-            asyncio.run(images.import_restored(context.layout, context.say))
+            asyncio.run(images.import_restored(context.layout, context.report))
         except RpcError as error:
             context.problems.append(f"the images were not loaded ({error.message}); `skiff up` tries again")
 
 
-def _create_objects(context: Restore) -> None:
-    config, volumes = settings.of(context.layout), StandardVolumes(context.volumes_directory)
+def _create_objects(context: RestoreContext) -> None:
+    config = settings.require(context.layout)
+    volumes = StandardVolumes(context.volumes_directory)
     for saved in context.objects:
         if saved.resource != VOLUMES or not is_standard(saved.body):
             continue
-        title, node = f"PVC {ClaimRecord.of(saved.body)}", inventory.node_of(saved.body)
+        title = f"PVC {ClaimRecord.from_pv(saved.body)}"
+        node = inventory.node_of(saved.body)
         if path := volumes.locate(saved.name):  # the backup may be of another cluster or directory
             saved.body["spec"] |= {
                 "local": {"path": str(path)},
@@ -276,28 +285,29 @@ def _create_objects(context: Restore) -> None:
                 f"{title} is on node {node}. Unless `skiff volumes list` there still shows it, run `skiff restore "
                 f"--repository ... --namespace {context.options.namespace} --volumes-only` there"
             )
-    create = partial(namespace.create, context.objects, SystemClock(), context.say)
-    context.problems += inventory.call(config, context.layout, create)
+    create = partial(namespace.create, context.objects, SystemClock(), context.report)
+    context.problems += inventory.call_api(config, context.layout, create)
 
 
-def _report(context: Restore) -> None:
-    config = settings.of(context.layout)
-    present, listed = set(StandardVolumes(context.volumes_directory).names()), set(context.backup.summary.volumes)
-    context.say(f"node {config.node_name} with address {config.node_ip} is in {context.layout.state}")
+def _report(context: RestoreContext) -> None:
+    config = settings.require(context.layout)
+    present = set(StandardVolumes(context.volumes_directory).names())
+    listed = set(context.backup.summary.volumes)
+    context.report(f"node {config.node_name} with address {config.node_ip} is in {context.layout.state}")
     if absent := listed - present:
-        context.say(
+        context.report(
             f"{len(absent)} of {len(listed)} PersistentVolumes have no data on this node, but may have on others; "
             "on each node that has lost volumes, run `skiff restore --repository ... --volumes-only`"
         )
-    context.say("volumes that are newer than the backup keep their data; see `skiff volumes list` on each node")
+    context.report("volumes that are newer than the backup keep their data; see `skiff volumes list` on each node")
     if context.options.repository and not context.layout.backup_repository.exists():
-        context.say("no backups to the repository are scheduled on this host; see `skiff backup --help`")
+        context.report("no backups to the repository are scheduled on this host; see `skiff backup --help`")
 
 
 _FETCH, _DOWNLOAD, _APPLY = Phase("fetch", _fetch), Phase("download", _download), Phase("apply", _apply)
 _CHOOSE_VOLUMES, _CHECK_UNUSED = Phase("choose-volumes", _choose_volumes), Phase("check-unused", _check_unused)
 _STOP, _IMAGES = Phase("stop-node", _stop_node), Phase("import-images", _import_images)
-NODE = (
+NODE_PHASES = (
     _FETCH,
     Phase("prepare-datastore", _prepare_datastore),
     _CHOOSE_VOLUMES,
@@ -306,8 +316,8 @@ NODE = (
     _APPLY,
     Phase("report", _report),
 )
-VOLUMES_ONLY = (_FETCH, _CHOOSE_VOLUMES, _DOWNLOAD, _STOP, _APPLY, _IMAGES)
-NAMESPACE = (
+VOLUMES_ONLY_PHASES = (_FETCH, _CHOOSE_VOLUMES, _DOWNLOAD, _STOP, _APPLY, _IMAGES)
+NAMESPACE_PHASES = (
     _FETCH,
     Phase("read-objects", _read_objects),
     _CHOOSE_VOLUMES,

@@ -20,7 +20,7 @@ from component_base.clock import Clock
 from component_base.rpc import RpcError
 from kubeclient.contracts.bootstrap_tokens import PREFIX, SECRET_TYPE
 from kubeclient.failures import SuppressFailures, failures
-from kubeclient.rest import MERGE, RestClient
+from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.cluster.addons.manifests import CLUSTER_SETTINGS
 from skiff.cluster.config import user_kubeconfig
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
@@ -41,7 +41,7 @@ _STEPS = {
 }
 
 
-async def unfinished(client: RestClient, layout: Layout) -> Rotation | None:
+async def pending_rotation(client: RestClient, layout: Layout) -> Rotation | None:
     """Returns the rotation that has begun and is not complete."""
     return _current(await config_maps.read(client, ROTATION), layout)
 
@@ -60,7 +60,7 @@ class Coordinator:
     settings: ClusterSettings
     layout: Layout
     clock: Clock
-    say: Callable[[str], None]
+    report: Callable[[str], None]
     #: Seconds that one step may take.
     timeout: float
     #: Seconds for pods to read their new tokens before the old ones become invalid.
@@ -69,7 +69,7 @@ class Coordinator:
 
     _rotation: Rotation | None = None
     _control_plane: list[str] = field(default_factory=list)
-    _said: set[str] = field(default_factory=set)
+    _reported: set[str] = field(default_factory=set)
     _deadline: float = 0.0
 
     async def run(self) -> Rotation:
@@ -85,15 +85,15 @@ class Coordinator:
             except failures(RpcError) as error:  # apiservers and the datastore restart meanwhile
                 problem = str(error) or type(error).__name__
             if self.clock.monotonic() >= self._deadline:
-                raise await self._timed_out(problem)
+                raise await self._timeout_error(problem)
             await self.clock.sleep(POLL_SECONDS)
 
     async def _begin(self, client: RestClient) -> Rotation:
         self._control_plane = await self._control_plane_nodes(client)
         workers, _ = await self._progress(client)
-        if wrong := set(self.skip) - set(workers):
+        if unknown := set(self.skip) - set(workers):
             raise SettingsError(
-                f"--skip-node: {min(wrong)} is not a worker; for a lost control-plane node, use `skiff node remove`"
+                f"--skip-node: {min(unknown)} is not a worker; for a lost control-plane node, use `skiff node remove`"
             )
         # Workers' certificates expire with their CA, so they cannot authenticate.
         expired = workers if self.kind == "ca" and ca_rotation.had_expired(self.layout) else ()
@@ -109,12 +109,12 @@ class Coordinator:
 
         await config_maps.update(client, ROTATION, begin)
         if rotation.id != new.id:
-            self.say("resuming the unfinished rotation")
+            self.report("resuming the unfinished rotation")
         return rotation
 
     async def _step(self, client: RestClient, previous: Rotation) -> bool:
         """Advances the rotation if the active nodes have finished. Returns whether it is complete."""
-        rotation = await unfinished(client, self.layout)
+        rotation = await pending_rotation(client, self.layout)
         if rotation is None or rotation.id != previous.id:
             state = rotation_record.local_state(self.layout)
             if state.id == previous.id and replace(previous, phase=state.finished).is_last_phase:
@@ -122,25 +122,25 @@ class Coordinator:
             raise SettingsError("the rotation was cancelled on another node; run this command again")
         self._rotation = rotation
         workers, progress = await self._progress(client)
-        for name, one in progress.items():
-            if one.id == rotation.id and one.message:
-                self._say_once(f"{name}: {one.message!r}")
+        for name, node_progress in progress.items():
+            if node_progress.id == rotation.id and node_progress.message:
+                self._report_once(f"{name}: {node_progress.message!r}")
         if active := rotation_record.next_nodes(rotation, self._control_plane, workers, progress):
-            if self._say_once(f"{_STEPS[rotation.phase]}: {', '.join(active)}"):
+            if self._report_once(f"{_STEPS[rotation.phase]}: {', '.join(active)}"):
                 self._deadline = self.clock.monotonic() + self.timeout
-            following = replace(rotation, active=active)
+            updated = replace(rotation, active=active)
         else:
-            following = await self._end_phase(client, rotation, progress)
+            updated = await self._end_phase(client, rotation, progress)
             self._deadline = self.clock.monotonic() + self.timeout
             if rotation.is_last_phase:
                 await self._delete(client)
                 return True
-            following = replace(following, phase=Phase(rotation.phase + 1), active=())
-        if following != rotation:
+            updated = replace(updated, phase=Phase(rotation.phase + 1), active=())
+        if updated != rotation:
             await config_maps.update(
                 client,
                 ROTATION,
-                lambda data: self._data(following) if _current(data, self.layout) == rotation else data,
+                lambda data: self._data(updated) if _current(data, self.layout) == rotation else data,
             )
         return False
 
@@ -155,11 +155,11 @@ class Coordinator:
             return rotation
         await published.publish_cas(client, self.settings, self.layout)
         for failure in user_kubeconfig.renew(os.environ, user_kubeconfig.read(self.layout.admin_kubeconfig)):
-            self._say_once(failure)
+            self._report_once(failure)
         if rotation.phase is not Phase.TRUST:
             await published.reissue_token_secrets(client, self.layout)
         if rotation.phase is Phase.REISSUE and (await client.get("/api/v1/pods", {"limit": "1"}))["items"]:
-            self.say(f"waiting {self.grace_period:.0f} s for pods to read their new tokens")
+            self.report(f"waiting {self.grace_period:.0f} s for pods to read their new tokens")
             await self.clock.sleep(self.grace_period)
         return rotation
 
@@ -178,8 +178,8 @@ class Coordinator:
     async def _control_plane_nodes(self, client: RestClient) -> list[str]:
         """Returns their names. Those without pods have no Node."""
         if self.settings.etcd_servers:
-            noted = await config_maps.read(client, CLUSTER_SETTINGS)
-            names = {key.removeprefix(versions.PREFIX) for key in noted if key.startswith(versions.PREFIX)}
+            recorded = await config_maps.read(client, CLUSTER_SETTINGS)
+            names = {key.removeprefix(versions.PREFIX) for key in recorded if key.startswith(versions.PREFIX)}
             return sorted(names | {self.settings.node_name})
         async with etcd_members.client(self.layout, etcd_members.known_urls(self.settings, self.layout)) as etcd:
             members = await etcd.members()
@@ -191,7 +191,8 @@ class Coordinator:
 
     async def _progress(self, client: RestClient) -> tuple[list[str], dict[str, Progress]]:
         """Returns the names of the workers, and the latest report of each node."""
-        workers, progress = [], {}
+        workers = []
+        progress = {}
         for node in (await client.get("/api/v1/nodes"))["items"]:
             name, annotations = node["metadata"]["name"], node["metadata"].get("annotations") or {}
             if name not in self._control_plane:
@@ -211,7 +212,7 @@ class Coordinator:
             if self.kind == "ca" or await client.find(f"{SECRETS}/{shared_keys.PREFIX}{identifier}") is not None:
                 with tolerate(404):
                     await client.delete(published.secret_path(secret))
-                    self.say(f"deleted join token {identifier}, which refers to the old keys")
+                    self.report(f"deleted join token {identifier}, which refers to the old keys")
 
     async def _rewrite_secrets(self, client: RestClient) -> None:
         """Sends an empty patch for each Secret: an apiserver then stores it again if an older key has encrypted it."""
@@ -219,10 +220,10 @@ class Coordinator:
         rejected = []
         for number, path in enumerate(paths):
             if number % 500 == 0:
-                self.say(f"re-encrypting Secrets: {number} of {len(paths)}")
+                self.report(f"re-encrypting Secrets: {number} of {len(paths)}")
             try:
                 with tolerate(404):
-                    await client.patch(path, {}, MERGE)
+                    await client.patch(path, {}, MERGE_PATCH)
             except StatusError as error:
                 rejected.append(f"{path}: {error.message}")
         if rejected:
@@ -230,16 +231,18 @@ class Coordinator:
                 f"{len(rejected)} of {len(paths)} Secrets are readable but still encrypted with an old key, such as "
                 f"{rejected[0]}; fix that, and run this command again"
             )
-        self.say(f"re-encrypted {len(paths)} Secrets")
+        self.report(f"re-encrypted {len(paths)} Secrets")
 
-    async def _timed_out(self, problem: str) -> SettingsError:
-        again = f"run `skiff certs rotate-{self.kind}` again"
+    async def _timeout_error(self, problem: str) -> SettingsError:
+        retry_hint = f"run `skiff certs rotate-{self.kind}` again"
         if problem or self._rotation is None:
-            return SettingsError(f"the control plane does not respond ({problem}); see `skiff status`, then {again}")
+            return SettingsError(
+                f"the control plane does not respond ({problem}); see `skiff status`, then {retry_hint}"
+            )
         outcome = "The rotation is paused"
         with SuppressFailures():
             async with connect(self.settings, self.layout) as client:
-                current = await unfinished(client, self.layout)
+                current = await pending_rotation(client, self.layout)
                 self._rotation = current or self._rotation
                 if current is not None and current.phase is Phase.PREPARE:
                     await self._delete(client)
@@ -247,7 +250,8 @@ class Coordinator:
         skipping = "; --skip-node leaves a worker out" if self.kind == "ca" else ""
         return SettingsError(
             f"no progress on {', '.join(self._rotation.active)} within {self.timeout:.0f} s. {outcome}. Start or "
-            f"upgrade skiff there (see `skiff logs supervisor`), or run `skiff node remove`, then {again}{skipping}"
+            f"upgrade skiff there (see `skiff logs supervisor`), "
+            f"or run `skiff node remove`, then {retry_hint}{skipping}"
         )
 
     async def _delete(self, client: RestClient) -> None:
@@ -263,9 +267,9 @@ class Coordinator:
             "phase": rotation.phase.name.lower(),
         }
 
-    def _say_once(self, text: str) -> bool:
+    def _report_once(self, text: str) -> bool:
         """Prints a line unless it was printed before. Returns whether it was new."""
-        if is_new := text not in self._said:
-            self._said.add(text)
-            self.say(text)
+        if is_new := text not in self._reported:
+            self._reported.add(text)
+            self.report(text)
         return is_new

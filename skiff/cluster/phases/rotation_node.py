@@ -18,7 +18,7 @@ from component_base.pki import write_private
 from kubeclient.certificate_request import CertificateRequestError
 from kubeclient.failures import SuppressFailures, failures
 from kubeclient.kubeconfig import KubeConfig
-from kubeclient.rest import MERGE, RestClient
+from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.pki import (
     ca_rotation,
@@ -132,10 +132,13 @@ def _terminate(names: Collection[str], layout: Layout) -> dict[str, int]:
 
 async def _restart(names: Collection[str], layout: Layout, clock: Clock) -> None:
     """Restarts components and waits until they are ready. Raises SettingsError."""
-    old, deadline = _terminate(names, layout), clock.monotonic() + READY_SECONDS
+    old = _terminate(names, layout)
+    deadline = clock.monotonic() + READY_SECONDS
     while True:
         processes = status.processes(layout.status)
-        waiting = old.keys() - {one.name for one in processes if one.state == "ready" and one.pid != old.get(one.name)}
+        waiting = old.keys() - {
+            process.name for process in processes if process.state == "ready" and process.pid != old.get(process.name)
+        }
         if not waiting:
             return
         if clock.monotonic() >= deadline:
@@ -154,7 +157,7 @@ async def _wait_for_tokens(rotation: Rotation, settings: ClusterSettings, layout
             if not stale:
                 return ""
             if clock.monotonic() >= deadline:
-                names = ", ".join(f"{one['namespace']}/{one['name']}" for one in stale)
+                names = ", ".join(f"{metadata['namespace']}/{metadata['name']}" for metadata in stale)
                 return f"these pods did not get a new ServiceAccount token; recreate them: {names}"
             await clock.sleep(1.0)
 
@@ -162,13 +165,13 @@ async def _wait_for_tokens(rotation: Rotation, settings: ClusterSettings, layout
 def _token_key_ids(pod: Obj, layout: Layout) -> set[str]:
     """Returns the IDs of the keys that have signed the projected tokens of a pod."""
     volumes = layout.kubelet / "pods" / pod["metadata"]["uid"] / "volumes" / "kubernetes.io~projected"
-    found = set()
+    key_ids = set()
     for volume in pod["spec"].get("volumes") or ():
         for source in (volume.get("projected") or {}).get("sources") or ():
             if token := source.get("serviceAccountToken"):
                 with suppress(FileNotFoundError):  # no container mounts the volume
-                    found.add(published.key_id((volumes / volume["name"] / token["path"]).read_bytes()))
-    return found
+                    key_ids.add(published.key_id((volumes / volume["name"] / token["path"]).read_bytes()))
+    return key_ids
 
 
 async def _report(rotation: Rotation, settings: ClusterSettings, layout: Layout, message: str) -> None:
@@ -179,7 +182,9 @@ async def _report(rotation: Rotation, settings: ClusterSettings, layout: Layout,
     async with connect(settings, layout) as client:
         if settings.role == "worker":
             annotations = {rotation_record.ANNOTATION: msgspec.json.encode(progress).decode()}
-            await client.patch(f"/api/v1/nodes/{settings.node_name}", {"metadata": {"annotations": annotations}}, MERGE)
+            await client.patch(
+                f"/api/v1/nodes/{settings.node_name}", {"metadata": {"annotations": annotations}}, MERGE_PATCH
+            )
             return
         if state.private_key:
             progress = replace(progress, public_key=rotation_record.public_key(state.private_key))

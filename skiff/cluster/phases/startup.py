@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from component_base.clock import Clock, SystemClock
-from component_base.hosts import has_address
+from component_base.hosts import is_local_ip
 from component_base.pki import write_private
 from component_base.processes import terminate_pid
 from skiff.cluster import workflow
@@ -17,22 +17,22 @@ from skiff.cluster.host import directories, fallback_address, network, node_ip, 
 from skiff.cluster.membership import etcd_exposure, etcd_members, identity
 from skiff.cluster.phases import adoption, post_start
 from skiff.cluster.pki import certificates
-from skiff.cluster.pki.worker_certificates import BOOTSTRAP, serves_verified
+from skiff.cluster.pki.worker_certificates import BOOTSTRAP, wait_for_serving_certificate
 from skiff.cluster.supervisor import launch, status
-from skiff.cluster.workflow import Phase, Say
+from skiff.cluster.workflow import Phase, Reporter
 
-START_SECONDS = 120.0
-SERVING_SECONDS = 30.0
+START_TIMEOUT_SECONDS = 120.0
+SERVING_CERT_TIMEOUT_SECONDS = 30.0
 MAX_CRASHES = 5
 
 
 @dataclass
-class Start:
+class StartContext:
     """The context of the phases."""
 
     node: ClusterSettings
     layout: Layout
-    say: Say
+    report: Reporter
     #: Whether to wait until the node is Ready.
     wait: bool = True
     clock: Clock = field(default_factory=SystemClock)
@@ -40,10 +40,10 @@ class Start:
     renewed: list[str] = field(default_factory=list)
 
 
-def start_node(node: ClusterSettings, layout: Layout, say: Say, wait: bool = True) -> None:
+def start_node(node: ClusterSettings, layout: Layout, report: Reporter, wait: bool = True) -> None:
     """Starts the node, or brings a running one in line with its settings. Raises SettingsError."""
-    with workflow.lock(layout, say):
-        workflow.run([*PREFLIGHT, *UP], Start(node, layout, say, wait))
+    with workflow.lock(layout, report):
+        workflow.run([*PREFLIGHT, *UP], StartContext(node, layout, report, wait))
 
 
 def accept_storage_changes(layout: Layout) -> None:
@@ -54,11 +54,11 @@ def accept_storage_changes(layout: Layout) -> None:
         node_state.update(layout, cluster_id="")
 
 
-def _check_storage(run: Start) -> None:
-    directories.check_path(run.layout)
-    storage.check(run.layout)
-    if not run.layout.settings.exists() and systemd.is_installed(run.layout):
-        raise storage.missing_settings(run.layout)
+def _check_storage(context: StartContext) -> None:
+    directories.check_path(context.layout)
+    storage.check(context.layout)
+    if not context.layout.settings.exists() and systemd.is_installed(context.layout):
+        raise storage.missing_settings(context.layout)
 
 
 def record_node(layout: Layout) -> None:
@@ -70,92 +70,96 @@ def record_node(layout: Layout) -> None:
     network.claim(layout)
 
 
-async def write_files(run: Start) -> None:
+async def write_files(context: StartContext) -> None:
     """Writes directories, settings and certificates."""
-    layout = run.layout
+    layout = context.layout
     # After an interruption no file may be due, while components still use the certificates that they have read.
-    run.renewed = [path.name for path in layout.kubeconfigs.glob("*.conf")] if layout.renewal.exists() else []
+    context.renewed = (
+        [path.name for path in layout.kubeconfigs.glob("*.conf")] if layout.renewal_marker.exists() else []
+    )
     if launch.supervisor_pid(layout):
-        write_private(layout.renewal, b"")
-    run.renewed += await prepare(run.node, layout, run.clock, run.say)
-    if not run.renewed:
-        layout.renewal.unlink(missing_ok=True)
+        write_private(layout.renewal_marker, b"")
+    context.renewed += await prepare(context.node, layout, context.clock, context.report)
+    if not context.renewed:
+        layout.renewal_marker.unlink(missing_ok=True)
 
 
-def _record_storage(run: Start) -> None:
-    storage.accept(run.layout)
-    if node_state.load(run.layout).stage != "new":
-        record.replace(run.layout, record.NODE, run.node.node_name)
+def _record_storage(context: StartContext) -> None:
+    storage.accept(context.layout)
+    if node_state.load(context.layout).stage != "new":
+        record.replace(context.layout, record.NODE, context.node.node_name)
     try:
-        if systemd.refresh(run.layout):
-            run.say(f"updated {systemd.UNIT}")
+        if systemd.refresh(context.layout):
+            context.report(f"updated {systemd.UNIT}")
     except OSError as error:
-        run.say(f"warning: cannot update {systemd.UNIT}: {error}")
+        context.report(f"warning: cannot update {systemd.UNIT}: {error}")
 
 
-async def _check_membership(run: Start) -> None:
-    if run.node.etcd_servers:
-        await identity.check_external_etcd(run.node, run.layout, run.clock)
-    elif run.node.role == "control-plane":
-        await identity.check_member(run.node, run.layout)
+async def _check_membership(context: StartContext) -> None:
+    if context.node.etcd_servers:
+        await identity.check_external_etcd(context.node, context.layout, context.clock)
+    elif context.node.role == "control-plane":
+        await identity.check_member(context.node, context.layout)
 
 
-async def ensure_supervisor(run: Start) -> None:
+async def ensure_supervisor(context: StartContext) -> None:
     """Starts the supervisor, or has the running one restart the components whose flags or files have changed."""
-    node, layout, say = run.node, run.layout, run.say
+    node = context.node
+    layout = context.layout
+    report = context.report
     if launch.supervisor_pid(layout) and launch.is_shutting_down(layout):
         if launch.is_supervised(layout):
             raise SettingsError("this node is shutting down")
-        say("the last shutdown was interrupted; restarting the components")
+        report("the last shutdown was interrupted; restarting the components")
         await launch.stop_supervisor(layout)
     if not launch.supervisor_pid(layout):
-        status.note(layout.held_back, {})  # an upgrade may have been interrupted
+        status.write_json(layout.held_back, {})  # an upgrade may have been interrupted
         launch.start_supervisor(layout)
         return
-    if run.wait and node.pods and await post_start.is_deleted(node, layout):
-        say(f"node {node.node_name} was deleted; restarting the kubelet to register it")
-        run.renewed.append("kubelet.conf")
-    launch.restart_readers(layout, run.renewed)
-    layout.renewal.unlink(missing_ok=True)
-    if changed := launch.changed(layout, processes(node, layout)):
-        say(f"new flags for {', '.join(changed)}")
-    for process in (stale := launch.stale(layout)):
+    if context.wait and node.pods and await post_start.is_node_deleted(node, layout):
+        report(f"node {node.node_name} was deleted; restarting the kubelet to register it")
+        context.renewed.append("kubelet.conf")
+    launch.restart_readers(layout, context.renewed)
+    layout.renewal_marker.unlink(missing_ok=True)
+    if changed := launch.changed_components(layout, processes(node, layout)):
+        report(f"new flags for {', '.join(changed)}")
+    for process in (stale := launch.stale_components(layout)):
         if status.is_running(process.pid, process.argv):
-            say(f"restarting {process.name}: its configuration file has changed")
-            await terminate_pid(process.pid, START_SECONDS)
+            report(f"restarting {process.name}: its configuration file has changed")
+            await terminate_pid(process.pid, START_TIMEOUT_SECONDS)
     # Without `wait`, it may be this supervisor that repeats `skiff up`.
-    if changed or (stale and run.wait) or launch.is_installation_gone(layout):
-        status.note(layout.held_back, {})
-        await launch.replace_supervisor(layout, run.clock)
+    if changed or (stale and context.wait) or launch.is_installation_gone(layout):
+        status.write_json(layout.held_back, {})
+        await launch.replace_supervisor(layout, context.clock)
 
 
-async def _await_components(run: Start) -> None:
-    complete = _complete_worker if run.node.role == "worker" else _complete_control_plane
-    await complete(run.node, run.layout, run.clock, run.say, run.wait)
+async def _await_components(context: StartContext) -> None:
+    complete = _complete_worker if context.node.role == "worker" else _complete_control_plane
+    await complete(context.node, context.layout, context.clock, context.report, context.wait)
 
 
-async def await_address(layout: Layout, flag: str, at_boot: bool, clock: Clock, say: Say) -> None:
+async def await_address(layout: Layout, flag: str, at_boot: bool, clock: Clock, report: Reporter) -> None:
     """Waits a bounded time for the addresses of --node-ip, given now or earlier; `at_boot`, for detected ones, too."""
     addresses: Sequence[str] = node_ip.parse(flag)
     if not flag and (stored := settings.load(layout.settings)):
         addresses = stored.node_ips if at_boot else stored.explicit_node_ips
-    await node_ip.wait_for(addresses, clock, say)
+    await node_ip.wait_for(addresses, clock, report)
 
 
-async def prepare(node: ClusterSettings, layout: Layout, clock: Clock, say: Say) -> list[str]:
+async def prepare(node: ClusterSettings, layout: Layout, clock: Clock, report: Reporter) -> list[str]:
     """Writes the directories, settings and certificates that the components need.
 
     Returns the names of the new certificates and kubeconfigs. Raises SettingsError.
     """
-    earlier = settings.load(layout.settings)
-    if earlier is not None and earlier.node_ip != node.node_ip:
-        say(f"the node IP changed from {earlier.node_ip} to {node.node_ip}")
+    previous = settings.load(layout.settings)
+    if previous is not None and previous.node_ip != node.node_ip:
+        report(f"the node IP changed from {previous.node_ip} to {node.node_ip}")
         has_member = node.role == "control-plane" and not node.etcd_servers
-        if has_member and not await etcd_members.move(earlier, node, layout):
-            say("no other control-plane node responds at its old address; searching the local network")
-    if not has_address(node.node_ip) and ":" not in node.node_ip:
-        fallback_address.settle(node.node_ip)
-        say(f"no network interface has the node IP {node.node_ip}: for now, only this host can reach this node")
+        if has_member and not await etcd_members.announce_new_address(previous, node, layout):
+            report("no other control-plane node responds at its old address; searching the local network")
+    if not is_local_ip(node.node_ip) and ":" not in node.node_ip:
+        fallback_address.reconcile(node.node_ip)
+        report(f"no network interface has the node IP {node.node_ip}: for now, only this host can reach this node")
     directories.prepare(node, layout)
     settings.save(layout.settings, node)
     if node.role == "control-plane":
@@ -163,42 +167,44 @@ async def prepare(node: ClusterSettings, layout: Layout, clock: Clock, say: Say)
     else:
         written = await post_start.renew_worker(node, layout, clock)
     if written:
-        say(f"certificates and keys in {layout.pki}")
+        report(f"certificates and keys in {layout.pki}")
     return written
 
 
 def check_ports(node: ClusterSettings, layout: Layout) -> None:
     """Raises SettingsError if another process uses one of the node's ports."""
     # A killed supervisor leaves its components running; the next one adopts them.
-    are_ours = any(status.is_running(p.pid, p.argv) for p in status.processes(layout.status))
-    if not are_ours and not launch.supervisor_pid(layout) and (problem := launch.taken_ports(node)):
+    components_running = any(status.is_running(p.pid, p.argv) for p in status.processes(layout.status))
+    if not components_running and not launch.supervisor_pid(layout) and (problem := launch.find_port_conflict(node)):
         if network.is_used_by_another_node():
             problem += ". Another Kubernetes node seems to be running here, and there can be only one cluster per host"
         raise SettingsError(problem)
 
 
-async def _complete_worker(node: ClusterSettings, layout: Layout, clock: Clock, say: Say, wait: bool) -> None:
-    ready: post_start.Ready = defaultdict(asyncio.Event)
-    await follow_start(layout, clock, say, ready)
-    await post_start.load_own_images(node, layout, ready, say)
+async def _complete_worker(node: ClusterSettings, layout: Layout, clock: Clock, report: Reporter, wait: bool) -> None:
+    ready: post_start.ReadyEvents = defaultdict(asyncio.Event)
+    await follow_start(layout, clock, report, ready)
+    await post_start.load_builtin_images(node, layout, ready, report)
     if wait:
-        await post_start.wait_for_node(node, layout, clock, say)
-        if not await serves_verified(node, layout, clock, SERVING_SECONDS):
-            say("the kubelet has no serving certificate yet; kubectl logs and exec fail until it does")
+        await post_start.wait_for_node(node, layout, clock, report)
+        if not await wait_for_serving_certificate(node, layout, clock, SERVING_CERT_TIMEOUT_SECONDS):
+            report("the kubelet has no serving certificate yet; kubectl logs and exec fail until it does")
     # The node has its own certificate now.
     (layout.kubeconfigs / BOOTSTRAP).unlink(missing_ok=True)
 
 
-async def _complete_control_plane(node: ClusterSettings, layout: Layout, clock: Clock, say: Say, wait: bool) -> None:
-    ready: post_start.Ready = defaultdict(asyncio.Event)
+async def _complete_control_plane(
+    node: ClusterSettings, layout: Layout, clock: Clock, report: Reporter, wait: bool
+) -> None:
+    ready: post_start.ReadyEvents = defaultdict(asyncio.Event)
     # Several components wait for their roles, so these are written while the others are still starting.
-    tasks = [asyncio.ensure_future(post_start.write_bootstrap_objects(node, layout, ready["apiserver"], say))]
+    tasks = [asyncio.ensure_future(post_start.write_bootstrap_objects(node, layout, ready["apiserver"], report))]
     if node.pods:
-        tasks.append(asyncio.ensure_future(post_start.load_own_images(node, layout, ready, say)))
+        tasks.append(asyncio.ensure_future(post_start.load_builtin_images(node, layout, ready, report)))
     if node.store_peers:
         tasks.append(asyncio.ensure_future(etcd_members.promote(node, layout, clock)))
     try:
-        await follow_start(layout, clock, say, ready)
+        await follow_start(layout, clock, report, ready)
         await asyncio.gather(*tasks)
     finally:
         for task in tasks:
@@ -207,52 +213,52 @@ async def _complete_control_plane(node: ClusterSettings, layout: Layout, clock: 
         await etcd_members.update_peer_url(node, layout)
     await post_start.record_version(node, layout)
     if node.pods and wait:
-        await post_start.wait_for_node(node, layout, clock, say)
+        await post_start.wait_for_node(node, layout, clock, report)
 
 
-async def follow_start(layout: Layout, clock: Clock, say: Say, ready: post_start.Ready) -> None:
+async def follow_start(layout: Layout, clock: Clock, report: Reporter, ready: post_start.ReadyEvents) -> None:
     """Reports each component as it becomes ready, and sets its event in `ready`.
 
     Raises SettingsError with the log tail of a component that keeps crashing.
     """
     crashes: dict[str, int] = {}
     try:
-        async for process in launch.follow(layout, clock, START_SECONDS):
+        async for process in launch.watch_startup(layout, clock, START_TIMEOUT_SECONDS):
             if process.state == "ready":
-                say(f"{process.name} is ready")
+                report(f"{process.name} is ready")
                 ready[process.name].set()
             elif process.state == "backoff":
                 crashes[process.name] = crashes.get(process.name, 0) + 1
-                say(f"{process.name} {process.last_exit}; restarting it")
+                report(f"{process.name} {process.last_exit}; restarting it")
                 if crashes[process.name] >= MAX_CRASHES:
-                    advice = f"\nThe datastore may be damaged. {storage.RECOVER}" if process.name == "etcd" else ""
-                    log = launch.end_of_log(layout, process.name)
-                    raise SettingsError(f"{process.name} keeps crashing; {log}{advice}")
+                    hint = f"\nThe datastore may be damaged. {storage.RECOVER_HINT}" if process.name == "etcd" else ""
+                    log = launch.log_tail(layout, process.name)
+                    raise SettingsError(f"{process.name} keeps crashing; {log}{hint}")
     except TimeoutError:
         raise SettingsError(
-            f"timed out waiting for components: no progress for {START_SECONDS:.0f} s; "
+            f"timed out waiting for components: no progress for {START_TIMEOUT_SECONDS:.0f} s; "
             "see `skiff status` and `skiff logs COMPONENT`"
         ) from None
 
 
 #: These change nothing.
-PREFLIGHT: list[Phase[Start]] = [
+PREFLIGHT: list[Phase[StartContext]] = [
     Phase("check-storage", _check_storage),
-    Phase("check-profile", lambda run: profiles.check(run.node)),
-    Phase("check-ports", lambda run: check_ports(run.node, run.layout)),
+    Phase("check-profile", lambda context: profiles.check(context.node)),
+    Phase("check-ports", lambda context: check_ports(context.node, context.layout)),
 ]
 
-PREPARE: list[Phase[Start]] = [
-    Phase("record-node", lambda run: record_node(run.layout)),
+PREPARE: list[Phase[StartContext]] = [
+    Phase("record-node", lambda context: record_node(context.layout)),
     Phase("files", write_files),
     Phase("record-storage", _record_storage),
     Phase("check-membership", _check_membership),
 ]
 
-UP: list[Phase[Start]] = [
+UP: list[Phase[StartContext]] = [
     *PREPARE,
     Phase("supervisor", ensure_supervisor),
     Phase("components", _await_components),
-    Phase("identity", lambda run: identity.record(run.node, run.layout)),
-    Phase("etcd-exposure", lambda run: etcd_exposure.migrate(run.layout, run.clock, run.say)),
+    Phase("identity", lambda context: identity.record(context.node, context.layout)),
+    Phase("etcd-exposure", lambda context: etcd_exposure.migrate(context.layout, context.clock, context.report)),
 ]

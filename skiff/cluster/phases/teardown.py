@@ -19,7 +19,7 @@ from skiff.cluster.host import mounts, network, record, removal, storage, system
 from skiff.cluster.membership import control_plane_join
 from skiff.cluster.phases import adoption, containers
 from skiff.cluster.supervisor import launch, status
-from skiff.cluster.workflow import Phase, Say
+from skiff.cluster.workflow import Phase, Reporter
 
 EXIT_TIMEOUT_SECONDS = 10.0
 #: Components that others depend on stop after the rest, in this order.
@@ -27,11 +27,11 @@ STOP_LAST = (("apiserver", "cri_shim"), ("etcd", "containerd"))
 
 
 @dataclass
-class Teardown:
+class TeardownContext:
     """The context of the phases."""
 
     layout: Layout
-    say: Say
+    report: Reporter
     #: Caps each pod's grace period, in seconds.
     max_grace: int | None = None
     clock: Clock = field(default_factory=SystemClock)
@@ -51,60 +51,61 @@ def readable_settings(layout: Layout) -> ClusterSettings | None:
         return None
 
 
-def stop_node(layout: Layout, say: Say, max_grace: int | None = None) -> None:
+def stop_node(layout: Layout, report: Reporter, max_grace: int | None = None) -> None:
     """Stops all pods and components. Raises SettingsError."""
-    with workflow.lock(layout, say):
-        workflow.run(DOWN, Teardown(layout, say, max_grace))
+    with workflow.lock(layout, report):
+        workflow.run(DOWN, TeardownContext(layout, report, max_grace))
 
 
-def delete_node(layout: Layout, say: Say, max_grace: int | None = None) -> None:
+def delete_node(layout: Layout, report: Reporter, max_grace: int | None = None) -> None:
     """Removes the node from its cluster and from this host. Raises SettingsError."""
-    with workflow.lock(layout, say):
-        workflow.run(DELETE, Teardown(layout, say, max_grace))
+    with workflow.lock(layout, report):
+        workflow.run(DELETE, TeardownContext(layout, report, max_grace))
 
 
-def stop_for_systemd(layout: Layout, say: Say) -> None:
+def stop_for_systemd(layout: Layout, report: Reporter) -> None:
     """Implements the unit's ExecStop. It takes no command lock, whose holder may be waiting for systemd."""
-    workflow.run(RESTART if systemd.is_restarting() else DOWN, Teardown(layout, say))
+    workflow.run(RESTART if systemd.is_restarting() else DOWN, TeardownContext(layout, report))
 
 
-def _record(run: Teardown) -> None:
+def _record_mounts(context: TeardownContext) -> None:
     """Records disks that were mounted while the node was running."""
     with suppress(OSError, SettingsError):  # a node with a full disk must stop, too
-        adoption.adopt(run.layout)
-        if launch.supervisor_pid(run.layout):
-            storage.record_mounts(run.layout)
+        adoption.adopt(context.layout)
+        if launch.supervisor_pid(context.layout):
+            storage.record_mounts(context.layout)
 
 
-def _stop_unit(run: Teardown) -> None:
-    if systemd.is_in_charge(run.layout):
+def _stop_unit(context: TeardownContext) -> None:
+    if systemd.is_unit_active(context.layout):
         systemd.stop()
 
 
-async def _begin_shutdown(run: Teardown) -> None:
-    await launch.begin_shutdown(run.layout, run.clock)
+async def _begin_shutdown(context: TeardownContext) -> None:
+    await launch.begin_shutdown(context.layout, context.clock)
 
 
-async def _stop_pods(run: Teardown) -> None:
+async def _stop_pods(context: TeardownContext) -> None:
     """Stops the pods while DNS, Services and the API still work, since preStop hooks may need them."""
-    node, recorded = run.node, status.processes(run.layout.status)
+    node = context.node
+    recorded = status.processes(context.layout.status)
     await _terminate([process for process in recorded if process.name == "kubelet"])
     uses_shims = node is None or not (
         node.container_runtime == "docker" or "kubelet.container-runtime-endpoint" in node.extra_config
     )
-    if not (containers.shims_of(run.layout) if uses_shims else mounts.of_components(run.layout)):
+    if not (containers.shims_of(context.layout) if uses_shims else mounts.component_mounts(context.layout)):
         return
     node = node or ClusterSettings(node_name="", role="worker")
-    if await containers.stop_pods(node, run.layout, run.max_grace, run.clock, run.say):
-        run.say("pods are stopped")
+    if await containers.stop_pods(node, context.layout, context.max_grace, context.clock, context.report):
+        context.report("pods are stopped")
     else:
-        run.say("warning: not all pods could be stopped gracefully; their containers are killed")
+        context.report("warning: not all pods could be stopped gracefully; their containers are killed")
 
 
-async def _stop_components(run: Teardown) -> None:
+async def _stop_components(context: TeardownContext) -> None:
     """Stops the supervisor, and the components that a killed supervisor has left."""
-    await launch.stop_supervisor(run.layout)
-    if (current := status.read(run.layout.status)) is None:
+    await launch.stop_supervisor(context.layout)
+    if (current := status.read(context.layout.status)) is None:
         return
     await _terminate([p for p in current.processes if not any(p.name in group for group in STOP_LAST)])
     for group in STOP_LAST:
@@ -113,11 +114,11 @@ async def _stop_components(run: Teardown) -> None:
         if status.is_running(process.pid, process.argv):
             raise SettingsError(f"{process.name} (PID {process.pid}) does not exit; check its disk with `dmesg`")
         if process.state != "stopped":
-            process.pid, process.state, process.since = 0, "stopped", run.clock.now()
+            process.pid, process.state, process.since = 0, "stopped", context.clock.now()
     with suppress(OSError):
-        status.note(run.layout.status, current)
-    shutil.rmtree(run.layout.sandboxes, ignore_errors=True)  # they hold copies of keys
-    run.say("components are stopped")
+        status.write_json(context.layout.status, current)
+    shutil.rmtree(context.layout.sandboxes, ignore_errors=True)  # they hold copies of keys
+    context.report("components are stopped")
 
 
 async def _terminate(processes: list[status.ProcessStatus]) -> None:
@@ -125,21 +126,21 @@ async def _terminate(processes: list[status.ProcessStatus]) -> None:
     await asyncio.gather(*(terminate_pid(pid, EXIT_TIMEOUT_SECONDS) for pid in running))
 
 
-def end_http_proxy(layout: Layout) -> None:
+def stop_http_proxy(layout: Layout) -> None:
     """Stops HAProxy, which kube-proxy leaves running so that its own restarts interrupt no connections."""
     if pid := http_proxy_pid(layout.http_proxy):
         asyncio.run(terminate_pid(pid, EXIT_TIMEOUT_SECONDS))
 
 
-async def _clean_up_containers(run: Teardown) -> None:
-    if (node := run.node) and node.container_runtime == "docker":
-        deleting = node_state.load(run.layout).stage == "deleting"
+async def _clean_up_containers(context: TeardownContext) -> None:
+    if (node := context.node) and node.container_runtime == "docker":
+        deleting = node_state.load(context.layout).stage == "deleting"
         try:
-            await stop_docker_containers(node.docker_socket, str(run.layout.shim), 0, remove=deleting)
+            await stop_docker_containers(node.docker_socket, str(context.layout.shim), 0, remove=deleting)
         except RpcError as error:
-            run.say(f"warning: the pods' containers remain in Docker: {error.message}")
-    await containers.kill_remaining(run.layout)
-    containers.remove_cgroups(run.layout)
+            context.report(f"warning: the pods' containers remain in Docker: {error.message}")
+    await containers.kill_remaining(context.layout)
+    containers.remove_cgroups(context.layout)
 
 
 def _is_superseded(layout: Layout) -> bool:
@@ -148,86 +149,86 @@ def _is_superseded(layout: Layout) -> bool:
     return not is_running and network.is_used_by_another_node()
 
 
-async def _leave_etcd(run: Teardown) -> None:
-    if _is_superseded(run.layout):
-        run.say("another node is running on this host: its network, etcd member and kubeconfig context stay")
+async def _leave_etcd(context: TeardownContext) -> None:
+    if _is_superseded(context.layout):
+        context.report("another node is running on this host: its network, etcd member and kubeconfig context stay")
         return
-    if (node := run.node) and (outcome := await control_plane_join.leave(node, run.layout)):
-        run.has_left = True
-        run.say(outcome)
+    if (node := context.node) and (outcome := await control_plane_join.leave(node, context.layout)):
+        context.has_left = True
+        context.report(outcome)
 
 
-def _mark_deleting(run: Teardown) -> None:
+def _mark_deleting(context: TeardownContext) -> None:
     """Keeps `skiff up` from starting on what an interrupted deletion has left."""
-    if run.layout.settings.exists():
+    if context.layout.settings.exists():
         with suppress(OSError):  # deleting is also a way out of a full disk
-            node_state.update(run.layout, stage="deleting")
+            node_state.update(context.layout, stage="deleting")
 
 
-async def _delete_node_object(run: Teardown) -> None:
-    if run.has_left and (node := run.node):
-        await control_plane_join.forget_node(node, run.layout)
+async def _delete_node_object(context: TeardownContext) -> None:
+    if context.has_left and (node := context.node):
+        await control_plane_join.delete_node_object(node, context.layout)
 
 
-def _remove_unit(run: Teardown) -> None:
+def _remove_unit(context: TeardownContext) -> None:
     try:
-        systemd.uninstall(run.layout)
+        systemd.uninstall(context.layout)
     except (SettingsError, OSError) as error:
-        run.say(f"warning: {systemd.UNIT} remains: {error}")
+        context.report(f"warning: {systemd.UNIT} remains: {error}")
 
 
-def _remove_context(run: Teardown) -> None:
-    if _is_superseded(run.layout):
+def _remove_context(context: TeardownContext) -> None:
+    if _is_superseded(context.layout):
         return
     with suppress(KubeConfigError):  # the file is deleted next, whatever it contains
-        ours = user_kubeconfig.read(run.layout.admin_kubeconfig)
-        for path, existing in user_kubeconfig.with_context(os.environ, ours):
+        admin_config = user_kubeconfig.read(context.layout.admin_kubeconfig)
+        for path, existing in user_kubeconfig.find_with_context(os.environ, admin_config):
             user_kubeconfig.write(path, user_kubeconfig.remove_context(existing, user_kubeconfig.CONTEXT))
 
 
-def _remove_files(run: Teardown) -> None:
-    layout = run.layout
+def _remove_files(context: TeardownContext) -> None:
+    layout = context.layout
     with suppress(SettingsError):
         for point in storage.missing_mounts(layout):
-            run.say(f"{point} is not mounted, so the data on that disk are not deleted")
+            context.report(f"{point} is not mounted, so the data on that disk are not deleted")
     volumes = storage.volumes_directory(layout)
-    for kept in removal.remove(layout):
-        run.say(f"{kept} stays mounted, with all files that are not skiff's")
+    for mount_point in removal.remove(layout):
+        context.report(f"{mount_point} stays mounted, with all files that are not skiff's")
     if hosts := storage.other_hosts(volumes):
-        run.say(f"the volumes in {volumes} stay, since other hosts have used them: {', '.join(hosts)}")
+        context.report(f"the volumes in {volumes} stay, since other hosts have used them: {', '.join(hosts)}")
         with suppress(OSError):
             storage.write_marker(volumes, hosts)
     record.remove(layout)
     with suppress(OSError):
         layout.state.rmdir()
-    run.say("this node is deleted")
+    context.report("this node is deleted")
     if layout.state.exists() and any(layout.state.iterdir()):
-        run.say(f"other files in {layout.state} stay")
+        context.report(f"other files in {layout.state} stay")
 
 
 #: `systemctl restart skiff`: pods and HAProxy keep running.
 RESTART = [Phase("begin-shutdown", _begin_shutdown), Phase("components", _stop_components)]
 
-DOWN: list[Phase[Teardown]] = [
-    Phase("record", _record),
+DOWN: list[Phase[TeardownContext]] = [
+    Phase("record", _record_mounts),
     Phase("begin-shutdown", _begin_shutdown),
     Phase("pods", _stop_pods),
     Phase("unit", _stop_unit),
     Phase("components", _stop_components),
-    Phase("ingress-proxy", lambda run: end_http_proxy(run.layout)),
+    Phase("ingress-proxy", lambda context: stop_http_proxy(context.layout)),
     Phase("containers", _clean_up_containers),
-    Phase("addresses", lambda run: network.release(run.layout)),
-    Phase("mounts", lambda run: mounts.unmount(run.layout)),
+    Phase("addresses", lambda context: network.release(context.layout)),
+    Phase("mounts", lambda context: mounts.unmount(context.layout)),
 ]
 
-DELETE: list[Phase[Teardown]] = [
-    Phase("record", _record),
+DELETE: list[Phase[TeardownContext]] = [
+    Phase("record", _record_mounts),
     Phase("leave-etcd", _leave_etcd),
     Phase("mark-deleting", _mark_deleting),
     *DOWN,
     Phase("node-object", _delete_node_object),
     Phase("remove-unit", _remove_unit),
     Phase("kubeconfig-context", _remove_context),
-    Phase("network", lambda run: network.remove(run.layout)),
+    Phase("network", lambda context: network.remove(context.layout)),
     Phase("files", _remove_files),
 ]

@@ -9,18 +9,25 @@ from apimachinery import timestamps
 from component_base.durations import parse_duration
 from component_base.rng import Rng
 from kubeclient.contracts import bootstrap_tokens
-from kubeclient.contracts.bootstrap_tokens import NAMESPACE, PREFIX, SECRET_TYPE, TOKEN, USAGE, BootstrapToken
+from kubeclient.contracts.bootstrap_tokens import (
+    NAMESPACE,
+    PREFIX,
+    SECRET_TYPE,
+    TOKEN_PATTERN,
+    USAGE_PREFIX,
+    BootstrapToken,
+)
 
 SECRETS = f"/api/v1/namespaces/{NAMESPACE}/secrets"
 USAGES = ("authentication", "signing")
 DEFAULT_TTL = "24h"
-LETTERS = "abcdefghijklmnopqrstuvwxyz0123456789"
+ALPHABET = "abcdefghijklmnopqrstuvwxyz0123456789"
 IDENTIFIER = re.compile(r"[a-z0-9]{6}")
 
 
-def draw(rng: Rng) -> str:
+def generate(rng: Rng) -> str:
     """Generates a token with 16 random characters out of 36, which is 82 bits."""
-    identifier, secret = ("".join(rng.choice(LETTERS) for _ in range(length)) for length in (6, 16))
+    identifier, secret = ("".join(rng.choice(ALPHABET) for _ in range(length)) for length in (6, 16))
     return f"{identifier}.{secret}"
 
 
@@ -36,7 +43,7 @@ def secret_object(token: BootstrapToken) -> dict[str, Any]:
     data = {"token-id": token.identifier, "token-secret": token.secret}
     if token.expires is not None:
         data["expiration"] = timestamps.format(token.expires)
-    data |= {f"{USAGE}{usage}": "true" for usage in token.usages}
+    data |= {f"{USAGE_PREFIX}{usage}": "true" for usage in token.usages}
     if token.groups:
         data["auth-extra-groups"] = ",".join(token.groups)
     if token.description:
@@ -48,6 +55,6 @@ def secret_object(token: BootstrapToken) -> dict[str, Any]:
 
 def read(secret: dict[str, Any]) -> BootstrapToken | None:
     """Parses a bootstrap token Secret. Returns None if it is incomplete or of another type."""
-    found = bootstrap_tokens.read(secret.get("data"))
-    is_complete = TOKEN.fullmatch(f"{found.identifier}.{found.secret}") is not None
-    return found if is_complete and secret.get("type") == SECRET_TYPE else None
+    token = bootstrap_tokens.parse_token(secret.get("data"))
+    is_complete = TOKEN_PATTERN.fullmatch(f"{token.identifier}.{token.secret}") is not None
+    return token if is_complete and secret.get("type") == SECRET_TYPE else None

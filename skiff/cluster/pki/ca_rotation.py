@@ -11,7 +11,7 @@ import msgspec
 
 from component_base import jwt
 from component_base.clock import Clock
-from component_base.pki import CA_DAYS, CertificateAuthority, days_left, signing_key_pair, spki_hash
+from component_base.pki import CA_DAYS, CertificateAuthority, days_until_expiry, generate_signing_key_pair, spki_hash
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.pki import certificates, encryption, transaction
 from skiff.cluster.pki.certificates import CAS, CROSS_CERTIFICATES, pem_blocks
@@ -32,13 +32,13 @@ MAX_CROSS_CERTIFICATES = 3
 def generate(settings: ClusterSettings, layout: Layout, clock: Clock) -> dict[str, bytes]:
     """Returns new CAs and a new ServiceAccount key, by file name below `pki`. Writes nothing."""
     keys: dict[str, bytes] = {}
-    keys["sa.key"], keys["sa.pub"] = signing_key_pair()
+    keys["sa.key"], keys["sa.pub"] = generate_signing_key_pair()
     for name, common_name in CAS.items():
         if name == "etcd/ca" and settings.etcd_servers:
             continue  # an external etcd may trust it, and only its owner can change that
         # Clients look issuers up by name, so two CAs in one bundle need different names.
         new = CertificateAuthority.create(f"{common_name}@{int(clock.now())}", clock=clock)
-        keys[f"{name}.crt"], keys[f"{name}.key"] = new.certificate_pem, new.pair().key
+        keys[f"{name}.crt"], keys[f"{name}.key"] = new.certificate_pem, new.key_pair().key
         if name == "ca":
             cross = certificates.load_ca(layout.pki, name, clock).sign_ca(new.certificate, CA_DAYS)
             chain = [cross, *certificates.cross_certificates(layout.pki, clock)]
@@ -86,11 +86,13 @@ def extend_expired(layout: Layout, clock: Clock) -> list[str]:
     Name and key stay the same, so control-plane nodes that do this independently trust each other again. The cluster
     can then start, and rotate as usual.
     """
-    files, names = {}, []
+    files = {}
+    names = []
     with transaction.locked(layout):
         for name in CAS:
-            ca, path = certificates.load_ca(layout.pki, name, clock), layout.pki / f"{name}.crt"
-            if days_left(ca.certificate_pem, clock.now()) > 0:
+            ca = certificates.load_ca(layout.pki, name, clock)
+            path = layout.pki / f"{name}.crt"
+            if days_until_expiry(ca.certificate_pem, clock.now()) > 0:
                 continue
             names.append(name)
             files[path] = b"".join([ca.sign_ca(ca.certificate, EXTENSION_DAYS), *pem_blocks(path.read_bytes())[1:]])

@@ -23,20 +23,20 @@ from component_base.pki import (
     Usage,
     alternative_names,
     common_name,
-    days_left,
+    days_until_expiry,
+    generate_signing_key_pair,
     organizations,
-    signing_key_pair,
     write_file,
     write_private,
 )
 from kubeclient.contracts.revocations import ADMIN, SUPER_ADMIN, is_generation
-from kubeclient.kubeconfig import KubeConfig, KubeConfigError, document
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError, build_kubeconfig
 from skiff.cluster.addons.manifests import KUBELET_CLIENT, NODE_AGENT_PREFIX, NODE_AGENTS
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.pki import encryption, revocation, transaction
 
 #: The first day of 2026, before which there was no cluster. Boards without a battery start in 1970 until NTP responds.
-FIRST_DAY = 1_767_225_600.0
+MIN_PLAUSIBLE_TIME = 1_767_225_600.0
 #: `up` renews certificates with less than this left of their year.
 RENEW_DAYS = 60.0
 
@@ -85,7 +85,8 @@ def planned_certificates(settings: ClusterSettings) -> list[PlannedCertificate]:
     dns, ips = server_names(settings)
     node = f"system:node:{settings.node_name}", ("system:nodes",)
     both = Usage.SERVER | Usage.CLIENT
-    local_dns, local_ips = ("localhost", settings.node_name), ("127.0.0.1", *settings.node_ips)
+    local_dns = ("localhost", settings.node_name)
+    local_ips = ("127.0.0.1", *settings.node_ips)
     return [
         PlannedCertificate("apiserver", "ca", "kube-apiserver", (), dns, ips, Usage.SERVER),
         PlannedCertificate("apiserver-kubelet-client", "ca", KUBELET_CLIENT),
@@ -117,7 +118,7 @@ def ensure(settings: ClusterSettings, layout: Layout, clock: Clock, renew: bool 
 
     Raises SettingsError, also if a CA has expired or the clock has not been set.
     """
-    if clock.now() < FIRST_DAY:
+    if clock.now() < MIN_PLAUSIBLE_TIME:
         today = timestamps.format(clock.now())[:10]
         raise SettingsError(f"the clock says {today}: set it first, for example with `timedatectl set-ntp true`")
     with transaction.locked(layout):
@@ -125,13 +126,13 @@ def ensure(settings: ClusterSettings, layout: Layout, clock: Clock, renew: bool 
         written = [encryption.FILE] if encryption.ensure(layout.pki) else []
         cas = {name: ensure_ca(layout.pki, name, CAS[name], clock, written) for name in CAS}
         for name, ca in cas.items():
-            if days_left(ca.certificate_pem, clock.now()) <= 0:
+            if days_until_expiry(ca.certificate_pem, clock.now()) <= 0:
                 raise SettingsError(
                     f"CA certificate {layout.pki / name}.crt has expired on {ca.certificate.not_valid_after_utc:%F}; "
                     "if this host's clock is right, run `skiff certs rotate-ca` on each control-plane node"
                 )
         if not (layout.pki / "sa.key").exists():  # a new one would invalidate all tokens
-            private, public = signing_key_pair()
+            private, public = generate_signing_key_pair()
             write_file(layout.pki / "sa.pub", public, 0o644)
             write_private(layout.pki / "sa.key", private)
             written.append("sa")
@@ -170,19 +171,25 @@ def _ensure_kubeconfig(
     renew: bool,
 ) -> bool:
     """Issues the kubeconfig if it is missing, outdated or revoked, or with `renew`. Returns whether it did."""
-    path, ca_bundle = layout.kubeconfigs / item.path, (layout.pki / "ca.crt").read_bytes()
-    item = replace(item, organizations=(*item.organizations, *revocation.local(layout).groups_for(item.common_name)))
-    if not renew and is_good_kubeconfig(path, item, settings.server, ca_bundle, clock):
+    path = layout.kubeconfigs / item.path
+    ca_bundle = (layout.pki / "ca.crt").read_bytes()
+    item = replace(
+        item, organizations=(*item.organizations, *revocation.read_local(layout).groups_for(item.common_name))
+    )
+    if not renew and is_kubeconfig_up_to_date(path, item, settings.server, ca_bundle, clock):
         return False
     write_private(path, kubeconfig(settings.server, ca_bundle, ca.issue(item.common_name, item.organizations)))
     return True
 
 
-def ensure_ca(directory: Path, name: str, title: str, clock: Clock, written: list[str]) -> CertificateAuthority:
+def ensure_ca(
+    directory: Path, name: str, ca_common_name: str, clock: Clock, written: list[str]
+) -> CertificateAuthority:
     """Loads a CA, or creates it and adds `name` to `written`. Raises SettingsError."""
-    certificate, key = directory / f"{name}.crt", directory / f"{name}.key"
+    certificate = directory / f"{name}.crt"
+    key = directory / f"{name}.key"
     if not certificate.exists():  # never for a missing key: nobody would trust what a new CA signs
-        CertificateAuthority.create(title, clock=clock).pair().write(certificate, key)
+        CertificateAuthority.create(ca_common_name, clock=clock).key_pair().write(certificate, key)
         written.append(name)
     return load_ca(directory, name, clock)
 
@@ -203,7 +210,11 @@ def pem_blocks(bundle: bytes) -> list[bytes]:
 def cross_certificates(directory: Path, clock: Clock) -> list[bytes]:
     """Returns the unexpired certificates of CROSS_CERTIFICATES, the newest first."""
     path = directory / CROSS_CERTIFICATES
-    return [one for one in pem_blocks(path.read_bytes()) if days_left(one, clock.now()) > 0] if path.exists() else []
+    return (
+        [pem for pem in pem_blocks(path.read_bytes()) if days_until_expiry(pem, clock.now()) > 0]
+        if path.exists()
+        else []
+    )
 
 
 def ensure_pair(
@@ -215,8 +226,9 @@ def ensure_pair(
     renew: bool = False,
 ) -> bool:
     """Issues a certificate in `directory` if it is missing or outdated, or with `renew`. Returns whether it did."""
-    certificate, key = directory / f"{item.path}.crt", directory / f"{item.path}.key"
-    if not renew and _is_good(certificate, key, item, ca, clock):
+    certificate = directory / f"{item.path}.crt"
+    key = directory / f"{item.path}.key"
+    if not renew and _is_up_to_date(certificate, key, item, ca, clock):
         return False
     pair = ca.issue(item.common_name, item.organizations, item.dns, item.ips, item.usages, days)
     chain = cross_certificates(directory, clock) if item.path == "apiserver" else []
@@ -224,61 +236,65 @@ def ensure_pair(
     return True
 
 
-def _is_good(certificate: Path, key: Path, item: PlannedCertificate, ca: CertificateAuthority, clock: Clock) -> bool:
+def _is_up_to_date(
+    certificate: Path, key: Path, item: PlannedCertificate, ca: CertificateAuthority, clock: Clock
+) -> bool:
     try:
         pem, private = certificate.read_bytes(), load_pem_private_key(key.read_bytes(), None)
     except (FileNotFoundError, ValueError):
         return False
-    if not is_issued_by(pem, ca.certificate_pem) or not _is_timely(pem, clock):
+    if not is_issued_by(pem, ca.certificate_pem) or not _is_fresh(pem, clock):
         return False
-    found = x509.load_pem_x509_certificate(pem)  # an interrupted renewal may have written only the key
-    return found.public_key() == private.public_key() and alternative_names(found) >= {*item.dns, *item.ips}
+    parsed = x509.load_pem_x509_certificate(pem)  # an interrupted renewal may have written only the key
+    return parsed.public_key() == private.public_key() and alternative_names(parsed) >= {*item.dns, *item.ips}
 
 
-def _is_timely(pem: bytes, clock: Clock) -> bool:
+def _is_fresh(pem: bytes, clock: Clock) -> bool:
     """Returns whether a certificate is valid now and for more than RENEW_DAYS."""
-    begin = x509.load_pem_x509_certificate(pem).not_valid_before_utc.timestamp()
-    return begin <= clock.now() and days_left(pem, clock.now()) > RENEW_DAYS
+    not_before = x509.load_pem_x509_certificate(pem).not_valid_before_utc.timestamp()
+    return not_before <= clock.now() and days_until_expiry(pem, clock.now()) > RENEW_DAYS
 
 
 def is_issued_by(pem: bytes, ca: bytes) -> bool:
     """Returns whether the first CA of the bundle `ca` has signed `pem`; False if that is not a certificate."""
     try:
-        found = x509.load_pem_x509_certificate(pem)
-        found.verify_directly_issued_by(x509.load_pem_x509_certificate(ca))
+        certificate = x509.load_pem_x509_certificate(pem)
+        certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(ca))
     except (ValueError, TypeError, x509.InvalidVersion, InvalidSignature):
         return False
     return True
 
 
-def is_good_kubeconfig(path: Path, planned: PlannedCertificate, server: str, ca: bytes, clock: Clock) -> bool:
+def is_kubeconfig_up_to_date(path: Path, planned: PlannedCertificate, server: str, ca: bytes, clock: Clock) -> bool:
     """Returns whether the file exists, is for this user and cluster, and does not expire soon."""
     try:
         content = yaml.safe_load(path.read_text())
         cluster = content["clusters"][0]["cluster"]
         pem = base64.b64decode(content["users"][0]["user"]["client-certificate-data"])
         trusted = base64.b64decode(cluster["certificate-authority-data"])
-        is_timely = _is_timely(pem, clock)
+        is_fresh = _is_fresh(pem, clock)
         subject = x509.load_pem_x509_certificate(pem).subject
     except (OSError, ValueError, KeyError, IndexError, TypeError, yaml.YAMLError):
         return False
     # Workers do not know their generation: the signer adds it.
-    groups = tuple(one for one in organizations(subject) if one in planned.organizations or not is_generation(one))
-    is_theirs = (common_name(subject), groups) == (planned.common_name, planned.organizations)
-    return is_theirs and trusted == ca and is_issued_by(pem, ca) and cluster["server"] == server and is_timely
+    groups = tuple(
+        group for group in organizations(subject) if group in planned.organizations or not is_generation(group)
+    )
+    subject_matches = (common_name(subject), groups) == (planned.common_name, planned.organizations)
+    return subject_matches and trusted == ca and is_issued_by(pem, ca) and cluster["server"] == server and is_fresh
 
 
 def kubeconfig(server: str, ca: bytes, pair: KeyPair | None = None, token: str = "", name: str = "skiff") -> bytes:
     """Returns a kubeconfig with all data inline, so that the file can be copied elsewhere."""
 
-    def text(data: bytes) -> str:
+    def encode(data: bytes) -> str:
         return base64.b64encode(data).decode()
 
     user: dict[str, str] = {"token": token} if token else {}
     if pair is not None:
-        user = {"client-certificate-data": text(pair.certificate), "client-key-data": text(pair.key)}
-    cluster = {"server": server, "certificate-authority-data": text(ca)}
-    return yaml.safe_dump(document(cluster, user, name), sort_keys=False).encode()
+        user = {"client-certificate-data": encode(pair.certificate), "client-key-data": encode(pair.key)}
+    cluster = {"server": server, "certificate-authority-data": encode(ca)}
+    return yaml.safe_dump(build_kubeconfig(cluster, user, name), sort_keys=False).encode()
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,23 +302,26 @@ class Expiry:
     name: str
     subject: str
     days: float
-    begin: float
+    not_before: float
 
 
 def expiries(layout: Layout, clock: Clock) -> list[Expiry]:
     """Returns all certificates of the cluster on this host, the earliest expiry first. Raises SettingsError."""
-    found: list[Expiry] = []
+    result: list[Expiry] = []
     for path in (*sorted(layout.pki.rglob("*.crt")), *sorted(layout.kubeconfigs.glob("*.conf"))):
-        name, pem = str(path).removeprefix(f"{layout.pki}/").removesuffix(".crt"), path.read_bytes()
+        name = str(path).removeprefix(f"{layout.pki}/").removesuffix(".crt")
+        pem = path.read_bytes()
         try:
             if path.suffix == ".conf":
                 user = yaml.safe_load(pem)["users"][0]["user"]
                 if "client-certificate-data" not in user:
                     continue
                 name, pem = path.name, base64.b64decode(user["client-certificate-data"])
-            one = x509.load_pem_x509_certificate(pem)
+            certificate = x509.load_pem_x509_certificate(pem)
         except (ValueError, LookupError, TypeError, yaml.YAMLError) as error:
             raise SettingsError(f"{path} is damaged") from error
-        begin = one.not_valid_before_utc.timestamp()
-        found.append(Expiry(name, one.subject.rfc4514_string(), days_left(pem, clock.now()), begin))
-    return sorted(found, key=lambda e: e.days)
+        not_before = certificate.not_valid_before_utc.timestamp()
+        result.append(
+            Expiry(name, certificate.subject.rfc4514_string(), days_until_expiry(pem, clock.now()), not_before)
+        )
+    return sorted(result, key=lambda e: e.days)

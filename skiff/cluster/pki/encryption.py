@@ -24,7 +24,7 @@ FILE = ENCRYPTION
 INDEPENDENT = "encryption.independent"
 #: The setting that gives an apiserver another file.
 FLAG = "apiserver.encryption-provider-config"
-_HEAD = """\
+_HEADER = """\
 # Secrets are encrypted with the first key and decrypted with any of them; `identity` reads unencrypted ones.
 # All control-plane nodes need the same keys. `skiff certs rotate-encryption-key` adds a new key on all of them.
 """
@@ -48,12 +48,12 @@ def ensure(pki: Path) -> bool:
         seed = ca_key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
         key = HKDF(SHA256(), 32, None, b"skiff: Secrets in the store").derive(seed)
     aesgcm = {"keys": [{"name": "key1", "secret": base64.b64encode(key).decode()}]}
-    found = {
+    configuration = {
         "apiVersion": "apiserver.config.k8s.io/v1",
         "kind": "EncryptionConfiguration",
         "resources": [{"resources": ["secrets"], "providers": [{"aesgcm": aesgcm}, {"identity": {}}]}],
     }
-    write_private(pki / FILE, (_HEAD + yaml.safe_dump(found, sort_keys=False)).encode())
+    write_private(pki / FILE, (_HEADER + yaml.safe_dump(configuration, sort_keys=False)).encode())
     return True
 
 
@@ -72,7 +72,7 @@ def with_key(layout: Layout, name: str, secret: bytes, primary: bool) -> dict[Pa
     configuration, keys = _read(layout)
     keys[:] = [key for key in keys if key["name"] != name]
     keys.insert(0 if primary else len(keys), {"name": name, "secret": base64.b64encode(secret).decode()})
-    content = _HEAD + yaml.safe_dump(configuration, sort_keys=False)
+    content = _HEADER + yaml.safe_dump(configuration, sort_keys=False)
     return {layout.pki / FILE: content.encode(), layout.pki / INDEPENDENT: b""}
 
 
@@ -81,7 +81,7 @@ def _read(layout: Layout) -> tuple[dict[str, Any], list[dict[str, str]]]:
     path = layout.pki / FILE
     try:
         configuration = yaml.safe_load(path.read_bytes())
-        entries = [one for one in configuration["resources"] if {"secrets", "*.", "*.*"} & set(one["resources"])]
+        entries = [entry for entry in configuration["resources"] if {"secrets", "*.", "*.*"} & set(entry["resources"])]
         ((provider, options),) = entries[0]["providers"][0].items()
         if provider not in ("aesgcm", "aescbc", "secretbox"):
             raise SettingsError(f"{path}: Secrets use the provider {provider}, which has no key in this file to rotate")
@@ -93,22 +93,22 @@ def _read(layout: Layout) -> tuple[dict[str, Any], list[dict[str, str]]]:
         ) from error
 
 
-def take_over(layout: Layout, wanted: ClusterSettings) -> None:
+def adopt_custom_config(layout: Layout, desired: ClusterSettings) -> None:
     """Copies the user's own configuration to FILE when FLAG is dropped, since its keys have encrypted Secrets.
 
     Earlier contents of FILE are kept next to it: they may hold the keys of other Secrets. Raises SettingsError.
     """
-    before = load(layout.settings)
-    named = before.extra_config.get(FLAG) if before is not None else None
-    if named is None or FLAG in wanted.extra_config:
+    previous = load(layout.settings)
+    custom_path = previous.extra_config.get(FLAG) if previous is not None else None
+    if custom_path is None or FLAG in desired.extra_config:
         return
     file = layout.pki / FILE
     try:
-        keys = Path(named).read_bytes()
+        keys = Path(custom_path).read_bytes()
     except OSError as error:
-        text = f"cannot read {named} to copy its keys to {file}: {error.strerror}"
+        text = f"cannot read {custom_path} to copy its keys to {file}: {error.strerror}"
         raise SettingsError(f"--extra-config: {text}; restore the file, or pass another with these keys") from None
     if file.exists() and (old := file.read_bytes()) != keys:
-        beside = (file.with_suffix(f".earlier-{number}") for number in count(1))
-        write_private(next(one for one in beside if not one.exists()), old)
+        backup_paths = (file.with_suffix(f".earlier-{number}") for number in count(1))
+        write_private(next(path for path in backup_paths if not path.exists()), old)
     write_private(file, keys)

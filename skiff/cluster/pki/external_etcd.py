@@ -12,19 +12,19 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from component_base.clock import Clock
-from component_base.pki import CA_DAYS, Usage, days_left, write_file
+from component_base.pki import CA_DAYS, Usage, days_until_expiry, write_file
 from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, Layout, SettingsError
 from skiff.cluster.pki.certificates import PlannedCertificate, ensure_ca, ensure_pair, is_issued_by
 
 
-def make(directory: Path, addresses: Sequence[str], clock: Clock) -> list[Path]:
+def generate(directory: Path, addresses: Sequence[str], clock: Clock) -> list[Path]:
     """Issues certificates for apiservers and for members at these addresses. Returns the files written.
 
     The CA and certificates that do not expire soon are kept. Raises SettingsError if the CA has expired or is corrupt.
     """
     written: list[str] = []
     ca = ensure_ca(directory, "ca", "etcd-ca", clock, written)
-    if days_left(ca.certificate_pem, clock.now()) <= 0:
+    if days_until_expiry(ca.certificate_pem, clock.now()) <= 0:
         raise SettingsError(
             f"CA certificate {directory / 'ca.crt'} has expired; pass a new directory to generate a new CA"
         )
@@ -38,7 +38,7 @@ def make(directory: Path, addresses: Sequence[str], clock: Clock) -> list[Path]:
     return [directory / f"{name}.crt" for name in written]
 
 
-def keep(layout: Layout, directory: Path) -> None:
+def import_certificates(layout: Layout, directory: Path) -> None:
     """Copies what the apiserver needs to the cluster's own files. Raises SettingsError."""
     try:
         contents = {name: (directory / Path(name).name).read_bytes() for name in EXTERNAL_ETCD_FILES}

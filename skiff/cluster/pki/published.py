@@ -13,7 +13,7 @@ from apimachinery.errors import StatusError, tolerate
 from component_base import jwt
 from component_base.clock import Clock
 from component_base.pki import spki_hash
-from kubeclient.rest import MERGE, RestClient
+from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.cluster.addons import bootstrap_objects, manifests
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.pki import ca_rotation, certificates, config_maps, revocation
@@ -41,10 +41,10 @@ async def publish_cas(client: RestClient, settings: ClusterSettings, layout: Lay
         (layout.pki / f"{name}.crt").read_text() for name in ("ca", "kubelet-ca", "front-proxy-ca")
     )
     cluster_info = f"/api/v1/namespaces/kube-public/configmaps/{manifests.CLUSTER_INFO}"
-    await bootstrap_objects.merge(client, cluster_info, manifests.cluster_info(ca, settings.server))
+    await bootstrap_objects.patch_if_changed(client, cluster_info, manifests.cluster_info(ca, settings.server))
     await config_maps.update(client, manifests.KUBELET_SERVING_CA, lambda data: data | {"ca.crt": kubelet_ca})
     retired = ca_rotation.retired(layout) - set(map(spki_hash, pem_blocks((ca + proxy_ca).encode())))
-    hashes = " ".join(sorted(one for one in retired if one.startswith("sha256:")))
+    hashes = " ".join(sorted(key_hash for key_hash in retired if key_hash.startswith("sha256:")))
     await config_maps.update(client, manifests.CLUSTER_SETTINGS, lambda data: data | {RETIRED_CAS: hashes})
 
     def without_retired(data: dict[str, str]) -> dict[str, str]:
@@ -67,7 +67,7 @@ async def reissue_token_secrets(client: RestClient, layout: Layout) -> None:
             continue
         try:
             with tolerate(404):
-                await client.patch(secret_path(secret), {"data": {"token": None}}, MERGE)
+                await client.patch(secret_path(secret), {"data": {"token": None}}, MERGE_PATCH)
         except StatusError as error:  # it is immutable, or a webhook denies the change
             log.warning("%s keeps a token that is no longer valid; recreate it: %s", secret_path(secret), error)
 

@@ -17,7 +17,7 @@ from component_base.clock import Clock
 from component_base.pki import write_private
 from kubeclient.contracts.revocations import CERTIFICATE_PREFIX, NAME, Revocation, RevocationList
 from kubeclient.failover import read_server_urls
-from kubeclient.kubeconfig import APISERVERS, KubeConfig
+from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig
 from kubeclient.rest import RestClient
 from serving.client_certificates import CREDENTIAL_ID
 from skiff.cluster.addons.manifests import NODE_AGENT_PREFIX
@@ -30,15 +30,15 @@ FILE = "revocations.json"
 RESPONSE_SECONDS, APPLY_SECONDS = 5.0, 15.0
 
 
-def local(layout: Layout) -> RevocationList:
+def read_local(layout: Layout) -> RevocationList:
     """Returns this node's copy. Raises SettingsError if it is corrupt."""
     return _read(layout.pki / FILE)
 
 
 def merge_into(directory: Path, layout: Layout) -> None:
     """Adds this node's entries to the copy in a directory that will replace `pki`. Raises SettingsError, OSError."""
-    if ours := local(layout).entries:
-        merged = RevocationList((*_read(directory / FILE).entries, *ours))
+    if local_entries := read_local(layout).entries:
+        merged = RevocationList((*_read(directory / FILE).entries, *local_entries))
         write_private(directory / FILE, msgspec.json.encode(merged.entries))
 
 
@@ -53,12 +53,12 @@ def _read(path: Path) -> RevocationList:
 
 async def synchronize(client: RestClient, layout: Layout, added: Sequence[Revocation] = ()) -> RevocationList:
     """Makes the cluster's list and the local copy the union of both and `added`, and returns it."""
-    ours = (*local(layout).entries, *added)
+    local_entries = (*read_local(layout).entries, *added)
     data = await config_maps.update(
-        client, NAME, lambda data: RevocationList((*RevocationList.parse(data).entries, *ours)).data()
+        client, NAME, lambda data: RevocationList((*RevocationList.parse(data).entries, *local_entries)).data()
     )
     with transaction.locked(layout):
-        merged = RevocationList((*RevocationList.parse(data).entries, *local(layout).entries))
+        merged = RevocationList((*RevocationList.parse(data).entries, *read_local(layout).entries))
         if merged.entries:
             write_private(layout.pki / FILE, msgspec.json.encode(merged.entries))
     return merged
@@ -66,17 +66,17 @@ async def synchronize(client: RestClient, layout: Layout, added: Sequence[Revoca
 
 async def revoke_users(client: RestClient, layout: Layout, names: Sequence[str], clock: Clock) -> None:
     """Revokes every certificate issued so far to these users."""
-    known = await synchronize(client, layout)
+    revoked = await synchronize(client, layout)
     # The time keeps generations rising after a restore to a new host, which forgets the latest ones.
-    entries = [Revocation("user", name, max(known.generation(name) + 1, int(clock.now()))) for name in names]
+    entries = [Revocation("user", name, max(revoked.generation(name) + 1, int(clock.now()))) for name in names]
     await synchronize(client, layout, entries)
-    await _verify(client.config, layout, names[0], known.groups_for(names[0]), "", clock)
+    await _verify(client.config, layout, names[0], revoked.groups_for(names[0]), "", clock)
 
 
 async def revoke_certificate(client: RestClient, layout: Layout, user: str, fingerprint: str, clock: Clock) -> None:
     """Revokes one certificate of a user."""
-    known = await synchronize(client, layout, [Revocation("certificate", fingerprint)])
-    await _verify(client.config, layout, user, known.groups_for(user), fingerprint, clock)
+    revoked = await synchronize(client, layout, [Revocation("certificate", fingerprint)])
+    await _verify(client.config, layout, user, revoked.groups_for(user), fingerprint, clock)
 
 
 async def revoke_node(client: RestClient, layout: Layout, name: str, clock: Clock) -> None:
@@ -113,7 +113,7 @@ async def _verify(
                 await clock.sleep(0.1)
         return True
 
-    servers = sorted({config.server, *read_server_urls(layout.kubeconfigs / APISERVERS)})
+    servers = sorted({config.server, *read_server_urls(layout.kubeconfigs / APISERVERS_FILE)})
     for server, accepts in zip(servers, await asyncio.gather(*map(still_accepts, servers)), strict=True):
         if accepts:
             raise SettingsError(

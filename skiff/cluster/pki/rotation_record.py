@@ -115,7 +115,7 @@ def next_nodes(
     """
     if rotation.kind != "ca" or rotation.phase is Phase.SWITCH:
         workers = []
-    done = {name for name, one in progress.items() if one.id == rotation.id and one.finished >= rotation.phase}
+    done = {name for name, report in progress.items() if report.id == rotation.id and report.finished >= rotation.phase}
     pending = [name for name in (*control_plane, *workers) if name not in done and name not in rotation.skipped]
     if rotation.phase is Phase.PREPARE or not pending:
         return tuple(pending)
@@ -133,7 +133,7 @@ def sign(message: Rotation | Progress, layout: Layout) -> str:
 def verify(text: str, kind: type[T], layout: Layout) -> T | None:
     """Returns the message in a result of `sign`; None unless a CA that this node trusts has signed it."""
     token = jwt.parse(text)
-    if token is None or not jwt.verified(token, jwt.load_public_keys(layout.pki / "ca.crt")):
+    if token is None or not jwt.is_signed_by_any(token, jwt.load_public_keys(layout.pki / "ca.crt")):
         return None
     try:
         return msgspec.convert(token.claims.get(kind.__name__), kind)

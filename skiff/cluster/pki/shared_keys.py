@@ -33,7 +33,11 @@ from skiff.cluster.pki import (
 DEFAULT_TTL = "2h"
 #: Below `pki`. Everything else there is issued by these, on each control-plane node for itself.
 FILES = (
-    *(f"{name}.{ending}" for name in ("ca", "kubelet-ca", "front-proxy-ca", "etcd/ca") for ending in ("crt", "key")),
+    *(
+        f"{name}.{extension}"
+        for name in ("ca", "kubelet-ca", "front-proxy-ca", "etcd/ca")
+        for extension in ("crt", "key")
+    ),
     "sa.key",
     "sa.pub",
     encryption.FILE,
@@ -80,7 +84,7 @@ def write_files(layout: Layout, keys: SharedKeys) -> None:
         (layout.pki / rotation_record.STATE_FILE).unlink(missing_ok=True)
 
 
-def draw_key() -> str:
+def generate_key() -> str:
     """Generates a key of 256 bits, as 64 hex digits."""
     return os.urandom(32).hex()
 
@@ -101,14 +105,14 @@ def unseal(secret: Mapping[str, Any], key: str, token_id: str) -> SharedKeys:
     try:
         sealed = base64.b64decode(secret["data"][KEY], validate=True)
         plain = AESGCM(bytes.fromhex(key)).decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], token_id.encode())
-        found = msgspec.json.decode(plain, type=SharedKeys)
+        keys = msgspec.json.decode(plain, type=SharedKeys)
     except InvalidTag:
         raise SettingsError("--certificate-key: cannot decrypt the keys stored with this token") from None
     except (KeyError, ValueError, msgspec.MsgspecError) as error:
         raise SettingsError(f"Secret {PREFIX}{token_id} contains no control-plane keys: {error}") from error
-    if lacking := [name for name in FILES if name not in found.files]:
-        raise SettingsError(f"the stored keys lack {lacking[0]}; `skiff token create --control-plane` uploads them")
-    return found
+    if missing := [name for name in FILES if name not in keys.files]:
+        raise SettingsError(f"the stored keys lack {missing[0]}; `skiff token create --control-plane` uploads them")
+    return keys
 
 
 def objects(sealed: bytes, token_id: str, token_uid: str) -> list[tuple[str, Obj]]:

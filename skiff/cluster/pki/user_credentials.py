@@ -57,7 +57,7 @@ def check_user(name: str) -> None:
 
 
 async def issue(
-    client: RestClient, layout: Layout, user: str, role: str, namespace: str, seconds: float, clock: Clock
+    client: RestClient, layout: Layout, user: str, role: str, namespace: str, ttl: float, clock: Clock
 ) -> tuple[IssuedKubeconfig, KeyPair]:
     """Issues a certificate valid for `ttl` seconds, and binds `role` to it. Raises SettingsError, StatusError."""
     check_user(user)
@@ -67,20 +67,20 @@ async def issue(
     group = _group(identifier)
     with transaction.locked(layout):
         ca = certificates.load_ca(layout.pki, "ca", clock)
-    pair = ca.issue(user, (group, *revoked.groups_for(user)), days=seconds / 86400)
+    pair = ca.issue(user, (group, *revoked.groups_for(user)), days=ttl / 86400)
     issued = IssuedKubeconfig(
         id=identifier,
         user=user,
         role=role,
         namespace=namespace,
-        expires=certificate_files.end(pair.certificate),
+        expires=certificate_files.expiry_time(pair.certificate),
         fingerprint=hashlib.sha256(ssl.PEM_cert_to_DER_cert(pair.certificate.decode())).hexdigest(),
         generation=revoked.generation(user),
         issuer=spki_hash(ca.certificate_pem),
     )
-    expired = {one.id: one for one in await records(client) if one.expires < clock.now()}
-    for one in expired.values():
-        await unbind(client, one)
+    expired = {entry.id: entry for entry in await records(client) if entry.expires < clock.now()}
+    for entry in expired.values():
+        await unbind(client, entry)
 
     def record(data: dict[str, str]) -> dict[str, str]:
         kept = {key: value for key, value in data.items() if key not in expired}
@@ -98,13 +98,13 @@ async def issue(
 
 async def records(client: RestClient) -> list[IssuedKubeconfig]:
     """Returns the issued kubeconfigs, sorted by user. Expired ones are dropped when the next one is issued."""
-    found = []
+    issued = []
     for key, value in (await config_maps.read(client, RECORDS)).items():
         try:
-            found.append(msgspec.json.decode(value, type=IssuedKubeconfig))
+            issued.append(msgspec.json.decode(value, type=IssuedKubeconfig))
         except msgspec.MsgspecError as error:
             raise SettingsError(f"ConfigMap kube-system/{RECORDS}: {key} is invalid ({error}); remove it") from error
-    return sorted(found, key=lambda one: (one.user, one.expires))
+    return sorted(issued, key=lambda entry: (entry.user, entry.expires))
 
 
 async def unbind(client: RestClient, issued: IssuedKubeconfig) -> None:
@@ -122,7 +122,7 @@ async def _role_kind(client: RestClient, role: str, namespace: str) -> str:
         collections["Role"] = f"namespaces/{namespace}/roles"
     for kind, collection in collections.items():
         roles = (await client.get(f"/apis/{_RBAC}/v1/{collection}"))["items"]
-        if any(one["metadata"]["name"] == role for one in roles):
+        if any(candidate["metadata"]["name"] == role for candidate in roles):
             return kind
     raise SettingsError(f"--role: there is no {' or '.join(collections)} {role!r}; try view, edit or admin")
 

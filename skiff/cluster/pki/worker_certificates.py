@@ -26,27 +26,27 @@ from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from skiff.cluster.addons.manifests import KUBELET_SERVING_CA, NODE_AGENT_PREFIX, NODE_AGENTS
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host.probe import accepts
+from skiff.cluster.host.probe import accepts_connections
 from skiff.cluster.pki import ca_rotation, certificates
 from skiff.cluster.pki.rotation_record import STATE_FILE, Phase, Rotation
 
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 KUBELET_CA_FILE = f"{certificates.KUBELET_CA}.crt"
 BOOTSTRAP = "bootstrap-kubelet.conf"
-APPROVAL_SECONDS = 60.0
-SERVING_PAUSE_SECONDS = 0.5
+APPROVAL_TIMEOUT_SECONDS = 60.0
+POLL_INTERVAL_SECONDS = 0.5
 #: A worker must also start while its control plane is down.
 CHECK_SECONDS = 5.0
 
 
-def rejoin_advice(node_name: str) -> str:
+def rejoin_hint(node_name: str) -> str:
     """Returns what to do when the apiserver accepts none of a worker's certificates."""
     return f"run `skiff token create --node-name {node_name}` on a control-plane node, then run its output here"
 
 
 def has_expired(layout: Layout, clock: Clock) -> bool:
     """Returns whether a worker was off for so long that its kubelet's certificate has expired."""
-    path = layout.kubelet / "pki" / certificate_files.CLIENT
+    path = layout.kubelet / "pki" / certificate_files.CLIENT_CERT_FILE
     return path.exists() and certificate_files.read(path, clock.now()) is None
 
 
@@ -64,19 +64,23 @@ async def is_denied(layout: Layout, server: str) -> bool:
 async def fetch_kubelet_ca(client: RestClient, server: str) -> bytes:
     """Returns the CA bundle for kubelets' serving certificates. Raises SettingsError."""
     try:
-        found = await client.get(f"/api/v1/namespaces/kube-system/configmaps/{KUBELET_SERVING_CA}")
-        return str(found["data"]["ca.crt"]).encode()
+        config_map = await client.get(f"/api/v1/namespaces/kube-system/configmaps/{KUBELET_SERVING_CA}")
+        return str(config_map["data"]["ca.crt"]).encode()
     except (StatusError, httpx.TransportError, KeyError) as error:
-        what = f"ConfigMap kube-system/{KUBELET_SERVING_CA} of {server}"
-        raise SettingsError(f"{what} cannot be read ({error}); `skiff up` on the control plane writes it") from error
+        description = f"ConfigMap kube-system/{KUBELET_SERVING_CA} of {server}"
+        raise SettingsError(
+            f"{description} cannot be read ({error}); `skiff up` on the control plane writes it"
+        ) from error
 
 
-async def obtain_agents(client: RestClient, node_name: str, server: str, ca: bytes, clock: Clock) -> dict[str, bytes]:
+async def request_agent_kubeconfigs(
+    client: RestClient, node_name: str, server: str, ca: bytes, clock: Clock
+) -> dict[str, bytes]:
     """Returns new kubeconfigs for this node's proxy and DNS server, by file name. Raises SettingsError."""
     user = NODE_AGENT_PREFIX + node_name
     try:
         pair = await request_certificate(
-            client, clock, CertificateSubject(CLIENT_SIGNER, user, NODE_AGENTS), APPROVAL_SECONDS
+            client, clock, CertificateSubject(CLIENT_SIGNER, user, NODE_AGENTS), APPROVAL_TIMEOUT_SECONDS
         )
     except (StatusError, CertificateRequestError, httpx.TransportError) as error:
         raise SettingsError(f"no certificate for {user}: {error}") from error
@@ -87,7 +91,7 @@ def write(layout: Layout, ca: bytes, kubelet_ca: bytes, agents: dict[str, bytes]
     """Writes the credentials of a worker that joins, and discards earlier ones, so that the kubelet uses the token."""
     (layout.kubeconfigs / "kubelet.conf").unlink(missing_ok=True)
     (layout.pki / STATE_FILE).unlink(missing_ok=True)
-    for name in (certificate_files.CLIENT, certificate_files.SERVER):
+    for name in (certificate_files.CLIENT_CERT_FILE, certificate_files.SERVER_CERT_FILE):
         (layout.kubelet / "pki" / name).unlink(missing_ok=True)
     write_file(layout.pki / "ca.crt", ca, 0o644)
     write_file(layout.pki / KUBELET_CA_FILE, kubelet_ca, 0o644)
@@ -103,15 +107,15 @@ async def renew(settings: ClusterSettings, layout: Layout, clock: Clock, force: 
     its identity.
     """
     ca = (layout.pki / "ca.crt").read_bytes()
-    are_good = all(
-        certificates.is_good_kubeconfig(layout.kubeconfigs / each.path, each, settings.server, ca, clock)
-        for each in certificates.agent_kubeconfigs(settings.node_name)
+    up_to_date = all(
+        certificates.is_kubeconfig_up_to_date(layout.kubeconfigs / planned.path, planned, settings.server, ca, clock)
+        for planned in certificates.agent_kubeconfigs(settings.node_name)
     )
-    if are_good and (layout.pki / KUBELET_CA_FILE).exists() and not force:
+    if up_to_date and (layout.pki / KUBELET_CA_FILE).exists() and not force:
         return []
     async with RestClient(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), "skiff", clock) as client:
         kubelet_ca = await fetch_kubelet_ca(client, settings.server)
-        agents = await obtain_agents(client, settings.node_name, settings.server, ca, clock)
+        agents = await request_agent_kubeconfigs(client, settings.node_name, settings.server, ca, clock)
     write_file(layout.pki / KUBELET_CA_FILE, kubelet_ca, 0o644)
     for file, content in agents.items():
         write_private(layout.kubeconfigs / file, content)
@@ -126,7 +130,8 @@ async def rotation_files(
     In the phase REISSUE it requests new certificates. Raises SettingsError, CertificateRequestError, or what `client`
     raises.
     """
-    name, kubelet = settings.node_name, layout.kubelet / "pki"
+    name = settings.node_name
+    kubelet = layout.kubelet / "pki"
     files = {
         layout.pki / file: ca_rotation.bundle((layout.pki / file).read_bytes(), rotation.public[file], rotation.phase)
         for file in ("ca.crt", KUBELET_CA_FILE)
@@ -134,7 +139,7 @@ async def rotation_files(
     ca_bundle = files[kubelet / "ca.crt"] = files[layout.pki / "ca.crt"]
 
     async def reissue(subject: CertificateSubject, ca_file: str) -> KeyPair:
-        pair = await request_certificate(client, clock, subject, APPROVAL_SECONDS)
+        pair = await request_certificate(client, clock, subject, APPROVAL_TIMEOUT_SECONDS)
         if not certificates.is_issued_by(pair.certificate, rotation.public[ca_file]):
             raise SettingsError(f"the signer {subject.signer} does not use the new CA")
         return pair
@@ -143,8 +148,8 @@ async def rotation_files(
         own = await reissue(client_subject(name), "ca.crt")
         serving = await reissue(serving_subject(name, settings.node_ips), KUBELET_CA_FILE)
         agent = await reissue(CertificateSubject(CLIENT_SIGNER, NODE_AGENT_PREFIX + name, NODE_AGENTS), "ca.crt")
-        files[kubelet / certificate_files.CLIENT] = own.certificate + own.key
-        files[kubelet / certificate_files.SERVER] = serving.certificate + serving.key
+        files[kubelet / certificate_files.CLIENT_CERT_FILE] = own.certificate + own.key
+        files[kubelet / certificate_files.SERVER_CERT_FILE] = serving.certificate + serving.key
     else:
         current = KubeConfig.load(layout.kubeconfigs / certificates.AGENT_FILES[0])
         agent = KeyPair(current.client_certificate or b"", current.client_key or b"")
@@ -153,12 +158,12 @@ async def rotation_files(
     return files
 
 
-async def serves_verified(settings: ClusterSettings, layout: Layout, clock: Clock, seconds: float) -> bool:
+async def wait_for_serving_certificate(settings: ClusterSettings, layout: Layout, clock: Clock, timeout: float) -> bool:
     """Waits until the kubelet serves with a certificate of the cluster; before that, logs and exec fail."""
     context = ssl.create_default_context(cafile=str(layout.pki / KUBELET_CA_FILE))
-    end = clock.monotonic() + seconds
-    while clock.monotonic() < end:
-        if await accepts(settings.node_ip, settings.ports.kubelet, context):
+    deadline = clock.monotonic() + timeout
+    while clock.monotonic() < deadline:
+        if await accepts_connections(settings.node_ip, settings.ports.kubelet, context):
             return True
-        await clock.sleep(SERVING_PAUSE_SECONDS)
+        await clock.sleep(POLL_INTERVAL_SECONDS)
     return False

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import yaml
 
-from kubeclient.kubeconfig import APISERVERS
+from kubeclient.kubeconfig import APISERVERS_FILE
 from skiff.cluster.config.plan import UNPRIVILEGED
 
 #: Above the range of useradd, below systemd's dynamic users, and within the 65,536 IDs that containers usually have.
@@ -63,7 +63,7 @@ def uid_of(component: str) -> int:
 
 def flags_of(argv: Sequence[str]) -> list[tuple[str, str]]:
     """Returns (name, value) of each `--name=value`, in order."""
-    parts = (word[2:].partition("=") for word in argv if word.startswith("--"))
+    parts = (arg[2:].partition("=") for arg in argv if arg.startswith("--"))
     return [(name, value) for name, _, value in parts]
 
 
@@ -84,10 +84,10 @@ def writable_directories(argv: Sequence[str]) -> list[Path]:
     --data-dir itself stays as it is: it may be a disk with other data, and root works in it during a restore.
     """
     flags = dict(flags_of(argv))
-    named = {
+    paths = {
         absolute(flags[name]) / part for name, part in (("data-dir", "member"), ("wal-dir", "")) if flags.get(name)
     }
-    return sorted(path for path in named if named.isdisjoint(path.parents))
+    return sorted(path for path in paths if paths.isdisjoint(path.parents))
 
 
 def unix_sockets(urls: str) -> list[Path]:
@@ -108,38 +108,38 @@ def binds_privileged_port(argv: Sequence[str]) -> bool:
 
 def inputs_of(argv: Sequence[str]) -> Inputs:
     """Returns the files that the flags name, and those that these files refer to."""
-    found = Inputs({Path("/etc", name) for name in HOST_FILES}, set(), set())
-    found.files.update(absolute(os.environ[name]) for name in FILE_VARIABLES if os.environ.get(name))
+    inputs = Inputs({Path("/etc", name) for name in HOST_FILES}, set(), set())
+    inputs.files.update(absolute(os.environ[name]) for name in FILE_VARIABLES if os.environ.get(name))
     for name, value in flags_of(argv):
         if _NOT_INPUTS.fullmatch(name) or not value:
             continue
         if name.endswith(("config", "config-file")):
-            _add_config(absolute(value), found)
+            _add_config(absolute(value), inputs)
         elif name.endswith("file") or value.startswith("/"):
-            found.files.add(absolute(value))
-        found.files.update(map(absolute, _EMBEDDED_PATH.findall(value)))
+            inputs.files.add(absolute(value))
+        inputs.files.update(map(absolute, _EMBEDDED_PATH.findall(value)))
         if name.endswith("kubeconfig"):
-            found.files.add(absolute(value).parent / APISERVERS)
-    return found
+            inputs.files.add(absolute(value).parent / APISERVERS_FILE)
+    return inputs
 
 
-def _add_config(file: Path, found: Inputs) -> None:
-    if file in found.files:
+def _add_config(file: Path, inputs: Inputs) -> None:
+    if file in inputs.files:
         return
-    found.files.add(file)
+    inputs.files.add(file)
     try:
         fields = list(_string_fields(list(yaml.safe_load_all(file.read_bytes())))) if file.is_file() else []
     except (OSError, ValueError, RecursionError, yaml.YAMLError):
         return  # the component reports what is wrong with its file
     for field, value in fields:
         if field in _CONFIG_FIELDS:
-            _add_config(absolute(value, file.parent), found)
+            _add_config(absolute(value, file.parent), inputs)
         elif field in _FILE_FIELDS:
-            found.files.add(absolute(value, file.parent))
+            inputs.files.add(absolute(value, file.parent))
         elif field == "staticManifestsDir":
-            found.directories.add(absolute(value))
+            inputs.directories.add(absolute(value))
         elif field == "endpoint":
-            found.sockets.update(unix_sockets(value))
+            inputs.sockets.update(unix_sockets(value))
 
 
 def _string_fields(node: object, name: str = "") -> Iterator[tuple[str, str]]:

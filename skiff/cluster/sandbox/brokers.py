@@ -11,7 +11,7 @@ from pathlib import Path
 from apiserver.entry import RotatedFile, RotationPolicy
 from component_base.clock import Clock
 from component_base.flags import parse_boolean
-from component_base.linux import connected
+from component_base.linux import connect_unix
 from component_base.tasks import first_of
 from skiff.cluster.sandbox.rootfs import make_directory
 
@@ -66,7 +66,7 @@ async def relay(destination: Path, connection: socket.socket) -> None:
         except OSError:
             return
 
-    with connected(str(destination)) as upstream:
+    with connect_unix(str(destination)) as upstream:
         await first_of(forward(connection, upstream), forward(upstream, connection))
 
 
@@ -80,7 +80,7 @@ class AuditLog:
         """`flags` are the apiserver's. Raises OSError if they are invalid or the log cannot be written."""
         default = RotationPolicy()
         try:
-            self._keeping = RotationPolicy(
+            self._policy = RotationPolicy(
                 max_size=int(flags.get("audit-log-maxsize", str(default.max_size)), 0),
                 max_age=int(flags.get("audit-log-maxage", str(default.max_age)), 0),
                 max_backups=int(flags.get("audit-log-maxbackup", str(default.max_backups)), 0),
@@ -88,16 +88,17 @@ class AuditLog:
             )
         except ValueError as error:
             raise OSError(f"invalid audit log flag: {error}") from None
-        self._path, self._clock = path, clock
-        self._tidying = asyncio.Lock()
-        RotatedFile(path, self._keeping, clock).close()
+        self._path = path
+        self._clock = clock
+        self._cleanup_lock = asyncio.Lock()
+        RotatedFile(path, self._policy, clock).close()
 
     async def handle(self, connection: socket.socket) -> None:
         """Reads the length of the next write (4 bytes), and responds with the descriptor of a file with room for it."""
         async with asyncio.timeout(REQUEST_SECONDS):
             length = int.from_bytes(await asyncio.get_running_loop().sock_recv(connection, 4))
-        with closing(RotatedFile(self._path, self._keeping, self._clock)) as file:
-            socket.send_fds(connection, [b"."], [file.make_room(length)])
-        if file.full is not None:
-            async with self._tidying:
-                await asyncio.to_thread(file.tidy)
+        with closing(RotatedFile(self._path, self._policy, self._clock)) as file:
+            socket.send_fds(connection, [b"."], [file.rotate_if_needed(length)])
+        if file.last_rotated is not None:
+            async with self._cleanup_lock:
+                await asyncio.to_thread(file.clean_up_backups)

@@ -11,7 +11,7 @@ from importlib.util import cache_from_source
 from pathlib import Path
 
 from component_base import compiled
-from skiff.cluster.sandbox.rootfs import SYSTEM_TREES, RootFilesystem, inside, is_public
+from skiff.cluster.sandbox.rootfs import SYSTEM_TREES, RootFilesystem, host_path, is_public
 
 #: The packages below all components; see the layers in pyproject.toml.
 LIBRARIES = ("component_base", "skiff_pb", "apimachinery", "kinds", "kubeclient", "serving")
@@ -26,7 +26,7 @@ def mount_code(filesystem: RootFilesystem, package: str, cache: Path, reserved: 
     packages = [Path(compiled.ROOT, name) for name in (*LIBRARIES, package)]
     searched = {Path(entry) for name in SEARCH_PATHS for entry in os.environ.get(name, "").split(os.pathsep)}
     # A search path may be any directory, so its private files stay private.
-    code = _existing({*packages, Path(compiled.FOLDER), *(_python_paths() - searched)})
+    code = _existing({*packages, Path(compiled.DIRECTORY), *(_python_paths() - searched)})
     filesystem.share(code | _existing({*map(Path, SYSTEM_TREES), *searched}), reserved)
     executable = Path(sys.executable)
     while executable.is_symlink():
@@ -41,7 +41,7 @@ def mount_code(filesystem: RootFilesystem, package: str, cache: Path, reserved: 
             _compile(directory)
         for tree in sorted(tree for tree in code if code.isdisjoint(tree.parents)):
             for private in map(Path, _private_paths(str(tree))):
-                copy = inside(cache, private)
+                copy = host_path(cache, private)
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 _update_copy(private.resolve(), copy)
                 filesystem.bind(copy, private)
@@ -53,13 +53,13 @@ def _existing(paths: set[Path]) -> set[Path]:
 
 
 def _python_paths() -> set[Path]:
-    found = {Path(sys.executable).resolve(), Path(sys.prefix, "pyvenv.cfg")}
+    paths = {Path(sys.executable).resolve(), Path(sys.prefix, "pyvenv.cfg")}
     # An editable installation may put the whole clone on the path, including files that are not code.
-    found.update(Path(entry) for entry in sys.path if entry != compiled.ROOT)
+    paths.update(Path(entry) for entry in sys.path if entry != compiled.ROOT)
     for prefix in (Path(sys.base_prefix), Path(sys.base_prefix).resolve()):
         if str(prefix) not in ("/", "/usr", "/usr/local"):  # pyenv, uv and conda bring their own shared libraries
-            found.update((prefix / "lib", prefix / "ssl/cert.pem", prefix / "share/zoneinfo"))
-    return found
+            paths.update((prefix / "lib", prefix / "ssl/cert.pem", prefix / "share/zoneinfo"))
+    return paths
 
 
 def _compile(package: Path) -> None:
@@ -90,8 +90,8 @@ def _update_copy(source: Path, copy: Path) -> None:
     original = source.lstat()
     is_directory = source.is_dir() and not source.is_symlink()
     if os.path.lexists(copy) and not (is_directory and copy.is_dir() and not copy.is_symlink()):
-        present = copy.lstat()
-        if (present.st_size, present.st_mtime_ns) == (original.st_size, original.st_mtime_ns):
+        existing = copy.lstat()
+        if (existing.st_size, existing.st_mtime_ns) == (original.st_size, original.st_mtime_ns):
             return
         _remove(copy)
     if is_directory:

@@ -34,7 +34,7 @@ def enter(spec: Spec, package: str) -> None:
     """Confines this process. Raises OSError."""
     uid = spec["uid"]
     os.umask(0o077)
-    writable = [path for top in spec["writable"] for path in ownership.hand_over(Path(top), uid)]
+    writable = [path for top in spec["writable"] for path in ownership.transfer_ownership(Path(top), uid)]
     writable += [ownership.create_file(Path(path), uid) for path in spec["lock_files"]]
     os.umask(0o022)
     readable = [path for path in map(Path, spec["readable"]) if path.is_dir()]

@@ -14,17 +14,17 @@ from pathlib import Path
 
 from apiserver.entry import BROKER_VARIABLE
 from component_base.clock import Clock
-from component_base.linux import watched
+from component_base.linux import watch_directories
 from component_base.tasks import spawn, wait_at_most
 from skiff.cluster.config.plan import Process
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.sandbox import LAUNCHER, access, brokers, ownership
 from skiff.cluster.sandbox.launcher import Spec
 from skiff.cluster.sandbox.mirror import Mirror
-from skiff.cluster.sandbox.rootfs import inside, make_directory
+from skiff.cluster.sandbox.rootfs import host_path, make_directory
 
 #: With the value `no`, all components run as root.
-SWITCH = "SKIFF_SANDBOX"
+SANDBOX_VARIABLE = "SKIFF_SANDBOX"
 AUDIT_SOCKET = Path("/.skiff/audit.sock")
 #: Polling covers what inotify misses: network filesystems, new directories, exhausted watches.
 POLL_SECONDS = 10.0
@@ -40,17 +40,21 @@ def is_sandboxed(process: Process) -> bool:
     While an upgrade is rolled back, components run from another installation, whose files are unknown here. That
     installation's supervisor confines them again when it takes over.
     """
-    return process.unprivileged and process.argv[0] == sys.executable and os.environ.get(SWITCH) != "no"
+    return process.unprivileged and process.argv[0] == sys.executable and os.environ.get(SANDBOX_VARIABLE) != "no"
 
 
 class Sandbox:
     """The sandbox of one run of a component. Methods raise OSError."""
 
     def __init__(self, process: Process, layout: Layout, uid: int, clock: Clock) -> None:
-        self._name, self._layout, self._uid, self._clock = process.name, layout, uid, clock
-        self._argv, self._flags = process.argv, dict(access.flags_of(process.argv))
+        self._name = process.name
+        self._layout = layout
+        self._uid = uid
+        self._clock = clock
+        self._argv = process.argv
+        self._flags = dict(access.flags_of(process.argv))
         self._root = layout.sandboxes.resolve() / process.name
-        self.mirror = Mirror(self._root, process.argv, uid, layout.store_socket)
+        self.mirror = Mirror(self._root, process.argv, uid, layout.etcd_socket)
         self._brokers: dict[Path, asyncio.Task[None]] = {}
 
     def clear(self) -> None:
@@ -72,11 +76,11 @@ class Sandbox:
         audit_log = self._flags.get("audit-log-path", "")
         if audit_log not in ("", "-") and AUDIT_SOCKET not in self._brokers:
             is_output = audit_log in ("/dev/stdout", "/dev/stderr")
-            path = self._layout.log_of(self._name) if is_output else access.absolute(audit_log)
+            path = self._layout.log_path(self._name) if is_output else access.absolute(audit_log)
             self._serve(AUDIT_SOCKET, brokers.AuditLog(path, self._flags, self._clock).handle)
 
     def _serve(self, path: Path, handle: Callable[[socket.socket], Awaitable[None]]) -> None:
-        listener = brokers.listen(inside(self._root, path), self._uid)
+        listener = brokers.listen(host_path(self._root, path), self._uid)
         self._brokers[path] = spawn(brokers.serve(listener, handle), f"{path} for {self._name}")
         self._brokers[path].add_done_callback(lambda _: listener.close())
 
@@ -109,7 +113,8 @@ class Sandbox:
 
 class SandboxManager:
     def __init__(self, layout: Layout, clock: Clock) -> None:
-        self._layout, self._clock = layout, clock
+        self._layout = layout
+        self._clock = clock
         self._sandboxes: dict[str, Sandbox] = {}
         self._lock = asyncio.Lock()
         self._changed = asyncio.Event()
@@ -120,8 +125,8 @@ class SandboxManager:
         Returns the command to execute, additional environment variables, and the UID (0 without a sandbox).
         """
         async with self._lock:
-            if earlier := self._sandboxes.pop(process.name, None):
-                earlier.close()
+            if previous := self._sandboxes.pop(process.name, None):
+                previous.close()
             if not is_sandboxed(process):
                 for directory in access.writable_directories(process.argv):
                     ownership.reject_planted_links(directory)
@@ -143,7 +148,7 @@ class SandboxManager:
             directories = self._source_directories()
             with ExitStack() as stack:
                 with suppress(OSError):
-                    stack.enter_context(watched(directories, self._changed.set))
+                    stack.enter_context(watch_directories(directories, self._changed.set))
                 while not await self._refresh() or directories == self._source_directories():
                     await wait_at_most(POLL_SECONDS, self._changed, self._clock)
                     await self._clock.sleep(SETTLE_SECONDS)
@@ -163,12 +168,12 @@ class SandboxManager:
         return has_changed
 
     def _source_directories(self) -> set[Path]:
-        found: set[Path] = set()
+        directories: set[Path] = set()
         for sandbox in self._sandboxes.values():
-            found |= sandbox.mirror.inputs.directories
+            directories |= sandbox.mirror.inputs.directories
             for source in sandbox.mirror.sources:
-                found |= {source.parent, Path(os.path.realpath(source)).parent}
-        return set(filter(os.path.isdir, found))
+                directories |= {source.parent, Path(os.path.realpath(source)).parent}
+        return set(filter(os.path.isdir, directories))
 
     def close(self) -> None:
         """Removes all sandboxes, with their copies of keys. The components must have exited."""

@@ -9,14 +9,17 @@ from contextlib import suppress
 from pathlib import Path
 
 from skiff.cluster.sandbox import access
-from skiff.cluster.sandbox.rootfs import inside, make_directory
+from skiff.cluster.sandbox.rootfs import host_path, make_directory
 
 MAX_FILE_BYTES = 64 << 20
 
 
 class Mirror:
     def __init__(self, root: Path, argv: Sequence[str], uid: int, own_etcd: Path) -> None:
-        self._root, self._argv, self._uid, self._own_etcd = root, argv, uid, own_etcd
+        self._root = root
+        self._argv = argv
+        self._uid = uid
+        self._own_etcd = own_etcd
         flags = dict(access.flags_of(argv))
         #: What the component can write to is never a source.
         self.writable = access.writable_directories(argv)
@@ -39,7 +42,7 @@ class Mirror:
         self._versions = {}
         inputs = access.inputs_of(self._argv)
         for directory in filter(Path.is_dir, inputs.directories):
-            copy = make_directory(inside(self._root, directory))
+            copy = make_directory(host_path(self._root, directory))
             inputs.files.update(directory / name for name in (*os.listdir(directory), *os.listdir(copy)))
         inputs.files = {file for file in inputs.files if not any(map(file.is_relative_to, self.writable))}
         # New files first: a changed configuration file may refer to them.
@@ -60,7 +63,7 @@ class Mirror:
         self._versions = versions
 
     def _copy(self, source: Path) -> None:
-        target = inside(self._root, source)
+        target = host_path(self._root, source)
         if not source.is_file():
             if target.is_file() and not source.exists():
                 make_directory(target.parent)  # rejects links
@@ -80,7 +83,7 @@ class Mirror:
 
     def _link(self, socket: Path) -> None:
         """Hard-links the datastore's socket, so that requests take no detour; an external one needs a relay."""
-        target = inside(self._root, socket)
+        target = host_path(self._root, socket)
         make_directory(target.parent)
         if socket != access.absolute(str(self._own_etcd)):
             self.inputs.sockets.add(socket)
@@ -101,7 +104,7 @@ class Mirror:
 
 def _version(path: Path) -> tuple[int, ...]:
     try:
-        found = path.stat()
+        file_stat = path.stat()
     except OSError:
         return ()
-    return found.st_ino, found.st_size, found.st_ctime_ns
+    return file_stat.st_ino, file_stat.st_size, file_stat.st_ctime_ns

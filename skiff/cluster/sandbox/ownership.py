@@ -12,7 +12,7 @@ from component_base.durability import make_directories
 _DATASTORE_ENTRY = re.compile(r".*\.(wal|snap|tmp|db)(\.\w+)?")
 
 
-def hand_over(directory: Path, uid: int) -> list[Path]:
+def transfer_ownership(directory: Path, uid: int) -> list[Path]:
     """Makes `uid` the owner of the directory and of the datastore's files in it. Raises OSError.
 
     Returns the directories to mount: this one, and those that root has linked into it by an absolute path, such as a
@@ -25,13 +25,13 @@ def hand_over(directory: Path, uid: int) -> list[Path]:
     for parent, name in _entries(directory):
         entry = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
         try:
-            found = os.fstat(entry)
-            if not stat.S_ISLNK(found.st_mode):
+            file_stat = os.fstat(entry)
+            if not stat.S_ISLNK(file_stat.st_mode):
                 os.chown(name, uid, uid, dir_fd=parent, follow_symlinks=False)
-            elif found.st_uid == 0:
+            elif file_stat.st_uid == 0:
                 destination = Path(os.readlink("", dir_fd=entry))
                 if destination.is_absolute() and destination.is_dir() and not destination.is_relative_to(directory):
-                    directories += hand_over(destination, uid)
+                    directories += transfer_ownership(destination, uid)
         finally:
             os.close(entry)
     return directories
@@ -50,8 +50,8 @@ def create_file(path: Path, uid: int) -> Path:
 def reject_planted_links(directory: Path) -> None:
     """Raises OSError if a datastore that runs as root would follow a link that another user has created."""
     for parent, name in _entries(directory) if directory.is_dir() else ():
-        found = os.lstat(name, dir_fd=parent)
-        if stat.S_ISLNK(found.st_mode) and found.st_uid != 0:
+        file_stat = os.lstat(name, dir_fd=parent)
+        if stat.S_ISLNK(file_stat.st_mode) and file_stat.st_uid != 0:
             raise OSError(f"{directory} contains a symbolic link {name!r} that root has not created; remove it")
 
 

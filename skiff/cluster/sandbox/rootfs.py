@@ -24,7 +24,7 @@ KERNEL_PATHS = ("/proc", "/sys", "/dev/null", "/dev/zero", "/dev/random", "/dev/
 TEMPORARY = Path("/.skiff/tmp")
 
 
-def inside(root: Path, path: Path) -> Path:
+def host_path(root: Path, path: Path) -> Path:
     """Returns where the host sees what the component sees at `path`."""
     return root / path.relative_to("/")
 
@@ -64,7 +64,7 @@ class RootFilesystem:
         if not below:
             self.bind(path, path)
             return
-        directory = make_directory(inside(self._root, path))
+        directory = make_directory(host_path(self._root, path))
         for entry in path.iterdir() if is_public(path.stat().st_mode) else ():
             if entry in below:
                 continue
@@ -75,7 +75,7 @@ class RootFilesystem:
 
     def bind(self, source: Path, path: Path, *, read_only: bool = True) -> None:
         """Makes the host's `source` appear at `path`."""
-        target = inside(self._root, path)
+        target = host_path(self._root, path)
         if not target.exists():
             make_directory(target if source.is_dir() else target.parent)
             target.touch()
@@ -85,7 +85,7 @@ class RootFilesystem:
 
     def link(self, path: Path, destination: Path) -> None:
         """Creates a symbolic link, unless a mount provides `path` already."""
-        target = inside(self._root, path)
+        target = host_path(self._root, path)
         if not os.path.lexists(target):
             make_directory(target.parent)
             target.symlink_to(destination)
@@ -94,7 +94,7 @@ class RootFilesystem:
         """Adds the kernel's filesystems and a temporary directory, then makes this the root of the process."""
         for path in filter(Path.exists, map(Path, KERNEL_PATHS)):
             self.bind(path, path, read_only=False)
-        temporary = make_directory(inside(self._root, TEMPORARY))
+        temporary = make_directory(host_path(self._root, TEMPORARY))
         mount("tmpfs", str(temporary), "tmpfs", MS_NOSUID | MS_NODEV | MS_NOEXEC, f"size=64m,mode=700,uid={uid}")
         _make_read_only(self._root)
         mounting.switch_root(str(self._root))
@@ -112,5 +112,5 @@ def _is_reachable(path: Path, trees: Collection[Path]) -> bool:
 
 def _make_read_only(target: Path) -> None:
     # In a user namespace, a remount fails if it would clear a flag.
-    kept = os.statvfs(target).f_flag & MS_NOEXEC
-    mount("", str(target), "", MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV | kept)
+    preserved_flags = os.statvfs(target).f_flag & MS_NOEXEC
+    mount("", str(target), "", MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV | preserved_flags)

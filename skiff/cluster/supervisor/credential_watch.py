@@ -17,7 +17,7 @@ from skiff.cluster.pki.config_maps import COLLECTION, ROTATION
 
 log = logging.getLogger(__name__)
 
-FIRST_RETRY_SECONDS, LAST_RETRY_SECONDS = 1.0, 15.0
+MIN_RETRY_SECONDS, MAX_RETRY_SECONDS = 1.0, 15.0
 
 
 async def run(settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
@@ -31,7 +31,7 @@ async def run(settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
             due.clear()
             if not await _sync(layout):
                 due.set()
-                await clock.sleep(LAST_RETRY_SECONDS)
+                await clock.sleep(MAX_RETRY_SECONDS)
 
 
 async def _sync(layout: Layout) -> bool:
@@ -51,7 +51,8 @@ async def _sync(layout: Layout) -> bool:
 
 async def _watch(name: str, settings: ClusterSettings, layout: Layout, clock: Clock, due: asyncio.Event) -> None:
     """Sets `due` for each new version of a ConfigMap that concerns this node."""
-    seen, delay = "", FIRST_RETRY_SECONDS
+    seen = ""
+    delay = MIN_RETRY_SECONDS
     while True:
         await clock.sleep(delay)
         started = clock.monotonic()
@@ -69,8 +70,9 @@ async def _watch(name: str, settings: ClusterSettings, layout: Layout, clock: Cl
                         active = (config_map.get("data") or {}).get("active", "").split()
                         if version != seen and (name != ROTATION or settings.node_name in active):
                             due.set()
-                        seen, delay = version, FIRST_RETRY_SECONDS
+                        seen = version
+                        delay = MIN_RETRY_SECONDS
             except failures() as error:
                 log.debug("watching ConfigMap %s: %s", name, error)
-        was_connected = clock.monotonic() - started > LAST_RETRY_SECONDS
-        delay = FIRST_RETRY_SECONDS if was_connected else min(delay * 1.3, LAST_RETRY_SECONDS)
+        was_connected = clock.monotonic() - started > MAX_RETRY_SECONDS
+        delay = MIN_RETRY_SECONDS if was_connected else min(delay * 1.3, MAX_RETRY_SECONDS)

@@ -33,19 +33,19 @@ from skiff.cluster.host.probe import Prober
 from skiff.cluster.sandbox.manager import SandboxManager, is_sandboxed
 from skiff.cluster.supervisor import launch, log_rotation, periodic_tasks, status
 
-BACKOFF_FIRST_SECONDS = 0.25
-BACKOFF_LAST_SECONDS = 30.0
+MIN_BACKOFF_SECONDS = 0.25
+MAX_BACKOFF_SECONDS = 30.0
 HEALTHY_SECONDS = 60.0  # a process that ran for so long is restarted without a delay
-PROBE_FIRST_SECONDS = 0.05
-PROBE_LAST_SECONDS = 1.0
-PUBLISH_AGAIN_SECONDS = 10.0
+MIN_PROBE_INTERVAL_SECONDS = 0.05
+MAX_PROBE_INTERVAL_SECONDS = 1.0
+PUBLISH_RETRY_SECONDS = 10.0
 EXIT_TIMEOUT_SECONDS = 10.0  # for a component that the plan no longer has
 
 log = logging.getLogger(__name__)
 
 
 def backoff_seconds(failures: int) -> float:
-    return min(BACKOFF_LAST_SECONDS, BACKOFF_FIRST_SECONDS * 2.0 ** min(failures, 20))
+    return min(MAX_BACKOFF_SECONDS, MIN_BACKOFF_SECONDS * 2.0 ** min(failures, 20))
 
 
 class Supervisor:
@@ -76,13 +76,13 @@ class Supervisor:
         self.status = status.ClusterStatus(
             supervisor_pid=os.getpid(),
             started=clock.now(),
-            processes=[_at_first(process, self._adoptable.get(process.name)) for process in processes],
+            processes=[_initial_status(process, self._adoptable.get(process.name)) for process in processes],
         )
         self._by_name = {p.name: p for p in self.status.processes}
         #: Components that are being started, and are not in the status file yet.
         self._unrecorded = 0
-        self._told_ready = False
-        self._publishes_again = False
+        self._notified_ready = False
+        self._publish_retry_pending = False
 
     async def run(self) -> None:
         """Runs until `stop` is called, then terminates all processes and waits for them."""
@@ -92,14 +92,14 @@ class Supervisor:
         for process in self._processes:
             if (running := self._adoptable.get(process.name)) and running.uid:
                 self._sandboxes.adopt(replace(process, argv=tuple(running.argv)), running.uid)
-        log_files = [self._layout.log_of(name) for name in (*self._by_name, "supervisor")]
+        log_files = [self._layout.log_path(name) for name in (*self._by_name, "supervisor")]
         background = [
             spawn(restart_on_failure(self._sandboxes.run, "sandbox updates", self._clock), "sandbox updates"),
             spawn(log_rotation.run(log_files, self._clock), "log rotation"),
         ]
         try:
             async with asyncio.TaskGroup() as group:
-                loops = [group.create_task(self._keep(process)) for process in self._processes]
+                loops = [group.create_task(self._supervise_process(process)) for process in self._processes]
                 await self._stopping.wait()
                 for loop in loops:
                     loop.cancel()
@@ -118,14 +118,14 @@ class Supervisor:
         self.status.shutting_down = True
         self._publish()
 
-    async def hand_over(self, become_next: Callable[[], None]) -> None:
+    async def hand_over(self, callback: Callable[[], None]) -> None:
         """Calls `callback` once the status file lists every running component."""
         while self._unrecorded:
-            await self._clock.sleep(PROBE_FIRST_SECONDS)
+            await self._clock.sleep(MIN_PROBE_INTERVAL_SECONDS)
         if not self._stopping.is_set():  # the next one would start everything again
-            become_next()
+            callback()
 
-    async def _keep(self, process: Process) -> None:
+    async def _supervise_process(self, process: Process) -> None:
         """Keeps one process running: waits for its dependencies, starts or adopts it, probes it, and restarts it with
         backoff.
         """
@@ -135,18 +135,19 @@ class Supervisor:
             await asyncio.gather(*(self._ready[name].wait() for name in process.needs if name in self._ready))
             if self._is_released(process):
                 return
-            began, written = self._clock.monotonic(), launch.size(self._layout.log_of(process.name))
+            started = self._clock.monotonic()
+            log_offset = launch.file_size(self._layout.log_path(process.name))
             self._unrecorded += 1
             try:
-                pid, ended = await self._start(process)
+                pid, exited = await self._start(process)
                 _protect(process, pid)
                 if state.pid != pid:
                     state.pid, state.argv = pid, list(process.argv)
-                    self._set(state, "starting")
+                    self._set_state(state, "starting")
             except (OSError, settings.SettingsError) as error:
                 log.error("cannot start %s: %s", process.name, error)
                 state.last_exit = f"could not start: {error}"
-                self._set(state, "backoff")
+                self._set_state(state, "backoff")
                 failures += 1
                 await self._clock.sleep(backoff_seconds(failures))
                 continue
@@ -154,24 +155,25 @@ class Supervisor:
                 self._unrecorded -= 1
             probing = asyncio.ensure_future(self._probe(process, state))
             try:
-                reason = await ended
+                reason = await exited
             finally:
                 probing.cancel()
                 await asyncio.wait([probing])  # unlike `await probing`, it tells our own cancellation from the probe's
             self._ready[process.name].clear()
             if self._is_released(process):
-                self._set(state, "stopped")
+                self._set_state(state, "stopped")
                 return
             # A key rotation restarts a component several times within a minute; that is not a crash loop.
             was_terminated = state.state == "ready" and reason == describe_exit(0)
             if reason.startswith("exited with code ") and not was_terminated:
                 with contextlib.suppress(OSError):
-                    said = launch.last_logged_error(self._layout.log_of(process.name), written)
-                    reason = f"{reason}: {said}" if said else reason
-            failures = 0 if was_terminated or self._clock.monotonic() - began >= HEALTHY_SECONDS else failures + 1
+                    last_error = launch.last_logged_error(self._layout.log_path(process.name), log_offset)
+                    reason = f"{reason}: {last_error}" if last_error else reason
+            failures = 0 if was_terminated or self._clock.monotonic() - started >= HEALTHY_SECONDS else failures + 1
             state.restarts += 1
-            state.pid, state.last_exit = 0, reason
-            self._set(state, "backoff")
+            state.pid = 0
+            state.last_exit = reason
+            self._set_state(state, "backoff")
             log.warning("%s %s; restarting it in %.2f s", process.name, reason, backoff_seconds(failures))
             await self._clock.sleep(backoff_seconds(failures))
 
@@ -183,18 +185,18 @@ class Supervisor:
         return self.status.shutting_down and process.name == "kubelet"
 
     async def _start(self, process: Process) -> tuple[int, asyncio.Future[str]]:
-        earlier = self._adoptable.pop(process.name, None)
-        if earlier is not None and self._can_adopt(earlier, process):
-            log.info("adopted %s, pid %d", process.name, earlier.pid)
-            for field in earlier.__struct_fields__:
-                setattr(self._by_name[process.name], field, getattr(earlier, field))
+        previous = self._adoptable.pop(process.name, None)
+        if previous is not None and self._can_adopt(previous, process):
+            log.info("adopted %s, pid %d", process.name, previous.pid)
+            for field in previous.__struct_fields__:
+                setattr(self._by_name[process.name], field, getattr(previous, field))
             self._publish()
-            return earlier.pid, wait_for_pid(earlier.pid, reap=True)
-        if earlier is not None and status.is_running(earlier.pid, earlier.argv):
-            await terminate_pid(earlier.pid, process.stop_seconds, reap=True)
+            return previous.pid, wait_for_pid(previous.pid, reap=True)
+        if previous is not None and status.is_running(previous.pid, previous.argv):
+            await terminate_pid(previous.pid, process.stop_seconds, reap=True)
         if self._guard is not None:
             await asyncio.to_thread(self._guard, process.name)
-        path = self._layout.log_of(process.name)
+        path = self._layout.log_path(process.name)
         path.parent.mkdir(parents=True, exist_ok=True)  # people delete old logs with their directory
         command, variables, uid = await self._sandboxes.prepare(process)
         # Otherwise containerd would send systemd READY=1 on the supervisor's behalf.
@@ -206,17 +208,17 @@ class Supervisor:
         self._children[process.name] = child
         self._by_name[process.name].uid = uid
 
-        async def end() -> str:
+        async def wait_for_exit() -> str:
             return describe_exit(await child.wait())
 
-        return child.pid, asyncio.ensure_future(end())
+        return child.pid, asyncio.ensure_future(wait_for_exit())
 
     async def _probe(self, process: Process, state: status.ProcessStatus) -> None:
-        pause = PROBE_FIRST_SECONDS
+        delay = MIN_PROBE_INTERVAL_SECONDS
         while not await self._prober.is_ready(process.probe):
-            await self._clock.sleep(pause)
-            pause = min(PROBE_LAST_SECONDS, pause * 1.2)
-        self._set(state, "ready")
+            await self._clock.sleep(delay)
+            delay = min(MAX_PROBE_INTERVAL_SECONDS, delay * 1.2)
+        self._set_state(state, "ready")
         self._ready[process.name].set()
 
     async def _terminate_all(self) -> None:
@@ -224,10 +226,12 @@ class Supervisor:
 
         Independent ones stop concurrently, since each may be slow if other nodes are already down.
         """
-        ended = {process.name: asyncio.Event() for process in self._processes}
+        exited = {process.name: asyncio.Event() for process in self._processes}
 
-        async def end(process: Process) -> None:
-            await asyncio.gather(*(ended[one.name].wait() for one in self._processes if process.name in one.needs))
+        async def terminate(process: Process) -> None:
+            await asyncio.gather(
+                *(exited[other.name].wait() for other in self._processes if process.name in other.needs)
+            )
             state = self._by_name[process.name]
             # A launcher has no command line at the moment when it executes its component.
             child = self._children.get(process.name)
@@ -236,31 +240,31 @@ class Supervisor:
                 if is_running and not await terminate_pid(state.pid, process.stop_seconds):
                     log.warning("%s did not exit within %g s, and was killed", process.name, process.stop_seconds)
                 state.pid = 0
-                self._set(state, "stopped")
+                self._set_state(state, "stopped")
             finally:
-                ended[process.name].set()
+                exited[process.name].set()
 
-        await asyncio.gather(*map(end, self._processes))
+        await asyncio.gather(*map(terminate, self._processes))
 
-    def _set(self, process: status.ProcessStatus, state: status.State) -> None:
+    def _set_state(self, process: status.ProcessStatus, state: status.State) -> None:
         if process.state != state:
             process.state, process.since = state, self._clock.now()
         self._publish()
 
     def _publish(self) -> None:
         try:
-            status.note(self._layout.status, self.status)
+            status.write_json(self._layout.status, self.status)
         except OSError as error:  # With a full disk, the cluster must continue to run.
             log.error("cannot write %s: %s", self._layout.status, error)
-            if not self._publishes_again:
-                self._publishes_again = True
-                asyncio.get_running_loop().call_later(PUBLISH_AGAIN_SECONDS, self._publish_again)
-        if self.status.all_ready and not self._told_ready:
-            self._told_ready = True
+            if not self._publish_retry_pending:
+                self._publish_retry_pending = True
+                asyncio.get_running_loop().call_later(PUBLISH_RETRY_SECONDS, self._retry_publish)
+        if self.status.all_ready and not self._notified_ready:
+            self._notified_ready = True
             systemd.notify("READY=1")
 
-    def _publish_again(self) -> None:
-        self._publishes_again = False
+    def _retry_publish(self) -> None:
+        self._publish_retry_pending = False
         self._publish()
 
 
@@ -275,7 +279,7 @@ def _protect(process: Process, pid: int) -> None:
         log.info("this host does not allow oom_score_adj %d for %s", process.oom_score_adj, process.name)
 
 
-def _at_first(process: Process, running: status.ProcessStatus | None) -> status.ProcessStatus:
+def _initial_status(process: Process, running: status.ProcessStatus | None) -> status.ProcessStatus:
     """Returns a component's initial status.
 
     It includes the PID of an adoptable process, so that the next supervisor can find it too.
@@ -287,7 +291,7 @@ def _at_first(process: Process, running: status.ProcessStatus | None) -> status.
     )
 
 
-def execute_next(layout: Layout) -> None:
+def exec_next_supervisor(layout: Layout) -> None:
     """Execs the supervisor that `launch.replace_supervisor` recorded, or this one again.
 
     The PID stays the same, so systemd notices nothing and the components remain its children. Returns only if exec
@@ -307,36 +311,39 @@ def execute_next(layout: Layout) -> None:
 
 
 async def supervise(layout: Layout, finish: bool) -> None:
-    wanted = settings.load(layout.settings)
-    if wanted is None:
+    node = settings.load(layout.settings)
+    if node is None:
         raise SystemExit(f"supervisor: no cluster in {layout.state}; `skiff up` creates one")
     clock = SystemClock()
     try:  # The directory is emptied by a boot, so after a boot all components start with one version.
-        held = msgspec.json.decode(layout.held_back.read_bytes(), type=dict[str, list[str]])
+        pinned = msgspec.json.decode(layout.held_back.read_bytes(), type=dict[str, list[str]])
     except (OSError, msgspec.MsgspecError):
-        held = {}
-    processes = [replace(one, argv=tuple(held.get(one.name, one.argv))) for one in plan.processes(wanted, layout)]
+        pinned = {}
+    processes = [
+        replace(planned, argv=tuple(pinned.get(planned.name, planned.argv))) for planned in plan.processes(node, layout)
+    ]
     if any(process.name == "kubelet" for process in processes):
-        await asyncio.to_thread(shared_mounts.share, layout)
+        await asyncio.to_thread(shared_mounts.make_shared, layout)
     supervisor = Supervisor(
-        processes, layout, clock, Prober(), held.keys(), partial(storage.before_start, wanted, layout)
+        processes, layout, clock, Prober(), pinned.keys(), partial(storage.before_start, node, layout)
     )
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, supervisor.stop)
+    for signum in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(signum, supervisor.stop)
     tasks = [
-        spawn(task, "periodic task of the supervisor") for task in periodic_tasks.all_of(wanted, layout, clock, finish)
+        spawn(task, "periodic task of the supervisor")
+        for task in periodic_tasks.create_all(node, layout, clock, finish)
     ]
 
-    def succeed() -> None:
-        tasks.append(spawn(supervisor.hand_over(lambda: execute_next(layout)), "hand over"))
+    def replace_self() -> None:
+        tasks.append(spawn(supervisor.hand_over(lambda: exec_next_supervisor(layout)), "hand over"))
 
     def begin_shutdown() -> None:
         for task in tasks:
             task.cancel()
         tasks.append(spawn(supervisor.hand_over(supervisor.release_kubelet), "release the kubelet"))
 
-    loop.add_signal_handler(signal.SIGHUP, succeed)
+    loop.add_signal_handler(signal.SIGHUP, replace_self)
     loop.add_signal_handler(signal.SIGUSR1, begin_shutdown)
     layout.supervisor_pid.write_text(f"{os.getpid()}\n")
     try:

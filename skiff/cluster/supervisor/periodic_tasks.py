@@ -12,7 +12,7 @@ from functools import partial
 
 from component_base.clock import Clock
 from component_base.privileges import set_oom_score_adj
-from component_base.tasks import clock_changed, first_of
+from component_base.tasks import first_of, wait_for_clock_jump
 from skiff.cluster.config import schedule
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.host import fallback_address, service_routes
@@ -27,45 +27,45 @@ POLL_SECONDS = 3_600.0
 RETRY_SECONDS = 30.0
 
 
-def all_of(node: ClusterSettings, layout: Layout, clock: Clock, finish: bool) -> list[Coroutine[None, None, None]]:
+def create_all(node: ClusterSettings, layout: Layout, clock: Clock, finish: bool) -> list[Coroutine[None, None, None]]:
     """Returns the supervisor's background coroutines. With `finish`, includes the remaining phases of `skiff up`."""
     may_move = node.role == "worker" and all(":" in address for address in node.explicit_node_ips)
     move = partial(finish_start, layout, clock) if may_move else None
-    found = [
-        renew_each_day(layout, clock),
+    tasks = [
+        renew_daily(layout, clock),
         credential_watch.run(node, layout, clock),
         ControlPlaneDiscovery(node, layout, clock).run(),
-        fallback_address.keep(node.node_ips, clock, move, node.node_interface),
+        fallback_address.maintain(node.node_ips, clock, move, node.node_interface),
         service_routes.maintain(node, clock),
     ]
     if finish:
-        found.append(finish_start(layout, clock))
+        tasks.append(finish_start(layout, clock))
     if files := node.backup_schedule(layout):
-        found.append(back_up(files, layout, clock, delay=0 if node.backups else schedule.DEFAULT_DELAY))
+        tasks.append(back_up(files, layout, clock, delay=0 if node.backups else schedule.DEFAULT_DELAY))
     if timing := schedule.read_timing(layout.backup_repository):
         next_time = partial(schedule.next_repository_time, layout.backup_repository)
         delay = min(schedule.DEFAULT_DELAY, timing.every_seconds)
-        found.append(_repeat_backup("--now", next_time, timing.every_seconds, delay, layout, clock))
-    return found
+        tasks.append(_repeat_backup("--now", next_time, timing.every_seconds, delay, layout, clock))
+    return tasks
 
 
-async def renew_each_day(layout: Layout, clock: Clock) -> None:
+async def renew_daily(layout: Layout, clock: Clock) -> None:
     """Renews due certificates daily. Uses the wall clock, since certificates expire by it."""
-    looked = clock.now()
+    last_check = clock.now()
     while True:
-        await first_of(clock.sleep(POLL_SECONDS), clock_changed(clock))
-        if abs(clock.now() - looked) >= DAY_SECONDS:
-            looked = clock.now()
-            await _run(layout, "certs", "renew", "--due")
+        await first_of(clock.sleep(POLL_SECONDS), wait_for_clock_jump(clock))
+        if abs(clock.now() - last_check) >= DAY_SECONDS:
+            last_check = clock.now()
+            await _run_skiff(layout, "certs", "renew", "--due")
 
 
 async def finish_start(layout: Layout, clock: Clock) -> None:
     """Repeats `skiff up` until it succeeds, since other control-plane nodes may start later than this one."""
-    while not await _run(layout, "up", "--no-kubeconfig", "--no-wait"):
+    while not await _run_skiff(layout, "up", "--no-kubeconfig", "--no-wait"):
         await clock.sleep(RETRY_SECONDS)
 
 
-async def back_up(files: schedule.Backups, layout: Layout, clock: Clock, delay: float = 0) -> None:
+async def back_up(files: schedule.BackupSchedule, layout: Layout, clock: Clock, delay: float = 0) -> None:
     """Writes backup files forever, the first after `delay` seconds at the earliest."""
     await _repeat_backup("--scheduled", partial(schedule.next_time, files), files.every_seconds, delay, layout, clock)
 
@@ -76,27 +76,28 @@ async def _repeat_backup(
     """Runs `skiff backup FLAG` whenever it is due. A failed backup is retried after a tenth of the interval."""
     if delay:
         await clock.sleep(delay)
-    tried = float("-inf")
+    last_attempt = float("-inf")
     while True:
-        now, since = clock.now(), clock.monotonic() - tried
-        left = max(next_time(now) - now, interval / 10 - since)
-        if left <= 0:
-            tried = clock.monotonic()
-            await _run(layout, "backup", flag)
+        now = clock.now()
+        elapsed = clock.monotonic() - last_attempt
+        remaining = max(next_time(now) - now, interval / 10 - elapsed)
+        if remaining <= 0:
+            last_attempt = clock.monotonic()
+            await _run_skiff(layout, "backup", flag)
         else:
-            await clock.sleep(min(POLL_SECONDS, left))
+            await clock.sleep(min(POLL_SECONDS, remaining))
 
 
-async def _run(layout: Layout, *words: str) -> bool:
+async def _run_skiff(layout: Layout, *args: str) -> bool:
     """Runs a skiff command and returns whether it succeeded. Its output goes to the supervisor's log."""
-    command = (sys.executable, "-m", "skiff", *words, f"--state-dir={layout.state}")
+    command = (sys.executable, "-m", "skiff", *args, f"--state-dir={layout.state}")
     try:
         child = await asyncio.create_subprocess_exec(*command, stdin=asyncio.subprocess.DEVNULL)
         set_oom_score_adj(child.pid, 0)  # a backup must not inherit the supervisor's protection
         code = await child.wait()
     except OSError as error:  # too little memory or too many processes
-        log.warning("`skiff %s` could not run: %s", " ".join(words), error)
+        log.warning("`skiff %s` could not run: %s", " ".join(args), error)
         return False
     if code:
-        log.warning("`skiff %s` failed; will retry", " ".join(words))
+        log.warning("`skiff %s` failed; will retry", " ".join(args))
     return code == 0

@@ -48,22 +48,22 @@ def read(path: Path) -> ClusterStatus | None:
 
 
 def processes(path: Path) -> list[ProcessStatus]:
-    return found.processes if (found := read(path)) else []
+    return current.processes if (current := read(path)) else []
 
 
-def note(path: Path, content: object) -> None:
+def write_json(path: Path, content: object) -> None:
     """Writes `content` as JSON, atomically."""
-    part = path.with_suffix(".part")
-    part.write_bytes(msgspec.json.encode(content))
-    part.replace(path)
+    temporary = path.with_suffix(".part")
+    temporary.write_bytes(msgspec.json.encode(content))
+    temporary.replace(path)
 
 
-def is_running(pid: int, argv: list[str], any_program: bool = False) -> bool:
+def is_running(pid: int, argv: list[str], any_executable: bool = False) -> bool:
     """Returns whether `pid` still has this command line; PIDs are reused.
 
     With `any_executable`, ignores argv[0], since another installation of skiff has its own Python.
     """
-    first = 1 if any_program else 0
+    first = 1 if any_executable else 0
     return pid > 0 and command_line(pid)[first:] == argv[first:] != []
 
 
@@ -73,11 +73,11 @@ def command_line(pid: int) -> list[str]:
         text = Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0")
     except OSError:
         return []
-    words = os.fsdecode(text).split("\0") if text else []
-    return words[4:] if words[1:3] == ["-m", LAUNCHER] else words
+    argv = os.fsdecode(text).split("\0") if text else []
+    return argv[4:] if argv[1:3] == ["-m", LAUNCHER] else argv
 
 
-def as_started(state: Path) -> Path:
+def canonical_state_dir(state: Path) -> Path:
     """Returns the path under which the running supervisor knows this state directory, or else `state`.
 
     Processes are recognized by their arguments. Through a symbolic link or `..`, a running node would seem stopped.
@@ -93,9 +93,9 @@ def as_started(state: Path) -> Path:
 
 def find(matches: Callable[[list[str]], bool]) -> list[int]:
     """Returns the PIDs whose command line matches. Skips other PID namespaces: nodes in containers use our paths."""
-    found = []
+    pids = []
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
         with suppress(OSError):
             if matches(command_line(pid)) and os.path.samefile(f"/proc/{pid}/ns/pid", "/proc/self/ns/pid"):
-                found.append(pid)
-    return found
+                pids.append(pid)
+    return pids

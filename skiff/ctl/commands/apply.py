@@ -17,42 +17,42 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from apimachinery.patch import merge_patch
 from kubeclient.discovery import Resource
-from kubeclient.rest import APPLY, MERGE, STRATEGIC
+from kubeclient.rest import APPLY_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH
 from kubeclient.rest_mapper import RESTMapper, UnknownResourceError
 from skiff.ctl import three_way_merge
 from skiff.ctl.commands.delete import delete_for_recreate
 from skiff.ctl.failures import AlreadyReportedError, CommandError
 from skiff.ctl.options import command, group
 from skiff.ctl.printing.documents import list_of, to_yaml, without_managed_fields
-from skiff.ctl.printing.formats import printer, report
+from skiff.ctl.printing.formats import get_printer, print_result
 from skiff.ctl.session import Session
 from skiff.ctl.targets import (
     ObjectTarget,
-    at,
     delete_options,
     for_creation,
-    lasting,
     list_objects,
-    manifests,
+    load_manifests,
     patch_object,
     select_targets,
+    target_for_manifest,
+    write_params,
 )
 from skiff.ctl.three_way_merge import LAST_APPLIED
 
-CLIENT_SIDE = "skiffctl-client-side-apply"
+CLIENT_SIDE_MANAGER = "skiffctl-client-side-apply"
 #: Servers let only this manager take over fields that were applied without --server-side.
-SERVER_SIDE = "kubectl"
-_TRIES = 9
+SERVER_SIDE_MANAGER = "kubectl"
+_MAX_ATTEMPTS = 9
 #: The default for --prune-allowlist.
-_PRUNED = {
+_DEFAULT_PRUNE_KINDS = {
     "v1": "ConfigMap Endpoints Namespace PersistentVolume PersistentVolumeClaim Pod ReplicationController Secret "
     "Service",
     "batch/v1": "Job CronJob",
     "networking.k8s.io/v1": "Ingress",
     "apps/v1": "DaemonSet Deployment ReplicaSet StatefulSet",
 }
-_MEMORY: Obj = {"manager": "kubectl-last-applied", "operation": "Apply", "fieldsType": "FieldsV1"}
-_MEMORY["fieldsV1"] = {"f:metadata": {"f:annotations": {f"f:{LAST_APPLIED}": {}}}}
+_LAST_APPLIED_MANAGER: Obj = {"manager": "kubectl-last-applied", "operation": "Apply", "fieldsType": "FieldsV1"}
+_LAST_APPLIED_MANAGER["fieldsV1"] = {"f:metadata": {"f:annotations": {f"f:{LAST_APPLIED}": {}}}}
 
 
 @group("apply", "files selector all output dry-run manager validate cascade grace-period timeout subresource")
@@ -63,7 +63,7 @@ _MEMORY["fieldsV1"] = {"f:metadata": {"f:annotations": {f"f:{LAST_APPLIED}": {}}
 @click.option("--prune-allowlist", multiple=True, help="Prune only these types, such as core/v1/ConfigMap.")
 @click.option("--overwrite/--no-overwrite", default=True, hidden=True)
 @click.option("--openapi-patch/--no-openapi-patch", default=True, hidden=True)
-async def apply_command(session: Session, **given: Any) -> None:
+async def apply_command(session: Session, **options: Any) -> None:
     """Create or update objects from manifests, removing fields that are no longer in them.
 
     \b
@@ -71,93 +71,101 @@ async def apply_command(session: Session, **given: Any) -> None:
     cat x.yaml | skiffctl apply -f - --server-side
     skiffctl apply -f manifests/ --prune -l app=hello
     """
-    _check(given)
-    objects = manifests(session, given)
-    catalog = await session.catalog()  # a discovery error is reported once, not per object
-    pruned = _pruned_types(catalog, given["prune_allowlist"], session.flags.namespace) if given["prune"] else []
-    shape, done = printer(given["output"]), []
-    for place, obj in objects:
-        with session.failures.at(place):
-            target = await _found(session, obj)
-            response, what = await applied(session, target, obj, given)
+    _validate_flags(options)
+    objects = load_manifests(session, options)
+    catalog = await session.rest_mapper()  # a discovery error is reported once, not per object
+    pruned = _pruned_types(catalog, options["prune_allowlist"], session.flags.namespace) if options["prune"] else []
+    render = get_printer(options["output"])
+    results = []
+    for source, obj in objects:
+        with session.failures.at(source):
+            target = await _resolve_with_retry(session, obj)
+            response, outcome = await apply_object(session, target, obj, options)
             if response["metadata"].get("deletionTimestamp"):
                 session.warn(f"{target} is being deleted, so the applied changes will be lost")
-            if shape is None:
-                report(response, what, given["output"], given["dry_run"])
-            done.append(response)
-    if shape is not None and done:
-        click.echo(shape(done[0] if len(done) == 1 else list_of(done)), nl=False)
-    if not session.failures.met:
-        await _prune(session, given, pruned, done)
+            if render is None:
+                print_result(response, outcome, options["output"], options["dry_run"])
+            results.append(response)
+    if render is not None and results:
+        click.echo(render(results[0] if len(results) == 1 else list_of(results)), nl=False)
+    if not session.failures.has_errors:
+        await _prune(session, options, pruned, results)
 
 
 def _pruned_types(catalog: RESTMapper, allowed: Sequence[str], namespace: str | None) -> list[Resource]:
-    if any(word.count("/") != 2 for word in allowed):
+    if any(gvk.count("/") != 2 for gvk in allowed):
         raise CommandError("write --prune-allowlist as GROUP/VERSION/KIND, such as core/v1/ConfigMap")
     if allowed:
-        return [catalog.of_kind(*word.removeprefix("core/").rpartition("/")[::2]) for word in allowed]
-    types = [catalog.of_kind(version, kind) for version, kinds in _PRUNED.items() for kind in kinds.split()]
+        return [catalog.for_kind(*gvk.removeprefix("core/").rpartition("/")[::2]) for gvk in allowed]
+    types = [
+        catalog.for_kind(version, kind) for version, kinds in _DEFAULT_PRUNE_KINDS.items() for kind in kinds.split()
+    ]
     # With --namespace, skip cluster-scoped types, or other namespaces would be pruned. kubectl warns that it will do
     # the same.
-    return [one for one in types if one.namespaced or not namespace]
+    return [resource for resource in types if resource.namespaced or not namespace]
 
 
-async def _prune(session: Session, given: Obj, types: list[Resource], applied: list[Obj]) -> None:
+async def _prune(session: Session, options: Obj, types: list[Resource], applied: list[Obj]) -> None:
     """Deletes what was applied earlier and is not among `applied`, in their namespaces and that of --namespace."""
-    kept = {one["metadata"].get("uid") for one in applied}
-    places = {session.flags.namespace, *(one["metadata"].get("namespace") for one in applied)}
-    for type_ in sorted(types, key=lambda one: not one.namespaced):
-        for place in sorted(filter(None, places)) if type_.namespaced else [""]:
-            for obj in await list_objects(session, ObjectTarget(type_, place), given["selector"]):
-                if obj["metadata"]["uid"] in kept or LAST_APPLIED not in (obj["metadata"].get("annotations") or {}):
+    applied_uids = {item["metadata"].get("uid") for item in applied}
+    namespaces = {session.flags.namespace, *(item["metadata"].get("namespace") for item in applied)}
+    for type_ in sorted(types, key=lambda item: not item.namespaced):
+        for namespace in sorted(filter(None, namespaces)) if type_.namespaced else [""]:
+            for obj in await list_objects(session, ObjectTarget(type_, namespace), options["selector"]):
+                if obj["metadata"]["uid"] in applied_uids or LAST_APPLIED not in (
+                    obj["metadata"].get("annotations") or {}
+                ):
                     continue
-                if given["dry_run"] != "client":
-                    path = type_.path(place, obj["metadata"]["name"])
-                    await session.client.delete(path, delete_options(given), lasting(given["dry_run"]))
-                report(obj, "pruned", given["output"], given["dry_run"])
+                if options["dry_run"] != "client":
+                    path = type_.path(namespace, obj["metadata"]["name"])
+                    await session.client.delete(path, delete_options(options), write_params(options["dry_run"]))
+                print_result(obj, "pruned", options["output"], options["dry_run"])
 
 
-def _check(given: Obj) -> None:
+def _validate_flags(options: Obj) -> None:
     """Raises CommandError for incompatible flags."""
-    server_side, prune = given["server_side"], given["prune"]
-    chosen_ones = given["all_"] or given["selector"]
+    server_side = options["server_side"]
+    prune = options["prune"]
+    has_selection = options["all_"] or options["selector"]
     no_dry_run = "--dry-run=client doesn't work with --server-side (did you mean --dry-run=server instead?)"
-    for mistake, is_made in (
-        ("must specify one of -f and -k", not (given["filename"] or given["kustomize"])),
-        ("--overwrite=false is not supported; --server-side keeps what others have changed", not given["overwrite"]),
-        (no_dry_run, server_side and given["dry_run"] == "client"),
-        ("--subresource can only be specified for --server-side", given["subresource"] and not server_side),
-        ("--force cannot be used with --dry-run=server", given["force"] and given["dry_run"] == "server"),
-        ("--force cannot be used with --server-side", given["force"] and server_side),
-        ("all resources selected for prune without explicitly passing --all", prune and not chosen_ones),
+    for message, is_violated in (
+        ("must specify one of -f and -k", not (options["filename"] or options["kustomize"])),
+        ("--overwrite=false is not supported; --server-side keeps what others have changed", not options["overwrite"]),
+        (no_dry_run, server_side and options["dry_run"] == "client"),
+        ("--subresource can only be specified for --server-side", options["subresource"] and not server_side),
+        ("--force cannot be used with --dry-run=server", options["force"] and options["dry_run"] == "server"),
+        ("--force cannot be used with --server-side", options["force"] and server_side),
+        ("all resources selected for prune without explicitly passing --all", prune and not has_selection),
         ("--prune cannot be used with --server-side", prune and server_side),
     ):
-        if is_made:
-            raise CommandError(mistake)
+        if is_violated:
+            raise CommandError(message)
 
 
-async def _found(session: Session, obj: dict[str, Any]) -> ObjectTarget:
+async def _resolve_with_retry(session: Session, obj: dict[str, Any]) -> ObjectTarget:
     """Resolves a manifest's target, retrying discovery: its CRD may have just been applied."""
-    for pause in (0.0, 0.3, 1.0):
+    for delay in (0.0, 0.3, 1.0):
         with contextlib.suppress(UnknownResourceError):
-            return await at(session, obj)
-        await session.clock.sleep(pause)
-        await session.catalog(anew=True)
-    return await at(session, obj)
+            return await target_for_manifest(session, obj)
+        await session.clock.sleep(delay)
+        await session.rest_mapper(refresh=True)
+    return await target_for_manifest(session, obj)
 
 
-async def applied(session: Session, target: ObjectTarget, obj: Obj, given: Obj) -> tuple[Obj, str]:
+async def apply_object(session: Session, target: ObjectTarget, obj: Obj, options: Obj) -> tuple[Obj, str]:
     """Applies a manifest. Returns the resulting object and the outcome, such as "created" or "unchanged"."""
     if target.namespace:
         # Added like kubectl does; otherwise a file applied by kubectl would seem to have lost its namespace.
         obj = {**obj, "metadata": {**obj["metadata"], "namespace": target.namespace}}
-    if given["server_side"]:
-        return await _server_side_apply(session, target, obj, given), "serverside-applied"
-    modified, dry_run = three_way_merge.with_last_applied(obj), given["dry_run"]
-    given = given | {"field_manager": given["field_manager"] or CLIENT_SIDE}
+    if options["server_side"]:
+        return await _server_side_apply(session, target, obj, options), "serverside-applied"
+    modified = three_way_merge.with_last_applied(obj)
+    dry_run = options["dry_run"]
+    options = options | {"field_manager": options["field_manager"] or CLIENT_SIDE_MANAGER}
 
     async def create(new: Obj) -> Obj:
-        params, path = lasting(dry_run, given["field_manager"], given["validate"]), target.type.path(target.namespace)
+        params = write_params(dry_run, options["field_manager"], options["validate"])
+        path = target.type.path(target.namespace)
         return await session.client.create(path, merge_patch.apply({}, for_creation(new)), params)  # without nulls
 
     current = await session.client.find(target.path)
@@ -170,15 +178,15 @@ async def applied(session: Session, target: ObjectTarget, obj: Obj, given: Obj) 
             "which is required by apply. skiffctl apply should only be used on resources created declaratively by "
             "either create --save-config or apply. The missing annotation will be patched automatically."
         )
-    patch, content_type = difference(original or {}, modified, current, target)
+    patch, content_type = compute_patch(original or {}, modified, current, target)
     if not patch:
         return current, "unchanged"
     try:
-        return await patch_object(session, target, current, patch, given, content_type), "configured"
+        return await patch_object(session, target, current, patch, options, content_type), "configured"
     except StatusError as error:
-        if error.code not in (409, 422) or not given.get("force"):
+        if error.code not in (409, 422) or not options.get("force"):
             raise
-    await delete_for_recreate(session, [target], given)
+    await delete_for_recreate(session, [target], options)
     try:
         return await create(modified), "configured"
     except StatusError:
@@ -186,23 +194,23 @@ async def applied(session: Session, target: ObjectTarget, obj: Obj, given: Obj) 
         raise
 
 
-async def _server_side_apply(session: Session, target: ObjectTarget, obj: Obj, given: Obj) -> Obj:
-    target = target.below(given.get("subresource", ""))
-    params = lasting(given["dry_run"], given["field_manager"] or SERVER_SIDE, given["validate"])
-    if given["force_conflicts"]:
+async def _server_side_apply(session: Session, target: ObjectTarget, obj: Obj, options: Obj) -> Obj:
+    target = target.with_subresource(options.get("subresource", ""))
+    params = write_params(options["dry_run"], options["field_manager"] or SERVER_SIDE_MANAGER, options["validate"])
+    if options["force_conflicts"]:
         params["force"] = "true"
-    for _ in range(_TRIES):
+    for _ in range(_MAX_ATTEMPTS):
         try:
-            after = await session.client.patch(target.path, obj, APPLY, params)
+            after = await session.client.patch(target.path, obj, APPLY_PATCH, params)
         except StatusError as error:
             if error.code == 409 and error.causes:
                 error.message += "\nReview these fields, which others manage, or take them over with --force-conflicts."
             raise
-        if given["dry_run"] != "none" or not (managers := _migrate_managed_fields(after, params["fieldManager"])):
+        if options["dry_run"] != "none" or not (managers := _migrate_managed_fields(after, params["fieldManager"])):
             break
         moved = {"managedFields": managers, "resourceVersion": after["metadata"]["resourceVersion"]}
         with tolerate(409):  # a concurrent write
-            await session.client.patch(target.path, {"metadata": moved}, MERGE)
+            await session.client.patch(target.path, {"metadata": moved}, MERGE_PATCH)
     return after
 
 
@@ -214,98 +222,110 @@ def _migrate_managed_fields(obj: Obj, name: str) -> list[Obj]:
     migrate.
     """
     entries: list[Obj] = obj["metadata"].get("managedFields") or []
-    old = [one for one in entries if one["operation"] == "Update" and one["manager"].endswith("client-side-apply")]
-    own = next((one for one in entries if (one["manager"], one["operation"]) == (name, "Apply")), {})
-    fields = reduce(merge_patch.apply, [one["fieldsV1"] for one in old], own.get("fieldsV1"))
-    kept = [_MEMORY | {"apiVersion": one["apiVersion"], "time": one["time"]} for one in old[:1]]
-    if not kept:
+    client_side = [
+        entry for entry in entries if entry["operation"] == "Update" and entry["manager"].endswith("client-side-apply")
+    ]
+    own = next((entry for entry in entries if (entry["manager"], entry["operation"]) == (name, "Apply")), {})
+    fields = reduce(merge_patch.apply, [entry["fieldsV1"] for entry in client_side], own.get("fieldsV1"))
+    annotation_owner = [
+        _LAST_APPLIED_MANAGER | {"apiVersion": entry["apiVersion"], "time": entry["time"]} for entry in client_side[:1]
+    ]
+    if not annotation_owner:
         return []
-    return [entry | {"fieldsV1": fields} if entry is own else entry for entry in entries if entry not in old] + kept
+    return [
+        entry | {"fieldsV1": fields} if entry is own else entry for entry in entries if entry not in client_side
+    ] + annotation_owner
 
 
-def difference(original: Obj, modified: Obj, current: Obj, target: ObjectTarget) -> tuple[Obj, str]:
+def compute_patch(original: Obj, modified: Obj, current: Obj, target: ObjectTarget) -> tuple[Obj, str]:
     """Returns the three-way merge patch for client-side apply, and its content type."""
     from apimachinery.schema import type_of
     from apimachinery.schema.nodes import SchemaNode
 
     node = type_of(target.type.group, target.type.version, target.type.kind)
     patch = three_way_merge.strategic_patch(original, modified, current, node or SchemaNode())
-    return patch, STRATEGIC if node else MERGE
+    return patch, STRATEGIC_MERGE_PATCH if node else MERGE_PATCH
 
 
-@command("view-last-applied", "words files selector all", above=apply_command)
+@command("view-last-applied", "words files selector all", parent=apply_command)
 @click.option("-o", "--output", type=click.Choice(["yaml", "json"]), default="yaml", help="Output format.")
-async def view_last_applied_command(session: Session, output: str, **given: Any) -> None:
+async def view_last_applied_command(session: Session, output: str, **options: Any) -> None:
     """Show the last-applied-configuration annotation of objects."""
-    for target in await select_targets(session, given):
-        report(_last(target.seen or await session.client.get(target.path)), "", output)
+    for target in await select_targets(session, options):
+        print_result(_require_last_applied(target.cached or await session.client.get(target.path)), "", output)
 
 
-@command("set-last-applied", "files output dry-run manager", above=apply_command)
+@command("set-last-applied", "files output dry-run manager", parent=apply_command)
 @click.option("--create-annotation", is_flag=True, help="Create the annotation if it is missing.")
-async def set_last_applied_command(session: Session, **given: Any) -> None:
+async def set_last_applied_command(session: Session, **options: Any) -> None:
     """Set the last-applied-configuration annotation from files, without changing anything else."""
-    for place, obj in manifests(session, given):
-        with session.failures.at(place):
-            before = await session.client.get((target := await at(session, obj)).path)
-            if not given["create_annotation"]:
-                _last(before)
+    for source, obj in load_manifests(session, options):
+        with session.failures.at(source):
+            before = await session.client.get((target := await target_for_manifest(session, obj)).path)
+            if not options["create_annotation"]:
+                _require_last_applied(before)
             if target.namespace:
                 obj["metadata"]["namespace"] = target.namespace
-            notes = {LAST_APPLIED: three_way_merge.with_last_applied(obj)["metadata"]["annotations"][LAST_APPLIED]}
-            after = await patch_object(session, target, before, {"metadata": {"annotations": notes}}, given)
-            report(after, "configured", given["output"], given["dry_run"])
+            annotations = {
+                LAST_APPLIED: three_way_merge.with_last_applied(obj)["metadata"]["annotations"][LAST_APPLIED]
+            }
+            after = await patch_object(session, target, before, {"metadata": {"annotations": annotations}}, options)
+            print_result(after, "configured", options["output"], options["dry_run"])
 
 
-def _last(obj: Obj) -> Obj:
+def _require_last_applied(obj: Obj) -> Obj:
     """Raises CommandError if the object was never applied."""
-    if (found := three_way_merge.last_applied(obj)) is None:
+    if (configuration := three_way_merge.last_applied(obj)) is None:
         raise CommandError(f"no last-applied-configuration annotation found on resource: {obj['metadata']['name']}")
-    return found
+    return configuration
 
 
 @command("diff", "files selector manager")
 @click.option("--server-side", is_flag=True, help="Diff against the result of server-side apply.")
 @click.option("--force-conflicts", is_flag=True, help="With --server-side, take ownership of conflicting fields.")
-async def diff_command(session: Session, **given: Any) -> int:
+async def diff_command(session: Session, **options: Any) -> int:
     """Show what `apply` would change. Exits with 1 if there are differences, and 2 on error."""
     try:
-        return await _differ(session, {**given, "dry_run": "server", "validate": "Strict"})
+        return await _diff(session, {**options, "dry_run": "server", "validate": "Strict"})
     except Exception as error:
         raise AlreadyReportedError(2) from error
 
 
-async def _differ(session: Session, given: Obj) -> int:
-    pairs, program = [], os.environ.get("KUBECTL_EXTERNAL_DIFF")
-    for place, obj in manifests(session, given):
-        with session.failures.at(place):
-            target = await at(session, obj)
+async def _diff(session: Session, options: Obj) -> int:
+    pairs = []
+    diff_tool = os.environ.get("KUBECTL_EXTERNAL_DIFF")
+    for source, obj in load_manifests(session, options):
+        with session.failures.at(source):
+            target = await target_for_manifest(session, obj)
             before = await session.client.find(target.path)
-            after, _ = await applied(session, target, obj, given)
+            after, _ = await apply_object(session, target, obj, options)
             type_ = target.type
             name = ".".join(filter(None, (type_.group, type_.version, type_.kind, target.namespace, target.name)))
-            old, new = _shown(before, after, "before") if before else "", _shown(after, before or {}, "after")
+            old, new = (
+                _render_for_diff(before, after, "before") if before else "",
+                _render_for_diff(after, before or {}, "after"),
+            )
             lines = difflib.unified_diff(old.splitlines(True), new.splitlines(True), f"LIVE/{name}", f"MERGED/{name}")
             pairs.append((name, old, new))
-            if not program:
+            if not diff_tool:
                 click.echo("".join(lines), nl=False)
-    session.failures.end()
-    return _compared(program, pairs) if program else int(any(old != new for _, old, new in pairs))
+    session.failures.raise_if_failed()
+    return _run_external_diff(diff_tool, pairs) if diff_tool else int(any(old != new for _, old, new in pairs))
 
 
-def _compared(program: str, pairs: list[tuple[str, str, str]]) -> int:
+def _run_external_diff(diff_tool: str, pairs: list[tuple[str, str, str]]) -> int:
     """Runs a diff tool on two directories with one file per object. Returns its exit code."""
     with TemporaryDirectory(prefix="LIVE-") as live, TemporaryDirectory(prefix="MERGED-") as merged:
         for name, old, new in pairs:
             Path(live, name).write_text(old)
             Path(merged, name).write_text(new)
-        return subprocess.run([*shlex.split(program), live, merged], check=False).returncode
+        return subprocess.run([*shlex.split(diff_tool), live, merged], check=False).returncode
 
 
-def _shown(obj: Obj, other: Obj, when: str) -> str:
+def _render_for_diff(obj: Obj, other: Obj, side: str) -> str:
     """Renders an object as YAML. Masks Secret values, marking those that differ from `other`."""
     obj = merge_patch.apply(without_managed_fields(obj), {"metadata": {"annotations": {LAST_APPLIED: None}}})
     if obj.get("kind") == "Secret" and (data := obj.get("data")):
         both = data | (other.get("data") or {})
-        obj = obj | {"data": {key: "***" if data[key] == both[key] else f"*** ({when})" for key in data}}
+        obj = obj | {"data": {key: "***" if data[key] == both[key] else f"*** ({side})" for key in data}}
     return to_yaml(obj)

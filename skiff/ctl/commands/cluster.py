@@ -7,10 +7,10 @@ import click
 
 from apimachinery.errors import StatusError, tolerate
 from skiff.ctl.options import command, group
-from skiff.ctl.printing.columns import show
+from skiff.ctl.printing.columns import print_table
 from skiff.ctl.printing.documents import to_json, without_managed_fields
 from skiff.ctl.session import Session
-from skiff.ctl.targets import list_objects, of_type
+from skiff.ctl.targets import list_objects, target_for_resource
 
 _LABEL = "kubernetes.io/cluster-service=true"
 
@@ -23,54 +23,56 @@ async def cluster_info_command(session: Session) -> None:
         services = await session.client.get("/api/v1/namespaces/kube-system/services", {"labelSelector": _LABEL})
     click.echo(f"Kubernetes control plane is running at {session.config.server}")
     for service in services.get("items") or ():
-        metadata, spec = service["metadata"], service["spec"]
+        metadata = service["metadata"]
+        spec = service["spec"]
         ports = spec.get("ports") or [{}]
         name = ":".join(filter(None, (metadata["name"], ports[0].get("name"))))
         base = f"{session.config.server}/api/v1/namespaces/{metadata['namespace']}/services/{name}/proxy"
-        what = (metadata.get("labels") or {}).get("kubernetes.io/name") or metadata["name"]
-        click.echo(f"{what} is running at {base}")
+        display_name = (metadata.get("labels") or {}).get("kubernetes.io/name") or metadata["name"]
+        click.echo(f"{display_name} is running at {base}")
     click.echo("\nTo further debug and diagnose cluster problems, use 'skiffctl cluster-info dump'.")
 
 
-_TYPES = ("events", "replicationcontrollers", "services", "daemonsets", "deployments", "replicasets", "pods")
+_DUMPED_RESOURCES = ("events", "replicationcontrollers", "services", "daemonsets", "deployments", "replicasets", "pods")
 
 
-@command("dump", "everywhere", above=cluster_info_command)
+@command("dump", "everywhere", parent=cluster_info_command)
 @click.option("--namespaces", default="", help="Comma-separated namespaces to dump.")
 async def dump_command(session: Session, everywhere: bool, namespaces: str) -> None:
     """Dump nodes, events, workloads, Services, pods and logs for debugging."""
-    places = [one for one in namespaces.split(",") if one] or ["kube-system", session.namespace]
+    selected = [item for item in namespaces.split(",") if item] or ["kube-system", session.namespace]
     if everywhere:
-        places = [one["metadata"]["name"] for one in await list_objects(session, await of_type(session, "namespaces"))]
-    _print(await list_objects(session, await of_type(session, "nodes")))
-    for place in dict.fromkeys(places):
-        for word in _TYPES:
-            pods = await list_objects(session, await of_type(session, word, place))
+        selected = [
+            item["metadata"]["name"]
+            for item in await list_objects(session, await target_for_resource(session, "namespaces"))
+        ]
+    _print(await list_objects(session, await target_for_resource(session, "nodes")))
+    for namespace in dict.fromkeys(selected):
+        for resource in _DUMPED_RESOURCES:
+            pods = await list_objects(session, await target_for_resource(session, resource, namespace))
             _print(pods)
         for pod in pods:
             name = pod["metadata"]["name"]
-            for container in (one["name"] for one in pod["spec"]["containers"]):
-                click.echo(f"==== START logs for container {container} of pod {place}/{name} ====")
+            for container in (item["name"] for item in pod["spec"]["containers"]):
+                click.echo(f"==== START logs for container {container} of pod {namespace}/{name} ====")
                 try:
-                    path = f"/api/v1/namespaces/{place}/pods/{name}/log"
+                    path = f"/api/v1/namespaces/{namespace}/pods/{name}/log"
                     text = await session.client.get_bytes(path, {"container": container}, accept="*/*")
                     click.echo(text.decode(errors="replace"), nl=False)
                 except StatusError as error:
                     click.echo(error.message)
-                click.echo(f"==== END logs for container {container} of pod {place}/{name} ====")
+                click.echo(f"==== END logs for container {container} of pod {namespace}/{name} ====")
 
 
 def _print(objects: list[dict[str, Any]]) -> None:
     click.echo(to_json(without_managed_fields({"apiVersion": "v1", "kind": "List", "items": objects})), nl=False)
 
 
-_HEADS = ["NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND", "VERBS", "CATEGORIES"]
+_HEADERS = ["NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND", "VERBS", "CATEGORIES"]
 
 
 @command("api-resources", "no-headers")
-@click.option(
-    "-o", "--output", type=click.Choice(["", "wide", "name"]), default="", help="Output format."
-)
+@click.option("-o", "--output", type=click.Choice(["", "wide", "name"]), default="", help="Output format.")
 @click.option(
     "--namespaced",
     type=bool,
@@ -82,27 +84,33 @@ _HEADS = ["NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND", "VERBS", "CA
 @click.option("--verbs", default="", help="Only list resources that support all of these verbs.")
 @click.option("--categories", default="", help="Only list resources in these categories.")
 @click.option("--sort-by", type=click.Choice(["", "name", "kind"]), default="", help="Field to sort by.")
-async def api_resources_command(session: Session, output: str, no_headers: bool, **given: Any) -> None:
+async def api_resources_command(session: Session, output: str, no_headers: bool, **options: Any) -> None:
     """List the API resources that the server supports."""
-    verbs, categories = ({*given[key].split(",")} - {""} for key in ("verbs", "categories"))
-    found = [
-        one
-        for one in (await session.catalog()).types
-        if one.preferred and one.verbs and verbs <= {*one.verbs} and categories <= {*one.categories}
-        if given["namespaced"] in (None, one.namespaced) and given["api_group"] in (None, one.group)
+    verbs, categories = ({*options[key].split(",")} - {""} for key in ("verbs", "categories"))
+    resources = [
+        resource
+        for resource in (await session.rest_mapper()).types
+        if resource.preferred and resource.verbs and verbs <= {*resource.verbs} and categories <= {*resource.categories}
+        if options["namespaced"] in (None, resource.namespaced) and options["api_group"] in (None, resource.group)
     ]
     orders = {"name": ("plural",), "kind": ("kind",), "": ("group", "plural")}
-    found.sort(key=attrgetter(*orders[given["sort_by"]]))
-    rows = [] if no_headers or output == "name" else [_HEADS]
-    for one in found:
-        cells = [one.plural, ",".join(one.short_names), one.api_version, str(one.namespaced).lower(), one.kind]
-        cells += [",".join(one.verbs), ",".join(one.categories)]
-        rows.append([one.group_resource] if output == "name" else cells)
-    show(rows if output == "wide" else [row[:5] for row in rows])
+    resources.sort(key=attrgetter(*orders[options["sort_by"]]))
+    rows = [] if no_headers or output == "name" else [_HEADERS]
+    for resource in resources:
+        cells = [
+            resource.plural,
+            ",".join(resource.short_names),
+            resource.api_version,
+            str(resource.namespaced).lower(),
+            resource.kind,
+        ]
+        cells += [",".join(resource.verbs), ",".join(resource.categories)]
+        rows.append([resource.group_resource] if output == "name" else cells)
+    print_table(rows if output == "wide" else [row[:5] for row in rows])
 
 
 @command("api-versions")
 async def api_versions_command(session: Session) -> None:
     """List the API versions that the server supports, as group/version."""
-    for version in sorted((await session.catalog()).versions):
+    for version in sorted((await session.rest_mapper()).versions):
         click.echo(version)

@@ -13,14 +13,14 @@ from skiff.cluster.config import user_kubeconfig
 from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.printing.columns import show
+from skiff.ctl.printing.columns import print_table
 from skiff.ctl.printing.documents import to_yaml
-from skiff.ctl.printing.formats import printer
-from skiff.ctl.session import Flags, Session, kubeconfig_paths, merged_document
+from skiff.ctl.printing.formats import get_printer
+from skiff.ctl.session import Flags, Session, kubeconfig_paths, load_merged_kubeconfig
 
 config_command = CommandGroup("config", help="View and modify kubeconfig files.")
 _EMPTY: dict[str, Any] = {"apiVersion": "v1", "kind": "Config", "clusters": [], "contexts": [], "users": []}
-_SECRET = {
+_REDACTIONS = {
     "certificate-authority-data": "DATA+OMITTED",
     "client-certificate-data": "DATA+OMITTED",
     "client-key-data": "DATA+OMITTED",
@@ -28,7 +28,7 @@ _SECRET = {
     "password": "REDACTED",
 }
 #: Mutually exclusive fields. Setting one clears the others, since clients would prefer stale data to a new path.
-_ONE_OF = (
+_EXCLUSIVE_FIELDS = (
     {"certificate-authority", "certificate-authority-data", "insecure-skip-tls-verify"},
     {"client-certificate", "client-certificate-data"},
     {"client-key", "client-key-data"},
@@ -43,11 +43,11 @@ def edit_kubeconfig(flags: Flags, key: str, name: str = "") -> Iterator[dict[str
     paths = kubeconfig_paths(flags)
     documents = {path: user_kubeconfig.read(path) or {} for path in paths if path.exists()}
 
-    def holds(document: dict[str, Any]) -> bool:
+    def has_key(document: dict[str, Any]) -> bool:
         value = document.get(key)
-        return any(one.get("name") == name for one in value or ()) if name else bool(value)
+        return any(item.get("name") == name for item in value or ()) if name else bool(value)
 
-    path = next((path for path, document in documents.items() if holds(document)), next(iter(documents), paths[0]))
+    path = next((path for path, document in documents.items() if has_key(document)), next(iter(documents), paths[0]))
     document = documents.get(path) or copy.deepcopy(_EMPTY)
     yield document
     user_kubeconfig.write(path, document)
@@ -60,34 +60,34 @@ def edit_kubeconfig(flags: Flags, key: str, name: str = "") -> Iterator[dict[str
 @click.option("--merge/--no-merge", default=True, hidden=True)
 def view(session: Session, raw: bool, minify: bool, flatten: bool, merge: bool, output: str) -> None:
     """Show the merged kubeconfig."""
-    document = {**_EMPTY, "current-context": "", **merged_document(session.flags)}
+    document = {**_EMPTY, "current-context": "", **load_merged_kubeconfig(session.flags)}
     if session.flags.context:
         document["current-context"] = session.flags.context
     if minify:
-        document = _minified(document)
+        document = _minify(document)
     if flatten:
         for entry in (*document["clusters"], *document["users"]):
             body = entry.get("cluster") or entry.get("user") or {}
             for name in {"certificate-authority", "client-certificate", "client-key"} & body.keys():
                 body[f"{name}-data"] = b64encode(Path(body.pop(name)).read_bytes()).decode()
     elif not raw:
-        document = _redacted(document)
-    click.echo((printer(output) or to_yaml)(document), nl=False)
+        document = _redact(document)
+    click.echo((get_printer(output) or to_yaml)(document), nl=False)
 
 
-def _redacted(value: Any) -> Any:
+def _redact(value: Any) -> Any:
     if isinstance(value, dict):
-        return {key: _SECRET[key] if key in _SECRET and one else _redacted(one) for key, one in value.items()}
-    return [_redacted(one) for one in value] if isinstance(value, list) else value
+        return {key: _REDACTIONS[key] if key in _REDACTIONS and item else _redact(item) for key, item in value.items()}
+    return [_redact(item) for item in value] if isinstance(value, list) else value
 
 
-def _minified(document: dict[str, Any]) -> dict[str, Any]:
+def _minify(document: dict[str, Any]) -> dict[str, Any]:
     name = document["current-context"]
-    context = next((one for one in document["contexts"] if one["name"] == name), None)
+    context = next((item for item in document["contexts"] if item["name"] == name), None)
     if context is None:
         raise CommandError("current-context must exist in order to minify")
     keep = {"clusters": context["context"].get("cluster"), "users": context["context"].get("user"), "contexts": name}
-    return document | {key: [one for one in document[key] if one["name"] == keep[key]] for key in keep}
+    return document | {key: [item for item in document[key] if item["name"] == keep[key]] for key in keep}
 
 
 @command("get-contexts", "no-headers", config_command)
@@ -95,22 +95,22 @@ def _minified(document: dict[str, Any]) -> dict[str, Any]:
 @click.option("-o", "--output", type=click.Choice(["", "name"]), default="", help="Output format.")
 def get_contexts(session: Session, name: str, output: str, no_headers: bool) -> None:
     """List the contexts."""
-    document = merged_document(session.flags)
-    found = {one["name"]: one.get("context") or {} for one in document.get("contexts") or ()}
-    if name and name not in found:
+    document = load_merged_kubeconfig(session.flags)
+    contexts = {item["name"]: item.get("context") or {} for item in document.get("contexts") or ()}
+    if name and name not in contexts:
         raise CommandError(f"context {name} not found")
     rows = [] if no_headers or output == "name" else [["CURRENT", "NAME", "CLUSTER", "AUTHINFO", "NAMESPACE"]]
-    for one in [name] if name else sorted(found):
-        mark = "*" if one == document.get("current-context") else ""
-        cells = [str(found[one].get(key) or "") for key in ("cluster", "user", "namespace")]
-        rows.append([one] if output == "name" else [mark, one, *cells])
-    show(rows)
+    for item in [name] if name else sorted(contexts):
+        mark = "*" if item == document.get("current-context") else ""
+        cells = [str(contexts[item].get(key) or "") for key in ("cluster", "user", "namespace")]
+        rows.append([item] if output == "name" else [mark, item, *cells])
+    print_table(rows)
 
 
 @command("current-context", "", config_command)
 def current_context(session: Session) -> None:
     """Print the current context."""
-    name = merged_document(session.flags).get("current-context")
+    name = load_merged_kubeconfig(session.flags).get("current-context")
     if not name:
         raise CommandError("current-context is not set")
     click.echo(name)
@@ -120,25 +120,25 @@ def current_context(session: Session) -> None:
 @click.argument("name")
 def use_context(session: Session, name: str) -> None:
     """Set the current context."""
-    if not any(one["name"] == name for one in merged_document(session.flags).get("contexts") or ()):
+    if not any(item["name"] == name for item in load_merged_kubeconfig(session.flags).get("contexts") or ()):
         raise CommandError(f'no context exists with the name: "{name}"')
     with edit_kubeconfig(session.flags, "current-context") as document:
         document["current-context"] = name
     click.echo(f'Switched to context "{name}".')
 
 
-def _put(flags: Flags, kind: str, name: str, fields: dict[str, Any]) -> str:
+def _upsert_entry(flags: Flags, kind: str, name: str, fields: dict[str, Any]) -> str:
     """Creates or updates a kubeconfig entry; empty and false values remove fields. Returns "created" or "modified"."""
     with edit_kubeconfig(flags, f"{kind}s", name) as document:
         entries = document[f"{kind}s"] = document.get(f"{kind}s") or []  # kubectl writes null for none
-        entry = next((one for one in entries if one["name"] == name), None)
+        entry = next((item for item in entries if item["name"] == name), None)
         new = {key: value for key, value in fields.items() if value}
         if entry is None:
             entries.append({"name": name, kind: new})
             return "created"
-        gone = {key for group in _ONE_OF if group & new.keys() for key in group}
-        gone |= {key for key, value in fields.items() if value in ("", False)}
-        entry[kind] = {key: value for key, value in (entry.get(kind) or {}).items() if key not in gone} | new
+        cleared = {key for group in _EXCLUSIVE_FIELDS if group & new.keys() for key in group}
+        cleared |= {key for key, value in fields.items() if value in ("", False)}
+        entry[kind] = {key: value for key, value in (entry.get(kind) or {}).items() if key not in cleared} | new
         return "modified"
 
 
@@ -149,20 +149,20 @@ def set_context(session: Session, name: str, current: bool) -> None:
     """Create or update a context from --cluster, --user and --namespace."""
     flags = session.flags
     if current:
-        name = str(merged_document(flags).get("current-context") or "")
+        name = str(load_merged_kubeconfig(flags).get("current-context") or "")
     if not name:
         raise CommandError("you must specify a non-empty context name or --current")
     fields = {"cluster": flags.cluster, "user": flags.user, "namespace": flags.namespace}
-    click.echo(f'Context "{name}" {_put(flags, "context", name, fields)}.')
+    click.echo(f'Context "{name}" {_upsert_entry(flags, "context", name, fields)}.')
 
 
 #: The known field names, needed to split property paths because entry names may contain dots.
 _FIELDS = {"cluster", "user", "namespace", "server", "tls-server-name", "proxy-url", "tokenFile", "token"}.union(
-    *_ONE_OF
+    *_EXCLUSIVE_FIELDS
 )
 
 
-def _place(path: str) -> tuple[str, str, str]:
+def _parse_property_path(path: str) -> tuple[str, str, str]:
     """The list, entry and field of `clusters.my.home.server`; the last two may be empty. Raises CommandError."""
     kind, _, name = path.partition(".")
     rest, _, field = name.rpartition(".")
@@ -177,11 +177,11 @@ def _place(path: str) -> tuple[str, str, str]:
 @click.option("--set-raw-bytes", is_flag=True, help="Base64-encode VALUE, for fields like client-key-data.")
 def set_property(session: Session, path: str, value: str, set_raw_bytes: bool) -> None:
     """Set a property, such as current-context, contexts.NAME.namespace or users.NAME.token."""
-    kind, name, field = _place(path)
+    kind, name, field = _parse_property_path(path)
     if field:
         text = "".join(value.split()) if field.endswith("-data") else value  # base64 often has line breaks
         new = b64encode(value.encode()).decode() if set_raw_bytes else text
-        _put(session.flags, kind[:-1], name, {field: new == "true" if field.startswith("insecure") else new})
+        _upsert_entry(session.flags, kind[:-1], name, {field: new == "true" if field.startswith("insecure") else new})
     elif path == "current-context":
         with edit_kubeconfig(session.flags, path) as document:
             document[path] = value
@@ -194,7 +194,7 @@ def set_property(session: Session, path: str, value: str, set_raw_bytes: bool) -
 @click.argument("path")
 def unset_property(session: Session, path: str) -> None:
     """Remove a property, an entry such as contexts.NAME, or a whole section."""
-    _unset(session.flags, *_place(path))
+    _unset(session.flags, *_parse_property_path(path))
     click.echo(f'Property "{path}" unset.')
 
 
@@ -202,7 +202,7 @@ def _unset(flags: Flags, kind: str, name: str, field: str = "") -> None:
     with edit_kubeconfig(flags, kind, name) as document:
         if not name:
             document.pop(kind, None)
-        for entry in [one for one in document.get(kind) or () if one["name"] == name]:
+        for entry in [item for item in document.get(kind) or () if item["name"] == name]:
             if field:
                 entry[kind[:-1]].pop(field, None)
             else:
@@ -214,46 +214,48 @@ def _unset(flags: Flags, kind: str, name: str, field: str = "") -> None:
 @click.argument("new")
 def rename_context(session: Session, old: str, new: str) -> None:
     """Rename a context."""
-    known = merged_document(session.flags)
-    names = [one["name"] for one in known["contexts"]]
+    merged = load_merged_kubeconfig(session.flags)
+    names = [item["name"] for item in merged["contexts"]]
     if old not in names or new in names:
-        why = f"the context {new!r} already exists" if old in names else "it does not exist"
-        raise CommandError(f"cannot rename the context {old!r}: {why}")
+        reason = f"the context {new!r} already exists" if old in names else "it does not exist"
+        raise CommandError(f"cannot rename the context {old!r}: {reason}")
     with edit_kubeconfig(session.flags, "contexts", old) as document:
-        next(one for one in document["contexts"] if one["name"] == old)["name"] = new
-    if known.get("current-context") == old:
+        next(item for item in document["contexts"] if item["name"] == old)["name"] = new
+    if merged.get("current-context") == old:
         with edit_kubeconfig(session.flags, "current-context") as document:
             document["current-context"] = new
     click.echo(f'Context "{old}" renamed to "{new}".')
 
 
-def _declare_set(command_name: str, kind: str, files: str, others: str) -> None:
-    flags = ", ".join(f"--{one}" for one in f"{others} {files}".split())
+def _register_set_command(command_name: str, kind: str, file_flags: str, value_flags: str) -> None:
+    flags = ", ".join(f"--{item}" for item in f"{value_flags} {file_flags}".split())
 
     @command(command_name, "", config_command, f"Create or update a {kind} from {flags}.")
     @click.argument("name")
     @click.option("--embed-certs", is_flag=True, help="Embed the certificate and key files in the kubeconfig.")
     def put(session: Session, name: str, embed_certs: bool) -> None:
-        fields = {one: getattr(session.flags, one.replace("-", "_")) for one in f"{others} {files}".split()}
-        for one in files.split():
-            if path := fields.pop(one):
-                embedded = {f"{one}-data": b64encode(Path(path).read_bytes()).decode()}
-                fields |= embedded if embed_certs else {one: str(Path(path).absolute())}
-        _put(session.flags, kind, name, fields)
+        fields = {
+            item: getattr(session.flags, item.replace("-", "_")) for item in f"{value_flags} {file_flags}".split()
+        }
+        for item in file_flags.split():
+            if path := fields.pop(item):
+                embedded = {f"{item}-data": b64encode(Path(path).read_bytes()).decode()}
+                fields |= embedded if embed_certs else {item: str(Path(path).absolute())}
+        _upsert_entry(session.flags, kind, name, fields)
         click.echo(f'{kind.title()} "{name}" set.')
 
 
-_declare_set(
+_register_set_command(
     "set-cluster", "cluster", "certificate-authority", "server tls-server-name proxy-url insecure-skip-tls-verify"
 )
-_declare_set("set-credentials", "user", "client-certificate client-key", "token")
+_register_set_command("set-credentials", "user", "client-certificate client-key", "token")
 
 
-def _declare(kind: str) -> None:
+def _register_entry_commands(kind: str) -> None:
     @command(f"delete-{kind}", "", config_command, f"Delete a {kind} from the kubeconfig.")
     @click.argument("name")
     def delete(session: Session, name: str) -> None:
-        if all(one["name"] != name for one in merged_document(session.flags)[f"{kind}s"]):
+        if all(item["name"] != name for item in load_merged_kubeconfig(session.flags)[f"{kind}s"]):
             raise CommandError(f"cannot delete {kind} {name}, not in {kubeconfig_paths(session.flags)[0]}")
         _unset(session.flags, f"{kind}s", name)
         click.echo(f"deleted {kind} {name} from {kubeconfig_paths(session.flags)[0]}")
@@ -262,8 +264,10 @@ def _declare(kind: str) -> None:
 
         @command(f"get-{kind}s", "", config_command, f"List the {kind}s.")
         def get(session: Session) -> None:
-            show([["NAME"], *([one["name"]] for one in merged_document(session.flags).get(f"{kind}s") or ())])
+            print_table(
+                [["NAME"], *([item["name"]] for item in load_merged_kubeconfig(session.flags).get(f"{kind}s") or ())]
+            )
 
 
 for _kind in ("context", "cluster", "user"):
-    _declare(_kind)
+    _register_entry_commands(_kind)

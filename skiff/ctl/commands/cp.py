@@ -11,11 +11,11 @@ import click
 
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.pods import container_named
+from skiff.ctl.pods import resolve_container
 from skiff.ctl.session import Session
 from skiff.ctl.streams import StreamOptions, run_remote_stream
 
-_IN_MEMORY = 8 * 1024 * 1024
+_SPOOL_MAX_BYTES = 8 * 1024 * 1024
 
 
 @command("cp", "container")
@@ -29,63 +29,71 @@ async def cp_command(session: Session, source: str, destination: str, container:
     skiffctl cp ./file POD:/tmp/file
     skiffctl cp NAMESPACE/POD:/etc/hosts ./hosts
     """
-    away, here = remote(source), remote(destination)
-    if (pod := away or here) is None or (away and here):
+    remote_source = parse_remote_path(source)
+    remote_target = parse_remote_path(destination)
+    if (pod := remote_source or remote_target) is None or (remote_source and remote_target):
         raise CommandError("one of src or dest must be a local file specification, the other POD:PATH")
     namespace, name, path = pod
     if not path:
         raise CommandError("filepath can not be empty")
-    place = f"/api/v1/namespaces/{namespace or session.namespace}/pods/{name}"
-    chosen, there = container_named(await session.client.get(place), container), PurePosixPath(path)
-    with tempfile.SpooledTemporaryFile(_IN_MEMORY) as packed:
-        if here is None:
-            words = ["tar", "cf", "-", "-C", str(there.parent), there.name or "."]
+    pod_url = f"/api/v1/namespaces/{namespace or session.namespace}/pods/{name}"
+    container_name, remote_path = resolve_container(await session.client.get(pod_url), container), PurePosixPath(path)
+    with tempfile.SpooledTemporaryFile(_SPOOL_MAX_BYTES) as tar_file:
+        if remote_target is None:
+            tar_command = ["tar", "cf", "-", "-C", str(remote_path.parent), remote_path.name or "."]
         else:
             stream_options = StreamOptions()
-            is_folder, _ = await run_remote_stream(
-                session, f"{place}/exec?{stream_options.query(chosen, ['test', '-d', path])}", stream_options
+            test_exit_code, _ = await run_remote_stream(
+                session, f"{pod_url}/exec?{stream_options.query(container_name, ['test', '-d', path])}", stream_options
             )
-            if is_folder == 0:
-                there /= os.path.basename(source.rstrip("/"))  # `dir/.` copies the directory's contents
-            with tarfile.open(fileobj=packed, mode="w|") as archive:
-                archive.add(source, arcname=there.name)
-            packed.seek(0)
-            words = ["tar", *(["--no-same-owner"] if no_preserve else []), "-xmf", "-", "-C", str(there.parent)]
-        output, data = (packed, None) if here is None else (sys.stdout.buffer, packed)
+            if test_exit_code == 0:
+                remote_path /= os.path.basename(source.rstrip("/"))  # `dir/.` copies the directory's contents
+            with tarfile.open(fileobj=tar_file, mode="w|") as archive:
+                archive.add(source, arcname=remote_path.name)
+            tar_file.seek(0)
+            tar_command = [
+                "tar",
+                *(["--no-same-owner"] if no_preserve else []),
+                "-xmf",
+                "-",
+                "-C",
+                str(remote_path.parent),
+            ]
+        output, data = (tar_file, None) if remote_target is None else (sys.stdout.buffer, tar_file)
         stream_options = StreamOptions(stdin=data is not None)
         code, message = await run_remote_stream(
-            session, f"{place}/exec?{stream_options.query(chosen, words)}", stream_options, output, data
+            session, f"{pod_url}/exec?{stream_options.query(container_name, tar_command)}", stream_options, output, data
         )
         if code:
             raise CommandError(message)
-        if here is None:
-            packed.seek(0)
-            unpack(packed, there.name or ".", Path(destination))
+        if remote_target is None:
+            tar_file.seek(0)
+            unpack(tar_file, remote_path.name or ".", Path(destination))
 
 
-def remote(word: str) -> tuple[str, str, str] | None:
+def parse_remote_path(spec: str) -> tuple[str, str, str] | None:
     """Namespace, pod and path of `[NAMESPACE/]POD:PATH`; None for a local path."""
-    place, colon, path = word.partition(":")
-    if not colon or place.startswith((".", "/")):
+    pod_spec, colon, path = spec.partition(":")
+    if not colon or pod_spec.startswith((".", "/")):
         return None
-    namespace, _, pod = place.rpartition("/")
+    namespace, _, pod = pod_spec.rpartition("/")
     return namespace, pod, path
 
 
-def unpack(packed: tempfile.SpooledTemporaryFile[bytes], name: str, destination: Path) -> None:
+def unpack(tar_file: tempfile.SpooledTemporaryFile[bytes], name: str, destination: Path) -> None:
     """Extracts the archive's file `name`, or the contents of that directory, to `destination`.
 
     Skips paths outside it.
     """
-    with tarfile.open(fileobj=packed, mode="r:") as archive:
+    with tarfile.open(fileobj=tar_file, mode="r:") as archive:
         for member in archive:
             if member.name == name and member.isfile() and destination.is_dir():
                 destination /= name
-            below = PurePosixPath(member.name)
-            if ".." in below.parts or below.is_absolute() or not below.is_relative_to(name):
+            member_path = PurePosixPath(member.name)
+            if ".." in member_path.parts or member_path.is_absolute() or not member_path.is_relative_to(name):
                 click.echo(f"warning: file {member.name!r} is outside target destination, skipping", err=True)
                 continue
-            target = destination / below.relative_to(name)
+            target = destination / member_path.relative_to(name)
             if member.isdir():
                 target.mkdir(parents=True, exist_ok=True)
             elif member.isfile():

@@ -18,96 +18,102 @@ from skiff.ctl.command_line import CommandGroup
 from skiff.ctl.editing import edit_object
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import CREATE_OPTIONS, command, group, split_commas
-from skiff.ctl.printing.formats import printer, report
-from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import at, for_creation, lasting, manifests
+from skiff.ctl.printing.formats import get_printer, print_result
+from skiff.ctl.session import Session, parse_seconds
+from skiff.ctl.targets import for_creation, load_manifests, target_for_manifest, write_params
 from skiff.ctl.three_way_merge import with_last_applied
 
 _RBAC = "rbac.authorization.k8s.io"
-Body = Callable[[Session, str, Obj], Awaitable[Obj]]
+ObjectBuilder = Callable[[Session, str, Obj], Awaitable[Obj]]
 
 
 @group("create", f"files selector {CREATE_OPTIONS}")
 @click.option("--edit", is_flag=True, help="Edit each object in $EDITOR before creating it.")
 @click.option("--raw", default="", hidden=True)
-async def create_command(session: Session, **given: Any) -> None:
+async def create_command(session: Session, **options: Any) -> None:
     """Create objects from files or flags.
 
     \b
     skiffctl create -f hello.yaml
     skiffctl create deployment web --image=skiff.local/toolbox
     """
-    if given["raw"]:
-        if given["edit"]:
+    if options["raw"]:
+        if options["edit"]:
             raise CommandError("--raw and --edit are mutually exclusive")
-        await send_raw(session, "POST", given)
+        await send_raw(session, "POST", options)
         return
-    if not given["filename"] and not given["kustomize"]:
+    if not options["filename"] and not options["kustomize"]:
         raise CommandError("must specify one of -f and -k")
-    for place, obj in manifests(session, given):
-        with session.failures.at(place):
-            if given["edit"]:
-                await edit_object(obj, lambda edited: made(session, edited, given))
+    for source, obj in load_manifests(session, options):
+        with session.failures.at(source):
+            if options["edit"]:
+                await edit_object(obj, lambda edited: create_and_print(session, edited, options))
             else:
-                await made(session, obj, given)
+                await create_and_print(session, obj, options)
 
 
-async def send_raw(session: Session, method: str, given: dict[str, Any]) -> None:
+async def send_raw(session: Session, method: str, options: dict[str, Any]) -> None:
     """Sends a file as it is to the path of --raw."""
-    if len(given["filename"]) != 1:
+    if len(options["filename"]) != 1:
         raise CommandError("--raw can only use a single local file or stdin")
-    with click.open_file(given["filename"][0], "rb") as file:
+    with click.open_file(options["filename"][0], "rb") as file:
         headers = {"Content-Type": "application/json"}
-        response = await session.client.request(method, given["raw"], content=file.read(), headers=headers)
+        response = await session.client.request(method, options["raw"], content=file.read(), headers=headers)
     click.echo(response.text)
 
 
-async def made(session: Session, obj: dict[str, Any], given: dict[str, Any], what: str = "created") -> dict[str, Any]:
+async def create_and_print(
+    session: Session, obj: dict[str, Any], options: dict[str, Any], operation: str = "created"
+) -> dict[str, Any]:
     """Creates an object and prints the result. A client-side dry run only prints."""
-    dry_run = given.get("dry_run", "none")
-    if given.get("save_config"):
+    dry_run = options.get("dry_run", "none")
+    if options.get("save_config"):
         obj = with_last_applied(obj)
     if dry_run != "client":
-        target = await at(session, obj, is_new=True)
-        params = lasting(dry_run, given.get("field_manager") or "skiffctl-create", given.get("validate") or "Strict")
+        target = await target_for_manifest(session, obj, is_new=True)
+        params = write_params(
+            dry_run, options.get("field_manager") or "skiffctl-create", options.get("validate") or "Strict"
+        )
         obj = await session.client.create(target.type.path(target.namespace), for_creation(obj), params)
     elif session.flags.namespace and obj.get("kind") not in ("Namespace", "ClusterRole", "ClusterRoleBinding"):
         obj = {**obj, "metadata": {**(obj.get("metadata") or {}), "namespace": session.namespace}}
-    report(obj, what, given.get("output", ""), dry_run)
+    print_result(obj, operation, options.get("output", ""), dry_run)
     return obj
 
 
-def creates(
-    names: str, what: str, more: str = "", above: CommandGroup = create_command, summary: str = ""
-) -> Callable[[Body], Body]:
+def create_subcommand(
+    names: str, type_spec: str, shared_options: str = "", parent: CommandGroup = create_command, summary: str = ""
+) -> Callable[[ObjectBuilder], ObjectBuilder]:
     """Declares a `create` subcommand for a kind such as `apps/v1 Deployment`. The decorated function gets the name and
     flags, and returns the object without apiVersion, kind and name.
     """
-    api_version, kind = what.split()
+    api_version, kind = type_spec.split()
 
-    def declare(body: Body) -> Body:
+    def declare(body: ObjectBuilder) -> ObjectBuilder:
         @click.argument("name")
         @wraps(body)
-        async def run(session: Session, name: str, **given: Any) -> None:
-            found = await body(session, name, given)
-            metadata = {"name": name, **found.pop("metadata", {})}
-            await made(session, {"apiVersion": api_version, "kind": kind, "metadata": metadata, **found}, given)
+        async def run(session: Session, name: str, **options: Any) -> None:
+            fields = await body(session, name, options)
+            metadata = {"name": name, **fields.pop("metadata", {})}
+            await create_and_print(
+                session, {"apiVersion": api_version, "kind": kind, "metadata": metadata, **fields}, options
+            )
 
-        command(names, f"{more} {CREATE_OPTIONS}", above, summary)(run)
+        command(names, f"{shared_options} {CREATE_OPTIONS}", parent, summary)(run)
         return body
 
     return declare
 
 
-async def _nothing_more(session: Session, name: str, given: Obj) -> Obj:
+async def _empty_body(session: Session, name: str, options: Obj) -> Obj:
     return {}
 
 
-creates("namespace ns", "v1 Namespace", summary="Create a namespace.")(_nothing_more)
-creates("serviceaccount sa", "v1 ServiceAccount", summary="Create a service account.")(_nothing_more)
+create_subcommand("namespace ns", "v1 Namespace", summary="Create a namespace.")(_empty_body)
+create_subcommand("serviceaccount sa", "v1 ServiceAccount", summary="Create a service account.")(_empty_body)
 
 
-@creates("deployment deploy", "apps/v1 Deployment")
+@create_subcommand("deployment deploy", "apps/v1 Deployment")
 @click.argument("words", nargs=-1, metavar="[-- COMMAND…]")
 @click.option(
     "--image", multiple=True, callback=split_commas, required=True, help="Image to run; one container per image."
@@ -119,8 +125,8 @@ async def _deployment(session: Session, name: str, given: Obj) -> Obj:
     if len(given["image"]) > 1 and given["words"]:
         raise CommandError("cannot specify multiple --image options and command")
     containers: list[Obj] = [
-        {"name": re.sub("[_.]", "-", re.split("[@:]", one.rpartition("/")[2])[0]), "image": one}
-        for one in given["image"]
+        {"name": re.sub("[_.]", "-", re.split("[@:]", image.rpartition("/")[2])[0]), "image": image}
+        for image in given["image"]
     ]
     if given["words"]:
         containers[0]["command"] = list(given["words"])
@@ -132,13 +138,15 @@ async def _deployment(session: Session, name: str, given: Obj) -> Obj:
     return {"metadata": {"labels": labels}, "spec": spec}
 
 
-def job_spec(name: str, given: Obj, restart: str) -> Obj:
+def job_spec(name: str, options: Obj, restart: str) -> Obj:
     """Returns a Job spec with one container that runs --image with the given command."""
-    container = {"name": name, "image": given["image"]} | ({"command": list(given["words"])} if given["words"] else {})
+    container = {"name": name, "image": options["image"]} | (
+        {"command": list(options["words"])} if options["words"] else {}
+    )
     return {"template": {"spec": {"containers": [container], "restartPolicy": restart}}}
 
 
-@creates("job", "batch/v1 Job")
+@create_subcommand("job", "batch/v1 Job")
 @click.argument("words", nargs=-1, metavar="[-- COMMAND…]")
 @click.option("--image", default="", help="Image to run.")
 @click.option("--from", "source", default="", help="Create the job from a cron job, as cronjob/NAME.")
@@ -160,43 +168,45 @@ async def _job(session: Session, name: str, given: Obj) -> Obj:
     return {"metadata": head | {"ownerReferences": [{**owner, "controller": True}]}, "spec": template["spec"]}
 
 
-def load_data_sources(literals: Sequence[str], files: Sequence[str], environments: Sequence[str]) -> dict[str, bytes]:
+def load_data_sources(literals: Sequence[str], files: Sequence[str], env_files: Sequence[str]) -> dict[str, bytes]:
     """Reads --from-literal, --from-file and --from-env-file into a dict. Raises `CommandError` for a duplicate key, a
     missing file or a literal without `=`.
     """
     pairs: list[tuple[str, bytes]] = []
-    for word in literals:
-        key, equals, value = word.partition("=")
+    for item in literals:
+        key, equals, value = item.partition("=")
         if not equals or not key:
-            raise CommandError(f"invalid literal source {word}, expected key=value")
+            raise CommandError(f"invalid literal source {item}, expected key=value")
         pairs.append((key, value.encode()))
-    for word in files:
-        key, equals, name = word.partition("=")
-        path = Path(name if equals else word)
+    for item in files:
+        key, equals, name = item.partition("=")
+        path = Path(name if equals else item)
         if not path.exists():
             raise CommandError(f"error reading {path}: no such file or directory")
         if path.is_dir():
-            pairs += [(one.name, one.read_bytes()) for one in sorted(path.iterdir()) if one.is_file()]
+            pairs += [(entry.name, entry.read_bytes()) for entry in sorted(path.iterdir()) if entry.is_file()]
         else:
             pairs.append((key if equals else path.name, path.read_bytes()))
-    for name in environments:
+    for name in env_files:
         for line in Path(name).read_text("utf-8-sig").split("\n"):
             if line.strip() and not line.lstrip().startswith("#"):
                 key, equals, value = line.lstrip().partition("=")
                 pairs.append((key, (value if equals else os.environ.get(key, "")).encode()))
-    found: dict[str, bytes] = {}
+    data: dict[str, bytes] = {}
     for key, content in pairs:
-        if key in found:
+        if key in data:
             raise CommandError(f'cannot add key "{key}", another key by that name already exists')
-        found[key] = content
-    return found
+        data[key] = content
+    return data
 
 
-@creates("configmap cm", "v1 ConfigMap", "data")
-async def _config_map(session: Session, name: str, given: Obj) -> Obj:
+@create_subcommand("configmap cm", "v1 ConfigMap", "data")
+async def _config_map(session: Session, name: str, options: Obj) -> Obj:
     """Create a config map from files, directories or literal values."""
     obj: Obj = {}
-    for key, content in load_data_sources(given["from_literal"], given["from_file"], given["from_env_file"]).items():
+    for key, content in load_data_sources(
+        options["from_literal"], options["from_file"], options["from_env_file"]
+    ).items():
         try:
             obj.setdefault("data", {})[key] = content.decode()
         except UnicodeDecodeError:
@@ -213,14 +223,14 @@ def _secret(kind: str, data: dict[str, bytes]) -> Obj:
     return {"type": kind} | ({"data": encoded} if encoded else {})
 
 
-@creates("generic", "v1 Secret", "data", secret)
+@create_subcommand("generic", "v1 Secret", "data", secret)
 @click.option("--type", "kind", default="Opaque", help="Type of the secret.")
 async def _generic(session: Session, name: str, given: Obj) -> Obj:
     """Create a secret from files, directories or literal values."""
     return _secret(given["kind"], load_data_sources(given["from_literal"], given["from_file"], given["from_env_file"]))
 
 
-@creates("tls", "v1 Secret", above=secret)
+@create_subcommand("tls", "v1 Secret", parent=secret)
 @click.option("--cert", required=True, help="Path to the PEM certificate.")
 @click.option("--key", required=True, help="Path to the PEM private key.")
 async def _tls(session: Session, name: str, given: Obj) -> Obj:
@@ -229,16 +239,18 @@ async def _tls(session: Session, name: str, given: Obj) -> Obj:
 
     from component_base.private_keys import load_key
 
-    cert, key, fits = given["cert"], given["key"], False
+    cert = given["cert"]
+    key = given["key"]
+    key_matches = False
     data = load_data_sources((), (f"tls.crt={cert}", f"tls.key={key}"), ())
     with suppress(ValueError, TypeError, UnsupportedAlgorithm):
-        fits = load_pem_x509_certificate(data["tls.crt"]).public_key() == load_key(data["tls.key"]).public_key()
-    if not fits:
+        key_matches = load_pem_x509_certificate(data["tls.crt"]).public_key() == load_key(data["tls.key"]).public_key()
+    if not key_matches:
         raise CommandError(f"{cert} and {key} must be a PEM certificate and its unencrypted private key")
     return _secret("kubernetes.io/tls", data)
 
 
-@creates("docker-registry", "v1 Secret", above=secret)
+@create_subcommand("docker-registry", "v1 Secret", parent=secret)
 @click.option("--docker-server", "registry", default="https://index.docker.io/v1/", help="Address of the registry.")
 @click.option("--docker-username", "username", required=True, help="Registry username.")
 @click.option("--docker-password", "password", required=True, help="Registry password or token.")
@@ -259,50 +271,50 @@ async def token(session: Session, name: str, audience: tuple[str, ...], duration
     """Request a service account token."""
     spec: dict[str, Any] = {"audiences": list(audience)} if audience else {}
     if duration:
-        spec["expirationSeconds"] = int(seconds(duration))
+        spec["expirationSeconds"] = int(parse_seconds(duration))
     request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec}
     path = f"/api/v1/namespaces/{session.namespace}/serviceaccounts/{name}/token"
     response = await session.client.create(path, request)
-    shape = printer(output)
-    click.echo(shape(response) if shape else response["status"]["token"], nl=shape is None)
+    render = get_printer(output)
+    click.echo(render(response) if render else response["status"]["token"], nl=render is None)
 
 
-def _role(kind: str, *more: Callable[[Body], Body]) -> None:
-    @click.option(
-        "--verb", multiple=True, callback=split_commas, help="Verbs to allow, such as get,list or *."
-    )
+def _register_role_command(kind: str, *extra_options: Callable[[ObjectBuilder], ObjectBuilder]) -> None:
+    @click.option("--verb", multiple=True, callback=split_commas, help="Verbs to allow, such as get,list or *.")
     @click.option(
         "--resource", multiple=True, callback=split_commas, help="Resources, such as pods or deployments.apps/scale."
     )
     @click.option("--resource-name", multiple=True, help="Limit the rule to objects with this name; may be repeated.")
     async def body(session: Session, name: str, given: Obj) -> Obj:
         if labels := given.get("aggregation_rule"):
-            wanted = dict(one.partition("=")[::2] for one in labels)
-            return {"rules": [], "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": wanted}]}}
-        resources, verbs, paths = given["resource"], given["verb"], given.get("non_resource_url")
+            match_labels = dict(key.partition("=")[::2] for key in labels)
+            return {"rules": [], "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": match_labels}]}}
+        resources = given["resource"]
+        verbs = given["verb"]
+        paths = given.get("non_resource_url")
         if not verbs or not (resources or paths):
             raise CommandError(f"at least one {'resource' if verbs else 'verb'} must be specified")
-        catalog = await session.catalog()
+        catalog = await session.rest_mapper()
         groups: dict[str, list[str]] = {}
-        for word in resources:
-            main, slash, sub = word.partition("/")  # such as `deployments/scale`
+        for item in resources:
+            main, slash, sub = item.partition("/")  # such as `deployments/scale`
             plural, _, group = main.partition(".")
             if plural != "*":
-                plural, group = (found := catalog.find(main)).plural, found.group
+                plural, group = (resource := catalog.find(main)).plural, resource.group
             groups.setdefault(group, []).append(f"{plural}{slash}{sub}")
         names = {"resourceNames": list(given["resource_name"])} if given["resource_name"] else {}
-        rules = [{"apiGroups": [one], "resources": words, "verbs": verbs, **names} for one, words in groups.items()]
+        rules = [{"apiGroups": [key], "resources": plurals, "verbs": verbs, **names} for key, plurals in groups.items()]
         return {"rules": [*rules, *([{"nonResourceURLs": paths, "verbs": verbs}] if paths else [])]}
 
-    made_by: Body = body
-    for option in more:
-        made_by = option(made_by)
-    what = f"Create a {'cluster ' if more else ''}role."
-    creates(kind.lower(), f"{_RBAC}/v1 {kind}", summary=what)(made_by)
+    builder: ObjectBuilder = body
+    for option in extra_options:
+        builder = option(builder)
+    summary = f"Create a {'cluster ' if extra_options else ''}role."
+    create_subcommand(kind.lower(), f"{_RBAC}/v1 {kind}", summary=summary)(builder)
 
 
-_role("Role")
-_role(
+_register_role_command("Role")
+_register_role_command(
     "ClusterRole",
     click.option(
         "--aggregation-rule", multiple=True, callback=split_commas, help="Aggregate the roles with this LABEL=VALUE."
@@ -311,40 +323,43 @@ _role(
 )
 
 
-def with_subjects(function: Any) -> Any:
-    for name, about in (
+def subject_options(function: Any) -> Any:
+    for name, help_text in (
         ("serviceaccount", "Service account to bind, as NAMESPACE:NAME; may be repeated."),
         ("group", "Group to bind; may be repeated."),
         ("user", "User to bind; may be repeated."),
     ):
-        function = click.option(f"--{name}", f"{name}s", multiple=True, help=about)(function)
+        function = click.option(f"--{name}", f"{name}s", multiple=True, help=help_text)(function)
     return function
 
 
-def subjects_of(session: Session, given: dict[str, Any]) -> list[Obj]:
+def subjects_of(session: Session, options: dict[str, Any]) -> list[Obj]:
     """Returns a binding's subjects, removing the flags of `subject_options` from `options`."""
-    subjects = [{"kind": "User", "apiGroup": _RBAC, "name": one} for one in given.pop("users")]
-    subjects += [{"kind": "Group", "apiGroup": _RBAC, "name": one} for one in given.pop("groups")]
-    for one in given.pop("serviceaccounts"):
-        namespace, colon, account = one.partition(":")
+    subjects = [{"kind": "User", "apiGroup": _RBAC, "name": entry} for entry in options.pop("users")]
+    subjects += [{"kind": "Group", "apiGroup": _RBAC, "name": entry} for entry in options.pop("groups")]
+    for entry in options.pop("serviceaccounts"):
+        namespace, colon, account = entry.partition(":")
         if not colon:
             raise CommandError("serviceaccount must be <namespace>:<name>")
         subjects.append({"kind": "ServiceAccount", "name": account, "namespace": namespace or session.namespace})
     return subjects
 
 
-def _binding(kind: str, where: str = "") -> None:
-    @creates(kind.lower(), f"{_RBAC}/v1 {kind}", summary=f"Bind a role to users, groups or service accounts{where}.")
+def _register_binding_command(kind: str, scope: str = "") -> None:
+    @create_subcommand(
+        kind.lower(), f"{_RBAC}/v1 {kind}", summary=f"Bind a role to users, groups or service accounts{scope}."
+    )
     @click.option("--clusterrole", default="", help="Cluster role to bind.")
     @click.option("--role", default="", help="Role to bind.", hidden=kind != "RoleBinding")
-    @with_subjects
+    @subject_options
     async def _body(session: Session, name: str, given: Obj) -> Obj:
-        role, clusterrole = given["role"], given["clusterrole"]
+        role = given["role"]
+        clusterrole = given["clusterrole"]
         if bool(clusterrole) == bool(role):
             raise CommandError("exactly one of clusterrole or role must be specified")
         reference = {"apiGroup": _RBAC, "kind": "Role" if role else "ClusterRole", "name": role or clusterrole}
         return {"roleRef": reference, "subjects": subjects_of(session, given)}
 
 
-_binding("RoleBinding")
-_binding("ClusterRoleBinding", " in all namespaces")
+_register_binding_command("RoleBinding")
+_register_binding_command("ClusterRoleBinding", " in all namespaces")

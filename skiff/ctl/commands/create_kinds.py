@@ -9,27 +9,27 @@ import click
 from apimachinery import Obj
 from component_base.flags import parse_mapping
 from skiff.ctl.command_line import CommandGroup
-from skiff.ctl.commands.create import create_command, creates, job_spec
+from skiff.ctl.commands.create import create_command, create_subcommand, job_spec
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import split_commas
 from skiff.ctl.session import Session
 
 
-def _number(text: str) -> int | str:
+def _int_or_string(text: str) -> int | str:
     return int(text) if text.isdecimal() else text
 
 
-def _given(**fields: object) -> Obj:
+def _non_empty(**fields: object) -> Obj:
     return {field: value for field, value in fields.items() if value}
 
 
-def _pair(text: str, separator: str, form: str) -> list[str]:
+def _split_pair(text: str, separator: str, form: str) -> list[str]:
     if separator not in text:
         raise CommandError(f"{text} is not of the form {form}")
     return text.split(separator, 1)
 
 
-@creates("cronjob cj", "batch/v1 CronJob")
+@create_subcommand("cronjob cj", "batch/v1 CronJob")
 @click.argument("words", nargs=-1, metavar="[-- COMMAND…]")
 @click.option("--image", required=True, help="Image to run.")
 @click.option("--schedule", required=True, help="Schedule in cron format, such as '*/5 * * * *'.")
@@ -45,33 +45,41 @@ create_command.add_command(service)
 create_command.add_command(service, "svc")
 
 
-def _service(kind: str, *options: click.Option) -> None:
-    async def body(session: Session, name: str, given: Obj) -> Obj:
+def _register_service_command(kind: str, *extra_options: click.Option) -> None:
+    async def body(session: Session, name: str, flags: Obj) -> Obj:
         ports = []
-        for text in given["tcp"]:
+        for text in flags["tcp"]:
             port, _, target = text.partition(":")
-            one = {"name": text.replace(":", "-"), "protocol": "TCP", "port": _number(port)}
-            ports.append(one | {"targetPort": _number(target or port)} | _given(nodePort=given.get("node_port")))
-        more = _given(clusterIP=given.get("clusterip"), externalName=given.get("external_name"))
-        spec = {"type": kind, "selector": {"app": name}, "ports": ports, **more}
+            entry = {"name": text.replace(":", "-"), "protocol": "TCP", "port": _int_or_string(port)}
+            ports.append(
+                entry | {"targetPort": _int_or_string(target or port)} | _non_empty(nodePort=flags.get("node_port"))
+            )
+        extra = _non_empty(clusterIP=flags.get("clusterip"), externalName=flags.get("external_name"))
+        spec = {"type": kind, "selector": {"app": name}, "ports": ports, **extra}
         return {"metadata": {"labels": {"app": name}}, "spec": spec}
 
     tcp = click.Option(
         ["--tcp"], multiple=True, callback=split_commas, help="TCP port, as PORT[:TARGET_PORT]; may be repeated."
     )
-    vars(body)["__click_params__"] = [*options, tcp]
-    creates(kind.lower(), "v1 Service", above=service, summary=f"Create a service of type {kind}.")(body)
+    vars(body)["__click_params__"] = [*extra_options, tcp]
+    create_subcommand(kind.lower(), "v1 Service", parent=service, summary=f"Create a service of type {kind}.")(body)
 
 
-_service("ClusterIP", click.Option(["--clusterip"], default="", help="Cluster IP, or None for a headless service."))
-_service("NodePort", click.Option(["--node-port"], type=int, default=0, help="Port to expose on each node."))
-_service("LoadBalancer")
-_service("ExternalName", click.Option(["--external-name"], required=True, help="External DNS name of the service."))
+_register_service_command(
+    "ClusterIP", click.Option(["--clusterip"], default="", help="Cluster IP, or None for a headless service.")
+)
+_register_service_command(
+    "NodePort", click.Option(["--node-port"], type=int, default=0, help="Port to expose on each node.")
+)
+_register_service_command("LoadBalancer")
+_register_service_command(
+    "ExternalName", click.Option(["--external-name"], required=True, help="External DNS name of the service.")
+)
 
 _RULE = re.compile(r"([\w*.-]*)(/[^=]*)=([\w-]+):([\w-]+)(?:,tls(?:=([\w.-]+))?)?")
 
 
-@creates("ingress ing", "networking.k8s.io/v1 Ingress")
+@create_subcommand("ingress ing", "networking.k8s.io/v1 Ingress")
 @click.option("--rule", multiple=True, help="HOST/PATH=SERVICE:PORT[,tls[=SECRET]]; /PATH* matches a prefix.")
 @click.option("--class", default="", help="Name of the IngressClass.")
 @click.option("--default-backend", default="", help="SERVICE:PORT for requests that match no rule.")
@@ -80,7 +88,7 @@ async def _ingress(session: Session, name: str, given: Obj) -> Obj:
     """Create an ingress."""
 
     def backend(service: str, port: str) -> Obj:
-        return {"service": {"name": service, "port": {"number" if port.isdecimal() else "name": _number(port)}}}
+        return {"service": {"name": service, "port": {"number" if port.isdecimal() else "name": _int_or_string(port)}}}
 
     hosts: dict[str, list[Obj]] = {}
     secrets: dict[str, list[str]] = {}
@@ -91,41 +99,44 @@ async def _ingress(session: Session, name: str, given: Obj) -> Obj:
             )
         host, path, service, port, secret = found.groups("")
         kind = "Prefix" if path.endswith("*") else "Exact"
-        one = {"path": path.removesuffix("*"), "pathType": kind, "backend": backend(service, port)}
-        hosts.setdefault(host, []).append(one)
+        entry = {"path": path.removesuffix("*"), "pathType": kind, "backend": backend(service, port)}
+        hosts.setdefault(host, []).append(entry)
         if ",tls" in text and host not in secrets.setdefault(secret, []):
             secrets[secret].append(host)
     rules = [({"host": host} if host else {}) | {"http": {"paths": paths}} for host, paths in hosts.items()]
-    tls = [_given(hosts=list(filter(None, names)), secretName=one) for one, names in secrets.items()]
+    tls = [_non_empty(hosts=list(filter(None, names)), secretName=entry) for entry, names in secrets.items()]
     spec: Obj = {"ingressClassName": given["class"], "rules": rules, "tls": tls}
     if given["default_backend"]:
-        spec["defaultBackend"] = backend(*_pair(given["default_backend"], ":", "SERVICE:PORT"))
-    annotations = dict(_pair(one, "=", "KEY=VALUE") for one in given["annotation"])
-    return {"metadata": _given(annotations=annotations), "spec": _given(**spec)}
+        spec["defaultBackend"] = backend(*_split_pair(given["default_backend"], ":", "SERVICE:PORT"))
+    annotations = dict(_split_pair(entry, "=", "KEY=VALUE") for entry in given["annotation"])
+    return {"metadata": _non_empty(annotations=annotations), "spec": _non_empty(**spec)}
 
 
-@creates("quota resourcequota", "v1 ResourceQuota")
+@create_subcommand("quota resourcequota", "v1 ResourceQuota")
 @click.option("--hard", default="", help="Hard limits, such as pods=5,requests.cpu=2.")
 async def _quota(session: Session, name: str, given: Obj) -> Obj:
     """Create a resource quota."""
     return {"spec": {"hard": parse_mapping(given["hard"])}}
 
 
-@creates("priorityclass pc", "scheduling.k8s.io/v1 PriorityClass")
+@create_subcommand("priorityclass pc", "scheduling.k8s.io/v1 PriorityClass")
 @click.option("--value", type=int, default=0, help="Priority value; higher is scheduled first.")
 @click.option("--description", default="", help="Description of when to use this class.")
 @click.option("--global-default", is_flag=True, help="Use this class for pods without a priorityClassName.")
 async def _priority_class(session: Session, name: str, given: Obj) -> Obj:
     """Create a priority class."""
-    return {"value": given["value"], **_given(description=given["description"], globalDefault=given["global_default"])}
+    return {
+        "value": given["value"],
+        **_non_empty(description=given["description"], globalDefault=given["global_default"]),
+    }
 
 
-@creates("poddisruptionbudget pdb", "policy/v1 PodDisruptionBudget")
+@create_subcommand("poddisruptionbudget pdb", "policy/v1 PodDisruptionBudget")
 @click.option("--selector", required=True, help="Label selector for the pods, such as app=web.")
 @click.option("--min-available", default="", help="Minimum number or percentage of available pods.")
 @click.option("--max-unavailable", default="", help="Maximum number or percentage of unavailable pods.")
 async def _budget(session: Session, name: str, given: Obj) -> Obj:
     """Create a pod disruption budget."""
-    limits = _given(minAvailable=given["min_available"], maxUnavailable=given["max_unavailable"])
+    limits = _non_empty(minAvailable=given["min_available"], maxUnavailable=given["max_unavailable"])
     labels = {"matchLabels": parse_mapping(given["selector"])}
-    return {"spec": {"selector": labels, **{field: _number(text) for field, text in limits.items()}}}
+    return {"spec": {"selector": labels, **{field: _int_or_string(text) for field, text in limits.items()}}}

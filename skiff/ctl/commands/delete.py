@@ -10,8 +10,8 @@ from apimachinery.errors import StatusError, tolerate
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import DRY_RUN_SUFFIXES
-from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, delete_options, lasting, select_targets, wait_for_deletion
+from skiff.ctl.session import Session, parse_seconds
+from skiff.ctl.targets import ObjectTarget, delete_options, select_targets, wait_for_deletion, write_params
 
 #: How long --force waits for the deletion, unless --timeout is set.
 _FORCE_TIMEOUT_SECONDS = 300
@@ -26,7 +26,7 @@ _FORCE_TIMEOUT_SECONDS = 300
 @click.option("-o", "--output", type=click.Choice(["", "name"]), default="", help="Output format.")
 @click.option("-i", "--interactive", is_flag=True, help="Ask for confirmation before deleting.")
 @click.option("--raw", default="", hidden=True)
-async def delete_command(session: Session, **given: Any) -> None:
+async def delete_command(session: Session, **options: Any) -> None:
     """Delete objects.
 
     \b
@@ -34,71 +34,74 @@ async def delete_command(session: Session, **given: Any) -> None:
     skiffctl delete pods -l app=hello
     skiffctl delete pod/x --grace-period=0 --force
     """
-    if given["raw"]:
-        if given["dry_run"] != "none":
+    if options["raw"]:
+        if options["dry_run"] != "none":
             raise CommandError("--raw cannot be used with --dry-run: add ?dryRun=All to the path")
-        await session.client.delete(given["raw"])
+        await session.client.delete(options["raw"])
         return
-    ignores_missing, dry_run = given["ignore_not_found"], given["dry_run"]
-    grace = given["grace_period"]
-    if ((given["now"] or given["force"]) and grace > 0) or (given["now"] and given["force"]):
+    ignores_missing = options["ignore_not_found"]
+    dry_run = options["dry_run"]
+    grace = options["grace_period"]
+    if ((options["now"] or options["force"]) and grace > 0) or (options["now"] and options["force"]):
         raise CommandError("--now, --force and a --grace-period above 0 are mutually exclusive")
-    if given["force"]:
+    if options["force"]:
         grace = 0
-    elif given["now"] or grace == 0:  # only --force leaves a pod behind that may still run
+    elif options["now"] or grace == 0:  # only --force leaves a pod behind that may still run
         grace = 1
-    are_listed = given["all_"] or given["selector"] or given["field_selector"]
-    targets = await select_targets(session, given, may_be_none=True)
-    if not targets and not ignores_missing and not session.failures.met:
+    from_list = options["all_"] or options["selector"] or options["field_selector"]
+    targets = await select_targets(session, options, allow_empty=True)
+    if not targets and not ignores_missing and not session.failures.has_errors:
         click.echo("No resources found")
-    if given["interactive"] and targets:
+    if options["interactive"] and targets:
         for target in targets:
             click.echo(str(target))
         if not click.confirm("Do you want to continue?"):
             return
-    if session.flags.namespace and any(not one.type.namespaced for one in targets):
+    if session.flags.namespace and any(not item.type.namespaced for item in targets):
         session.warn("deleting cluster-scoped resources, not scoped to the provided namespace")
-    if given["force"]:
+    if options["force"]:
         session.warn(
             "Immediate deletion does not wait for confirmation that the running resource has been terminated. "
             "The resource may continue to run on the cluster indefinitely."
         )
-    body = delete_options({**given, "grace_period": grace})
+    body = delete_options({**options, "grace_period": grace})
     deleted = []
     for target in targets:
         try:
             if dry_run == "client":
-                response = target.seen or await session.client.get(target.path)
+                response = target.cached or await session.client.get(target.path)
             else:
-                response = await session.client.delete(target.path, body, lasting(dry_run))
+                response = await session.client.delete(target.path, body, write_params(dry_run))
         except StatusError as error:
             # A listed object may have been garbage-collected with one deleted earlier.
-            if not (error.code == 404 and (ignores_missing or are_listed)):
-                session.failures.tell(error)
+            if not (error.code == 404 and (ignores_missing or from_list)):
+                session.failures.report(error)
             continue
         # The UID distinguishes this object from a new one with the same name.
         deleted.append((target, (response.get("details") or response.get("metadata") or {}).get("uid") or ""))
         print_deleted(
-            target, given["output"], "force deleted" if given["force"] else "deleted", DRY_RUN_SUFFIXES[dry_run]
+            target, options["output"], "force deleted" if options["force"] else "deleted", DRY_RUN_SUFFIXES[dry_run]
         )
-    if given["wait"] and dry_run == "none":
-        async with asyncio.timeout(seconds(given["timeout"]) or None):
+    if options["wait"] and dry_run == "none":
+        async with asyncio.timeout(parse_seconds(options["timeout"]) or None):
             for target, uid in deleted:
                 await wait_for_deletion(session, target, uid)
 
 
-async def delete_for_recreate(session: Session, targets: list[ObjectTarget], given: Mapping[str, Any]) -> None:
+async def delete_for_recreate(session: Session, targets: list[ObjectTarget], flags: Mapping[str, Any]) -> None:
     """Deletes objects that --force will recreate, and waits until they are gone."""
-    options = delete_options({**given, "grace_period": given["grace_period"] or 1})
+    options = delete_options({**flags, "grace_period": flags["grace_period"] or 1})
     for target in targets:
         with tolerate(404):
             await session.client.delete(target.path, options)
-            print_deleted(target, given["output"])
-    async with asyncio.timeout(seconds(given["timeout"]) or _FORCE_TIMEOUT_SECONDS):
+            print_deleted(target, flags["output"])
+    async with asyncio.timeout(parse_seconds(flags["timeout"]) or _FORCE_TIMEOUT_SECONDS):
         for target in targets:
             await wait_for_deletion(session, target)
 
 
-def print_deleted(target: ObjectTarget, output: str, what: str = "deleted", how: str = "") -> None:
-    where = f" from {target.namespace} namespace" if target.namespace else ""
-    click.echo(str(target) if output == "name" else f'{target.type.prefix} "{target.name}" {what}{where}{how}')
+def print_deleted(target: ObjectTarget, output: str, operation: str = "deleted", suffix: str = "") -> None:
+    location = f" from {target.namespace} namespace" if target.namespace else ""
+    click.echo(
+        str(target) if output == "name" else f'{target.type.prefix} "{target.name}" {operation}{location}{suffix}'
+    )

@@ -13,7 +13,7 @@ from skiff.ctl.describe import basics, node, pod, workloads
 from skiff.ctl.describe.sections import RelatedObjects
 from skiff.ctl.options import command
 from skiff.ctl.pods import selector_of
-from skiff.ctl.printing.columns import aligned
+from skiff.ctl.printing.columns import align_tabs
 from skiff.ctl.session import Session
 from skiff.ctl.targets import ObjectTarget, events_of, list_if_allowed, list_objects, resolve_targets
 
@@ -21,77 +21,79 @@ Describer = Callable[[dict[str, Any], RelatedObjects], list[str]]
 
 _GROUPS = ("", "apps", "batch")
 _WORKLOADS = ("Deployment", "ReplicaSet", "DaemonSet", "StatefulSet", "ReplicationController", "Job")
-_KINDS: dict[str, Describer] = {
-    "Pod": pod.lines,
-    "Node": node.lines,
-    **dict.fromkeys(_WORKLOADS, workloads.workload),
-    "Service": basics.service,
-    "Namespace": basics.namespace,
-    "Secret": basics.secret,
-    "ConfigMap": basics.config_map,
+_DESCRIBERS: dict[str, Describer] = {
+    "Pod": pod.describe_pod,
+    "Node": node.describe_node,
+    **dict.fromkeys(_WORKLOADS, workloads.describe_workload),
+    "Service": basics.describe_service,
+    "Namespace": basics.describe_namespace,
+    "Secret": basics.describe_secret,
+    "ConfigMap": basics.describe_config_map,
 }
 
 
 def describer(kind: str, group: str) -> Describer:
-    return _KINDS.get(kind, basics.generic) if group in _GROUPS else basics.generic
+    return _DESCRIBERS.get(kind, basics.describe_generic) if group in _GROUPS else basics.describe_generic
 
 
 @command("describe", "words files selector everywhere")
 @click.option("--show-events/--no-show-events", default=True, help="Show each object's events.")
 @click.option("--chunk-size", type=int, default=500, hidden=True)
-async def describe_command(session: Session, **given: Any) -> None:
+async def describe_command(session: Session, **options: Any) -> None:
     """Show objects in detail, with their events.
 
     \b
     skiffctl describe pod/x
     skiffctl describe nodes
     """
-    targets = await resolve_targets(session, given)
-    shown = False
+    targets = await resolve_targets(session, options)
+    printed = False
     for target in targets:
-        found: list[dict[str, Any]] = []
+        objects: list[dict[str, Any]] = []
         with session.failures:
-            found = await _objects(session, target, given["selector"])
-        for obj in found:
-            around = await _around(session, obj, given["show_events"])
-            text = aligned(describer(target.type.kind, target.type.group)(obj, around))
-            click.echo(("\n\n" if shown else "") + "\n".join(text))
-            shown = True
-    if not shown and not session.failures.met:
+            objects = await _find_objects(session, target, options["selector"])
+        for obj in objects:
+            related = await _fetch_related(session, obj, options["show_events"])
+            text = align_tabs(describer(target.type.kind, target.type.group)(obj, related))
+            click.echo(("\n\n" if printed else "") + "\n".join(text))
+            printed = True
+    if not printed and not session.failures.has_errors:
         namespace = targets[0].namespace
         click.echo(f"No resources found in {namespace} namespace." if namespace else "No resources found", err=True)
 
 
-async def _objects(session: Session, target: ObjectTarget, selector: str) -> list[dict[str, Any]]:
+async def _find_objects(session: Session, target: ObjectTarget, selector: str) -> list[dict[str, Any]]:
     """The object by name; if it does not exist, all objects whose names begin with it."""
     try:
         return await list_objects(session, target, selector)
     except StatusError as error:
         if error.code != 404 or not target.name:
             raise
-        every = await list_objects(session, ObjectTarget(target.type, target.namespace))
-        near = [obj for obj in every if obj["metadata"]["name"].startswith(target.name)]
-        if not near:
+        candidates = await list_objects(session, ObjectTarget(target.type, target.namespace))
+        matching = [obj for obj in candidates if obj["metadata"]["name"].startswith(target.name)]
+        if not matching:
             raise
-        return near
+        return matching
 
 
-async def _around(session: Session, obj: Obj, with_events: bool) -> RelatedObjects:
+async def _fetch_related(session: Session, obj: Obj, with_events: bool) -> RelatedObjects:
     """Fetches an object's related objects concurrently, skipping those that the user may not read."""
-    kind, name, place = obj.get("kind"), obj["metadata"]["name"], obj["metadata"].get("namespace", "")
+    kind = obj.get("kind")
+    name = obj["metadata"]["name"]
+    namespace = obj["metadata"].get("namespace", "")
     read = partial(list_if_allowed, session)
-    asked = {"events": events_of(session, obj)} if with_events else {}
+    requests = {"events": events_of(session, obj)} if with_events else {}
     match kind if obj["apiVersion"].rpartition("/")[0] in _GROUPS else "":  # other groups use these names, too
         case "ReplicaSet" | "DaemonSet" | "StatefulSet" | "ReplicationController":
-            asked["pods"] = read("pods", place, labels=selector_of(obj))
+            requests["pods"] = read("pods", namespace, labels=selector_of(obj))
         case "Deployment":
-            asked["replica_sets"] = read("replicasets.apps", place, labels=selector_of(obj))
+            requests["replica_sets"] = read("replicasets.apps", namespace, labels=selector_of(obj))
         case "Service":
-            asked["endpoint_slices"] = read("endpointslices", place, labels=f"kubernetes.io/service-name={name}")
+            requests["endpoint_slices"] = read("endpointslices", namespace, labels=f"kubernetes.io/service-name={name}")
         case "Namespace":
-            asked |= {"quotas": read("resourcequotas", name), "limit_ranges": read("limitranges", name)}
+            requests |= {"quotas": read("resourcequotas", name), "limit_ranges": read("limitranges", name)}
         case "Node":
             running = f"spec.nodeName={name},status.phase!=Succeeded,status.phase!=Failed"
-            asked["pods"] = read("pods", fields=running)
-            asked["leases"] = read("leases.coordination.k8s.io", "kube-node-lease", name)
-    return RelatedObjects(session.now(), **dict(zip(asked, await asyncio.gather(*asked.values()), strict=True)))
+            requests["pods"] = read("pods", fields=running)
+            requests["leases"] = read("leases.coordination.k8s.io", "kube-node-lease", name)
+    return RelatedObjects(session.now(), **dict(zip(requests, await asyncio.gather(*requests.values()), strict=True)))

@@ -26,13 +26,13 @@ from component_base.tasks import spawn
 from kubeclient.discovery import Resource
 from kubeclient.exec_credentials import ExecAuthClient
 from kubeclient.informer import InformerFactory
-from skiff.ctl.commands.history import changes, writer
-from skiff.ctl.commands.learn import SELF, YES, Learner, again, confirm_cluster, exam_directory, plain
-from skiff.ctl.failures import CommandError, transport_line
+from skiff.ctl.commands.history import diff_fields, last_manager
+from skiff.ctl.commands.learn import LEARN, YES, Learner, confirm_cluster, exam_directory, learn_argv, render_markdown
+from skiff.ctl.failures import CommandError, format_transport_error
 from skiff.ctl.options import command, group
 from skiff.ctl.session import Session
 from skiff.learn.environment import KubeconfigCluster, LessonEnvironment
-from skiff.learn.exam import clock, draw, report
+from skiff.learn.exam import format_duration, format_report, pick_tasks
 from skiff.learn.lesson import LESSONS_DIRECTORY, Lesson
 
 #: Lets last-second changes become ready before grading.
@@ -43,26 +43,26 @@ SYNC_SECONDS = 15
 #: Printed by the logger process once it has started.
 READY = "ready"
 #: Written by the cluster, not by the learner.
-_ROUTINE = ("events", "leases", "endpoints", "endpointslices", "controllerrevisions")
-_SERVICES = ("system:", "kube-", "kubelet", "skiff-", "skiffctl-learn")
-_SILENT = ("status", "kind: ", "apiVersion: ")  # list items lack kind and apiVersion
-_LONG = 110
+_IGNORED_RESOURCES = ("events", "leases", "endpoints", "endpointslices", "controllerrevisions")
+_SYSTEM_MANAGERS = ("system:", "kube-", "kubelet", "skiff-", "skiffctl-learn")
+_IGNORED_CHANGES = ("status", "kind: ", "apiVersion: ")  # list items lack kind and apiVersion
+_MAX_CHANGE_LENGTH = 110
 
 
-def _present(session: Session) -> dict[str, Any]:
+def _load_exam(session: Session) -> dict[str, Any]:
     """Returns the running exam: `tasks` with their points, `server`, `end`, and `before`, the learner's previous
     namespace.
     """
     if not (exam_directory() / "exam.json").exists():
-        raise CommandError(f"no exam is running; `{SELF} exam` starts one")
-    found: dict[str, Any] = json.loads((exam_directory() / "exam.json").read_text())
-    if session.config.server != found["server"]:
-        place = f"the exam is in the cluster {found['server']}: switch to its context"
-        raise CommandError(f"{place}, or remove {exam_directory()} if this cluster is gone")
-    return found
+        raise CommandError(f"no exam is running; `{LEARN} exam` starts one")
+    exam: dict[str, Any] = json.loads((exam_directory() / "exam.json").read_text())
+    if session.config.server != exam["server"]:
+        message = f"the exam is in the cluster {exam['server']}: switch to its context"
+        raise CommandError(f"{message}, or remove {exam_directory()} if this cluster is gone")
+    return exam
 
 
-def _note(**line: Any) -> None:
+def _append_log(**line: Any) -> None:
     with contextlib.suppress(FileNotFoundError), (exam_directory() / "log").open("a") as log:
         log.write(json.dumps(line) + "\n")
 
@@ -79,37 +79,37 @@ def exam_command(session: Session, minutes: int, seed: int | None, yes: bool) ->
     skiffctl learn exam end        finish, and show your score and activity
     """
     if not (exam_directory() / "exam.json").exists():
-        _begin(session, minutes, system_rng().randrange(10_000) if seed is None else seed, yes)
-    found = _present(session)
-    if session.now() >= found["end"]:
+        _start_exam(session, minutes, system_rng().randrange(10_000) if seed is None else seed, yes)
+    exam = _load_exam(session)
+    if session.now() >= exam["end"]:
         return finish(session)
     _start_log(session)
-    click.echo(f"{clock(found['end'] - session.now())} left\n")
-    for number, (name, points) in enumerate(found["tasks"].items(), 1):
+    click.echo(f"{format_duration(exam['end'] - session.now())} left\n")
+    for number, (name, points) in enumerate(exam["tasks"].items(), 1):
         click.echo(f"  {number:2}  {points} points  {Lesson.read(LESSONS_DIRECTORY / name).title}")
-    click.echo(f"\n  {SELF} exam show 1\n  {SELF} exam end")
+    click.echo(f"\n  {LEARN} exam show 1\n  {LEARN} exam end")
 
 
-def _begin(session: Session, minutes: int, seed: int, yes: bool) -> None:
+def _start_exam(session: Session, minutes: int, seed: int, yes: bool) -> None:
     """Sets up all tasks and starts the logger. Cleans up if that fails."""
     learner = Learner(session)
     confirm_cluster(session, learner, yes)
     if learner.entry:
         learner.leave()
     cluster = KubeconfigCluster(learner.kubeconfig, "default")
-    tasks = draw(seed, lambda lesson: not lesson.lacks(cluster))
+    tasks = pick_tasks(seed, lambda lesson: not lesson.missing_prerequisite(cluster))
     click.echo(f"Setting up {len(tasks)} tasks … (--seed {seed} repeats this choice)", err=True)
-    before = learner.work_in("default")
-    found = {"tasks": tasks, "server": session.config.server, "end": session.now() + minutes * 60, "before": before}
+    before = learner.switch_namespace("default")
+    exam = {"tasks": tasks, "server": session.config.server, "end": session.now() + minutes * 60, "before": before}
     try:
-        write_file(exam_directory() / "exam.json", json.dumps(found).encode(), 0o600)
-        _each(session, found, LessonEnvironment.open)
+        write_file(exam_directory() / "exam.json", json.dumps(exam).encode(), 0o600)
+        _for_each_task(session, exam, LessonEnvironment.open)
         _start_log(session)
-        found["end"] = session.now() + minutes * 60
-        write_file(exam_directory() / "exam.json", json.dumps(found).encode(), 0o600)
+        exam["end"] = session.now() + minutes * 60
+        write_file(exam_directory() / "exam.json", json.dumps(exam).encode(), 0o600)
     except BaseException:
         shutil.rmtree(exam_directory(), ignore_errors=True)
-        _clear(session, found)
+        _clean_up(session, exam)
         raise
 
 
@@ -120,42 +120,43 @@ def _start_log(session: Session) -> None:
             fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             return
-        program, pipe = again(session, "exam", "keep-log"), subprocess.PIPE
+        argv = learn_argv(session, "exam", "keep-log")
+        pipe = subprocess.PIPE
         # The child inherits the file, and so holds the lock until it exits.
-        process = subprocess.Popen(program, stdin=log, stdout=pipe, stderr=subprocess.STDOUT, start_new_session=True)
+        process = subprocess.Popen(argv, stdin=log, stdout=pipe, stderr=subprocess.STDOUT, start_new_session=True)
     if process.stdout and (message := process.stdout.readline().decode().strip()) != READY:
         raise CommandError(f"cannot start the exam log: {message}")
 
 
-def _each(session: Session, found: dict[str, Any], work: Callable[[LessonEnvironment], None]) -> None:
+def _for_each_task(session: Session, exam: dict[str, Any], action: Callable[[LessonEnvironment], None]) -> None:
     kubeconfig = Learner(session).kubeconfig
     with ThreadPoolExecutor(4) as pool:
         list(
             pool.map(
-                lambda name: work(LessonEnvironment(Lesson.read(LESSONS_DIRECTORY / name), kubeconfig, True)),
-                found["tasks"],
+                lambda name: action(LessonEnvironment(Lesson.read(LESSONS_DIRECTORY / name), kubeconfig, True)),
+                exam["tasks"],
             )
         )
 
 
-def _clear(session: Session, found: dict[str, Any]) -> None:
-    Learner(session).work_in(found["before"])
-    _each(session, found, LessonEnvironment.close)
+def _clean_up(session: Session, exam: dict[str, Any]) -> None:
+    Learner(session).switch_namespace(exam["before"])
+    _for_each_task(session, exam, LessonEnvironment.close)
 
 
 @command("show", "", exam_command)
 @click.argument("number", type=int)
 def show(session: Session, number: int) -> None:
     """Show a task, and switch the current context to its namespace."""
-    found = _present(session)
-    if not 1 <= number <= len(found["tasks"]):
-        raise CommandError(f"the task number must be from 1 to {len(found['tasks'])}")
-    name = list(found["tasks"])[number - 1]
-    Learner(session).work_in(f"learn-{name}")
-    _note(at=session.now(), show=name)
+    exam = _load_exam(session)
+    if not 1 <= number <= len(exam["tasks"]):
+        raise CommandError(f"the task number must be from 1 to {len(exam['tasks'])}")
+    name = list(exam["tasks"])[number - 1]
+    Learner(session).switch_namespace(f"learn-{name}")
+    _append_log(at=session.now(), show=name)
     lesson = Lesson.read(LESSONS_DIRECTORY / name)
-    click.echo(f"{lesson.title} ({found['tasks'][name]} points)\n\n{plain(lesson.task)}\n")
-    click.echo(f"kubectl works in the namespace learn-{name}. {clock(found['end'] - session.now())} left.")
+    click.echo(f"{lesson.title} ({exam['tasks'][name]} points)\n\n{render_markdown(lesson.task)}\n")
+    click.echo(f"kubectl works in the namespace learn-{name}. {format_duration(exam['end'] - session.now())} left.")
 
 
 def finish(session: Session) -> None:
@@ -164,29 +165,34 @@ def finish(session: Session) -> None:
     try:
         _grade(session, click.echo)
     except httpx.TransportError as error:
-        raise CommandError(f"{transport_line(error)} If this cluster is gone, remove {exam_directory()}") from None
+        raise CommandError(
+            f"{format_transport_error(error)} If this cluster is gone, remove {exam_directory()}"
+        ) from None
     shutil.rmtree(exam_directory())
 
 
 command("end", "", exam_command)(finish)
 
 
-def _grade(session: Session, tell: Callable[[str], None]) -> None:
+def _grade(session: Session, output: Callable[[str], None]) -> None:
     """Grades the exam, outputs the report and cleans up. A lock serializes the learner's call and the timer's."""
-    found, result = _present(session), exam_directory() / "report"
+    exam = _load_exam(session)
+    result = exam_directory() / "report"
     with (exam_directory() / "exam.json").open() as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         if not result.exists():
             time.sleep(GRACE_SECONDS)
-            over, missing = min(session.now(), found["end"]), dict[str, list[str]]()
-            for name in found["tasks"]:
-                stage = LessonEnvironment(Lesson.read(LESSONS_DIRECTORY / name), Learner(session).kubeconfig, True)
-                missing[name] = stage.lesson.judge(stage.own)[1]
+            ended_at, missing = min(session.now(), exam["end"]), dict[str, list[str]]()
+            for name in exam["tasks"]:
+                environment = LessonEnvironment(
+                    Lesson.read(LESSONS_DIRECTORY / name), Learner(session).kubeconfig, True
+                )
+                missing[name] = environment.lesson.run_check(environment.learner_client)[1]
             log = [json.loads(line) for line in (exam_directory() / "log").read_text().splitlines()]
-            told = report(found["tasks"], missing, [line for line in log if line["at"] <= over], over)
-            write_file(result, told.encode(), 0o600)
-        tell(result.read_text())
-        _clear(session, found)
+            text = format_report(exam["tasks"], missing, [line for line in log if line["at"] <= ended_at], ended_at)
+            write_file(result, text.encode(), 0o600)
+        output(result.read_text())
+        _clean_up(session, exam)
 
 
 @command("keep-log", "", exam_command)
@@ -194,10 +200,10 @@ async def keep_log(session: Session) -> None:
     """Internal: log requests and changes, and end the exam when time is up."""
     client = ExecAuthClient(session.config, "skiffctl-learn")
     informers = InformerFactory(client, session.clock)
-    for resource in (await session.catalog()).types:
-        if resource.preferred and "watch" in resource.verbs and resource.plural not in _ROUTINE:
-            informer = informers.of(resource.collection, dict)
-            informer.add_handler(partial(_note_change, session, resource, informer.synced))
+    for resource in (await session.rest_mapper()).types:
+        if resource.preferred and "watch" in resource.verbs and resource.plural not in _IGNORED_RESOURCES:
+            informer = informers.informer_for(resource.collection, dict)
+            informer.add_handler(partial(_log_change, session, resource, informer.synced))
     spawn(informers.run(), "informers")
     with contextlib.suppress(TimeoutError):  # there may be kinds that this user cannot read
         async with asyncio.timeout(SYNC_SECONDS):
@@ -205,28 +211,34 @@ async def keep_log(session: Session) -> None:
     click.echo(READY)
     review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
     response = await client.create("/apis/authentication.k8s.io/v1/selfsubjectreviews", review)
-    own, last = response["status"]["userInfo"]["username"], 0
+    username = response["status"]["userInfo"]["username"]
+    last = 0
     # The standard input is the log, which is removed with its exam. The next exam may have begun since.
-    while os.fstat(0).st_nlink and (left := _present(session)["end"] - session.now()) > 0:
+    while os.fstat(0).st_nlink and (remaining := _load_exam(session)["end"] - session.now()) > 0:
         with contextlib.suppress(StatusError, httpx.TransportError):  # the endpoint may be missing or forbidden
             response = await client.get("/debug/traffic", {"after": str(last)})
-            last, late = response["number"], session.now() - response["time"]
-            for _, at, user, program, verb, about, status, _ in response["notes"]:
-                if user == own and program != "skiffctl-learn" and verb != "event" and about[0] != "/":
-                    _note(at=at + late, verb=verb, about=about.partition(".")[0], status=status)
-        await session.clock.sleep(min(POLL_SECONDS, left))
+            last, clock_offset = response["number"], session.now() - response["time"]
+            for _, at, user, user_agent, verb, about, status, _ in response["notes"]:
+                if user == username and user_agent != "skiffctl-learn" and verb != "event" and about[0] != "/":
+                    _append_log(at=at + clock_offset, verb=verb, about=about.partition(".")[0], status=status)
+        await session.clock.sleep(min(POLL_SECONDS, remaining))
     if os.fstat(0).st_nlink:
         await asyncio.to_thread(_grade, session, lambda _: None)
 
 
-def _note_change(session: Session, resource: Resource, synced: asyncio.Event, old: Obj | None, new: Obj | None) -> None:
+def _log_change(session: Session, resource: Resource, synced: asyncio.Event, old: Obj | None, new: Obj | None) -> None:
     """Logs an object that the learner created or changed. Deletions are taken from the request log."""
     if new is None or not synced.is_set() or "deletionTimestamp" in new["metadata"]:
         return
-    place, who = new["metadata"].get("namespace", "learn-"), writer(new, old)[0]
-    if not place.startswith("learn-") or not who or who.startswith(_SERVICES):
+    namespace = new["metadata"].get("namespace", "learn-")
+    manager = last_manager(new, old)[0]
+    if not namespace.startswith("learn-") or not manager or manager.startswith(_SYSTEM_MANAGERS):
         return
-    told = ", ".join(one for one in changes(old, new) if not one.startswith(_SILENT)) if old else "created"
-    if told:
+    text = (
+        ", ".join(change for change in diff_fields(old, new) if not change.startswith(_IGNORED_CHANGES))
+        if old
+        else "created"
+    )
+    if text:
         about = {"about": resource.plural, "object": f"{resource.singular}/{new['metadata']['name']}"}
-        _note(at=session.now(), **about, namespace=place, change=told[:_LONG])
+        _append_log(at=session.now(), **about, namespace=namespace, change=text[:_MAX_CHANGE_LENGTH])

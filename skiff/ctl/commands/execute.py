@@ -13,17 +13,19 @@ import click
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from skiff.ctl.failures import CommandError
-from skiff.ctl.options import command, names
-from skiff.ctl.pods import container_named, containers, pod_named
+from skiff.ctl.options import command, name_completer
+from skiff.ctl.pods import containers, resolve_container, resolve_pod
 from skiff.ctl.session import Session
 from skiff.ctl.streams import StreamOptions, run_remote_stream
-from skiff.ctl.targets import ObjectTarget, versions
+from skiff.ctl.targets import ObjectTarget, watch_object
 
 
 @command("exec", "container streams")
-@click.argument("words", nargs=-1, shell_complete=names("pods"), metavar="POD | TYPE/NAME -- COMMAND [ARGUMENT…]")
+@click.argument(
+    "words", nargs=-1, shell_complete=name_completer("pods"), metavar="POD | TYPE/NAME -- COMMAND [ARGUMENT…]"
+)
 @click.option("--pod-running-timeout", default="1m", hidden=True)
-async def exec_command(session: Session, words: tuple[str, ...], container: str, **given: Any) -> int:
+async def exec_command(session: Session, words: tuple[str, ...], container: str, **options: Any) -> int:
     """Run a command in a container.
 
     \b
@@ -32,78 +34,84 @@ async def exec_command(session: Session, words: tuple[str, ...], container: str,
     """
     if not words:
         raise CommandError("pod, type/name or --filename must be specified")
-    dashed: int = click.get_current_context().meta["skiff.dashed"]
-    if len(words) < 2 or dashed == len(words):
+    args_after_dash: int = click.get_current_context().meta["skiff.dashed"]
+    if len(words) < 2 or args_after_dash == len(words):
         raise CommandError("you must specify at least one command for the container")
-    if not dashed:
+    if not args_after_dash:
         raise CommandError("exec [POD] [COMMAND] is not supported anymore. Use exec [POD] -- [COMMAND] instead")
-    pod = await pod_named(session, words[0])
+    pod = await resolve_pod(session, words[0])
     phase = (pod.get("status") or {}).get("phase")
     if phase in ("Succeeded", "Failed"):
         raise CommandError(f"cannot exec into a container in a completed pod; current phase is {phase}")
-    name = container_named(pod, container, given["quiet"])
-    return await _connected(session, pod, "exec", name, given, words[1:])
+    name = resolve_container(pod, container, options["quiet"])
+    return await _stream(session, pod, "exec", name, options, words[1:])
 
 
 @command("attach", "container streams")
-@click.argument("word", shell_complete=names("pods"), metavar="POD | TYPE/NAME")
+@click.argument("word", shell_complete=name_completer("pods"), metavar="POD | TYPE/NAME")
 @click.option("--pod-running-timeout", default="1m", hidden=True)
-async def attach_command(session: Session, word: str, container: str, **given: Any) -> int:
+async def attach_command(session: Session, word: str, container: str, **options: Any) -> int:
     """Attach to a running container."""
-    pod = await pod_named(session, word)
-    return await _attached(session, pod, container_named(pod, container, given["quiet"]), given)
+    pod = await resolve_pod(session, word)
+    return await _attach(session, pod, resolve_container(pod, container, options["quiet"]), options)
 
 
 async def wait_and_attach(
-    session: Session, target: ObjectTarget, name: str, given: Obj, limit: float | None = None
+    session: Session, target: ObjectTarget, name: str, options: Obj, timeout: float | None = None
 ) -> None:
     """Waits for a container to start, prints its output so far, and attaches to it."""
     pod: Obj | None = {}
     state: Obj = {}
-    async with asyncio.timeout(limit):
-        async for pod in versions(session, target):
+    async with asyncio.timeout(timeout):
+        async for pod in watch_object(session, target):
             if pod is None:
                 raise CommandError(f"pod {target.name} was deleted")
             status = pod.get("status") or {}
-            every = [*status.get("containerStatuses", ()), *status.get("ephemeralContainerStatuses", ())]
-            state = next((one["state"] for one in every if one["name"] == name), {})
+            statuses = [*status.get("containerStatuses", ()), *status.get("ephemeralContainerStatuses", ())]
+            state = next((entry["state"] for entry in statuses if entry["name"] == name), {})
             if "running" in state or "terminated" in state:
                 break
-            if (waits := (state.get("waiting") or {}).get("message")) and not given["quiet"]:
-                session.warn(f"container {name}: {waits}")
+            if (waiting_message := (state.get("waiting") or {}).get("message")) and not options["quiet"]:
+                session.warn(f"container {name}: {waiting_message}")
     log = partial(session.client.get_bytes, f"{target.path}/log", {"container": name}, "*/*")
     click.echo(before := await log(), nl=False)
     if pod and "running" in state:
         try:
-            await _attached(session, pod, name, given)
+            await _attach(session, pod, name, options)
         except StatusError:  # it has exited meanwhile
             click.echo((await log())[len(before) :], nl=False)
 
 
-async def _attached(session: Session, pod: Obj, name: str, given: Obj) -> int:
+async def _attach(session: Session, pod: Obj, name: str, options: Obj) -> int:
     """Returns when the process ends or the client disconnects."""
     has_terminal = bool(containers(pod)[name].get("tty"))
-    if given["tty"] and not has_terminal:
-        given = given | {"tty": False}
-        if not given["quiet"]:
+    if options["tty"] and not has_terminal:
+        options = options | {"tty": False}
+        if not options["quiet"]:
             click.echo(f"error: Unable to use a TTY - container {name} did not allocate one", err=True)
-    return await _connected(session, pod, "attach", name, given, stderr=not has_terminal)
+    return await _stream(session, pod, "attach", name, options, stderr=not has_terminal)
 
 
-async def _connected(
-    session: Session, pod: Obj, kind: str, container: str, given: Obj, words: Sequence[str] = (), stderr: bool = True
+async def _stream(
+    session: Session,
+    pod: Obj,
+    subresource: str,
+    container: str,
+    options: Obj,
+    argv: Sequence[str] = (),
+    stderr: bool = True,
 ) -> int:
-    stdin, tty, quiet = given["stdin"], given["tty"] and given["stdin"], given["quiet"]
+    stdin, tty, quiet = options["stdin"], options["tty"] and options["stdin"], options["quiet"]
     if tty and not sys.stdin.isatty():
         tty = False
         if not quiet:
             click.echo("Unable to use a TTY - input is not a terminal or the right kind of file", err=True)
-    if kind == "attach" and not quiet:
+    if subresource == "attach" and not quiet:
         click.echo("If you don't see a command prompt, try pressing enter.", err=True)
     stream_options = StreamOptions(stdin=stdin, stderr=stderr and not tty, tty=tty)
     metadata = pod["metadata"]
-    query = stream_options.query(container, words)
-    path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}/{kind}?{query}"
+    query = stream_options.query(container, argv)
+    path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}/{subresource}?{query}"
     code, message = await run_remote_stream(session, path, stream_options)
     if message and not quiet:
         click.echo(message if message.startswith("command ") else f"error: {message}", err=True)

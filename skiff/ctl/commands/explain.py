@@ -26,70 +26,74 @@ async def explain_command(session: Session, what: str, recursive: bool, api_vers
     \b
     skiffctl explain deployment.spec.strategy
     """
-    word, *fields = what.split(".")
-    catalog = await session.catalog()
-    found = catalog.find(word)
+    type_name, *fields = what.split(".")
+    catalog = await session.rest_mapper()
+    resource = catalog.find(type_name)
     if api_version:
-        found = catalog.of_kind(api_version, found.kind)
-    root = found.base.removeprefix("/")
+        resource = catalog.for_kind(api_version, resource.kind)
+    root = resource.base.removeprefix("/")
     paths = (await session.client.get("/openapi/v3"))["paths"]
     if root not in paths:
-        raise CommandError(f'couldn\'t find resource for "{found.group}/{found.version}, Resource={found.plural}"')
+        raise CommandError(
+            f'couldn\'t find resource for "{resource.group}/{resource.version}, Resource={resource.plural}"'
+        )
     path, _, query = paths[root]["serverRelativeURL"].partition("?")
     document = await session.client.get(path, parse_qsl(query))
-    for line in explained(document["components"]["schemas"], found, fields, recursive):
+    for line in format_explanation(document["components"]["schemas"], resource, fields, recursive):
         click.echo(line)
 
 
-def explained(schemas: dict[str, Obj], found: Resource, fields: list[str], recursive: bool) -> list[str]:
+def format_explanation(schemas: dict[str, Obj], resource: Resource, fields: list[str], recursive: bool) -> list[str]:
     """Returns the lines that `explain` prints for a resource or field. Raises `CommandError` for an unknown field."""
-    schema, required = _root(schemas, found), False
+    schema = _find_root_schema(schemas, resource)
+    required = False
     for field in fields:
-        inner = _inside(schemas, schema)
+        inner = _resolve_element_schema(schemas, schema)
         if field not in (inner.get("properties") or {}):
             raise CommandError(f'field "{field}" does not exist')
-        schema, required = inner["properties"][field], field in (inner.get("required") or ())
-    lines = [f"GROUP:      {found.group}"] if found.group else []
-    lines += [f"KIND:       {found.kind}", f"VERSION:    {found.version}", ""]
-    inner = _inside(schemas, schema)
+        schema = inner["properties"][field]
+        required = field in (inner.get("required") or ())
+    lines = [f"GROUP:      {resource.group}"] if resource.group else []
+    lines += [f"KIND:       {resource.kind}", f"VERSION:    {resource.version}", ""]
+    inner = _resolve_element_schema(schemas, schema)
     if fields:
-        lines += [f"FIELD: {fields[-1]} <{_type(schemas, schema)}>{' -required-' if required else ''}", ""]
+        lines += [f"FIELD: {fields[-1]} <{_type_name(schemas, schema)}>{' -required-' if required else ''}", ""]
     if schema.get("enum"):
-        lines += ["ENUM:", *(f"    {one}" for one in schema["enum"]), ""]
+        lines += ["ENUM:", *(f"    {item}" for item in schema["enum"]), ""]
     lines.append("DESCRIPTION:")
-    texts = dict.fromkeys(one.get("description") for one in ((schema, inner) if fields else (schema,)))
+    texts = dict.fromkeys(item.get("description") for item in ((schema, inner) if fields else (schema,)))
     for paragraph in filter(None, texts):
-        lines += _wrapped(str(paragraph), "    ")
+        lines += _wrap(str(paragraph), "    ")
     if inner.get("properties"):
-        lines += ["", "FIELDS:", *_fields(schemas, inner, recursive, "  ", ())]
+        lines += ["", "FIELDS:", *_format_fields(schemas, inner, recursive, "  ", ())]
     return lines
 
 
-def _wrapped(text: str, indent: str) -> list[str]:
+def _wrap(text: str, indent: str) -> list[str]:
     """Wraps text, preserving line breaks and never splitting URLs."""
     wrap = partial(textwrap.wrap, width=_WIDTH, break_on_hyphens=False, break_long_words=False)
-    lines = [wrap(one, initial_indent=indent, subsequent_indent=indent) or [""] for one in text.split("\n")]
+    lines = [wrap(item, initial_indent=indent, subsequent_indent=indent) or [""] for item in text.split("\n")]
     return list(chain.from_iterable(lines)) if text else []
 
 
-def _root(schemas: dict[str, Obj], found: Resource) -> Obj:
+def _find_root_schema(schemas: dict[str, Obj], resource: Resource) -> Obj:
     for schema in schemas.values():
         for gvk in schema.get("x-kubernetes-group-version-kind") or ():
-            named = gvk.get("group") or "", gvk.get("version"), gvk.get("kind")
-            if named == (found.group, found.version, found.kind):
+            key = gvk.get("group") or "", gvk.get("version"), gvk.get("kind")
+            if key == (resource.group, resource.version, resource.kind):
                 return schema
-    raise CommandError(f"the server has no OpenAPI schema for {found.kind} of {found.api_version}")
+    raise CommandError(f"the server has no OpenAPI schema for {resource.kind} of {resource.api_version}")
 
 
 def _reference(schema: Obj) -> str:
     """The name of the schema to which this one refers, directly or as its only part."""
-    for one in (schema, *(schema.get("allOf") or ())):
-        if "$ref" in one:
-            return str(one["$ref"]).rpartition("/")[2]
+    for item in (schema, *(schema.get("allOf") or ())):
+        if "$ref" in item:
+            return str(item["$ref"]).rpartition("/")[2]
     return ""
 
 
-def _inside(schemas: dict[str, Obj], schema: Obj) -> Obj:
+def _resolve_element_schema(schemas: dict[str, Obj], schema: Obj) -> Obj:
     """The object whose fields to show; for a list or a map, its elements."""
     for _ in range(20):
         if name := _reference(schema):
@@ -103,28 +107,30 @@ def _inside(schemas: dict[str, Obj], schema: Obj) -> Obj:
     return schema
 
 
-def _type(schemas: dict[str, Obj], schema: Obj) -> str:
+def _type_name(schemas: dict[str, Obj], schema: Obj) -> str:
     if name := _reference(schema):
         target = schemas[name]
         return name.rpartition(".")[2] if target.get("type", "object") == "object" else str(target["type"])
     if schema.get("type") == "array":
-        return "[]" + _type(schemas, schema.get("items") or {})
+        return "[]" + _type_name(schemas, schema.get("items") or {})
     if isinstance(schema.get("additionalProperties"), dict):
-        return "map[string]" + _type(schemas, schema["additionalProperties"])
+        return "map[string]" + _type_name(schemas, schema["additionalProperties"])
     return str(schema.get("type") or "Object")
 
 
-def _fields(schemas: dict[str, Obj], schema: Obj, recursive: bool, indent: str, above: tuple[int, ...]) -> list[str]:
+def _format_fields(
+    schemas: dict[str, Obj], schema: Obj, recursive: bool, indent: str, ancestors: tuple[int, ...]
+) -> list[str]:
     lines = []
     required = schema.get("required") or ()
     for name, field in sorted((schema.get("properties") or {}).items()):
-        lines.append(f"{indent}{name}\t<{_type(schemas, field)}>{' -required-' if name in required else ''}")
+        lines.append(f"{indent}{name}\t<{_type_name(schemas, field)}>{' -required-' if name in required else ''}")
         if field.get("enum"):
             lines.append(f"{indent}  enum: {', '.join(field['enum'])}")
         if recursive:
-            inner = _inside(schemas, field)
-            if id(inner) not in above and inner.get("properties"):
-                lines += _fields(schemas, inner, True, indent + "  ", (*above, id(inner)))
+            inner = _resolve_element_schema(schemas, field)
+            if id(inner) not in ancestors and inner.get("properties"):
+                lines += _format_fields(schemas, inner, True, indent + "  ", (*ancestors, id(inner)))
             continue
-        lines += [*_wrapped(str(field.get("description") or ""), indent + "  "), ""]
+        lines += [*_wrap(str(field.get("description") or ""), indent + "  "), ""]
     return lines

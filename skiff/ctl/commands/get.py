@@ -16,10 +16,10 @@ from skiff.ctl.object_history import exact_revision_params, revision_at, time_at
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import Columns
 from skiff.ctl.printing.documents import list_of
-from skiff.ctl.printing.formats import name_of, printer
+from skiff.ctl.printing.formats import get_printer, name_of
 from skiff.ctl.printing.server_table import TABLE, TablePrinter, sorter
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, items_of, pages, query, resolve_targets, watch_after_list
+from skiff.ctl.targets import ObjectTarget, items_of, list_pages, list_params, resolve_targets, watch_after_list
 
 
 @command("get", "words files selector field-selector everywhere output no-headers ignore-not-found subresource")
@@ -34,7 +34,7 @@ from skiff.ctl.targets import ObjectTarget, items_of, pages, query, resolve_targ
 @click.option("--raw", default="", help="Request this API path and print the raw response.")
 @click.option("--chunk-size", type=int, default=500, hidden=True)
 @click.option("--server-print/--no-server-print", default=True, hidden=True)
-async def get_command(session: Session, **given: Any) -> None:
+async def get_command(session: Session, **options: Any) -> None:
     """Display one or more objects.
 
     \b
@@ -43,18 +43,18 @@ async def get_command(session: Session, **given: Any) -> None:
     skiffctl get nodes -o jsonpath='{.items[*].metadata.name}'
     skiffctl get pods --at -5m
     """
-    if given["raw"]:
-        click.echo(await session.client.get_bytes(given["raw"], accept="*/*"), nl=False)
+    if options["raw"]:
+        click.echo(await session.client.get_bytes(options["raw"], accept="*/*"), nl=False)
         return
-    await _Get(session, given).run()
+    await _GetCommand(session, options).run()
 
 
-class _Get:
-    def __init__(self, session: Session, given: dict[str, Any]) -> None:
+class _GetCommand:
+    def __init__(self, session: Session, options: dict[str, Any]) -> None:
         self.session = session
-        self.given = given
-        self.output: str = given["output"]
-        self.printer = printer(self.output)
+        self.options = options
+        self.output: str = options["output"]
+        self.printer = get_printer(self.output)
         self.accept = TABLE if self.output in ("", "wide") else "application/json"
         self.failures = session.failures
         self._table = Columns()
@@ -63,122 +63,129 @@ class _Get:
         self.age: partial[str] | None = None
 
     async def run(self) -> None:
-        given = self.given
-        targets = await resolve_targets(self.session, given)
-        if given["everywhere"] and any(one.name for one in targets):
+        options = self.options
+        targets = await resolve_targets(self.session, options)
+        if options["everywhere"] and any(item.name for item in targets):
             raise CommandError("a resource cannot be retrieved by name across all namespaces")
-        targets = [one.below(given["subresource"]) for one in targets]
-        if given["past"]:
-            if given["watch"] or given["watch_only"] or given["subresource"]:
+        targets = [item.with_subresource(options["subresource"]) for item in targets]
+        if options["past"]:
+            if options["watch"] or options["watch_only"] or options["subresource"]:
                 raise CommandError("--at cannot be used with --watch or --subresource")
-            self.revision = await revision_at(self.session, given["past"])
+            self.revision = await revision_at(self.session, options["past"])
             from kinds.parts import ages
 
-            self.age = partial(ages.of, now=await time_at(self.session, self.revision))
-        if given["watch"] or given["watch_only"]:
-            limit = self.session.client.request_seconds if self.session.flags.request_timeout else None
+            self.age = partial(ages.object_age, now=await time_at(self.session, self.revision))
+        if options["watch"] or options["watch_only"]:
+            timeout = self.session.client.read_timeout if self.session.flags.request_timeout else None
             with suppress(TimeoutError):
-                async with asyncio.timeout(limit):
+                async with asyncio.timeout(timeout):
                     await self._watch(targets)
         elif self.accept != TABLE:
-            await self._objects(targets)
+            await self._print_objects(targets)
         else:
-            await self._tables(targets)
+            await self._print_tables(targets)
 
-    async def _objects(self, targets: list[ObjectTarget]) -> None:
+    async def _print_objects(self, targets: list[ObjectTarget]) -> None:
         objects: list[dict[str, Any]] = []
         for target in targets:
             for response in await self._fetch(target):
                 objects += [response] if target.name and not self.revision else items_of(response, target.type)
-        if self.given["sort_by"]:
-            objects.sort(key=sorter(self.given["sort_by"]))
+        if self.options["sort_by"]:
+            objects.sort(key=sorter(self.options["sort_by"]))
         if self.printer is None:
-            self._rows(objects)
+            self._print_rows(objects)
         elif len(targets) == 1 and targets[0].name:
             if objects:
                 click.echo(self.printer(objects[0]), nl=False)
-        elif objects or not (self.failures.met or self.given["ignore_not_found"]):
+        elif objects or not (self.failures.has_errors or self.options["ignore_not_found"]):
             click.echo(self.printer(list_of(objects)), nl=False)
 
-    def _rows(self, objects: list[dict[str, Any]]) -> None:
+    def _print_rows(self, objects: list[dict[str, Any]]) -> None:
         """Prints more names, or more rows of custom columns."""
         has_columns = self.output.startswith("custom-columns")
-        rows = [self._shape.row(obj) if has_columns else [name_of(obj)] for obj in objects]
-        if has_columns and not self.given["no_headers"]:
-            rows.insert(0, self._shape.names)
-            self.given["no_headers"] = True
+        rows = [self._custom_columns.row(obj) if has_columns else [name_of(obj)] for obj in objects]
+        if has_columns and not self.options["no_headers"]:
+            rows.insert(0, self._custom_columns.names)
+            self.options["no_headers"] = True
         click.echo("".join(f"{line}\n" for line in self._table.lines(rows)), nl=False)
 
     @cached_property
-    def _shape(self) -> Any:
+    def _custom_columns(self) -> Any:
         from skiff.ctl.printing.template import CustomColumns
 
         kind, _, rest = self.output.partition("=")
         if kind == "custom-columns-file":
-            heads, paths = (line.split() for line in Path(rest).read_text().splitlines()[:2])
-            rest = ",".join(f"{head}:{path}" for head, path in zip(heads, paths, strict=False))
+            headers, paths = (line.split() for line in Path(rest).read_text().splitlines()[:2])
+            rest = ",".join(f"{head}:{path}" for head, path in zip(headers, paths, strict=False))
         return CustomColumns(rest)
 
-    async def _tables(self, targets: list[ObjectTarget]) -> None:
-        types = list(dict.fromkeys(one.type for one in targets))
-        given = self.given | {"show_kind": self.given["show_kind"] or len(types) > 1}
+    async def _print_tables(self, targets: list[ObjectTarget]) -> None:
+        types = list(dict.fromkeys(item.type for item in targets))
+        options = self.options | {"show_kind": self.options["show_kind"] or len(types) > 1}
         printed = False
         for type_ in types:
-            shown = TablePrinter(type_, given, self.age)
-            for target in (one for one in targets if one.type is type_):
+            table_printer = TablePrinter(type_, options, self.age)
+            for target in (item for item in targets if item.type is type_):
                 for table in await self._fetch(target):
-                    shown.add(table)
-            rows = shown.text(self.given["sort_by"])
+                    table_printer.add(table)
+            rows = table_printer.flush(self.options["sort_by"])
             if rows:
                 click.echo(("\n" if printed else "") + "\n".join(rows))
                 printed = True
-        if not printed and not self.failures.met and not self.given["ignore_not_found"]:
-            place = targets[0].namespace
-            click.echo(f"No resources found in {place} namespace." if place else "No resources found", err=True)
+        if not printed and not self.failures.has_errors and not self.options["ignore_not_found"]:
+            namespace = targets[0].namespace
+            click.echo(f"No resources found in {namespace} namespace." if namespace else "No resources found", err=True)
 
     async def _fetch(self, target: ObjectTarget) -> list[dict[str, Any]]:
         """Returns the response pages. On an error, reports it and returns none."""
-        path, params = target.path, {} if target.name else query(self.given["selector"], self.given["field_selector"])
+        path = target.path
+        params = {} if target.name else list_params(self.options["selector"], self.options["field_selector"])
         if self.revision and target.name:  # only LIST supports an exact revision
-            path, params = path.rpartition("/")[0], {"fieldSelector": f"metadata.name={target.name}"}
-        if self.given["sort_by"] and self.accept == TABLE:
+            path = path.rpartition("/")[0]
+            params = {"fieldSelector": f"metadata.name={target.name}"}
+        if self.options["sort_by"] and self.accept == TABLE:
             params["includeObject"] = "Object"
-        with self.failures, tolerate(404) if self.given["ignore_not_found"] else nullcontext():
-            found = [
+        with self.failures, tolerate(404) if self.options["ignore_not_found"] else nullcontext():
+            responses = [
                 page
-                async for page in pages(self.session, path, params, exact_revision_params(self.revision), self.accept)
+                async for page in list_pages(
+                    self.session, path, params, exact_revision_params(self.revision), self.accept
+                )
             ]
-            if self.revision and target.name and not (found[0].get("rows") or found[0].get("items")):
+            if self.revision and target.name and not (responses[0].get("rows") or responses[0].get("items")):
                 raise errors.not_found(target.type.plural, target.type.group, target.name)
-            return found
+            return responses
         return []
 
     async def _watch(self, targets: list[ObjectTarget]) -> None:
         """Prints the present objects, then changes until the user stops it, or the server lacks the history for it."""
         if len(targets) != 1:
             raise CommandError("you may only specify a single resource type when watching")
-        target, given, client = targets[0], self.given, self.session.client
+        target = targets[0]
+        options = self.options
+        client = self.session.client
         names = f"metadata.name={target.name}" if target.name else ""
-        params = query(given["selector"], ",".join(filter(None, (given["field_selector"], names))))
+        params = list_params(options["selector"], ",".join(filter(None, (options["field_selector"], names))))
         del params["limit"]
         collection = target.type.path(target.namespace)
-        tables, events = self.accept == TABLE, given["output_watch_events"]
-        table = TablePrinter(target.type, given, leading="EVENT" if events else "")
+        tables = self.accept == TABLE
+        events = options["output_watch_events"]
+        table = TablePrinter(target.type, options, leading="EVENT" if events else "")
 
         def show(kind: str, obj: dict[str, Any]) -> None:
             if tables:
                 table.add(obj, kind)
-                for line in table.text():
+                for line in table.flush():
                     click.echo(line)
             elif self.printer is not None:
                 click.echo(self.printer({"object": obj, "type": kind} if events else obj), nl=False)
             else:
-                self._rows([obj])
+                self._print_rows([obj])
 
         if target.name:
             await client.get(target.path)  # reports a missing object at once
         listing = json.loads(await client.get_bytes(collection, params, self.accept))
-        if not given["watch_only"]:
+        if not options["watch_only"]:
             for obj in [listing] if tables else items_of(listing, target.type):
                 show("ADDED", obj)
         async for kind, obj in watch_after_list(self.session, collection, params, listing, self.accept):

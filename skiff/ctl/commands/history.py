@@ -11,16 +11,16 @@ from kinds.parts import ages
 from skiff.ctl import object_history
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.printing.columns import show
+from skiff.ctl.printing.columns import print_table
 from skiff.ctl.session import Session
 from skiff.ctl.targets import resolve
 
 #: Every write changes these.
-_ALWAYS = frozenset({"metadata.managedFields", "metadata.resourceVersion", "metadata.generation"})
+_IGNORED_PATHS = frozenset({"metadata.managedFields", "metadata.resourceVersion", "metadata.generation"})
 #: Condition timestamps add nothing to their status and reason.
-_TIMES = ("].lastTransitionTime", "].lastUpdateTime", "].lastProbeTime", "].lastHeartbeatTime")
-_SHOWN = 6
-_ENDS = {"ADDED": ["created"], "DELETED": ["deleted"], "": ["(earlier versions are not kept)"]}
+_TIMESTAMP_SUFFIXES = ("].lastTransitionTime", "].lastUpdateTime", "].lastProbeTime", "].lastHeartbeatTime")
+_MAX_CHANGES_SHOWN = 6
+_EVENT_SUMMARIES = {"ADDED": ["created"], "DELETED": ["deleted"], "": ["(earlier versions are not kept)"]}
 _WIDTH = 60
 
 
@@ -39,43 +39,47 @@ async def history_command(session: Session, words: tuple[str, ...], status: bool
     for target in await resolve(session, words):
         if not target.name:
             raise CommandError("history requires an object name, such as deploy/hello")
-        rows, time, hidden = [["REVISION", "AGE", "BY", "CHANGE"]], "", 0
+        rows = [["REVISION", "AGE", "BY", "CHANGE"]]
+        time = ""
+        hidden = 0
         async for kind, new, old in object_history.changes(session, target):
             revision = new["metadata"]["resourceVersion"]
-            who, known = writer(new, old)
+            manager, written_at = last_manager(new, old)
             if kind == "DELETED":
-                who, known = "", timestamps.format(await object_history.time_at(session, revision))
+                manager, written_at = "", timestamps.format(await object_history.time_at(session, revision))
             # If a write leaves no time, take that of the next version, which usually follows soon.
-            time = known or time
-            found = _ENDS.get(kind) or [one for one in changes(old, new) if status or not one.startswith("status")]
-            hidden += not found
-            if len(found) > _SHOWN:
-                found[_SHOWN:] = [f"and {len(found) - _SHOWN} more"]
-            first = [revision, ages.since(time, session.now()) if time else "", who]
-            rows += [[*(["", "", ""] if line else first), change] for line, change in enumerate(found)]
-            limit -= bool(found)
+            time = written_at or time
+            differences = _EVENT_SUMMARIES.get(kind) or [
+                diff for diff in diff_fields(old, new) if status or not diff.startswith("status")
+            ]
+            hidden += not differences
+            if len(differences) > _MAX_CHANGES_SHOWN:
+                differences[_MAX_CHANGES_SHOWN:] = [f"and {len(differences) - _MAX_CHANGES_SHOWN} more"]
+            first = [revision, ages.since(time, session.now()) if time else "", manager]
+            rows += [[*(["", "", ""] if line else first), change] for line, change in enumerate(differences)]
+            limit -= bool(differences)
             if not limit:
                 break
         if len(rows) == 1 and not hidden:
             raise CommandError(f"the datastore has no version of {target}")
-        show(rows)
+        print_table(rows)
         if hidden:
             click.echo(f"Status-only changes omitted: {hidden} (use --status to show them)")
 
 
-def writer(new: dict[str, Any], old: dict[str, Any] | None) -> tuple[str, str]:
+def last_manager(new: dict[str, Any], old: dict[str, Any] | None) -> tuple[str, str]:
     """Returns the field manager that wrote this version, and the time.
 
     Both are empty if the write left no managedFields entry, as for a Binding. The `scale` subresource leaves no time.
     """
     entries = new["metadata"].get("managedFields") or ()
-    known = {_signature(one) for one in (old or {}).get("metadata", {}).get("managedFields") or ()}
+    previous = {_signature(entry) for entry in (old or {}).get("metadata", {}).get("managedFields") or ()}
     # An entry that only lost fields to the writer keeps its time.
-    found = [one for one in entries if _signature(one) not in known]
-    if not found and old is not None:  # the second write within a second leaves the same entries
-        paths = [change.partition(": ")[0] for change in changes(old, new)]
-        found = [one for one in entries if any(_owns(one.get("fieldsV1") or {}, path) for path in paths)]
-    latest: dict[str, Any] = max(found, key=lambda one: str(one.get("time", "")), default={})
+    changed = [entry for entry in entries if _signature(entry) not in previous]
+    if not changed and old is not None:  # the second write within a second leaves the same entries
+        paths = [change.partition(": ")[0] for change in diff_fields(old, new)]
+        changed = [entry for entry in entries if any(_owns(entry.get("fieldsV1") or {}, path) for path in paths)]
+    latest: dict[str, Any] = max(changed, key=lambda entry: str(entry.get("time", "")), default={})
     return str(latest.get("manager", "")), str(latest.get("time", ""))
 
 
@@ -95,39 +99,39 @@ def _owns(fields: dict[str, Any], path: str) -> bool:
     )
 
 
-def changes(old: Any, new: Any, path: str = "") -> Iterator[str]:
+def diff_fields(old: Any, new: Any, path: str = "") -> Iterator[str]:
     """Yields field differences such as `spec.replicas: 2 → 3`. List items with a name or type are compared
     by that key.
     """
-    if old == new or path in _ALWAYS or path.endswith(_TIMES):
+    if old == new or path in _IGNORED_PATHS or path.endswith(_TIMESTAMP_SUFFIXES):
         return
     if old is None and isinstance(new, dict | list) and new:
         old = type(new)()
-    if isinstance(old, list) and isinstance(new, list) and (key := _key(old, new)):
+    if isinstance(old, list) and isinstance(new, list) and (key := _merge_key(old, new)):
         # The path has the name already, but an item may have nothing else, as in `imagePullSecrets`.
         old, new = ({f"[{x[key]}]": {k: x[k] for k in x if k != key} or x for x in items} for items in (old, new))
     if isinstance(old, dict) and isinstance(new, dict):
         for name in dict.fromkeys([*old, *new]):
             dot = "." if path and not name.startswith("[") else ""
-            yield from changes(old.get(name), new.get(name), f"{path}{dot}{name}")
+            yield from diff_fields(old.get(name), new.get(name), f"{path}{dot}{name}")
     elif old is None:
-        yield f"{path}: {_short(new)}"
+        yield f"{path}: {_abbreviate(new)}"
     else:
-        yield f"{path}: {_short(old)} → {_short(new)}"
+        yield f"{path}: {_abbreviate(old)} → {_abbreviate(new)}"
 
 
-def _key(*lists: list[Any]) -> str:
+def _merge_key(*lists: list[Any]) -> str:
     """Returns the field that is unique among each list's items, or "".
 
     For example, mounts of one volume share a name.
     """
     for key in ("name", "type"):  # containers, conditions
-        names = [{str(one[key]) for one in items if isinstance(one, dict) and key in one} for items in lists]
+        names = [{str(item[key]) for item in items if isinstance(item, dict) and key in item} for items in lists]
         if list(map(len, names)) == list(map(len, lists)):
             return key
     return ""
 
 
-def _short(value: Any) -> str:
+def _abbreviate(value: Any) -> str:
     text = "none" if value is None else value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     return text if len(text) <= _WIDTH else f"{text[: _WIDTH - 1]}…"

@@ -8,29 +8,30 @@ from apimachinery import Obj
 from skiff.ctl.command_line import Command
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.printing.formats import report
+from skiff.ctl.printing.formats import print_result
 from skiff.ctl.session import Session
 from skiff.ctl.targets import ObjectTarget, fetch_selected, patch_object
 
 #: Changes with every rollout, so it does not need --overwrite.
-CAUSE = "kubernetes.io/change-cause"
+CHANGE_CAUSE = "kubernetes.io/change-cause"
 _FIELDS = {"label": "labels", "annotate": "annotations"}
 
 
-def split(words: tuple[str, ...]) -> tuple[list[str], dict[str, str | None]]:
+def parse_changes(args: tuple[str, ...]) -> tuple[list[str], dict[str, str | None]]:
     """Splits arguments into object names and key changes; None removes a key. Raises `CommandError` if a key is both
     set and removed.
     """
     objects: list[str] = []
     changes: dict[str, str | None] = {}
-    for word in words:
-        key, equals, value = word.partition("=")
+    for arg in args:
+        key, equals, value = arg.partition("=")
         if equals and key:
             change: str | None = value
-        elif word.endswith("-") and len(word) > 1:
-            key, change = word[:-1], None
+        elif arg.endswith("-") and len(arg) > 1:
+            key = arg[:-1]
+            change = None
         else:
-            objects.append(word)
+            objects.append(arg)
             continue
         if changes.get(key, change) != change:
             raise CommandError(f'can not both modify and remove "{key}" in the same command')
@@ -38,52 +39,54 @@ def split(words: tuple[str, ...]) -> tuple[list[str], dict[str, str | None]]:
     return objects, changes
 
 
-def _declare(name: str, summary: str) -> Command:
+def _build_command(name: str, summary: str) -> Command:
     @command(name, "files selector field-selector everywhere all local output dry-run manager", summary=summary)
     @click.argument("words", nargs=-1, metavar="TYPE NAME… | TYPE/NAME… KEY=VALUE… KEY-…")
     @click.option("--overwrite", is_flag=True, help="Allow existing values to be overwritten.")
     @click.option("--list", "list_", is_flag=True, help="List the current keys and values.")
     @click.option("--resource-version", default="", help="Only update if the object has this resourceVersion.")
-    async def run(session: Session, **given: Any) -> None:
-        words, changes = split(given["words"])
-        if not changes and not given["list_"]:
+    async def run(session: Session, **options: Any) -> None:
+        words, changes = parse_changes(options["words"])
+        if not changes and not options["list_"]:
             noun = "label" if name == "label" else "annotation"
             raise CommandError(f"at least one {noun} update is required")
-        async for target, obj in fetch_selected(session, {**given, "words": words}):
+        async for target, obj in fetch_selected(session, {**options, "words": words}):
             with session.failures:
-                await _change(session, name, target, obj, changes, given)
+                await _update_object(session, name, target, obj, changes, options)
 
     return run
 
 
-async def _change(
-    session: Session, word: str, target: ObjectTarget, obj: Obj, changes: dict[str, str | None], given: dict[str, Any]
+async def _update_object(
+    session: Session, verb: str, target: ObjectTarget, obj: Obj, changes: dict[str, str | None], options: dict[str, Any]
 ) -> None:
-    field = _FIELDS[word]
-    have: dict[str, str] = obj["metadata"].get(field) or {}
-    if given["list_"]:
-        for key in sorted(have):
-            click.echo(f"{key}={have[key]}")
+    field = _FIELDS[verb]
+    current: dict[str, str] = obj["metadata"].get(field) or {}
+    if options["list_"]:
+        for key in sorted(current):
+            click.echo(f"{key}={current[key]}")
         return
     for key, value in changes.items():
-        if value is None and key not in have and not given["output"]:
-            click.echo(f'{word} "{key}" not found.')
-        elif value is not None and have.get(key, value) != value and not given["overwrite"] and key != CAUSE:
-            raise CommandError(f"'{key}' already has a value ({have[key]}), and --overwrite is false")
-    new = {key: value for key, value in changes.items() if have.get(key) != value}
-    if word != "label":
-        past = "annotated"
+        if value is None and key not in current and not options["output"]:
+            click.echo(f'{verb} "{key}" not found.')
+        elif (
+            value is not None and current.get(key, value) != value and not options["overwrite"] and key != CHANGE_CAUSE
+        ):
+            raise CommandError(f"'{key}' already has a value ({current[key]}), and --overwrite is false")
+    new = {key: value for key, value in changes.items() if current.get(key) != value}
+    if verb != "label":
+        operation = "annotated"
     elif not new:
-        past = "not labeled"
+        operation = "not labeled"
     else:
-        past = "unlabeled" if all(v is None for v in new.values()) else "labeled"
+        operation = "unlabeled" if all(v is None for v in new.values()) else "labeled"
     metadata: dict[str, Any] = {field: new}
-    if given["resource_version"]:
-        metadata["resourceVersion"] = given["resource_version"]
+    if options["resource_version"]:
+        metadata["resourceVersion"] = options["resource_version"]
     if new:
-        obj = await patch_object(session, target, obj, {"metadata": metadata}, given)
-    report(obj, past, given["output"], given["dry_run"])
+        obj = await patch_object(session, target, obj, {"metadata": metadata}, options)
+    print_result(obj, operation, options["output"], options["dry_run"])
 
 
-label_command = _declare("label", "Set or remove labels.\n\n    skiffctl label pod/x tier=front old-")
-annotate_command = _declare("annotate", "Set or remove annotations.")
+label_command = _build_command("label", "Set or remove labels.\n\n    skiffctl label pod/x tier=front old-")
+annotate_command = _build_command("annotate", "Set or remove annotations.")

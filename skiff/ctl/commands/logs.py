@@ -8,17 +8,17 @@ import click
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.rounding import half_away_from_zero
-from skiff.ctl.failures import CommandError, lines
-from skiff.ctl.options import command, names
-from skiff.ctl.pods import container_named, containers, pods_of
-from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import list_objects, of_type, parse
+from skiff.ctl.failures import CommandError, format_error
+from skiff.ctl.options import command, name_completer
+from skiff.ctl.pods import containers, pods_of, resolve_container
+from skiff.ctl.session import Session, parse_seconds
+from skiff.ctl.targets import list_objects, parse_targets, target_for_resource
 
-_SELECTED_TAIL = 10
+_DEFAULT_SELECTOR_TAIL = 10
 
 
 @command("logs", "selector container")
-@click.argument("words", nargs=-1, shell_complete=names("pods"), metavar="POD | TYPE/NAME [CONTAINER]")
+@click.argument("words", nargs=-1, shell_complete=name_completer("pods"), metavar="POD | TYPE/NAME [CONTAINER]")
 @click.option("-f", "--follow", is_flag=True, help="Stream the logs.")
 @click.option("-p", "--previous", is_flag=True, help="Print the logs of the previous container instance.")
 @click.option("--all-containers", is_flag=True, help="Print the logs of all containers in the pod.")
@@ -33,91 +33,94 @@ _SELECTED_TAIL = 10
 @click.option("--max-log-requests", type=int, default=5, help="Maximum number of logs to follow concurrently.")
 @click.option("--pod-running-timeout", default="20s", hidden=True)
 @click.option("--insecure-skip-tls-verify-backend", is_flag=True, hidden=True)
-async def logs_command(session: Session, **given: Any) -> None:
+async def logs_command(session: Session, **options: Any) -> None:
     """Print container logs.
 
     \b
     skiffctl logs deploy/hello -f --tail=20
     skiffctl logs -l app=hello --prefix
     """
-    sources = await _sources(session, given)
-    if given["follow"] and len(sources) > given["max_log_requests"]:
+    sources = await _sources(session, options)
+    if options["follow"] and len(sources) > options["max_log_requests"]:
         raise CommandError(
             f"you are attempting to follow {len(sources)} log streams, but maximum allowed concurrency is "
-            f"{given['max_log_requests']}, use --max-log-requests to increase the limit"
+            f"{options['max_log_requests']}, use --max-log-requests to increase the limit"
         )
-    parameters = _parameters(given)
-    if given["follow"] and len(sources) > 1:
+    parameters = _parameters(options)
+    if options["follow"] and len(sources) > 1:
         async with asyncio.TaskGroup() as group:
             for source in sources:
-                group.create_task(_copy(session, source, parameters, given))
+                group.create_task(_stream_log(session, source, parameters, options))
         return
     for source in sources:
-        await _copy(session, source, parameters, given)
+        await _stream_log(session, source, parameters, options)
 
 
-async def _sources(session: Session, given: Obj) -> list[tuple[str, str, str]]:
+async def _sources(session: Session, options: Obj) -> list[tuple[str, str, str]]:
     """Namespace, pod and container of each log."""
-    words, container = given["words"], given["container"]
-    if given["selector"]:
-        if words:
+    args = options["words"]
+    container = options["container"]
+    if options["selector"]:
+        if args:
             raise CommandError("only a selector (-l) or a POD name is allowed")
-        pods = await list_objects(session, await of_type(session, "pods", session.namespace), given["selector"])
+        pods = await list_objects(
+            session, await target_for_resource(session, "pods", session.namespace), options["selector"]
+        )
         if not pods:
             click.echo(f"No resources found in {session.namespace} namespace.", err=True)
-    elif not words:
+    elif not args:
         raise CommandError(
             "expected 'logs [-f] [-p] (POD | TYPE/NAME) [-c CONTAINER]'.\n"
             "POD or TYPE/NAME is a required argument for the logs command"
         )
     else:
-        container = container or "".join(words[1:2])
-        target = parse(words[:1], await session.catalog(), session.namespace, "pods")[0]
+        container = container or "".join(args[1:2])
+        target = parse_targets(args[:1], await session.rest_mapper(), session.namespace, "pods")[0]
         pods = await pods_of(session, target)
         if not pods:
             raise CommandError(f"{target} has no pods")
-        if not given["all_pods"]:
+        if not options["all_pods"]:
             if len(pods) > 1:
                 click.echo(f"Found {len(pods)} pods, using pod/{pods[0]['metadata']['name']}", err=True)
             pods = pods[:1]
-    found = []
+    sources = []
     for pod in pods:
         metadata = pod["metadata"]
-        names = [*containers(pod)] if given["all_containers"] else [container_named(pod, container)]
-        found += [(metadata["namespace"], metadata["name"], name) for name in names]
-    return found
+        names = [*containers(pod)] if options["all_containers"] else [resolve_container(pod, container)]
+        sources += [(metadata["namespace"], metadata["name"], name) for name in names]
+    return sources
 
 
-def _parameters(given: Obj) -> dict[str, str]:
-    parameters = {name: "true" for name in ("follow", "previous", "timestamps") if given[name]}
-    tail = _SELECTED_TAIL if given["tail"] is None and given["selector"] else given["tail"]
+def _parameters(options: Obj) -> dict[str, str]:
+    parameters = {name: "true" for name in ("follow", "previous", "timestamps") if options[name]}
+    tail = _DEFAULT_SELECTOR_TAIL if options["tail"] is None and options["selector"] else options["tail"]
     if tail is not None and tail >= 0:
         parameters["tailLines"] = str(tail)
-    if given["since"] and given["since_time"]:
+    if options["since"] and options["since_time"]:
         raise CommandError("at most one of `sinceTime` or `since` may be specified")
-    if given["since"]:
-        parameters["sinceSeconds"] = str(max(1, half_away_from_zero(seconds(given["since"]))))
-    more = {"sinceTime": given["since_time"], "limitBytes": given["limit_bytes"]}
-    more["insecureSkipTLSVerifyBackend"] = given["insecure_skip_tls_verify_backend"] and "true"
-    return parameters | {name: str(value) for name, value in more.items() if value}
+    if options["since"]:
+        parameters["sinceSeconds"] = str(max(1, half_away_from_zero(parse_seconds(options["since"]))))
+    optional = {"sinceTime": options["since_time"], "limitBytes": options["limit_bytes"]}
+    optional["insecureSkipTLSVerifyBackend"] = options["insecure_skip_tls_verify_backend"] and "true"
+    return parameters | {name: str(value) for name, value in optional.items() if value}
 
 
-async def _copy(session: Session, source: tuple[str, str, str], parameters: dict[str, str], given: Obj) -> None:
+async def _stream_log(session: Session, source: tuple[str, str, str], parameters: dict[str, str], options: Obj) -> None:
     namespace, pod, container = source
     path = f"/api/v1/namespaces/{namespace}/pods/{pod}/log"
-    prefix = f"[pod/{pod}/{container}] ".encode() if given["prefix"] or given["all_pods"] else b""
+    prefix = f"[pod/{pod}/{container}] ".encode() if options["prefix"] or options["all_pods"] else b""
     rest = b""
     try:
         async for chunk in session.client.stream(path, {"container": container, **parameters}):
             if not prefix:
                 click.echo(chunk, nl=False)
                 continue
-            *whole, rest = (rest + chunk).split(b"\n")
-            click.echo(b"".join(prefix + line + b"\n" for line in whole), nl=False)
+            *complete_lines, rest = (rest + chunk).split(b"\n")
+            click.echo(b"".join(prefix + line + b"\n" for line in complete_lines), nl=False)
         if rest:
             click.echo(prefix + rest)
     except StatusError as error:
-        if not given["ignore_errors"]:
+        if not options["ignore_errors"]:
             raise
-        for line in lines(error) or ():
+        for line in format_error(error) or ():
             click.echo(line, err=True)

@@ -22,14 +22,14 @@ from serving.http_proxy import proxy_request
 from serving.streaming.pipes import reset
 from skiff.ctl.failures import CommandError
 from skiff.ctl.forwarded_connection import forward_connection
-from skiff.ctl.options import command, names
-from skiff.ctl.pods import pod_named
+from skiff.ctl.options import command, name_completer
+from skiff.ctl.pods import resolve_pod
 from skiff.ctl.session import Session
-from skiff.ctl.targets import of_type, resolve, versions
+from skiff.ctl.targets import resolve, target_for_resource, watch_object
 
 
 @command("port-forward")
-@click.argument("word", shell_complete=names("pods"), metavar="POD | TYPE/NAME")
+@click.argument("word", shell_complete=name_completer("pods"), metavar="POD | TYPE/NAME")
 @click.argument("ports", nargs=-1, required=True, metavar="[LOCAL:]REMOTE…")
 @click.option("--address", default="localhost", help="Addresses to listen on, comma-separated.")
 async def port_forward_command(session: Session, word: str, ports: tuple[str, ...], address: str) -> None:
@@ -38,7 +38,7 @@ async def port_forward_command(session: Session, word: str, ports: tuple[str, ..
     \b
     skiffctl port-forward svc/hello 8080:80
     """
-    pod, service = await pod_named(session, word), None
+    pod, service = await resolve_pod(session, word), None
     if (phase := pod["status"].get("phase")) != "Running":
         raise CommandError(f"unable to forward port because pod is not running. Current status={phase}")
     if "/" in word and (target := (await resolve(session, [word]))[0]).type.plural == "services":
@@ -47,35 +47,38 @@ async def port_forward_command(session: Session, word: str, ports: tuple[str, ..
     async with contextlib.AsyncExitStack() as stack:
         for text in ports:
             local, colon, remote = text.rpartition(":")
-            usual, port = resolve_ports(remote, pod, service)
-            lead = partial(_handle, session, path, port)
-            server = await asyncio.start_server(lead, address.split(","), int(local or 0) if colon else usual)
+            default_local, port = resolve_ports(remote, pod, service)
+            handler = partial(_handle_connection, session, path, port)
+            server = await asyncio.start_server(
+                handler, address.split(","), int(local or 0) if colon else default_local
+            )
             await stack.enter_async_context(server)
-            for host, number in (one.getsockname()[:2] for one in server.sockets):
+            for host, number in (sock.getsockname()[:2] for sock in server.sockets):
                 click.echo(f"Forwarding from {f'[{host}]' if ':' in host else host}:{number} -> {port}")
-        followed = await of_type(session, "pods", session.namespace, pod["metadata"]["name"])
+        pod_target = await target_for_resource(session, "pods", session.namespace, pod["metadata"]["name"])
         with contextlib.suppress(StatusError):  # the user may lack permission to list pods
-            async for seen in versions(session, followed):
-                if seen is None or seen["metadata"]["uid"] != pod["metadata"]["uid"]:
+            async for current in watch_object(session, pod_target):
+                if current is None or current["metadata"]["uid"] != pod["metadata"]["uid"]:
                     raise CommandError("lost connection to pod")
         await asyncio.Event().wait()
 
 
-def resolve_ports(wanted: str, pod: Obj, service: Obj | None) -> tuple[int, int]:
+def resolve_ports(requested: str, pod: Obj, service: Obj | None) -> tuple[int, int]:
     """Resolves a port name or number to (default local port, container port). Raises `CommandError`."""
-    usual = ""
-    for one in service["spec"]["ports"] if service is not None else ():
-        if wanted in (str(one["port"]), one.get("name")):
-            usual, wanted = one["port"], str(one["targetPort"])
+    service_port = ""
+    for port in service["spec"]["ports"] if service is not None else ():
+        if requested in (str(port["port"]), port.get("name")):
+            service_port = port["port"]
+            requested = str(port["targetPort"])
             break
-    ports = [one for container in pod["spec"]["containers"] for one in container.get("ports") or ()]
-    wanted = next((str(one["containerPort"]) for one in ports if one.get("name") == wanted), wanted)
-    if not wanted.isdecimal() or (service is not None and not usual):
-        raise CommandError(f"{(service or pod)['kind']} {(service or pod)['metadata']['name']} has no port {wanted}")
-    return int(usual or wanted), int(wanted)
+    ports = [port for container in pod["spec"]["containers"] for port in container.get("ports") or ()]
+    requested = next((str(port["containerPort"]) for port in ports if port.get("name") == requested), requested)
+    if not requested.isdecimal() or (service is not None and not service_port):
+        raise CommandError(f"{(service or pod)['kind']} {(service or pod)['metadata']['name']} has no port {requested}")
+    return int(service_port or requested), int(requested)
 
 
-async def _handle(
+async def _handle_connection(
     session: Session, path: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
     click.echo(f"Handling connection for {writer.get_extra_info('sockname')[1]}")
@@ -106,21 +109,21 @@ async def proxy_command(session: Session, port: int, address: str, accept_hosts:
     \b
     skiffctl proxy & curl localhost:8001/api/v1/nodes
     """
-    server = start_stream_server(partial(_answer, session, accept_hosts.split(",")), address, port)
+    server = start_stream_server(partial(_handle_proxy_request, session, accept_hosts.split(",")), address, port)
     click.echo(f"Starting to serve on {address}:{server.port}")
     await server.serve_forever()
 
 
-async def _answer(
+async def _handle_proxy_request(
     session: Session, hosts: list[str], reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: Guard
 ) -> None:
     try:
         method, path, headers = await read_request_head(reader)
         host = re.sub(r":\d+$", "", headers.get(b"host", b"").decode())
-        if not any(re.search(one, host) for one in hosts) or _REJECTED.search(unquote(path)):
+        if not any(re.search(pattern, host) for pattern in hosts) or _REJECTED.search(unquote(path)):
             raise PermissionError("Forbidden")
         guard.authenticate()  # as with kubectl, whoever gets so far acts as the user
-        await lead(session, (reader, writer), method, path, headers)
+        await proxy_to_apiserver(session, (reader, writer), method, path, headers)
     except HeadError as error:
         reject(writer, error.status, str(error))
     except (OSError, EOFError, ValueError, KubeConfigError) as error:
@@ -146,11 +149,13 @@ async def read_request_head(reader: asyncio.StreamReader) -> tuple[str, str, dic
     return method, path, headers | {b"connection": b"Upgrade" if is_stream else b"close"}
 
 
-async def lead(session: Session, near: Connection, method: str, path: str, headers: dict[bytes, bytes]) -> None:
+async def proxy_to_apiserver(
+    session: Session, downstream: Connection, method: str, path: str, headers: dict[bytes, bytes]
+) -> None:
     """Passes a request on to the apiserver, with the user's credentials if it has none."""
-    config = await session.client.fresh()
+    config = await session.client.refresh_credentials()
     server, tls = urlsplit(config.server), config.ssl_context() if config.server.startswith("https") else None
-    own = {key.encode(): value.encode() for key, value in session.client.identity().items()}
-    own = {key: value for key, value in own.items() if key.lower() not in headers}
+    credentials = {key.encode(): value.encode() for key, value in session.client.auth_headers().items()}
+    credentials = {key: value for key, value in credentials.items() if key.lower() not in headers}
     backend = await dial(server.hostname or "", server.port or (443 if tls else 80), tls, config.tls_server_name or "")
-    await proxy_request(near, backend, method, server.path + path, server.netloc, (own | headers).items())
+    await proxy_request(downstream, backend, method, server.path + path, server.netloc, (credentials | headers).items())

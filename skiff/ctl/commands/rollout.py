@@ -11,30 +11,30 @@ import click
 
 from apimachinery import timestamps
 from apimachinery.patch import merge_patch
-from kubeclient.rest import JSON_PATCH, STRATEGIC
+from kubeclient.rest import JSON_PATCH, STRATEGIC_MERGE_PATCH
 from skiff.ctl.command_line import CommandGroup
-from skiff.ctl.commands.label import CAUSE
+from skiff.ctl.commands.label import CHANGE_CAUSE
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.owners import owned
+from skiff.ctl.owners import controlled_by
 from skiff.ctl.pods import selector_of
-from skiff.ctl.printing.columns import aligned
-from skiff.ctl.printing.formats import printer, report
-from skiff.ctl.session import Session, seconds
+from skiff.ctl.printing.columns import align_tabs
+from skiff.ctl.printing.formats import get_printer, print_result
+from skiff.ctl.session import Session, parse_seconds
 from skiff.ctl.targets import (
     ObjectTarget,
     fetch_selected,
     list_objects,
-    of_type,
     patch_object,
     select_targets,
-    versions,
+    target_for_resource,
+    watch_object,
 )
 from skiff.ctl.three_way_merge import LAST_APPLIED
 
 _REVISION = "deployment.kubernetes.io/revision"
 #: Prefixes of the annotations that a rollback preserves.
-_KEPT = ("deployment.kubernetes.io/", LAST_APPLIED)
+_PRESERVED_ANNOTATIONS = ("deployment.kubernetes.io/", LAST_APPLIED)
 _HASH = "pod-template-hash"
 _RESTARTED = "kubectl.kubernetes.io/restartedAt"
 rollout_command = CommandGroup(
@@ -45,29 +45,33 @@ rollout_command = CommandGroup(
 @command("status", "words files selector timeout", rollout_command)
 @click.option("-w", "--watch/--no-watch", default=True, help="Watch until the rollout is complete.")
 @click.option("--revision", type=int, default=0, help="Fail if this is not the current revision.")
-async def status(session: Session, **given: Any) -> None:
+async def status(session: Session, **options: Any) -> None:
     """Show the progress of a rollout until it is done."""
-    async with asyncio.timeout(seconds(given["timeout"]) or None):
-        for target in await select_targets(session, given | {"list_": True}, may_be_none=True):
+    async with asyncio.timeout(parse_seconds(options["timeout"]) or None):
+        for target in await select_targets(session, options | {"list_": True}, allow_empty=True):
             last = ""
-            async for obj in versions(session, target):
+            async for obj in watch_object(session, target):
                 if obj is None:
                     await session.client.get(target.path)  # raises an error if it does not exist
                     raise CommandError("object has been deleted")
-                line, done = progress(obj, given["revision"])
+                line, done = rollout_status(obj, options["revision"])
                 if line != last:
                     click.echo(line)
                     last = line
-                if done or not given["watch"]:
+                if done or not options["watch"]:
                     break
 
 
-def progress(obj: dict[str, Any], revision: int = 0) -> tuple[str, bool]:
+def rollout_status(obj: dict[str, Any], revision: int = 0) -> tuple[str, bool]:
     """Returns a workload's rollout status message and whether the rollout is complete. Raises `CommandError`
     if it failed.
     """
     kind = obj["kind"]
-    status_viewers = {"Deployment": _deployment, "DaemonSet": _daemon_set, "StatefulSet": _stateful_set}
+    status_viewers = {
+        "Deployment": _deployment_status,
+        "DaemonSet": _daemon_set_status,
+        "StatefulSet": _stateful_set_status,
+    }
     if kind not in status_viewers:
         raise CommandError(f"no status viewer has been implemented for {kind}")
     status = obj.get("status") or {}
@@ -81,42 +85,45 @@ def progress(obj: dict[str, Any], revision: int = 0) -> tuple[str, bool]:
     return status_viewers[kind](obj["metadata"]["name"], obj["spec"], status)
 
 
-def _deployment(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tuple[str, bool]:
+def _deployment_status(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tuple[str, bool]:
     for condition in status.get("conditions") or ():
         if condition["type"] == "Progressing" and condition.get("reason") == "ProgressDeadlineExceeded":
             raise CommandError(f'deployment "{name}" exceeded its progress deadline')
-    wanted = spec.get("replicas", 1)
-    have, updated = status.get("replicas", 0), status.get("updatedReplicas", 0)
+    desired = spec.get("replicas", 1)
+    current = status.get("replicas", 0)
+    updated = status.get("updatedReplicas", 0)
     available = status.get("availableReplicas", 0)
-    start = f'Waiting for deployment "{name}" rollout to finish: '
-    if updated < wanted:
-        return f"{start}{updated} out of {wanted} new replicas have been updated...", False
-    if have > updated:
-        return f"{start}{have - updated} old replicas are pending termination...", False
+    prefix = f'Waiting for deployment "{name}" rollout to finish: '
+    if updated < desired:
+        return f"{prefix}{updated} out of {desired} new replicas have been updated...", False
+    if current > updated:
+        return f"{prefix}{current - updated} old replicas are pending termination...", False
     if available < updated:
-        return f"{start}{available} of {updated} updated replicas are available...", False
+        return f"{prefix}{available} of {updated} updated replicas are available...", False
     return f'deployment "{name}" successfully rolled out', True
 
 
-def _daemon_set(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tuple[str, bool]:
-    wanted, updated = status.get("desiredNumberScheduled", 0), status.get("updatedNumberScheduled", 0)
+def _daemon_set_status(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tuple[str, bool]:
+    desired = status.get("desiredNumberScheduled", 0)
+    updated = status.get("updatedNumberScheduled", 0)
     available = status.get("numberAvailable", 0)
-    start = f'Waiting for daemon set "{name}" rollout to finish: '
-    if updated < wanted:
-        return f"{start}{updated} out of {wanted} new pods have been updated...", False
-    if available < wanted:
-        return f"{start}{available} of {wanted} updated pods are available...", False
+    prefix = f'Waiting for daemon set "{name}" rollout to finish: '
+    if updated < desired:
+        return f"{prefix}{updated} out of {desired} new pods have been updated...", False
+    if available < desired:
+        return f"{prefix}{available} of {desired} updated pods are available...", False
     return f'daemon set "{name}" successfully rolled out', True
 
 
-def _stateful_set(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tuple[str, bool]:
-    wanted, ready = spec.get("replicas", 1), status.get("readyReplicas", 0)
-    if ready < wanted:
-        return f"Waiting for {wanted - ready} pods to be ready...", False
+def _stateful_set_status(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tuple[str, bool]:
+    desired = spec.get("replicas", 1)
+    ready = status.get("readyReplicas", 0)
+    if ready < desired:
+        return f"Waiting for {desired - ready} pods to be ready...", False
     updated = status.get("updatedReplicas", 0)
-    wanted -= (spec["updateStrategy"].get("rollingUpdate") or {}).get("partition", 0)
-    if updated < wanted:
-        waiting = f"{updated} out of {wanted} new pods have been updated..."
+    desired -= (spec["updateStrategy"].get("rollingUpdate") or {}).get("partition", 0)
+    if updated < desired:
+        waiting = f"{updated} out of {desired} new pods have been updated..."
         return f"Waiting for partitioned roll out to finish: {waiting}", False
     return f"partitioned roll out complete: {updated} new pods have been updated...", True
 
@@ -129,46 +136,51 @@ class Revision:
     cause: str
     template: dict[str, Any]
     patch: Any
-    holder: dict[str, Any]
+    source: dict[str, Any]
 
 
 async def revisions(session: Session, target: ObjectTarget, obj: dict[str, Any]) -> list[Revision]:
     """Returns a workload's rollout history, oldest first. Raises `CommandError` for kinds without revisions."""
     if obj["kind"] == "Deployment":
         sets = await list_objects(
-            session, await of_type(session, "replicasets.apps", target.namespace), selector_of(obj)
+            session, await target_for_resource(session, "replicasets.apps", target.namespace), selector_of(obj)
         )
-        found = [_of_replica_set(one, obj) for one in owned(sets, obj) if _annotation(one, _REVISION)]
+        entries = [_of_replica_set(entry, obj) for entry in controlled_by(sets, obj) if _annotation(entry, _REVISION)]
     elif obj["kind"] in ("DaemonSet", "StatefulSet"):
-        held = await of_type(session, "controllerrevisions.apps", target.namespace)
-        found = [
-            _of_controller_revision(one) for one in owned(await list_objects(session, held, selector_of(obj)), obj)
+        revisions_target = await target_for_resource(session, "controllerrevisions.apps", target.namespace)
+        entries = [
+            _of_controller_revision(entry)
+            for entry in controlled_by(await list_objects(session, revisions_target, selector_of(obj)), obj)
         ]
     else:
         raise CommandError(f"no history viewer has been implemented for {obj['kind']}")
-    return sorted(found, key=lambda one: one.number)
+    return sorted(entries, key=lambda entry: entry.number)
 
 
-def _numbered(found: list[Revision], number: int) -> Revision:
-    for one in found:
-        if one.number == number:
-            return one
+def _find_revision(entries: list[Revision], number: int) -> Revision:
+    for entry in entries:
+        if entry.number == number:
+            return entry
     raise CommandError(f"unable to find specified revision {number} in history")
 
 
 def _of_replica_set(obj: dict[str, Any], deployment: dict[str, Any]) -> Revision:
     template = merge_patch.apply(obj["spec"]["template"], {"metadata": {"labels": {_HASH: None}}})
-    now, then = (one["metadata"].get("annotations", {}).items() for one in (deployment, obj))
-    notes = {k: v for k, v in now if k.startswith(_KEPT)} | {k: v for k, v in then if not k.startswith(_KEPT)}
+    now, then = (entry["metadata"].get("annotations", {}).items() for entry in (deployment, obj))
+    annotations = {k: v for k, v in now if k.startswith(_PRESERVED_ANNOTATIONS)} | {
+        k: v for k, v in then if not k.startswith(_PRESERVED_ANNOTATIONS)
+    }
     patch = [{"op": "replace", "path": "/spec/template", "value": template}]
-    patch.append({"op": "add", "path": "/metadata/annotations", "value": notes})
-    return Revision(int(_annotation(obj, _REVISION)), _annotation(obj, CAUSE), obj["spec"]["template"], patch, obj)
+    patch.append({"op": "add", "path": "/metadata/annotations", "value": annotations})
+    return Revision(
+        int(_annotation(obj, _REVISION)), _annotation(obj, CHANGE_CAUSE), obj["spec"]["template"], patch, obj
+    )
 
 
 def _of_controller_revision(obj: dict[str, Any]) -> Revision:
     data = obj.get("data") or {}
     template = {k: v for k, v in ((data.get("spec") or {}).get("template") or {}).items() if k != "$patch"}
-    return Revision(int(obj["revision"]), _annotation(obj, CAUSE), template, data, obj)
+    return Revision(int(obj["revision"]), _annotation(obj, CHANGE_CAUSE), template, data, obj)
 
 
 def _annotation(obj: dict[str, Any], name: str) -> str:
@@ -177,59 +189,63 @@ def _annotation(obj: dict[str, Any], name: str) -> str:
 
 @command("history", "words files selector output", rollout_command)
 @click.option("--revision", type=int, default=0, help="Show the pod template of this revision.")
-async def history(session: Session, **given: Any) -> None:
+async def history(session: Session, **options: Any) -> None:
     """List revisions, or show one."""
-    async for target, obj in fetch_selected(session, given | {"list_": True}):
-        found = await revisions(session, target, obj)
-        if not given["revision"]:
-            rows = ["REVISION\tCHANGE-CAUSE", *(f"{one.number}\t{one.cause or '<none>'}" for one in found)]
-            click.echo("\n".join([f"{target} ", *aligned(rows), ""]))
+    async for target, obj in fetch_selected(session, options | {"list_": True}):
+        entries = await revisions(session, target, obj)
+        if not options["revision"]:
+            rows = ["REVISION\tCHANGE-CAUSE", *(f"{entry.number}\t{entry.cause or '<none>'}" for entry in entries)]
+            click.echo("\n".join([f"{target} ", *align_tabs(rows), ""]))
             continue
-        one = _numbered(found, given["revision"])
-        if (shape := printer(given["output"])) is not None:
-            click.echo(shape(one.holder), nl=False)
+        entry = _find_revision(entries, options["revision"])
+        if (render := get_printer(options["output"])) is not None:
+            click.echo(render(entry.source), nl=False)
             continue
         from skiff.ctl.describe.template import template_lines
 
-        click.echo("\n".join([f"{target} with revision #{one.number}", *aligned(template_lines(one.template)), ""]))
+        click.echo(
+            "\n".join([f"{target} with revision #{entry.number}", *align_tabs(template_lines(entry.template)), ""])
+        )
 
 
 @command("undo", "words files selector output dry-run", rollout_command)
 @click.option("--to-revision", type=int, default=0, help="Revision to roll back to; 0 means the previous one.")
-async def undo(session: Session, **given: Any) -> None:
+async def undo(session: Session, **options: Any) -> None:
     """Roll back to a previous revision."""
-    async for target, obj in fetch_selected(session, given | {"list_": True}):
+    async for target, obj in fetch_selected(session, options | {"list_": True}):
         with session.failures:
-            found = await revisions(session, target, obj)
-            if not given["to_revision"] and len(found) < 2:
+            entries = await revisions(session, target, obj)
+            if not options["to_revision"] and len(entries) < 2:
                 raise CommandError(f'no rollout history found for {target.type.kind.lower()} "{target.name}"')
-            one = _numbered(found, given["to_revision"]) if given["to_revision"] else found[-2]
+            entry = _find_revision(entries, options["to_revision"]) if options["to_revision"] else entries[-2]
             if obj["spec"].get("paused"):
                 raise CommandError(
                     f"you cannot rollback a paused deployment; resume it first with "
                     f"'skiffctl rollout resume {target}' and try again"
                 )
-            what = "rolled back"
-            if one is found[-1]:
-                what = f"skipped rollback (current template already matches revision {one.number})"
+            operation = "rolled back"
+            if entry is entries[-1]:
+                operation = f"skipped rollback (current template already matches revision {entry.number})"
             else:
-                kind = JSON_PATCH if obj["kind"] == "Deployment" else STRATEGIC
-                obj = await patch_object(session, target, obj, one.patch, given, kind)
-            report(obj, what, given["output"], given["dry_run"])
+                kind = JSON_PATCH if obj["kind"] == "Deployment" else STRATEGIC_MERGE_PATCH
+                obj = await patch_object(session, target, obj, entry.patch, options, kind)
+            print_result(obj, operation, options["output"], options["dry_run"])
 
 
-def _declare(name: str, summary: str) -> None:
+def _register_command(name: str, summary: str) -> None:
     @command(name, "words files selector output manager", rollout_command, summary)
-    async def run(session: Session, **given: Any) -> None:
-        async for target, obj in fetch_selected(session, given | {"list_": True}):
+    async def run(session: Session, **options: Any) -> None:
+        async for target, obj in fetch_selected(session, options | {"list_": True}):
             with session.failures:
-                patch, done = _change(name, target, obj, session.now())
-                report(
-                    await patch_object(session, target, obj, patch, {"dry_run": "none", **given}), done, given["output"]
+                patch, done = _build_patch(name, target, obj, session.now())
+                print_result(
+                    await patch_object(session, target, obj, patch, {"dry_run": "none", **options}),
+                    done,
+                    options["output"],
                 )
 
 
-def _change(name: str, target: ObjectTarget, obj: dict[str, Any], now: float) -> tuple[dict[str, Any], str]:
+def _build_patch(name: str, target: ObjectTarget, obj: dict[str, Any], now: float) -> tuple[dict[str, Any], str]:
     """The patch, and the message to print afterwards."""
     is_paused = bool((obj.get("spec") or {}).get("paused"))
     if name == "restart":
@@ -249,6 +265,6 @@ def _change(name: str, target: ObjectTarget, obj: dict[str, Any], now: float) ->
     return {"spec": {"paused": None}}, "resumed"
 
 
-_declare("restart", "Restart a workload's pods with a new rollout.")
-_declare("pause", "Pause a deployment's rollouts.")
-_declare("resume", "Resume a paused deployment.")
+_register_command("restart", "Restart a workload's pods with a new rollout.")
+_register_command("pause", "Pause a deployment's rollouts.")
+_register_command("resume", "Resume a paused deployment.")

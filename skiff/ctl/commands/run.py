@@ -11,16 +11,15 @@ import click
 from apimachinery import Obj
 from apimachinery.patch import merge_patch
 from component_base.flags import parse_mapping
-from component_base.rng import suffix, system_rng
-from kubeclient.rest import STRATEGIC
-from skiff.ctl.commands.create import made
-from skiff.ctl.commands.expose import service_of
+from component_base.rng import random_suffix, system_rng
+from kubeclient.rest import STRATEGIC_MERGE_PATCH
+from skiff.ctl.commands.create import create_and_print
+from skiff.ctl.commands.expose import build_service
 from skiff.ctl.failures import CommandError
-from skiff.ctl.manifests import documents
-from skiff.ctl.options import CREATE_OPTIONS, command, names
-from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, of_type, parse, versions
-from skiff.ctl.targets import wait_for_deletion
+from skiff.ctl.manifests import parse_documents
+from skiff.ctl.options import CREATE_OPTIONS, command, name_completer
+from skiff.ctl.session import Session, parse_seconds
+from skiff.ctl.targets import ObjectTarget, parse_targets, target_for_resource, wait_for_deletion, watch_object
 
 
 @command("run", f"streams {CREATE_OPTIONS}")
@@ -44,84 +43,86 @@ from skiff.ctl.targets import wait_for_deletion
 @click.option("--attach/--no-attach", default=None, help="Attach to the container once it runs. Implied by -i and -t.")
 @click.option("--rm", is_flag=True, help="Delete the pod after it exits.")
 @click.option("--pod-running-timeout", default="1m", help="How long to wait for the pod to start.")
-async def run_command(session: Session, **given: Any) -> int:
+async def run_command(session: Session, **options: Any) -> int:
     """Run an image in a pod.
 
     \b
     skiffctl run -it --rm try --image=skiff.local/toolbox --restart=Never -- sh
     """
-    attach = given["attach"] if given["attach"] is not None else given["stdin"] or given["tty"]
-    if given["rm"] and not attach:
+    attach = options["attach"] if options["attach"] is not None else options["stdin"] or options["tty"]
+    if options["rm"] and not attach:
         raise CommandError("--rm should only be used for attached containers")
-    if given["expose"] and attach:
+    if options["expose"] and attach:
         raise CommandError("--expose cannot be used with attached containers: use skiffctl expose pod/NAME")
-    given["restart"] = given["restart"] or ("OnFailure" if given["stdin"] else "Always")
-    pod = pod_of(given)
-    if given["dry_run"] != "none" or not attach:
-        await made(session, pod, given)
-        if given["expose"]:
-            await made(session, service_of(pod, defaultdict(str, port=given["port"])), given)
+    options["restart"] = options["restart"] or ("OnFailure" if options["stdin"] else "Always")
+    pod = build_pod(options)
+    if options["dry_run"] != "none" or not attach:
+        await create_and_print(session, pod, options)
+        if options["expose"]:
+            await create_and_print(session, build_service(pod, defaultdict(str, port=options["port"])), options)
         return 0
-    target = await of_type(session, "pods", session.namespace, given["name"])
+    target = await target_for_resource(session, "pods", session.namespace, options["name"])
     response = await session.client.create(target.type.path(target.namespace), pod, {"fieldManager": "skiffctl-run"})
     try:
-        return await _attend(session, target, given)
+        return await _attach_and_wait(session, target, options)
     finally:
-        if given["rm"]:
+        if options["rm"]:
             await session.client.delete(target.path)
             await wait_for_deletion(session, target, response["metadata"]["uid"])
-            if not given["quiet"]:
-                click.echo(f'pod "{given["name"]}" deleted from {target.namespace} namespace')
+            if not options["quiet"]:
+                click.echo(f'pod "{options["name"]}" deleted from {target.namespace} namespace')
 
 
-def container_of(name: str, given: Obj) -> Obj:
+def build_container(name: str, options: Obj) -> Obj:
     container: Obj = {
         "name": name,
-        "image": given["image"],
-        "command" if given["as_command"] else "args": list(given["words"]),
-        "env": [{"name": key, "value": value} for key, _, value in (one.partition("=") for one in given["env"])],
-        "imagePullPolicy": given["image_pull_policy"],
-        "stdin": given["stdin"],
-        "tty": given["tty"],
+        "image": options["image"],
+        "command" if options["as_command"] else "args": list(options["words"]),
+        "env": [{"name": key, "value": value} for key, _, value in (item.partition("=") for item in options["env"])],
+        "imagePullPolicy": options["image_pull_policy"],
+        "stdin": options["stdin"],
+        "tty": options["tty"],
     }
     return {key: value for key, value in container.items() if value}
 
 
-def pod_of(given: Obj) -> Obj:
-    container = container_of(given["name"], given)
-    if given["port"]:
-        container["ports"] = [{"containerPort": int(given["port"])}]
-    if given["privileged"]:
+def build_pod(options: Obj) -> Obj:
+    container = build_container(options["name"], options)
+    if options["port"]:
+        container["ports"] = [{"containerPort": int(options["port"])}]
+    if options["privileged"]:
         container["securityContext"] = {"privileged": True}
-    if given["stdin"]:
+    if options["stdin"]:
         container["stdinOnce"] = True
-    labels = parse_mapping(given["labels"]) or {"run": given["name"]}
-    metadata: Obj = {"name": given["name"], "labels": labels}
-    if given["annotations"]:
-        metadata["annotations"] = {key: value for key, _, value in (one.partition("=") for one in given["annotations"])}
-    spec = {"containers": [container], "restartPolicy": given["restart"]}
+    labels = parse_mapping(options["labels"]) or {"run": options["name"]}
+    metadata: Obj = {"name": options["name"], "labels": labels}
+    if options["annotations"]:
+        metadata["annotations"] = {
+            key: value for key, _, value in (item.partition("=") for item in options["annotations"])
+        }
+    spec = {"containers": [container], "restartPolicy": options["restart"]}
     pod: Obj = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
-    if given["overrides"]:
-        pod = merge_patch.apply(pod, documents(given["overrides"], "--overrides")[0])
+    if options["overrides"]:
+        pod = merge_patch.apply(pod, parse_documents(options["overrides"], "--overrides")[0])
     return pod
 
 
-async def _attend(session: Session, target: ObjectTarget, given: Obj) -> int:
+async def _attach_and_wait(session: Session, target: ObjectTarget, options: Obj) -> int:
     """Attaches to the pod and returns its exit code; 0 if it keeps running."""
     from skiff.ctl.commands.execute import wait_and_attach  # few pods need it, and it takes a while to import
 
-    await wait_and_attach(session, target, given["name"], given, seconds(given["pod_running_timeout"]))
-    if given["restart"] == "Always":
+    await wait_and_attach(session, target, options["name"], options, parse_seconds(options["pod_running_timeout"]))
+    if options["restart"] == "Always":
         return 0
-    async for seen in versions(session, target):
-        status = (seen or {}).get("status") or {}
-        if seen is None or status.get("phase") == "Succeeded":
+    async for current in watch_object(session, target):
+        status = (current or {}).get("status") or {}
+        if current is None or status.get("phase") == "Succeeded":
             break
         if status.get("phase") == "Failed":
-            ended = status["containerStatuses"][0]["state"]["terminated"]
-            why = f"({ended.get('reason')})\n{ended.get('message', '')}".rstrip()
-            click.echo(f"pod {target.namespace}/{target.name} terminated {why}", err=True)
-            return int(ended["exitCode"])
+            terminated = status["containerStatuses"][0]["state"]["terminated"]
+            reason = f"({terminated.get('reason')})\n{terminated.get('message', '')}".rstrip()
+            click.echo(f"pod {target.namespace}/{target.name} terminated {reason}", err=True)
+            return int(terminated["exitCode"])
     return 0
 
 
@@ -137,7 +138,7 @@ _PROFILES: dict[str, tuple[list[str], Obj]] = {
 
 
 @command("debug", "container streams")
-@click.argument("words", nargs=-1, shell_complete=names("pods"), metavar="POD | node/NAME [-- COMMAND…]")
+@click.argument("words", nargs=-1, shell_complete=name_completer("pods"), metavar="POD | node/NAME [-- COMMAND…]")
 @click.option("--image", default="", help="Image for the debug container.")
 @click.option("--target", default="", help="Container whose process namespace the debug container joins.")
 @click.option("--profile", type=click.Choice(list(_PROFILES)), default="general", help="Security profile to apply.")
@@ -148,7 +149,7 @@ _PROFILES: dict[str, tuple[list[str], Obj]] = {
 @click.option("--env", multiple=True, help="Environment variable, as NAME=VALUE; may be repeated.")
 @click.option("--image-pull-policy", default="", help="Image pull policy: Always, IfNotPresent or Never.")
 @click.option("--attach/--no-attach", default=None, help="Attach to the container once it runs. Implied by -i.")
-async def debug_command(session: Session, words: tuple[str, ...], **given: Any) -> None:
+async def debug_command(session: Session, words: tuple[str, ...], **options: Any) -> None:
     """Debug a pod or node with an ephemeral container, a copy of the pod, or a pod on the node.
 
     \b
@@ -156,90 +157,106 @@ async def debug_command(session: Session, words: tuple[str, ...], **given: Any) 
     skiffctl debug -it hello-1 --copy-to=try --container=web -- sh
     skiffctl debug -it node/one --image=skiff.local/toolbox
     """
-    dashed = len(words) - click.get_current_context().meta["skiff.dashed"]
-    given |= {"words": words[dashed:], "as_command": True}
-    if not given["image"] and not given["copy_to"]:
+    dash_index = len(words) - click.get_current_context().meta["skiff.dashed"]
+    options |= {"words": words[dash_index:], "as_command": True}
+    if not options["image"] and not options["copy_to"]:
         raise CommandError("you must specify --image when not using --copy-to.")
-    if given["copy_to"] and given["target"]:
+    if options["copy_to"] and options["target"]:
         raise CommandError("--target is incompatible with --copy-to. Use --share-processes instead.")
-    catalog = await session.catalog()
-    for target in parse(words[:dashed], catalog, session.namespace, "pods"):
+    catalog = await session.rest_mapper()
+    for target in parse_targets(words[:dash_index], catalog, session.namespace, "pods"):
         obj = await session.client.get(target.path)
         if obj["kind"] not in ("Pod", "Node"):
             raise CommandError(f'"{target.type.api_version}, Kind={obj["kind"]}" not supported by debug')
-        place, name = ObjectTarget(catalog.find("pods"), session.namespace), _name(obj, given)
-        if obj["kind"] == "Pod" and not given["copy_to"]:
-            container = _granted(container_of(name, given), given["profile"])
-            patch = {"spec": {"ephemeralContainers": [container | {"targetContainerName": given["target"]}]}}
-            pod = await session.client.patch(f"{target.path}/ephemeralcontainers", patch, STRATEGIC)
+        pods_target = ObjectTarget(catalog.find("pods"), session.namespace)
+        name = _debug_container_name(obj, options)
+        if obj["kind"] == "Pod" and not options["copy_to"]:
+            container = _apply_profile(build_container(name, options), options["profile"])
+            patch = {"spec": {"ephemeralContainers": [container | {"targetContainerName": options["target"]}]}}
+            pod = await session.client.patch(f"{target.path}/ephemeralcontainers", patch, STRATEGIC_MERGE_PATCH)
         else:
-            body = _copy(obj, name, given) if obj["kind"] == "Pod" else _on_node(obj, name, given)
-            pod = await session.client.create(place.path, {"apiVersion": "v1", "kind": "Pod", **body})
-        if name and (given["stdin"] if given["attach"] is None else given["attach"]):
+            body = (
+                _build_pod_copy(obj, name, options)
+                if obj["kind"] == "Pod"
+                else _build_node_debug_pod(obj, name, options)
+            )
+            pod = await session.client.create(pods_target.path, {"apiVersion": "v1", "kind": "Pod", **body})
+        if name and (options["stdin"] if options["attach"] is None else options["attach"]):
             from skiff.ctl.commands.execute import wait_and_attach
 
-            await wait_and_attach(session, replace(place, name=pod["metadata"]["name"]), name, given)
+            await wait_and_attach(session, replace(pods_target, name=pod["metadata"]["name"]), name, options)
 
 
-def _name(obj: Obj, given: Obj) -> str:
+def _debug_container_name(obj: Obj, options: Obj) -> str:
     """Returns the debug container's name, or "" for a copy that only changes images."""
-    if given["container"] or obj["kind"] == "Node":
-        return given["container"] or "debugger"
-    if not given["image"]:
-        if not given["set_image"]:
+    if options["container"] or obj["kind"] == "Node":
+        return options["container"] or "debugger"
+    if not options["image"]:
+        if not options["set_image"]:
             raise CommandError("you must specify --image, --set-image or an existing --container.")
         return ""
-    name = f"debugger-{suffix(system_rng())}"
-    if not given["quiet"]:
+    name = f"debugger-{random_suffix(system_rng())}"
+    if not options["quiet"]:
         click.echo(f"Defaulting debug container name to {name}.")
     return name
 
 
-def _granted(container: Obj, profile: str) -> Obj:
+def _apply_profile(container: Obj, profile: str) -> Obj:
     """Returns the container with a profile's securityContext. `baseline` and `restricted` replace the existing one."""
-    more, fields = _PROFILES[profile]
+    capabilities, fields = _PROFILES[profile]
     context = fields if profile in ("baseline", "restricted") else (container.get("securityContext") or {}) | fields
-    if more:
-        have = context.get("capabilities") or {}
-        context = context | {"capabilities": have | {"add": [*(have.get("add") or ()), *more]}}
+    if capabilities:
+        existing = context.get("capabilities") or {}
+        context = context | {"capabilities": existing | {"add": [*(existing.get("add") or ()), *capabilities]}}
     return container | {"securityContext": context or None}
 
 
-def _copy(pod: Obj, name: str, given: Obj) -> Obj:
-    metadata, spec = {"name": given["copy_to"]}, pod["spec"]
-    images = parse_mapping(",".join(given["set_image"]))
-    every = [one | {"image": images.get(one["name"], images.get("*", one["image"]))} for one in spec["containers"]]
+def _build_pod_copy(pod: Obj, name: str, options: Obj) -> Obj:
+    metadata = {"name": options["copy_to"]}
+    spec = pod["spec"]
+    images = parse_mapping(",".join(options["set_image"]))
+    pod_containers = [
+        item | {"image": images.get(item["name"], images.get("*", item["image"]))} for item in spec["containers"]
+    ]
     if name:
         probes = ("livenessProbe", "readinessProbe", "startupProbe")
-        every = [{key: value for key, value in one.items() if key not in probes} for one in every]
-        if name not in [one["name"] for one in every]:
-            every.append({"name": name})
-        words: Obj = {"args": []} if given["words"] else {}
-        changes = {"stdin": False, "tty": False} | words | container_of(name, given)
-        every = [_granted(one | changes, given["profile"]) if one["name"] == name else one for one in every]
+        pod_containers = [{key: value for key, value in item.items() if key not in probes} for item in pod_containers]
+        if name not in [item["name"] for item in pod_containers]:
+            pod_containers.append({"name": name})
+        cleared_args: Obj = {"args": []} if options["words"] else {}
+        changes = {"stdin": False, "tty": False} | cleared_args | build_container(name, options)
+        pod_containers = [
+            _apply_profile(item | changes, options["profile"]) if item["name"] == name else item
+            for item in pod_containers
+        ]
     else:
         metadata |= {key: pod["metadata"].get(key) for key in ("labels", "annotations")}
-    shares = given["share_processes"]
-    if shares is None:
-        shares = spec.get("shareProcessNamespace", bool(name) or None)
-    gone = ("ephemeralContainers", "" if given["same_node"] else "nodeName")
-    spec = {key: value for key, value in spec.items() if key not in gone}
-    return {"metadata": metadata, "spec": spec | {"containers": every, "shareProcessNamespace": shares}}
+    share_processes = options["share_processes"]
+    if share_processes is None:
+        share_processes = spec.get("shareProcessNamespace", bool(name) or None)
+    dropped_fields = ("ephemeralContainers", "" if options["same_node"] else "nodeName")
+    spec = {key: value for key, value in spec.items() if key not in dropped_fields}
+    return {
+        "metadata": metadata,
+        "spec": spec | {"containers": pod_containers, "shareProcessNamespace": share_processes},
+    }
 
 
-def _on_node(node: Obj, name: str, given: Obj) -> Obj:
+def _build_node_debug_pod(node: Obj, name: str, options: Obj) -> Obj:
     """A pod in the node's own namespaces, with its files below /host, as far as the profile allows."""
-    where, profile, container = node["metadata"]["name"], given["profile"], container_of(name, given)
-    spec: Obj = {"nodeName": where, "restartPolicy": "Never", "tolerations": [{"operator": "Exists"}]}
+    node_name = node["metadata"]["name"]
+    profile = options["profile"]
+    container = build_container(name, options)
+    spec: Obj = {"nodeName": node_name, "restartPolicy": "Never", "tolerations": [{"operator": "Exists"}]}
     if profile != "general":
-        container = _granted(container, profile)
+        container = _apply_profile(container, profile)
     if profile in ("general", "netadmin", "sysadmin"):
         spec |= {"hostNetwork": True, "hostPID": True, "hostIPC": True}
     if profile in ("general", "sysadmin"):
         spec["volumes"] = [{"name": "host-root", "hostPath": {"path": "/"}}]
         container["volumeMounts"] = [{"name": "host-root", "mountPath": "/host"}]
-    pod = f"node-debugger-{where}-{suffix(system_rng())}"
-    if not given["quiet"]:
-        click.echo(f"Creating debugging pod {pod} with container {name} on node {where}.")
+    pod = f"node-debugger-{node_name}-{random_suffix(system_rng())}"
+    if not options["quiet"]:
+        click.echo(f"Creating debugging pod {pod} with container {name} on node {node_name}.")
     labels = {"app.kubernetes.io/managed-by": "kubectl-debug"}
     return {"metadata": {"name": pod, "labels": labels}, "spec": spec | {"containers": [container]}}

@@ -11,18 +11,18 @@ import click
 from apimachinery import Obj
 from apimachinery.patch import merge_patch
 from component_base.flags import parse_mapping
-from kubeclient.rest import STRATEGIC
+from kubeclient.rest import STRATEGIC_MERGE_PATCH
 from skiff.ctl.command_line import CommandGroup
-from skiff.ctl.commands.create import subjects_of, with_subjects
+from skiff.ctl.commands.create import subject_options, subjects_of
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.printing.formats import report
+from skiff.ctl.printing.formats import print_result
 from skiff.ctl.session import Session
 from skiff.ctl.targets import fetch_selected, patch_object
 
 set_command = CommandGroup("set", help="Set images, environment variables, resources and other fields.")
-_PLACES = {"Pod": ("spec",), "CronJob": ("spec", "jobTemplate", "spec", "template", "spec")}
-_TEMPLATE = ("spec", "template", "spec")
+_POD_SPEC_PATHS = {"Pod": ("spec",), "CronJob": ("spec", "jobTemplate", "spec", "template", "spec")}
+_TEMPLATE_SPEC_PATH = ("spec", "template", "spec")
 _SHARED = "files selector all local output dry-run manager"
 _CONTAINERS = click.option("-c", "--containers", default="*", help="Containers to change; * is a wildcard.")
 
@@ -33,118 +33,122 @@ def containers_of(obj: Obj, pattern: str = "*") -> list[tuple[str, Obj]]:
     Raises CommandError without a pod template.
     """
     spec: Any = obj
-    for key in _PLACES.get(obj["kind"], _TEMPLATE):
+    for key in _POD_SPEC_PATHS.get(obj["kind"], _TEMPLATE_SPEC_PATH):
         spec = (spec or {}).get(key)
     if not spec:
         raise CommandError(f"{obj['kind']} {obj['metadata']['name']} has no pod template")
-    every = [(kind, one) for kind in ("initContainers", "containers") for one in spec.get(kind) or ()]
-    return [(kind, one) for kind, one in every if fnmatchcase(one["name"], pattern)]
+    candidates = [(kind, container) for kind in ("initContainers", "containers") for container in spec.get(kind) or ()]
+    return [(kind, container) for kind, container in candidates if fnmatchcase(container["name"], pattern)]
 
 
-def _pod(obj: Obj, fields: Obj) -> Obj:
+def _pod_spec_patch(obj: Obj, fields: Obj) -> Obj:
     """The patch that changes these fields of the pods' spec."""
-    for key in reversed(_PLACES.get(obj["kind"], _TEMPLATE)):
+    for key in reversed(_POD_SPEC_PATHS.get(obj["kind"], _TEMPLATE_SPEC_PATH)):
         fields = {key: fields}
     return fields
 
 
-def _containers(obj: Obj, change: Callable[[Obj], Obj], pattern: str = "*") -> Obj:
+def _containers_patch(obj: Obj, change: Callable[[Obj], Obj], pattern: str = "*") -> Obj:
     """Returns a patch that applies `change` to each matching container, omitting no-ops."""
     changes: Obj = {}
-    for kind, one in containers_of(obj, pattern):
-        if merge_patch.apply(one, fields := change(one)) != one:
-            changes.setdefault(kind, []).append({"name": one["name"], **fields})
-    return changes and _pod(obj, changes)
+    for kind, container in containers_of(obj, pattern):
+        if merge_patch.apply(container, fields := change(container)) != container:
+            changes.setdefault(kind, []).append({"name": container["name"], **fields})
+    return changes and _pod_spec_patch(obj, changes)
 
 
-async def _change(session: Session, given: Obj, what: str, patch_for: Callable[[Obj], Obj]) -> None:
-    async for target, obj in fetch_selected(session, given):
+async def _patch_selected(session: Session, options: Obj, subject_name: str, patch_for: Callable[[Obj], Obj]) -> None:
+    async for target, obj in fetch_selected(session, options):
         with session.failures:
             if patch := patch_for(obj):
-                after = await patch_object(session, target, obj, patch, given, STRATEGIC)
-                report(after, f"{what} updated", given["output"], given["dry_run"])
+                after = await patch_object(session, target, obj, patch, options, STRATEGIC_MERGE_PATCH)
+                print_result(after, f"{subject_name} updated", options["output"], options["dry_run"])
 
 
 @command("image", _SHARED, set_command)
 @click.argument("words", nargs=-1, metavar="TYPE NAME | TYPE/NAME CONTAINER=IMAGE…")
-async def image(session: Session, words: tuple[str, ...], **given: Any) -> None:
+async def image(session: Session, words: tuple[str, ...], **options: Any) -> None:
     """Set images: CONTAINER=IMAGE, or *=IMAGE for all."""
-    wanted = dict(word.split("=", 1) for word in words if "=" in word)
-    if not wanted:
+    desired = dict(arg.split("=", 1) for arg in words if "=" in arg)
+    if not desired:
         raise CommandError("at least one image update is required")
-    given["words"] = [word for word in words if "=" not in word]
+    options["words"] = [arg for arg in words if "=" not in arg]
 
     def patch_for(obj: Obj) -> Obj:
-        for name in wanted.keys() - {"*", *(one["name"] for _, one in containers_of(obj))}:
+        for name in desired.keys() - {"*", *(container["name"] for _, container in containers_of(obj))}:
             raise CommandError(f'unable to find container named "{name}"')
 
-        return _containers(obj, lambda one: {"image": wanted.get(one["name"], wanted.get("*", one["image"]))})
+        return _containers_patch(
+            obj, lambda container: {"image": desired.get(container["name"], desired.get("*", container["image"]))}
+        )
 
-    await _change(session, given, "image", patch_for)
+    await _patch_selected(session, options, "image", patch_for)
 
 
 @command("resources", f"words {_SHARED}", set_command)
 @_CONTAINERS
 @click.option("--limits", default="", help="Resource limits, such as cpu=200m,memory=512Mi.")
 @click.option("--requests", default="", help="Resource requests, such as cpu=100m,memory=256Mi.")
-async def resources(session: Session, containers: str, **given: Any) -> None:
+async def resources(session: Session, containers: str, **options: Any) -> None:
     """Set the resource requests and limits of containers."""
-    wanted = {key: parse_mapping(given[key]) for key in ("limits", "requests") if given[key]}
-    if not wanted:
+    desired = {key: parse_mapping(options[key]) for key in ("limits", "requests") if options[key]}
+    if not desired:
         raise CommandError("you must specify an update to requests or limits (in the form of --requests/--limits)")
 
     def patch_for(obj: Obj) -> Obj:
         if not containers_of(obj, containers):
             raise CommandError(f"unable to find container named {containers}")
-        return _containers(obj, lambda _: {"resources": wanted}, containers)
+        return _containers_patch(obj, lambda _: {"resources": desired}, containers)
 
-    await _change(session, given, "resource requirements", patch_for)
+    await _patch_selected(session, options, "resource requirements", patch_for)
 
 
 @command("serviceaccount sa", _SHARED, set_command)
 @click.argument("words", nargs=-1, metavar="TYPE NAME | TYPE/NAME ACCOUNT")
-async def serviceaccount(session: Session, words: tuple[str, ...], **given: Any) -> None:
+async def serviceaccount(session: Session, words: tuple[str, ...], **options: Any) -> None:
     """Set the service account of pods."""
-    *given["words"], account = words or ("",)
+    *options["words"], account = words or ("",)
     if not account:
         raise CommandError("serviceaccount is required")
-    await _change(session, given, "serviceaccount", lambda obj: _pod(obj, {"serviceAccountName": account}))
+    await _patch_selected(
+        session, options, "serviceaccount", lambda obj: _pod_spec_patch(obj, {"serviceAccountName": account})
+    )
 
 
 @command("selector", _SHARED, set_command)
 @click.argument("words", nargs=-1, metavar="TYPE NAME | TYPE/NAME LABEL=VALUE,…")
 @click.option("--resource-version", default="", help="Only update if the object has this resourceVersion.")
-async def selector(session: Session, words: tuple[str, ...], resource_version: str, **given: Any) -> None:
+async def selector(session: Session, words: tuple[str, ...], resource_version: str, **options: Any) -> None:
     """Set a service's pod selector."""
-    *given["words"], text = words or ("",)
-    wanted = parse_mapping(text)
+    *options["words"], text = words or ("",)
+    desired = parse_mapping(text)
 
     def patch_for(obj: Obj) -> Obj:
         if obj["kind"] != "Service":
             raise CommandError("setting a selector is only supported for Services")
-        gone = dict.fromkeys(obj["spec"].get("selector") or {})
+        cleared = dict.fromkeys(obj["spec"].get("selector") or {})
         version = {"metadata": {"resourceVersion": resource_version}} if resource_version else {}
-        return {"spec": {"selector": gone | wanted}} | version
+        return {"spec": {"selector": cleared | desired}} | version
 
-    await _change(session, given, "selector", patch_for)
+    await _patch_selected(session, options, "selector", patch_for)
 
 
 @command("subject", f"words {_SHARED}", set_command)
-@with_subjects
-async def subject(session: Session, **given: Any) -> None:
+@subject_options
+async def subject(session: Session, **options: Any) -> None:
     """Add users, groups or service accounts to role bindings."""
-    wanted = subjects_of(session, given)
-    if not wanted:
+    desired = subjects_of(session, options)
+    if not desired:
         raise CommandError("you must specify at least one value of user, group or serviceaccount")
 
     def patch_for(obj: Obj) -> Obj:
         if "roleRef" not in obj:
             raise CommandError("setting subjects is only supported for RoleBinding/ClusterRoleBinding")
-        have = obj.get("subjects") or []
-        new = [one for one in wanted if one not in have]
-        return {"subjects": have + new} if new else {}
+        current = obj.get("subjects") or []
+        new = [entry for entry in desired if entry not in current]
+        return {"subjects": current + new} if new else {}
 
-    await _change(session, given, "subjects", patch_for)
+    await _patch_selected(session, options, "subjects", patch_for)
 
 
 @command("env", _SHARED, set_command)
@@ -156,58 +160,62 @@ async def subject(session: Session, **given: Any) -> None:
 @click.option("--keys", multiple=True, help="With --from, import only these keys.")
 @click.option("--prefix", default="", help="Prefix to add to variable names.")
 @click.option("--overwrite/--no-overwrite", default=True, help="Allow existing variables to be overwritten.")
-async def env(session: Session, words: tuple[str, ...], list_: bool, containers: str, **given: Any) -> None:
+async def env(session: Session, words: tuple[str, ...], list_: bool, containers: str, **options: Any) -> None:
     """Set environment variables: NAME=VALUE sets, NAME- removes, - reads them from standard input."""
-    changes = [word for word in words if "=" in word or word.endswith("-")]
-    given |= {"words": [word for word in words if word not in changes], "list_": list_}
-    pairs = [word.partition("=") for word in [*given["env_pairs"], *changes] if word != "-"]
+    changes = [arg for arg in words if "=" in arg or arg.endswith("-")]
+    options |= {"words": [arg for arg in words if arg not in changes], "list_": list_}
+    pairs = [arg.partition("=") for arg in [*options["env_pairs"], *changes] if arg != "-"]
     if "-" in changes:
         pairs += [line.partition("#")[0].partition("=") for line in sys.stdin.read().splitlines() if "=" in line]
     entries: list[Obj] = [{"name": name, "value": value} for name, equals, value in pairs if equals]
-    if given["source"]:
-        entries += await _from(session, given["source"], ",".join(given["keys"]).split(","))
-    entries = [one | {"name": given["prefix"] + one["name"]} for one in entries]
-    entries += [_gone(name[:-1]) for name, equals, _ in pairs if not equals]
-    wanted = {entry["name"]: entry for entry in entries}
+    if options["source"]:
+        entries += await _env_from_source(session, options["source"], ",".join(options["keys"]).split(","))
+    entries = [variable | {"name": options["prefix"] + variable["name"]} for variable in entries]
+    entries += [_delete_directive(name[:-1]) for name, equals, _ in pairs if not equals]
+    desired = {entry["name"]: entry for entry in entries}
     if not entries and not list_:
         raise CommandError("at least one environment variable must be provided")
 
-    def change(one: Obj) -> Obj:
-        have = {entry["name"]: entry for entry in one.get("env") or ()}
-        known = [name for name in have.keys() & wanted.keys() if wanted[name] not in (have[name], _gone(name))]
-        if known and not given["overwrite"]:
-            raise CommandError(f"{', '.join(sorted(known))} already has a value, and --overwrite is false")
-        new = [
-            dict.fromkeys(have.get(name, ())) | entry  # a value takes the place of a reference
-            for name, entry in (have | wanted).items()
-            if have.get(name, _gone(name)) != entry
+    def change(container: Obj) -> Obj:
+        current = {entry["name"]: entry for entry in container.get("env") or ()}
+        conflicts = [
+            name
+            for name in current.keys() & desired.keys()
+            if desired[name] not in (current[name], _delete_directive(name))
         ]
-        order = [{"name": name} for name in have | wanted]  # $(NAME) finds only the variables before it
+        if conflicts and not options["overwrite"]:
+            raise CommandError(f"{', '.join(sorted(conflicts))} already has a value, and --overwrite is false")
+        new = [
+            dict.fromkeys(current.get(name, ())) | entry  # a value takes the place of a reference
+            for name, entry in (current | desired).items()
+            if current.get(name, _delete_directive(name)) != entry
+        ]
+        order = [{"name": name} for name in current | desired]  # $(NAME) finds only the variables before it
         return {"env": new, "$setElementOrder/env": order} if new else {}
 
     if not list_:
-        await _change(session, given, "env", lambda obj: _containers(obj, change, containers))
+        await _patch_selected(session, options, "env", lambda obj: _containers_patch(obj, change, containers))
         return
-    async for target, obj in fetch_selected(session, given):
-        for _, one in containers_of(obj, containers):
-            click.echo(f"# {obj['kind']} {target.name}, container {one['name']}")
-            for entry in one.get("env") or ():
+    async for target, obj in fetch_selected(session, options):
+        for _, container in containers_of(obj, containers):
+            click.echo(f"# {obj['kind']} {target.name}, container {container['name']}")
+            for entry in container.get("env") or ():
                 reference = f"# {entry['name']} from {json.dumps(entry.get('valueFrom'))}"
                 click.echo(reference if "valueFrom" in entry else f"{entry['name']}={entry.get('value', '')}")
 
 
-def _gone(name: str) -> Obj:
+def _delete_directive(name: str) -> Obj:
     """Returns the strategic merge patch entry that removes a variable."""
     return {"name": name, "$patch": "delete"}
 
 
-async def _from(session: Session, source: str, keys: list[str]) -> list[Obj]:
+async def _env_from_source(session: Session, source: str, keys: list[str]) -> list[Obj]:
     kind, _, name = source.partition("/")
-    type_ = (await session.catalog()).find(kind)
-    key_of = {"ConfigMap": "configMapKeyRef", "Secret": "secretKeyRef"}.get(type_.kind)
-    if key_of is None:
+    type_ = (await session.rest_mapper()).find(kind)
+    ref_field = {"ConfigMap": "configMapKeyRef", "Secret": "secretKeyRef"}.get(type_.kind)
+    if ref_field is None:
         raise CommandError(f"unsupported resource specified in --from: {kind}")
     data = (await session.client.get(type_.path(session.namespace, name))).get("data") or {}
-    chosen = sorted(key for key in data if key in keys or keys == [""])
-    names = {key: "".join(c if c.isalnum() else "_" for c in key).upper() for key in chosen}
-    return [{"name": names[key], "valueFrom": {key_of: {"name": name, "key": key}}} for key in chosen]
+    selected = sorted(key for key in data if key in keys or keys == [""])
+    names = {key: "".join(c if c.isalnum() else "_" for c in key).upper() for key in selected}
+    return [{"name": names[key], "valueFrom": {ref_field: {"name": name, "key": key}}} for key in selected]

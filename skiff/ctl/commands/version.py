@@ -7,7 +7,7 @@ import click
 from click.shell_completion import get_completion_class
 
 from skiff.ctl.options import command
-from skiff.ctl.printing.formats import printer
+from skiff.ctl.printing.formats import get_printer
 from skiff.ctl.session import Session
 
 
@@ -15,14 +15,14 @@ from skiff.ctl.session import Session
 @click.option("--client", is_flag=True, help="Only show the client version.")
 async def version_command(session: Session, client: bool, output: str) -> None:
     """Show the client and server versions."""
-    own = f"v{version_of('skiff-cluster')}+skiffctl"
-    found: dict[str, Any] = {"clientVersion": {"gitVersion": own}}
-    if (shape := printer(output)) is not None:
+    client_version = f"v{version_of('skiff-cluster')}+skiffctl"
+    info: dict[str, Any] = {"clientVersion": {"gitVersion": client_version}}
+    if (render := get_printer(output)) is not None:
         if not client:
-            found["serverVersion"] = await session.client.get("/version")
-        click.echo(shape(found), nl=False)
+            info["serverVersion"] = await session.client.get("/version")
+        click.echo(render(info), nl=False)
         return
-    click.echo(f"Client Version: {own}")
+    click.echo(f"Client Version: {client_version}")
     if not client:
         click.echo(f"Server Version: {(await session.client.get('/version'))['gitVersion']}")
 
@@ -31,6 +31,8 @@ async def version_command(session: Session, client: bool, output: str) -> None:
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 def completion_command(session: Session, shell: str) -> None:
     """Print a shell completion script. Usage: source <(skiffctl completion bash)"""
-    made = get_completion_class(shell)
-    assert made is not None
-    click.echo(made(click.get_current_context().find_root().command, {}, "skiffctl", "_SKIFFCTL_COMPLETE").source())
+    completion_class = get_completion_class(shell)
+    assert completion_class is not None
+    click.echo(
+        completion_class(click.get_current_context().find_root().command, {}, "skiffctl", "_SKIFFCTL_COMPLETE").source()
+    )

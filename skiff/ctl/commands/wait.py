@@ -11,14 +11,14 @@ from apimachinery import Obj
 from apimachinery.jsonpath import find
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.printing.formats import report
-from skiff.ctl.printing.template import path_of, shown
-from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, select_targets, versions, wait_for_deletion
+from skiff.ctl.printing.formats import print_result
+from skiff.ctl.printing.template import format_value, normalize_path
+from skiff.ctl.session import Session, parse_seconds
+from skiff.ctl.targets import ObjectTarget, select_targets, wait_for_deletion, watch_object
 from skiff.testing.cluster import is_met
 
 Predicate = Callable[[dict[str, Any]], bool]
-_WEEK, _PAUSE = 7 * 24 * 3600.0, 0.5
+_WEEK_SECONDS, _POLL_SECONDS = 7 * 24 * 3600.0, 0.5
 
 
 @command("wait", "words files selector everywhere all output")
@@ -30,7 +30,7 @@ _WEEK, _PAUSE = 7 * 24 * 3600.0, 0.5
     help="What to wait for: delete, create, condition=NAME[=VALUE] or jsonpath='{…}'[=VALUE]; may be repeated.",
 )
 @click.option("--timeout", default="30s", help="Total time to wait; 0 checks once, and a negative value waits a week.")
-async def wait_command(session: Session, conditions: tuple[str, ...], timeout: str, **given: Any) -> None:
+async def wait_command(session: Session, conditions: tuple[str, ...], timeout: str, **options: Any) -> None:
     """Wait until objects meet a condition.
 
     \b
@@ -38,65 +38,75 @@ async def wait_command(session: Session, conditions: tuple[str, ...], timeout: s
     skiffctl wait pod/x --for=delete
     skiffctl wait pod/x --for=jsonpath='{.status.phase}'=Running
     """
-    judges = [None if wish.lower() == "delete" else parse_condition(wish) for wish in conditions]
-    limit, creates = seconds(timeout), "create" in map(str.lower, conditions)
-    end = asyncio.get_running_loop().time() + (_WEEK if limit < 0 else limit) if limit else None
-    async with asyncio.timeout_at(end):
-        while not (targets := await select_targets(session, given, may_be_none=creates or None in judges)) and creates:
-            if end is None:
+    predicates = [None if condition.lower() == "delete" else parse_condition(condition) for condition in conditions]
+    limit = parse_seconds(timeout)
+    awaits_creation = "create" in map(str.lower, conditions)
+    deadline = asyncio.get_running_loop().time() + (_WEEK_SECONDS if limit < 0 else limit) if limit else None
+    async with asyncio.timeout_at(deadline):
+        while (
+            not (targets := await select_targets(session, options, allow_empty=awaits_creation or None in predicates))
+            and awaits_creation
+        ):
+            if deadline is None:
                 raise TimeoutError
-            await session.clock.sleep(_PAUSE)
-    for target in targets if not creates and None not in judges else ():
-        if target.seen is None:
+            await session.clock.sleep(_POLL_SECONDS)
+    for target in targets if not awaits_creation and None not in predicates else ():
+        if target.cached is None:
             await session.client.get(target.path)  # Fail at once if it does not exist.
     for target in targets:
-        is_done = target.seen is not None and all(judge and judge(target.seen) for judge in judges)
+        is_done = target.cached is not None and all(predicate and predicate(target.cached) for predicate in predicates)
         try:
-            async with asyncio.timeout_at(end):
-                for judge in judges:
-                    if obj := target.seen if is_done else await _until(session, target, judge, end is not None):
-                        report(obj, "condition met", given["output"])
+            async with asyncio.timeout_at(deadline):
+                for predicate in predicates:
+                    if (
+                        obj := target.cached
+                        if is_done
+                        else await _wait_until(session, target, predicate, deadline is not None)
+                    ):
+                        print_result(obj, "condition met", options["output"])
         except TimeoutError:
-            session.failures.tell(
+            session.failures.report(
                 CommandError(f"timed out waiting for the condition on {target.type.plural}/{target.name}")
             )
 
 
-async def _until(session: Session, target: ObjectTarget, judge: Predicate | None, is_patient: bool) -> Obj | None:
+async def _wait_until(
+    session: Session, target: ObjectTarget, predicate: Predicate | None, may_wait: bool
+) -> Obj | None:
     """Waits for a condition, or for deletion if it is None. If waiting is not allowed and the condition is unmet,
     raises TimeoutError at once.
     """
-    if judge is None:
+    if predicate is None:
         if (obj := await session.client.find(target.path)) is not None:
-            if not is_patient:
+            if not may_wait:
                 raise TimeoutError
             await wait_for_deletion(session, target, obj["metadata"]["uid"])
         return obj
-    async for found in versions(session, target):
-        if found is not None and judge(found):
-            return found
-        if not is_patient:
+    async for current in watch_object(session, target):
+        if current is not None and predicate(current):
+            return current
+        if not may_wait:
             raise TimeoutError
     raise CommandError(f"{target} cannot be watched")
 
 
-def parse_condition(wish: str) -> Predicate:
+def parse_condition(condition: str) -> Predicate:
     """Parses a --for value into a predicate on objects. Raises `CommandError` for an invalid condition, ValueError for
     an invalid JSONPath.
     """
-    kind, _, rest = wish.partition("=")
-    if wish.lower() == "create":
+    kind, _, rest = condition.partition("=")
+    if condition.lower() == "create":
         return bool
     if kind.lower() == "condition":
         name, _, value = rest.partition("=")
         return lambda obj: is_met(obj, name, value or "True")
     if kind.lower() == "jsonpath":
         # `{.status.phase}=Running`, also without braces or value; filters have ==
-        text, *wanted = re.split("(?<!=)=(?!=)", rest)
-        if not text or len(wanted) > 1:
+        text, *expected = re.split("(?<!=)=(?!=)", rest)
+        if not text or len(expected) > 1:
             raise CommandError(f"expected jsonpath='{{.status.readyReplicas}}'[=VALUE], got {rest}")
-        path = path_of(text.removeprefix("{").removesuffix("}"))
-        if not wanted:
+        path = normalize_path(text.removeprefix("{").removesuffix("}"))
+        if not expected:
             return lambda obj: bool(find(path, obj))
-        return lambda obj: [shown(one) for one in find(path, obj)] == [wanted[0].strip("'\"")]
-    raise CommandError(f'unrecognized condition: "{wish}"')
+        return lambda obj: [format_value(result) for result in find(path, obj)] == [expected[0].strip("'\"")]
+    raise CommandError(f'unrecognized condition: "{condition}"')

@@ -14,11 +14,11 @@ from skiff.ctl import causes
 from skiff.ctl.describe.sections import last_seen
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
-from skiff.ctl.owners import owned
+from skiff.ctl.owners import controlled_by
 from skiff.ctl.pods import selector_of
 from skiff.ctl.printing.formats import name_of
 from skiff.ctl.session import Session
-from skiff.ctl.targets import events_of, list_if_allowed, list_objects, parse
+from skiff.ctl.targets import events_of, list_if_allowed, list_objects, parse_targets
 
 #: Longer than the apiserver's dial timeout of 10 s, whose error tells dropped packets from a silent server.
 _PROBE_TIMEOUT_SECONDS = 13.0
@@ -33,22 +33,25 @@ async def why_command(session: Session, words: tuple[str, ...]) -> None:
     skiffctl why hello-1           a pod
     skiffctl why deploy/hello      or a service, an ingress, a PVC, a job, a node, …
     """
-    targets = parse(words or ["pods"], await session.catalog(), session.namespace, "pods" if len(words) == 1 else "")
+    targets = parse_targets(
+        words or ["pods"], await session.rest_mapper(), session.namespace, "pods" if len(words) == 1 else ""
+    )
     if not (objects := [obj for target in targets for obj in await list_objects(session, target)]):
         raise CommandError(f"there are no pods in {session.namespace}: name an object, such as deploy/hello")
-    search, well = Diagnoser(session), list[str]()
+    diagnoser = Diagnoser(session)
+    healthy = list[str]()
     for obj in objects:
-        search.seen.clear()
+        diagnoser.checked.clear()
         try:
-            await search.look(obj)
-            well += [name_of(obj), *search.seen]
-        except ProblemFoundError as found:
-            sentence, said = found.args
+            await diagnoser.diagnose(obj)
+            healthy += [name_of(obj), *diagnoser.checked]
+        except ProblemFoundError as problem:
+            explanation, original = problem.args
             if session.flags.namespace and obj["metadata"].get("namespace"):
-                sentence = sentence.replace("skiffctl", f"skiffctl -n {session.namespace}")
-            click.echo(sentence[0].upper() + sentence[1:] + (f"\n  {said}" if said else ""))
-    if well:
-        click.echo(f"No problems found; checked {', '.join(dict.fromkeys(well))}")
+                explanation = explanation.replace("skiffctl", f"skiffctl -n {session.namespace}")
+            click.echo(explanation[0].upper() + explanation[1:] + (f"\n  {original}" if original else ""))
+    if healthy:
+        click.echo(f"No problems found; checked {', '.join(dict.fromkeys(healthy))}")
 
 
 class ProblemFoundError(Exception):
@@ -61,117 +64,127 @@ class Diagnoser:
     def __init__(self, session: Session) -> None:
         self._session = session
         #: What was checked, including what could not be read.
-        self.seen: list[str] = []
-        self._known: dict[tuple[str, ...], list[Obj] | None] = {}
-        self._taken: causes.Amounts | None = None
+        self.checked: list[str] = []
+        self._cache: dict[tuple[str, ...], list[Obj] | None] = {}
+        self._requested: causes.RequestsByNode | None = None
 
-    async def look(self, obj: Obj) -> None:
+    async def diagnose(self, obj: Obj) -> None:
         """Checks an object and its dependencies. Raises `ProblemFoundError` at the first problem."""
         kind, metadata, spec, status = obj["kind"], obj["metadata"], obj.get("spec") or {}, obj.get("status") or {}
-        place, name = metadata.get("namespace", ""), f"{kind.lower()}/{metadata['name']}"
-        about = {"it": name, "owner": name, "node": spec.get("nodeName", "") if kind == "Pod" else ""}
+        namespace, name = metadata.get("namespace", ""), f"{kind.lower()}/{metadata['name']}"
+        values = {"it": name, "owner": name, "node": spec.get("nodeName", "") if kind == "Pod" else ""}
         if metadata.get("deletionTimestamp"):
-            found = [f"finalizer {one}" for one in metadata.get("finalizers") or ()]
-            found += [f"is deleted on {about['node']}"] if about["node"] else causes.status_problems(obj)
-            return await self._tell(min(found, key=causes.rank, default=""), about, place)
-        if about["node"]:
-            return await self._pod(obj)
+            problems = [f"finalizer {item}" for item in metadata.get("finalizers") or ()]
+            problems += [f"is deleted on {values['node']}"] if values["node"] else causes.status_problems(obj)
+            return await self._raise_problem(min(problems, key=causes.rank, default=""), values, namespace)
+        if values["node"]:
+            return await self._diagnose_scheduled_pod(obj)
         if kind == "PersistentVolumeClaim" and spec.get("volumeName"):
             volumes, nodes = await self._read("persistentvolumes", "", spec["volumeName"]), await self._read("nodes")
-            await self._tell(causes.lost_node(volumes[0], nodes) if volumes and nodes else "", about, place)
+            await self._raise_problem(
+                causes.lost_node(volumes[0], nodes) if volumes and nodes else "", values, namespace
+            )
         if status.get("phase") == "Bound" or status.get("completionTime") or spec.get("type") == "ExternalName":
             return None
-        for type_, other in causes.needs(obj):
-            there = await self._read(type_, place, other)
-            await self._tell(f'{type_} "{other}" not found' if there == [] else "", about, place)
-            if there and type_ == "services":
-                await self._tell(causes.missing_service_port(obj, there[0]), about, place)
+        for type_, dependency_name in causes.dependencies(obj):
+            dependency = await self._read(type_, namespace, dependency_name)
+            await self._raise_problem(
+                f'{type_} "{dependency_name}" not found' if dependency == [] else "", values, namespace
+            )
+            if dependency and type_ == "services":
+                await self._raise_problem(causes.missing_service_port(obj, dependency[0]), values, namespace)
             # The route's own problems are reported before the Gateway's.
-            is_refused = type_ == "gateways" and causes.status_problems(obj)
-            if there and type_ in ("gateways", "services", "persistentvolumeclaims") and not is_refused:
-                await self.look(there[0])
+            is_rejected = type_ == "gateways" and causes.status_problems(obj)
+            if dependency and type_ in ("gateways", "services", "persistentvolumeclaims") and not is_rejected:
+                await self.diagnose(dependency[0])
         if kind == "Pod":
-            return await self._unplaced(obj)
+            return await self._diagnose_unscheduled_pod(obj)
         children: list[Obj] = []
         if kind == "CronJob" and not spec["suspend"]:
-            own = owned(await self._read("jobs", place), obj)
-            children = sorted(own, key=lambda one: str(one["metadata"]["creationTimestamp"]))[-1:]
+            jobs = controlled_by(await self._read("jobs", namespace), obj)
+            children = sorted(jobs, key=lambda item: str(item["metadata"]["creationTimestamp"]))[-1:]
         elif spec.get("selector") and (kind == "Service" or "template" in spec):
-            children = await self._read("pods", place, labels=selector_of(obj)) or []
+            children = await self._read("pods", namespace, labels=selector_of(obj)) or []
         if kind == "Service":  # it works as long as one pod is healthy
-            children = [one for one in children if not causes.pod_problems(one, (), self._session.now())] or children
+            children = [item for item in children if not causes.pod_problems(item, (), self._session.now())] or children
         # A pod that has failed may have its successor already.
-        for child in sorted(children, key=lambda one: one["status"].get("phase") == "Failed"):
+        for child in sorted(children, key=lambda item: item["status"].get("phase") == "Failed"):
             if not child["metadata"].get("deletionTimestamp"):
-                await self.look(child)
+                await self.diagnose(child)
         if kind == "Service":
-            return await self._service(obj, children, about)
-        wanted = spec.get("replicas", status.get("desiredNumberScheduled", 1))
-        found = causes.status_problems(obj)  # also with enough pods: they may all be of the old version
-        if not (found or status.get("conditions") or (children and len(children) >= wanted)):
-            found = [f"{one['reason']}: {one['message']}" for one in await self._events(obj)]
-        return await self._tell(min(found, key=causes.rank, default=""), about, place)
+            return await self._diagnose_service(obj, children, values)
+        desired = spec.get("replicas", status.get("desiredNumberScheduled", 1))
+        problems = causes.status_problems(obj)  # also with enough pods: they may all be of the old version
+        if not (problems or status.get("conditions") or (children and len(children) >= desired)):
+            problems = [f"{item['reason']}: {item['message']}" for item in await self._events(obj)]
+        return await self._raise_problem(min(problems, key=causes.rank, default=""), values, namespace)
 
-    async def _pod(self, pod: Obj) -> None:
+    async def _diagnose_scheduled_pod(self, pod: Obj) -> None:
         """A pod that has a node."""
-        place, now = pod["metadata"]["namespace"], self._session.now()
+        namespace = pod["metadata"]["namespace"]
+        now = self._session.now()
         if not causes.pod_problems(pod, (), now):
             return
-        found = causes.pod_problems(pod, await self._events(pod), now)
-        words, container = min(found, key=lambda one: causes.rank(one[0]))
-        about = causes.about(pod, container)
-        if causes.LOST in words and (nodes := await self._read("nodes", "", about["node"])):
-            await self.look(nodes[0])
-        if re.match("(Error|Completed): .*exit code", words):
-            path = f"/api/v1/namespaces/{place}/pods/{about['pod']}/log"
-            query = {"container": container, "tailLines": "9", "previous": str(bool(about["previous"])).lower()}
+        problems = causes.pod_problems(pod, await self._events(pod), now)
+        message, container = min(problems, key=lambda item: causes.rank(item[0]))
+        values = causes.pod_placeholders(pod, container)
+        if causes.NODE_LOST_HINT in message and (nodes := await self._read("nodes", "", values["node"])):
+            await self.diagnose(nodes[0])
+        if re.match("(Error|Completed): .*exit code", message):
+            path = f"/api/v1/namespaces/{namespace}/pods/{values['pod']}/log"
+            query = {"container": container, "tailLines": "9", "previous": str(bool(values["previous"])).lower()}
             with contextlib.suppress(StatusError):
                 log = (await self._session.client.get_bytes(path, query, "*/*")).decode(errors="replace").split("\n")
-                words += next((f', after it wrote "{line.strip()}"' for line in reversed(log) if line.strip()), "")
-        if "Image" in words.partition(":")[0]:
-            if named := re.search('image "([^"]+)"', words):  # that of a volume, perhaps
-                about["image"] = named[1]
-            others = causes.nodes_with(about["image"], await self._read("nodes") or ())
-            if others and about["node"] not in others.split(", "):  # with pullPolicy Always, its own copy is no help
-                words = f"Image is only on {others}"
-        await self._tell(words, about, place)
+                message += next((f', after it wrote "{line.strip()}"' for line in reversed(log) if line.strip()), "")
+        if "Image" in message.partition(":")[0]:
+            if image_match := re.search('image "([^"]+)"', message):  # that of a volume, perhaps
+                values["image"] = image_match[1]
+            others = causes.nodes_with_image(values["image"], await self._read("nodes") or ())
+            if others and values["node"] not in others.split(", "):  # with pullPolicy Always, its own copy is no help
+                message = f"Image is only on {others}"
+        await self._raise_problem(message, values, namespace)
 
-    async def _unplaced(self, pod: Obj) -> None:
+    async def _diagnose_unscheduled_pod(self, pod: Obj) -> None:
         """A pod without a node."""
-        conditions = {one["type"]: one for one in (pod.get("status") or {}).get("conditions") or ()}
-        words = conditions.get("PodScheduled", {}).get("message") or f"not scheduled by {pod['spec']['schedulerName']}"
-        words = re.split(r"\. (?:no new claims|preemption)", words)[0]
-        if re.search("Insufficient|taint|unschedulable|affinity/selector", words):
+        conditions = {item["type"]: item for item in (pod.get("status") or {}).get("conditions") or ()}
+        message = (
+            conditions.get("PodScheduled", {}).get("message") or f"not scheduled by {pod['spec']['schedulerName']}"
+        )
+        message = re.split(r"\. (?:no new claims|preemption)", message)[0]
+        if re.search("Insufficient|taint|unschedulable|affinity/selector", message):
             nodes = await self._read("nodes")
-            if nodes and "Insufficient" in words and self._taken is None:
-                self._taken = causes.requested(await self._read("pods") or ())
-            words = causes.unschedulable_reason(pod, words, nodes, self._taken or {}) if nodes else words
-        await self._tell(words, causes.about(pod), pod["metadata"]["namespace"])
+            if nodes and "Insufficient" in message and self._requested is None:
+                self._requested = causes.sum_requests(await self._read("pods") or ())
+            message = causes.unschedulable_reason(pod, message, nodes, self._requested or {}) if nodes else message
+        await self._raise_problem(message, causes.pod_placeholders(pod), pod["metadata"]["namespace"])
 
-    async def _service(self, service: Obj, chosen: list[Obj], about: dict[str, str]) -> None:
+    async def _diagnose_service(self, service: Obj, selected: list[Obj], values: dict[str, str]) -> None:
         """Checks the selector, endpoints and ports of a Service whose pods are healthy."""
-        place, name = service["metadata"]["namespace"], service["metadata"]["name"]
+        namespace = service["metadata"]["namespace"]
+        name = service["metadata"]["name"]
         if not service["spec"].get("selector"):
-            slices = await self._read("endpointslices", place, labels=f"kubernetes.io/service-name={name}")
-            is_empty = slices is not None and not any(one.get("endpoints") for one in slices)
-            return await self._tell("no endpoints" if is_empty else "", about, place)
-        if (pods := chosen or await self._read("pods", place)) is not None:
-            words = "" if chosen else "no pod has all labels that the Service selects"
-            await self._tell(causes.selector_mismatch(service, pods) or words, about, place)
+            slices = await self._read("endpointslices", namespace, labels=f"kubernetes.io/service-name={name}")
+            is_empty = slices is not None and not any(item.get("endpoints") for item in slices)
+            return await self._raise_problem("no endpoints" if is_empty else "", values, namespace)
+        if (pods := selected or await self._read("pods", namespace)) is not None:
+            message = "" if selected else "no pod has all labels that the Service selects"
+            await self._raise_problem(causes.selector_mismatch(service, pods) or message, values, namespace)
         # Simulated pods of other images only listen on the ports that a test configures.
-        is_known = "solo://" not in str(chosen) or "skiff.local/" in str(chosen)
-        for port in find(".spec.ports[?(@.protocol=='TCP')].port", service) if is_known else ():
-            path = f"/api/v1/namespaces/{place}/services/{name}:{port}/proxy/"
+        can_probe = "simcluster://" not in str(selected) or "skiff.local/" in str(selected)
+        for port in find(".spec.ports[?(@.protocol=='TCP')].port", service) if can_probe else ():
+            path = f"/api/v1/namespaces/{namespace}/services/{name}:{port}/proxy/"
             try:
                 async with asyncio.timeout(_PROBE_TIMEOUT_SECONDS):
                     await self._session.client.get_bytes(path)
-                self.seen.append(f"port {port}, which responds")
+                self.checked.append(f"port {port}, which responds")
             except TimeoutError:
-                await self._tell(f"no response from port {port} within {_PROBE_TIMEOUT_SECONDS:.0f} s", about, place)
+                await self._raise_problem(
+                    f"no response from port {port} within {_PROBE_TIMEOUT_SECONDS:.0f} s", values, namespace
+                )
             except StatusError as error:
                 if "services/proxy" in str(error):
-                    self.seen.append(f"port {port} (which you may not probe)")
-                await self._tell(str(error) if "dial tcp" in str(error) else "", about, place)
+                    self.checked.append(f"port {port} (which you may not probe)")
+                await self._raise_problem(str(error) if "dial tcp" in str(error) else "", values, namespace)
 
     async def _events(self, obj: Obj) -> list[Obj]:
         """Returns an object's Warning events, newest first.
@@ -179,27 +192,27 @@ class Diagnoser:
         For a PVC returns all events, since waiting is reported as Normal.
         """
         warnings = "" if obj["kind"] == "PersistentVolumeClaim" else ",type=Warning"
-        found = await events_of(self._session, obj, warnings)
-        self.seen.append(f"its events{' (which you may not read)' * (found is None)}")
-        return sorted(found or (), key=last_seen, reverse=True)
+        events = await events_of(self._session, obj, warnings)
+        self.checked.append(f"its events{' (which you may not read)' * (events is None)}")
+        return sorted(events or (), key=last_seen, reverse=True)
 
-    async def _read(self, word: str, place: str = "", name: str = "", labels: str = "") -> list[Obj] | None:
+    async def _read(self, resource: str, namespace: str = "", name: str = "", labels: str = "") -> list[Obj] | None:
         """Lists objects, with caching. Returns None if the user may not read them."""
-        if (question := (word, place, name, labels)) not in self._known:
-            self._known[question] = await list_if_allowed(self._session, *question)
-        found = self._known[question]
-        self.seen.append(f"{word} ({'which you may not read' if found is None else name or len(found)})")
-        return found
+        if (key := (resource, namespace, name, labels)) not in self._cache:
+            self._cache[key] = await list_if_allowed(self._session, *key)
+        objects = self._cache[key]
+        self.checked.append(f"{resource} ({'which you may not read' if objects is None else name or len(objects)})")
+        return objects
 
-    async def _tell(self, words: str, about: dict[str, str], place: str) -> None:
+    async def _raise_problem(self, message: str, values: dict[str, str], namespace: str) -> None:
         """Raises ProblemFoundError unless `message` is empty. Suggests similar names for a missing object."""
-        if not words:
+        if not message:
             return
-        if missing := re.search(r'([\w.]+) "([^"]+)" (is )?not found', words):
+        if missing := re.search(r'([\w.]+) "([^"]+)" (is )?not found', message):
             with contextlib.suppress(UnknownResourceError):
-                type_ = (await self._session.catalog()).find(missing[1])
-                names = [one["metadata"]["name"] for one in await self._read(type_.group_resource, place) or ()]
-                about |= {"type": type_.kind, "near": causes.suggest_names(missing[2], names)}
+                type_ = (await self._session.rest_mapper()).find(missing[1])
+                names = [item["metadata"]["name"] for item in await self._read(type_.group_resource, namespace) or ()]
+                values |= {"type": type_.kind, "near": causes.suggest_names(missing[2], names)}
         # Our own findings begin in lower case.
-        said = f"{about['it']}: {words}" if re.match(r"[A-Z]\w+: \S|\d+/\d+", words) else ""
-        raise ProblemFoundError(causes.sentence(words, about), said)
+        original = f"{values['it']}: {message}" if re.match(r"[A-Z]\w+: \S|\d+/\d+", message) else ""
+        raise ProblemFoundError(causes.explain(message, values), original)

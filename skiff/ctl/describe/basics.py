@@ -5,63 +5,76 @@ from collections.abc import Mapping
 from typing import Any
 
 from apimachinery import Obj
-from skiff.ctl.describe.sections import NONE, RelatedObjects, events, fields, head, pairs, title_of, words
+from skiff.ctl.describe.sections import (
+    NONE,
+    RelatedObjects,
+    event_lines,
+    field_lines,
+    header_lines,
+    join_or_none,
+    map_lines,
+    title_of,
+)
 
 _TOKEN = "kubernetes.io/service-account-token"
 
 
-def service(obj: Obj, around: RelatedObjects) -> list[str]:
+def describe_service(obj: Obj, related: RelatedObjects) -> list[str]:
     spec = obj["spec"]
-    lines = head(obj) + pairs("Selector:", spec.get("selector"))
+    lines = header_lines(obj) + map_lines("Selector:", spec.get("selector"))
     lines.append(f"Type:\t{spec.get('type', 'ClusterIP')}")
-    lines += fields(spec, {"ipFamilyPolicy": "IP Family Policy", "ipFamilies": "IP Families"})
+    lines += field_lines(spec, {"ipFamilyPolicy": "IP Family Policy", "ipFamilies": "IP Families"})
     lines.append(f"IP:\t{spec.get('clusterIP', '')}")
     lines.append(f"IPs:\t{','.join(spec.get('clusterIPs') or ()) or NONE}")
-    outside = {"externalIPs": "External IPs", "loadBalancerIP": "Desired LoadBalancer IP"}
-    lines += fields(spec, outside | {"externalName": "External Name"})
+    external = {"externalIPs": "External IPs", "loadBalancerIP": "Desired LoadBalancer IP"}
+    lines += field_lines(spec, external | {"externalName": "External Name"})
     ingress = ((obj.get("status") or {}).get("loadBalancer") or {}).get("ingress")
     if ingress:
-        lines.append(f"LoadBalancer Ingress:\t{words(one.get('ip') or one.get('hostname') for one in ingress)}")
+        lines.append(
+            f"LoadBalancer Ingress:\t{join_or_none(item.get('ip') or item.get('hostname') for item in ingress)}"
+        )
     for port in spec.get("ports") or ():
-        name, protocol = port.get("name") or "<unset>", port.get("protocol", "TCP")
+        name = port.get("name") or "<unset>"
+        protocol = port.get("protocol", "TCP")
         lines.append(f"Port:\t{name}\t{port['port']}/{protocol}")
         lines.append(f"TargetPort:\t{port.get('targetPort', port['port'])}/{protocol}")
         if port.get("nodePort"):
             lines.append(f"NodePort:\t{name}\t{port['nodePort']}/{protocol}")
-        lines.append(f"Endpoints:\t{_endpoints(port, around.endpoint_slices or [])}")
+        lines.append(f"Endpoints:\t{_endpoints(port, related.endpoint_slices or [])}")
     lines.append(f"Session Affinity:\t{spec.get('sessionAffinity', 'None')}")
-    lines += fields(spec, {one: title_of(one) for one in ("externalTrafficPolicy", "internalTrafficPolicy")})
-    return lines + events(around.events, around.now)
+    lines += field_lines(spec, {item: title_of(item) for item in ("externalTrafficPolicy", "internalTrafficPolicy")})
+    return lines + event_lines(related.events, related.now)
 
 
 def _endpoints(port: Mapping[str, Any], slices: list[Obj]) -> str:
     """The first three endpoints, and the number of further ones."""
-    found = []
-    for one in slices:
-        numbers = [p["port"] for p in one.get("ports") or () if (p.get("name") or "") == (port.get("name") or "")]
-        for endpoint in one.get("endpoints") or ():
+    addresses = []
+    for item in slices:
+        numbers = [p["port"] for p in item.get("ports") or () if (p.get("name") or "") == (port.get("name") or "")]
+        for endpoint in item.get("endpoints") or ():
             if (endpoint.get("conditions") or {}).get("ready", True):
-                found += [f"{address}:{number}" for number in numbers for address in endpoint["addresses"]]
-    shown = ",".join(found[:3])
-    return f"{shown} + {len(found) - 3} more..." if len(found) > 3 else shown
+                addresses += [f"{address}:{number}" for number in numbers for address in endpoint["addresses"]]
+    shown = ",".join(addresses[:3])
+    return f"{shown} + {len(addresses) - 3} more..." if len(addresses) > 3 else shown
 
 
-def namespace(obj: Obj, around: RelatedObjects) -> list[str]:
-    lines = head(obj, namespaced=False)
+def describe_namespace(obj: Obj, related: RelatedObjects) -> list[str]:
+    lines = header_lines(obj, namespaced=False)
     lines += [f"Status:\t{(obj.get('status') or {}).get('phase', '')}", ""]
-    lines.append("Resource Quotas" if around.quotas else "No resource quota.")
-    for quota in around.quotas or ():
+    lines.append("Resource Quotas" if related.quotas else "No resource quota.")
+    for quota in related.quotas or ():
         status = quota.get("status") or {}
         lines += [f"  Name:\t{quota['metadata']['name']}", "  Resource\tUsed\tHard", "  --------\t---\t---"]
-        hard, used = status.get("hard") or {}, status.get("used") or {}
+        hard = status.get("hard") or {}
+        used = status.get("used") or {}
         lines += [f"  {name}\t{used.get(name, 0)}\t{hard[name]}" for name in sorted(hard)]
     lines.append("")
-    if not around.limit_ranges:
+    if not related.limit_ranges:
         return [*lines, "No LimitRange resource."]
     lines.append("Resource Limits")
     lines.append(" Type\tResource\tMin\tMax\tDefault Request\tDefault Limit\tMax Limit/Request Ratio")
     lines.append(" ----\t--------\t---\t---\t---------------\t-------------\t-----------------------")
-    for limits in around.limit_ranges:
+    for limits in related.limit_ranges:
         for item in limits["spec"].get("limits") or ():
             kinds = [item.get(key) or {} for key in ("min", "max", "defaultRequest", "default", "maxLimitRequestRatio")]
             for name in sorted({name for kind in kinds for name in kind}):
@@ -70,9 +83,9 @@ def namespace(obj: Obj, around: RelatedObjects) -> list[str]:
     return lines
 
 
-def secret(obj: Obj, around: RelatedObjects) -> list[str]:
+def describe_secret(obj: Obj, related: RelatedObjects) -> list[str]:
     """Describes a Secret by the sizes of its values. Like kubectl, it prints ServiceAccount tokens in full."""
-    lines = [*head(obj), "", f"Type:\t{obj.get('type', 'Opaque')}", "", "Data", "===="]
+    lines = [*header_lines(obj), "", f"Type:\t{obj.get('type', 'Opaque')}", "", "Data", "===="]
     data = obj.get("data") or {}
     for key in sorted(data):
         content = base64.b64decode(data[key])
@@ -81,24 +94,24 @@ def secret(obj: Obj, around: RelatedObjects) -> list[str]:
     return lines
 
 
-def config_map(obj: Obj, around: RelatedObjects) -> list[str]:
-    lines = [*head(obj), "", "Data", "===="]
+def describe_config_map(obj: Obj, related: RelatedObjects) -> list[str]:
+    lines = [*header_lines(obj), "", "Data", "===="]
     data = obj.get("data") or {}
     for key in sorted(data):
         lines += [f"{key}:", "----", data[key].replace("\t", "        "), ""]
     lines += ["", "BinaryData", "===="]
     binary = obj.get("binaryData") or {}
     lines += [f"{key}: {len(base64.b64decode(binary[key]))} bytes" for key in sorted(binary)]
-    return [*lines, "", *events(around.events, around.now)]
+    return [*lines, "", *event_lines(related.events, related.now)]
 
 
 _HIDDEN = frozenset({"managedFields", "name", "namespace", "labels", "annotations"})
 
 
-def generic(obj: Obj, around: RelatedObjects) -> list[str]:
+def describe_generic(obj: Obj, related: RelatedObjects) -> list[str]:
     """All fields as an outline, as kubectl does for unknown types."""
     shown = {**obj, "metadata": {key: value for key, value in obj["metadata"].items() if key not in _HIDDEN}}
-    return head(obj) + _outline(shown, "") + events(around.events, around.now)
+    return header_lines(obj) + _outline(shown, "") + event_lines(related.events, related.now)
 
 
 def _outline(value: dict[str, Any], indent: str) -> list[str]:

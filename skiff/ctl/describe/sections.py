@@ -13,7 +13,7 @@ from skiff.ctl.owners import controller_of
 
 NONE = "<none>"
 _HIDDEN = frozenset({"kubectl.kubernetes.io/last-applied-configuration"})
-_LONG = 140
+_MAX_ANNOTATION_LENGTH = 140
 
 
 @dataclass
@@ -30,32 +30,35 @@ class RelatedObjects:
     leases: list[Obj] | None = None
 
 
-def head(obj: dict[str, Any], namespaced: bool = True) -> list[str]:
+def header_lines(obj: dict[str, Any], namespaced: bool = True) -> list[str]:
     metadata = obj.get("metadata") or {}
     lines = [f"Name:\t{metadata.get('name', '')}"]
     if namespaced:
         lines.append(f"Namespace:\t{metadata.get('namespace', '')}")
-    return lines + pairs("Labels:", metadata.get("labels")) + notes(metadata)
+    return lines + map_lines("Labels:", metadata.get("labels")) + annotation_lines(metadata)
 
 
-def notes(metadata: Mapping[str, Any]) -> list[str]:
-    found = {key: value for key, value in (metadata.get("annotations") or {}).items() if key not in _HIDDEN}
-    lines = {key: value.replace("\n", " ").rstrip() for key, value in found.items()}
-    short = {key: text if len(text) <= _LONG else text[: _LONG - 3] + "..." for key, text in lines.items()}
-    return pairs("Annotations:", short, ": ")
+def annotation_lines(metadata: Mapping[str, Any]) -> list[str]:
+    items = {key: value for key, value in (metadata.get("annotations") or {}).items() if key not in _HIDDEN}
+    lines = {key: value.replace("\n", " ").rstrip() for key, value in items.items()}
+    short = {
+        key: text if len(text) <= _MAX_ANNOTATION_LENGTH else text[: _MAX_ANNOTATION_LENGTH - 3] + "..."
+        for key, text in lines.items()
+    }
+    return map_lines("Annotations:", short, ": ")
 
 
-def pairs(title: str, found: Mapping[str, Any] | None, between: str = "=", indent: str = "") -> list[str]:
-    return column(title, [f"{key}{between}{value}" for key, value in sorted((found or {}).items())], indent)
+def map_lines(title: str, mapping: Mapping[str, Any] | None, separator: str = "=", indent: str = "") -> list[str]:
+    return list_lines(title, [f"{key}{separator}{value}" for key, value in sorted((mapping or {}).items())], indent)
 
 
-def column(title: str, texts: Sequence[str], indent: str = "") -> list[str]:
+def list_lines(title: str, texts: Sequence[str], indent: str = "") -> list[str]:
     """Formats a titled list: the first value on the title's line, the rest below it."""
     first, *others = texts or (NONE,)
     return [f"{indent}{title}\t{first}", *(f"{indent}\t{text}" for text in others)]
 
 
-def time(text: Any) -> str:
+def format_time(text: Any) -> str:
     """Formats an API timestamp like `Mon, 02 Jan 2006 15:04:05 +0000`."""
     if not text:
         return "<unset>"
@@ -63,14 +66,14 @@ def time(text: Any) -> str:
     return format_datetime(moment.replace(microsecond=0))
 
 
-def words(found: Iterable[Any] | None) -> str:
-    return ", ".join(str(one) for one in found or ()) or NONE
+def join_or_none(items: Iterable[Any] | None) -> str:
+    return ", ".join(str(item) for item in items or ()) or NONE
 
 
-def fields(obj: Mapping[str, Any], titles: Mapping[str, str], indent: str = "") -> list[str]:
+def field_lines(obj: Mapping[str, Any], titles: Mapping[str, str], indent: str = "") -> list[str]:
     """A line for each of these fields that is set."""
-    found = ((title, obj.get(key)) for key, title in titles.items())
-    return [f"{indent}{title}:\t{','.join(v) if isinstance(v, list) else v}" for title, v in found if v]
+    items = ((title, obj.get(key)) for key, title in titles.items())
+    return [f"{indent}{title}:\t{','.join(v) if isinstance(v, list) else v}" for title, v in items if v]
 
 
 def title_of(key: str) -> str:
@@ -82,24 +85,27 @@ def title_of(key: str) -> str:
     return {"Uid": "UID", "Api Version": "API Version", "Os Image": "OS Image"}.get(title, title)
 
 
-def owner(obj: Obj) -> list[str]:
-    return [f"Controlled By:\t{one['kind']}/{one['name']}"] if (one := controller_of(obj)) else []
+def owner_lines(obj: Obj) -> list[str]:
+    return [f"Controlled By:\t{ref['kind']}/{ref['name']}"] if (ref := controller_of(obj)) else []
 
 
-def amounts(title: str, found: Mapping[str, Any] | None, indent: str) -> list[str]:
-    if not found:
+def quantity_lines(title: str, quantities: Mapping[str, Any] | None, indent: str) -> list[str]:
+    if not quantities:
         return []
-    return [f"{indent}{title}:", *(f"{indent}  {key}:\t{Quantity.parse(str(found[key]))}" for key in sorted(found))]
+    return [
+        f"{indent}{title}:",
+        *(f"{indent}  {key}:\t{Quantity.parse(str(quantities[key]))}" for key in sorted(quantities)),
+    ]
 
 
-def events(found: Sequence[dict[str, Any]] | None, now: float) -> list[str]:
+def event_lines(items: Sequence[dict[str, Any]] | None, now: float) -> list[str]:
     """A table of the events; empty if they could not be read."""
-    if found is None:
+    if items is None:
         return []
-    if not found:
+    if not items:
         return [f"Events:\t{NONE}"]
     lines = ["Events:", "  Type\tReason\tAge\tFrom\tMessage", "  ----\t------\t----\t----\t-------"]
-    for event in sorted(found, key=last_seen):
+    for event in sorted(items, key=last_seen):
         age = event_age(event, now)
         origin = (event.get("source") or {}).get("component") or event.get("reportingComponent") or ""
         part = (event.get("involvedObject") or {}).get("fieldPath")
@@ -119,23 +125,25 @@ def last_seen(event: Mapping[str, Any]) -> float:
 
 def event_age(event: Mapping[str, Any], now: float) -> str:
     count = (event.get("series") or {}).get("count") or event.get("count") or 1
-    last = ages.human(now - last_seen(event))
+    last = ages.human_duration(now - last_seen(event))
     first = event.get("firstTimestamp") or event.get("eventTime")
     if count > 1 and first:
         return f"{last} (x{count} over {ages.since(first, now)})"
     return last
 
 
-def conditions(found: Sequence[Mapping[str, Any]] | None, fields: Sequence[str] = ("Status", "Reason")) -> list[str]:
+def condition_lines(
+    items: Sequence[Mapping[str, Any]] | None, fields: Sequence[str] = ("Status", "Reason")
+) -> list[str]:
     """A small table, one line for each condition."""
-    if not found:
+    if not items:
         return []
-    heads = ["Type", *fields]
-    lines = ["Conditions:", "  " + "\t".join(heads), "  " + "\t".join("-" * len(one) for one in heads)]
-    for one in found:
-        cells = [str(one.get("type", ""))]
+    headers = ["Type", *fields]
+    lines = ["Conditions:", "  " + "\t".join(headers), "  " + "\t".join("-" * len(item) for item in headers)]
+    for item in items:
+        cells = [str(item.get("type", ""))]
         for name in fields:
-            value = one.get(name[0].lower() + name[1:])
-            cells.append(time(value) if name.endswith("Time") else str(value or ""))
+            value = item.get(name[0].lower() + name[1:])
+            cells.append(format_time(value) if name.endswith("Time") else str(value or ""))
         lines.append("  " + "\t".join(cells))
     return lines

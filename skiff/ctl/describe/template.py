@@ -3,65 +3,74 @@
 from collections.abc import Sequence
 
 from apimachinery import Obj
-from skiff.ctl.describe.sections import NONE, amounts, column, fields, pairs, time, words
+from skiff.ctl.describe.sections import (
+    NONE,
+    field_lines,
+    format_time,
+    join_or_none,
+    list_lines,
+    map_lines,
+    quantity_lines,
+)
 
 
 def template_lines(template: Obj) -> list[str]:
     """A pod template within a workload's description."""
-    metadata, spec = template.get("metadata") or {}, template.get("spec") or {}
-    lines = ["Pod Template:", *pairs("Labels:", metadata.get("labels"), indent="  ")]
+    metadata = template.get("metadata") or {}
+    spec = template.get("spec") or {}
+    lines = ["Pod Template:", *map_lines("Labels:", metadata.get("labels"), indent="  ")]
     if metadata.get("annotations"):
-        lines += pairs("Annotations:", metadata["annotations"], ": ", indent="  ")
-    lines += fields(spec, {"serviceAccountName": "Service Account"}, "  ")
+        lines += map_lines("Annotations:", metadata["annotations"], ": ", indent="  ")
+    lines += field_lines(spec, {"serviceAccountName": "Service Account"}, "  ")
     if spec.get("initContainers"):
-        lines += containers("Init Containers", spec["initContainers"], (), "  ")
-    lines += containers("Containers", spec.get("containers") or (), (), "  ")
-    lines += volumes(spec.get("volumes") or (), "  ")
-    lines += pairs("Node-Selectors:", spec.get("nodeSelector"), indent="  ")
-    return lines + tolerations(spec.get("tolerations") or (), "  ")
+        lines += container_lines("Init Containers", spec["initContainers"], (), "  ")
+    lines += container_lines("Containers", spec.get("containers") or (), (), "  ")
+    lines += volume_lines(spec.get("volumes") or (), "  ")
+    lines += map_lines("Node-Selectors:", spec.get("nodeSelector"), indent="  ")
+    return lines + toleration_lines(spec.get("tolerations") or (), "  ")
 
 
-def containers(title: str, found: Sequence[Obj], statuses: Sequence[Obj], indent: str = "") -> list[str]:
-    by_name = {one["name"]: one for one in statuses}
+def container_lines(title: str, items: Sequence[Obj], statuses: Sequence[Obj], indent: str = "") -> list[str]:
+    by_name = {container["name"]: container for container in statuses}
     lines = [f"{indent}{title}:"]
-    for one in found:
-        lines.append(f"{_deeper(indent)}{one['name']}:")
-        lines += _container(one, by_name.get(one["name"]), "    ")
+    for container in items:
+        lines.append(f"{_name_indent(indent)}{container['name']}:")
+        lines += _container(container, by_name.get(container["name"]), "    ")
     return lines
 
 
-def _deeper(indent: str) -> str:
+def _name_indent(indent: str) -> str:
     """Names are indented by two; within a template, which is indented itself, by three."""
     return indent + " " if indent else "  "
 
 
-def _container(one: Obj, status: Obj | None, indent: str) -> list[str]:
-    lines = [f"{indent}Image:\t{one.get('image', '')}"]
+def _container(container: Obj, status: Obj | None, indent: str) -> list[str]:
+    lines = [f"{indent}Image:\t{container.get('image', '')}"]
     if status is not None:
         lines.insert(0, f"{indent}Container ID:\t{status.get('containerID', '')}")
         lines.append(f"{indent}Image ID:\t{status.get('imageID', '')}")
-    ports = one.get("ports") or ()
+    ports = container.get("ports") or ()
     label = "Ports" if len(ports) > 1 else "Port"
-    lines.append(f"{indent}{label}:\t{words(_port(port, 'containerPort') for port in ports)}")
-    lines.append(f"{indent}Host {label}:\t{words(_port(port, 'hostPort') for port in ports)}")
+    lines.append(f"{indent}{label}:\t{join_or_none(_port(port, 'containerPort') for port in ports)}")
+    lines.append(f"{indent}Host {label}:\t{join_or_none(_port(port, 'hostPort') for port in ports)}")
     for name in ("command", "args"):
-        if one.get(name):
+        if container.get(name):
             lines.append(f"{indent}{name.capitalize()}:")
-            lines += [f"{indent}  {line}" for word in one[name] for line in word.split("\n")]
+            lines += [f"{indent}  {line}" for part in container[name] for line in part.split("\n")]
     if status is not None:
         lines += _state("State", status.get("state") or {}, indent)
         if (status.get("lastState") or {}).get("terminated"):
             lines += _state("Last State", status["lastState"], indent)
         lines.append(f"{indent}Ready:\t{status.get('ready', False)}")
         lines.append(f"{indent}Restart Count:\t{status.get('restartCount', 0)}")
-    resources = one.get("resources") or {}
-    lines += amounts("Limits", resources.get("limits"), indent)
-    lines += amounts("Requests", resources.get("requests"), indent)
+    resources = container.get("resources") or {}
+    lines += quantity_lines("Limits", resources.get("limits"), indent)
+    lines += quantity_lines("Requests", resources.get("requests"), indent)
     for name in ("liveness", "readiness", "startup"):
-        if probe := one.get(f"{name}Probe"):
+        if probe := container.get(f"{name}Probe"):
             lines.append(f"{indent}{name.capitalize()}:\t{probe_text(probe)}")
-    lines += _environment(one, indent)
-    mounts = one.get("volumeMounts") or ()
+    lines += _environment(container, indent)
+    mounts = container.get("volumeMounts") or ()
     lines.append(f"{indent}Mounts:{'' if mounts else chr(9) + NONE}")
     for mount in sorted(mounts, key=lambda mount: str(mount["mountPath"])):
         path = f",path={mount['subPath']!r}".replace("'", '"') if mount.get("subPath") else ""
@@ -77,15 +86,15 @@ def _port(port: Obj, key: str) -> str:
 
 def _state(title: str, state: Obj, indent: str) -> list[str]:
     if running := state.get("running"):
-        return [f"{indent}{title}:\tRunning", f"{indent}  Started:\t{time(running.get('startedAt'))}"]
-    if ended := state.get("terminated"):
+        return [f"{indent}{title}:\tRunning", f"{indent}  Started:\t{format_time(running.get('startedAt'))}"]
+    if terminated := state.get("terminated"):
         lines = [f"{indent}{title}:\tTerminated"]
-        lines += fields(ended, {"reason": "Reason", "message": "Message"}, f"{indent}  ")
-        lines.append(f"{indent}  Exit Code:\t{ended.get('exitCode', 0)}")
-        lines += fields(ended, {"signal": "Signal"}, f"{indent}  ")
-        lines.append(f"{indent}  Started:\t{time(ended.get('startedAt'))}")
-        return [*lines, f"{indent}  Finished:\t{time(ended.get('finishedAt'))}"]
-    return [f"{indent}{title}:\tWaiting", *fields(state.get("waiting") or {}, {"reason": "Reason"}, f"{indent}  ")]
+        lines += field_lines(terminated, {"reason": "Reason", "message": "Message"}, f"{indent}  ")
+        lines.append(f"{indent}  Exit Code:\t{terminated.get('exitCode', 0)}")
+        lines += field_lines(terminated, {"signal": "Signal"}, f"{indent}  ")
+        lines.append(f"{indent}  Started:\t{format_time(terminated.get('startedAt'))}")
+        return [*lines, f"{indent}  Finished:\t{format_time(terminated.get('finishedAt'))}"]
+    return [f"{indent}{title}:\tWaiting", *field_lines(state.get("waiting") or {}, {"reason": "Reason"}, f"{indent}  ")]
 
 
 def probe_text(probe: Obj) -> str:
@@ -95,31 +104,31 @@ def probe_text(probe: Obj) -> str:
         f"period={probe.get('periodSeconds', 10)}s #success={probe.get('successThreshold', 1)} "
         f"#failure={probe.get('failureThreshold', 3)}"
     )
-    if got := probe.get("httpGet"):
-        scheme = str(got.get("scheme") or "HTTP").lower()
-        path = str(got.get("path") or "")
-        return f"http-get {scheme}://{got.get('host', '')}:{got.get('port')}/{path.lstrip('/')} {timing}"
-    if ran := probe.get("exec"):
-        return f"exec [{' '.join(ran.get('command') or ())}] {timing}"
-    if opened := probe.get("tcpSocket"):
-        return f"tcp-socket {opened.get('host', '')}:{opened.get('port')} {timing}"
-    if called := probe.get("grpc"):
-        return f"grpc <pod>:{called.get('port')} {called.get('service', '')} {timing}"
+    if http_get := probe.get("httpGet"):
+        scheme = str(http_get.get("scheme") or "HTTP").lower()
+        path = str(http_get.get("path") or "")
+        return f"http-get {scheme}://{http_get.get('host', '')}:{http_get.get('port')}/{path.lstrip('/')} {timing}"
+    if exec_action := probe.get("exec"):
+        return f"exec [{' '.join(exec_action.get('command') or ())}] {timing}"
+    if tcp_socket := probe.get("tcpSocket"):
+        return f"tcp-socket {tcp_socket.get('host', '')}:{tcp_socket.get('port')} {timing}"
+    if grpc := probe.get("grpc"):
+        return f"grpc <pod>:{grpc.get('port')} {grpc.get('service', '')} {timing}"
     return f"unknown {timing}"
 
 
-def _environment(one: Obj, indent: str) -> list[str]:
+def _environment(container: Obj, indent: str) -> list[str]:
     lines = []
-    if one.get("envFrom"):
+    if container.get("envFrom"):
         lines.append(f"{indent}Environment Variables from:")
-        for source in one["envFrom"]:
+        for source in container["envFrom"]:
             kind = "ConfigMap" if source.get("configMapRef") else "Secret"
             ref = source.get("configMapRef") or source.get("secretRef") or {}
             lines.append(f"{indent}  {ref.get('name')}\t{kind}\tOptional: {str(ref.get('optional', False)).lower()}")
-    if not one.get("env"):
+    if not container.get("env"):
         return [*lines, f"{indent}Environment:\t{NONE}"]
     lines.append(f"{indent}Environment:")
-    return lines + [f"{indent}  {entry['name']}:\t{_value(entry)}" for entry in one["env"]]
+    return lines + [f"{indent}  {entry['name']}:\t{_value(entry)}" for entry in container["env"]]
 
 
 def _value(entry: Obj) -> str:
@@ -153,12 +162,12 @@ _KINDS = {
 _ABSENT = {"sizeLimit": "<unset>", "optional": "false", "readOnly": "false"}
 
 
-def volumes(found: Sequence[Obj], indent: str = "") -> list[str]:
-    if not found:
+def volume_lines(items: Sequence[Obj], indent: str = "") -> list[str]:
+    if not items:
         return [f"{indent}Volumes:\t{NONE}"]
     lines = [f"{indent}Volumes:"]
-    for volume in found:
-        lines.append(f"{_deeper(indent)}{volume['name']}:")
+    for volume in items:
+        lines.append(f"{_name_indent(indent)}{volume['name']}:")
         lines += [f"    {line}" for line in _volume(volume)]
     return lines
 
@@ -175,28 +184,28 @@ def _volume(volume: Obj) -> list[str]:
             if "downwardAPI" in source:
                 lines.append("DownwardAPI:\ttrue")
         return lines
-    for key, (title, wanted) in _KINDS.items():
+    for key, (title, shown_fields) in _KINDS.items():
         if key in volume:
             values = volume[key] or {}
             lines = [f"Type:\t{title}"]
-            for field, _, name in (word.partition("=") for word in wanted.split()):
+            for field, _, name in (part.partition("=") for part in shown_fields.split()):
                 shown = "true" if values.get(field) is True else values.get(field) or _ABSENT.get(field, "")
                 lines.append(f"{name or field[0].upper() + field[1:]}:\t{shown}")
             return lines
     return [f"Type:\t{next((key for key in volume if key != 'name'), '<unknown>')}"]
 
 
-def tolerations(found: Sequence[Obj], indent: str = "") -> list[str]:
+def toleration_lines(items: Sequence[Obj], indent: str = "") -> list[str]:
     texts = []
-    for one in found:
-        text = str(one.get("key") or "")
-        if one.get("value"):
-            text += f"={one['value']}"
-        if one.get("effect"):
-            text += f":{one['effect']}"
-        if one.get("operator") == "Exists":
+    for toleration in items:
+        text = str(toleration.get("key") or "")
+        if toleration.get("value"):
+            text += f"={toleration['value']}"
+        if toleration.get("effect"):
+            text += f":{toleration['effect']}"
+        if toleration.get("operator") == "Exists":
             text += " op=Exists" if text else "op=Exists"
-        if one.get("tolerationSeconds") is not None:
-            text += f" for {one['tolerationSeconds']}s"
+        if toleration.get("tolerationSeconds") is not None:
+            text += f" for {toleration['tolerationSeconds']}s"
         texts.append(text)
-    return column("Tolerations:", sorted(texts), indent)
+    return list_lines("Tolerations:", sorted(texts), indent)

@@ -3,9 +3,17 @@
 from collections.abc import Sequence
 
 from apimachinery import Obj
-from skiff.ctl.describe.sections import NONE, RelatedObjects, conditions, events, head, owner, time
+from skiff.ctl.describe.sections import (
+    NONE,
+    RelatedObjects,
+    condition_lines,
+    event_lines,
+    format_time,
+    header_lines,
+    owner_lines,
+)
 from skiff.ctl.describe.template import template_lines
-from skiff.ctl.owners import owned
+from skiff.ctl.owners import controlled_by
 from skiff.ctl.pods import selector_of
 
 _REVISION = "deployment.kubernetes.io/revision"
@@ -18,40 +26,48 @@ _SCHEDULED = (
 )
 
 
-def workload(obj: Obj, around: RelatedObjects) -> list[str]:
-    kind, metadata, spec, status = obj["kind"], obj["metadata"], obj["spec"], obj.get("status") or {}
-    lines = head(obj)
+def describe_workload(obj: Obj, related: RelatedObjects) -> list[str]:
+    kind = obj["kind"]
+    metadata = obj["metadata"]
+    spec = obj["spec"]
+    status = obj.get("status") or {}
+    lines = header_lines(obj)
     lines.insert(len(lines) if kind == "Deployment" else 2, f"Selector:\t{selector_of(obj)}")
     if kind in ("Deployment", "StatefulSet"):
-        lines.insert(2, f"CreationTimestamp:\t{time(metadata.get('creationTimestamp'))}")
-    lines += owner(obj) + _counts(kind, spec, status)
+        lines.insert(2, f"CreationTimestamp:\t{format_time(metadata.get('creationTimestamp'))}")
+    lines += owner_lines(obj) + _counts(kind, spec, status)
     if kind not in ("Deployment", "Job"):
-        lines.append(_phases(owned(around.pods, obj)))
+        lines.append(_phases(controlled_by(related.pods, obj)))
     lines += template_lines(spec["template"])
     for claim in spec.get("volumeClaimTemplates") or ():
         storage = ((claim["spec"].get("resources") or {}).get("requests") or {}).get("storage", "")
         lines += ["Volume Claims:", f"  Name:\t{claim['metadata']['name']}"]
         lines += [f"  StorageClass:\t{claim['spec'].get('storageClassName', '')}", f"  Capacity:\t{storage}"]
     if kind != "Job":
-        lines += conditions(status.get("conditions"))
+        lines += condition_lines(status.get("conditions"))
     if kind == "Deployment":
-        lines += _replica_sets(obj, owned(around.replica_sets, obj))
-    return lines + events(around.events, around.now)
+        lines += _replica_sets(obj, controlled_by(related.replica_sets, obj))
+    return lines + event_lines(related.events, related.now)
 
 
-def _replica_sets(obj: Obj, own: list[Obj]) -> list[str]:
+def _replica_sets(obj: Obj, replica_sets: list[Obj]) -> list[str]:
     revision = (obj["metadata"].get("annotations") or {}).get(_REVISION)
-    new = [one for one in own if (one["metadata"].get("annotations") or {}).get(_REVISION) == revision]
-    old = [one for one in own if one not in new]
-    old.sort(key=lambda one: str(one["metadata"].get("creationTimestamp")))
+    new = [
+        replica_set
+        for replica_set in replica_sets
+        if (replica_set["metadata"].get("annotations") or {}).get(_REVISION) == revision
+    ]
+    old = [replica_set for replica_set in replica_sets if replica_set not in new]
+    old.sort(key=lambda replica_set: str(replica_set["metadata"].get("creationTimestamp")))
     return [f"OldReplicaSets:\t{_names(old)}", f"NewReplicaSet:\t{_names(new)}"]
 
 
-def _names(found: list[Obj]) -> str:
+def _names(replica_sets: list[Obj]) -> str:
     texts = []
-    for one in found:
-        have, wanted = (one.get("status") or {}).get("replicas", 0), one["spec"].get("replicas", 0)
-        texts.append(f"{one['metadata']['name']} ({have}/{wanted} replicas created)")
+    for replica_set in replica_sets:
+        current = (replica_set.get("status") or {}).get("replicas", 0)
+        desired = replica_set["spec"].get("replicas", 0)
+        texts.append(f"{replica_set['metadata']['name']} ({current}/{desired} replicas created)")
     return ", ".join(texts) or NONE
 
 
@@ -67,15 +83,16 @@ def _counts(kind: str, spec: Obj, status: Obj) -> list[str]:
     """Returns the lines with a workload's desired and current counts."""
     if kind == "DaemonSet":
         return [f"{title}: {status.get(key, 0)}" for title, key in _SCHEDULED]
-    wanted, there = spec.get("replicas", 1), status.get("replicas", 0)
+    desired = spec.get("replicas", 1)
+    current = status.get("replicas", 0)
     strategy = spec.get("strategy") or spec.get("updateStrategy") or {}
     rolling = strategy.get("rollingUpdate") or {}
     if kind == "StatefulSet":
-        lines = [f"Replicas:\t{wanted} desired | {there} total", f"Update Strategy:\t{strategy.get('type', '')}"]
+        lines = [f"Replicas:\t{desired} desired | {current} total", f"Update Strategy:\t{strategy.get('type', '')}"]
         titles = {"partition": "Partition", "maxUnavailable": "MaxUnavailable"}
         return lines + [f"  {title}:\t{rolling[key]}" for key, title in titles.items() if key in rolling]
     if kind == "Deployment":
-        counts = f"{wanted} desired | {status.get('updatedReplicas', 0)} updated | {there} total"
+        counts = f"{desired} desired | {status.get('updatedReplicas', 0)} updated | {current} total"
         ready = f"{status.get('availableReplicas', 0)} available | {status.get('unavailableReplicas', 0)} unavailable"
         lines = [f"Replicas:\t{counts} | {ready}", f"StrategyType:\t{strategy.get('type', '')}"]
         lines.append(f"MinReadySeconds:\t{spec.get('minReadySeconds', 0)}")
@@ -90,8 +107,8 @@ def _counts(kind: str, spec: Obj, status: Obj) -> list[str]:
             f"Backoff Limit:\t{spec.get('backoffLimit', 6)}",
         ]
         times = (("startTime", "Start Time"), ("completionTime", "Completed At"))
-        lines += [f"{title}:\t{time(status[key])}" for key, title in times if status.get(key)]
+        lines += [f"{title}:\t{format_time(status[key])}" for key, title in times if status.get(key)]
         active = f"{status.get('active', 0)} Active ({status.get('ready', 0)} Ready)"
         ended = f"{status.get('succeeded', 0)} Succeeded / {status.get('failed', 0)} Failed"
         return [*lines, f"Pods Statuses:\t{active} / {ended}"]
-    return [f"Replicas:\t{there} current / {wanted} desired"]
+    return [f"Replicas:\t{current} current / {desired} desired"]

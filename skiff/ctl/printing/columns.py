@@ -10,7 +10,7 @@ from itertools import groupby
 import click
 
 
-def aligned(lines: Sequence[str]) -> list[str]:
+def align_tabs(lines: Sequence[str]) -> list[str]:
     """Replaces tabs with spaces so that columns line up."""
     rows = [line.split("\t") for line in lines]
     for column in range(max(map(len, rows), default=1) - 1):
@@ -31,11 +31,11 @@ class Columns:
     def lines(self, rows: Sequence[Sequence[str]]) -> list[str]:
         for row in rows:
             self._widths += [6] * (len(row) - len(self._widths))
-            for place, cell in enumerate(row):
-                self._widths[place] = max(self._widths[place], len(cell) + 3)
+            for index, cell in enumerate(row):
+                self._widths[index] = max(self._widths[index], len(cell) + 3)
         return ["".join(map(str.ljust, row[:-1], self._widths)) + row[-1] for row in rows if row]
 
 
-def show(rows: Sequence[Sequence[str]]) -> None:
+def print_table(rows: Sequence[Sequence[str]]) -> None:
     for line in Columns().lines(rows):
         click.echo(line)

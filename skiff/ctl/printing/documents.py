@@ -9,7 +9,7 @@ import yaml
 from apimachinery.schema.yaml_body import Dumper
 
 _RESOLVER = Dumper(None)
-_TEXT = "tag:yaml.org,2002:str"
+_STRING_TAG = "tag:yaml.org,2002:str"
 _NAME = re.compile(r"[^\W\d]([\w./-]*\w)?")
 
 
@@ -18,17 +18,17 @@ class _Dumper(Dumper):
         return True
 
 
-def _text(dumper: Any, value: str) -> Any:
+def _represent_string(dumper: Any, value: str) -> Any:
     if "\n" in value and not any(line != line.rstrip() for line in value.split("\n")) and "\t" not in value:
-        return dumper.represent_scalar(_TEXT, value, style="|")
-    return dumper.represent_scalar(_TEXT, value, style='"' if _is_ambiguous(value) else None)
+        return dumper.represent_scalar(_STRING_TAG, value, style="|")
+    return dumper.represent_scalar(_STRING_TAG, value, style='"' if _is_ambiguous(value) else None)
 
 
 def _is_ambiguous(text: str) -> bool:
-    return bool(_RESOLVER.resolve(yaml.ScalarNode, text, (True, False)) != _TEXT)
+    return bool(_RESOLVER.resolve(yaml.ScalarNode, text, (True, False)) != _STRING_TAG)
 
 
-_Dumper.add_representer(str, _text)
+_Dumper.add_representer(str, _represent_string)
 
 
 def to_yaml(value: Any) -> str:
@@ -37,26 +37,26 @@ def to_yaml(value: Any) -> str:
 
 def to_kyaml(value: Any) -> str:
     """YAML in flow style, with plain keys and quoted texts (KEP-5295)."""
-    return f"---\n{_flow(value, '')}\n"
+    return f"---\n{_format_flow(value, '')}\n"
 
 
-def _flow(value: Any, indent: str) -> str:
+def _format_flow(value: Any, indent: str) -> str:
     deeper = indent + "  "
     if isinstance(value, dict) and value:
-        rows = [f"{deeper}{_key(key)}: {_flow(value[key], deeper)},\n" for key in sorted(value)]
+        rows = [f"{deeper}{_format_key(key)}: {_format_flow(value[key], deeper)},\n" for key in sorted(value)]
         return "{\n" + "".join(rows) + indent + "}"
     if isinstance(value, list) and value:
-        if all(isinstance(one, dict | list) for one in value):
-            return "[" + ", ".join(_flow(one, indent) for one in value) + "]"
-        return "[\n" + "".join(f"{deeper}{_flow(one, deeper)},\n" for one in value) + indent + "]"
+        if all(isinstance(item, dict | list) for item in value):
+            return "[" + ", ".join(_format_flow(item, indent) for item in value) + "]"
+        return "[\n" + "".join(f"{deeper}{_format_flow(item, deeper)},\n" for item in value) + indent + "]"
     if isinstance(value, str) and "\n" in value:
         lines = [json.dumps(line, ensure_ascii=False)[1:-1] + "\\\n" for line in value.splitlines(True)]
         # A line's own spaces begin with a backslash, or they would be indentation.
-        return '"\\\n' + "".join(deeper + ("\\" if one[0] == " " else " ") + one for one in lines) + deeper + '"'
+        return '"\\\n' + "".join(deeper + ("\\" if item[0] == " " else " ") + item for item in lines) + deeper + '"'
     return json.dumps(value, ensure_ascii=False)
 
 
-def _key(text: str) -> str:
+def _format_key(text: str) -> str:
     is_plain = _NAME.fullmatch(text) and not _is_ambiguous(text)
     return text if is_plain else json.dumps(text, ensure_ascii=False)
 

@@ -9,7 +9,7 @@ import click
 from skiff.ctl.failures import CommandError
 
 FORMATS = "json|yaml|kyaml|name|wide|" + "|".join(
-    f"{one}=…|{one}-file=…" for one in ("jsonpath", "go-template", "custom-columns")
+    f"{name}=…|{name}-file=…" for name in ("jsonpath", "go-template", "custom-columns")
 )
 #: Returns bytes, so that machine-readable output bypasses the control-character escaping of `skiff.pipes`.
 Printer = Callable[[dict[str, Any]], bytes]
@@ -17,21 +17,21 @@ Printer = Callable[[dict[str, Any]], bytes]
 DRY_RUN_SUFFIXES = {"none": "", "client": " (dry run)", "server": " (server dry run)"}
 
 
-def printer(output: str) -> Printer | None:
+def get_printer(output: str) -> Printer | None:
     """Returns the printer for an -o value, or None for table and name formats. Raises CommandError."""
     from skiff.ctl.printing import documents
 
-    name, _, rest = output.partition("=")
+    name, _, argument = output.partition("=")
     if name in ("", "wide", "name", "custom-columns", "custom-columns-file"):
         return None
     context = click.get_current_context(silent=True)
-    asked: dict[str, Any] = context.meta if context else {}
+    meta: dict[str, Any] = context.meta if context else {}
     if write := {"json": documents.to_json, "yaml": documents.to_yaml, "kyaml": documents.to_kyaml}.get(name):
 
         def document(obj: dict[str, Any]) -> bytes:
-            text = write(obj if asked.get("show_managed_fields") else documents.without_managed_fields(obj))
-            head = "---\n" if name == "yaml" and asked.get("has_printed") else ""
-            asked["has_printed"] = True
+            text = write(obj if meta.get("show_managed_fields") else documents.without_managed_fields(obj))
+            head = "---\n" if name == "yaml" and meta.get("has_printed") else ""
+            meta["has_printed"] = True
             return (head + text).encode()
 
         return document
@@ -41,22 +41,22 @@ def printer(output: str) -> Printer | None:
         raise CommandError(
             f'unable to match a printer suitable for the output format "{output}", allowed formats are: {FORMATS}'
         )
-    if not rest:
+    if not argument:
         raise CommandError("template format specified but no template given")
     from apimachinery.jsonpath import find
     from skiff.ctl.printing.go_template import GoTemplate
-    from skiff.ctl.printing.template import JSONPathTemplate, path_of
+    from skiff.ctl.printing.template import JSONPathTemplate, normalize_path
 
     try:
         if name == "jsonpath-as-json":
-            path = path_of(rest.strip("{}"))
+            path = normalize_path(argument.strip("{}"))
             return lambda obj: documents.to_json(find(path, obj)).encode()
         # Cached, since the file may be a pipe.
-        text = asked[output] = asked.get(output) or (Path(rest).read_text() if name.endswith("file") else rest)
-        is_strict = asked.get("allow_missing_template_keys") is False
+        text = meta[output] = meta.get(output) or (Path(argument).read_text() if name.endswith("file") else argument)
+        is_strict = meta.get("allow_missing_template_keys") is False
         template = JSONPathTemplate(text, is_strict) if kind == "jsonpath" else GoTemplate(text, is_strict)
     except ValueError as error:
-        raise CommandError(f"error parsing {kind} {rest}, {error}") from None
+        raise CommandError(f"error parsing {kind} {argument}, {error}") from None
     return lambda obj: template.render(obj).encode()
 
 
@@ -67,11 +67,11 @@ def name_of(obj: dict[str, Any]) -> str:
     return f"{kind}{'.' + group if slash else ''}/{(obj.get('metadata') or {}).get('name', '')}"
 
 
-def report(obj: dict[str, Any], what: str, output: str = "", dry_run: str = "none") -> None:
+def print_result(obj: dict[str, Any], operation: str, output: str = "", dry_run: str = "none") -> None:
     """Reports what happened to an object, or prints the object if `-o` asks for that."""
     if output == "name":
         click.echo(name_of(obj))
-    elif (shape := printer(output)) is not None:
-        click.echo(shape(obj), nl=False)
+    elif (render := get_printer(output)) is not None:
+        click.echo(render(obj), nl=False)
     else:
-        click.echo(f"{name_of(obj)} {what}{DRY_RUN_SUFFIXES[dry_run]}")
+        click.echo(f"{name_of(obj)} {operation}{DRY_RUN_SUFFIXES[dry_run]}")

@@ -17,7 +17,7 @@ from skiff.ctl.printing.template import go_text
 _QUOTED = r""""(?:\\.|[^"\\])*"|`[^`]*`"""
 _ACTION = re.compile(rf"\{{\{{(-\s)?((?:{_QUOTED}|/\*.*?\*/|[^\"`])*?)(\s-)?\}}\}}", re.DOTALL)
 #: A field may follow a variable or a closing parenthesis at once: `$pod.metadata`, `(index .items 0).metadata`.
-_WORD = re.compile(rf"\s*({_QUOTED}|\)(?:\.\w+)*|\$\w*(?:\.\w+)*|(?:\.\w+)+|-?\d[\w.]*|\w+|:=|[.(|,=])")
+_TOKEN = re.compile(rf"\s*({_QUOTED}|\)(?:\.\w+)*|\$\w*(?:\.\w+)*|(?:\.\w+)+|-?\d[\w.]*|\w+|:=|[.(|,=])")
 _VERB = re.compile(r"%([-+# 0]*\d*(?:\.\d+)?)([a-z%])")
 
 
@@ -25,7 +25,7 @@ class _Node(NamedTuple):
     """Literal text, the tokens of the following action, and that action's block before and after `else`."""
 
     text: str
-    words: list[str]
+    tokens: list[str]
     body: "list[_Node]"
     otherwise: "list[_Node]"
 
@@ -34,127 +34,133 @@ class GoTemplate:
     def __init__(self, text: str, is_strict: bool = False) -> None:
         """Parses a template. Raises ValueError if it is invalid. With `is_strict`, rendering fails on missing keys."""
         self._is_strict = is_strict
-        actions = _actions(text)
-        self._nodes, last = _block(actions)
+        actions = _tokenize(text)
+        self._nodes, last = _parse_block(actions)
         if last != ["end"] or next(actions, None) is not None:
             raise ValueError("blocks and {{end}} do not match")
 
     def render(self, obj: Any) -> str:
         """Executes the template on an object. Raises `CommandError` if execution fails."""
         try:
-            return "".join(_written(self._nodes, obj, ChainMap({"$": obj, "is strict": self._is_strict})))
+            return "".join(_render_nodes(self._nodes, obj, ChainMap({"$": obj, "is strict": self._is_strict})))
         except (TypeError, LookupError, ValueError) as error:
             raise CommandError(f"error executing template: {error}") from None
 
 
-def _actions(text: str) -> Iterator[tuple[str, list[str]]]:
+def _tokenize(text: str) -> Iterator[tuple[str, list[str]]]:
     """Yields (literal text, tokens of the following action), ending with a synthetic `end`.
 
     Applies the trim markers `{{- ` and ` -}}`.
     """
-    place, trims = 0, False
+    position = 0
+    trims = False
     for action in _ACTION.finditer(text):
-        before = text[place : action.start()]
+        before = text[position : action.start()]
         before = before.lstrip() if trims else before
-        words, start, source = [], 0, "" if action[2].startswith("/*") else action[2].rstrip()
+        tokens = []
+        start = 0
+        source = "" if action[2].startswith("/*") else action[2].rstrip()
         while start < len(source):
-            if (word := _WORD.match(source, start)) is None:
+            if (token := _TOKEN.match(source, start)) is None:
                 raise ValueError(f"unexpected {source[start:].strip()!r} in {{{{{source}}}}}")
-            words.append(word[1])
-            start = word.end()
-        yield before.rstrip() if action[1] else before, words
-        place, trims = action.end(), bool(action[3])
-    if "{{" in text[place:]:
+            tokens.append(token[1])
+            start = token.end()
+        yield before.rstrip() if action[1] else before, tokens
+        position = action.end()
+        trims = bool(action[3])
+    if "{{" in text[position:]:
         raise ValueError("an action has no }}")
-    yield text[place:].lstrip() if trims else text[place:], ["end"]
+    yield text[position:].lstrip() if trims else text[position:], ["end"]
 
 
-def _block(actions: Iterator[tuple[str, list[str]]]) -> tuple[list[_Node], list[str]]:
+def _parse_block(actions: Iterator[tuple[str, list[str]]]) -> tuple[list[_Node], list[str]]:
     """Parses up to the next `end` or `else`. Returns the nodes and that action's tokens."""
     nodes: list[_Node] = []
-    for text, words in actions:
-        node = _Node(text, words, [], [])
+    for text, tokens in actions:
+        node = _Node(text, tokens, [], [])
         nodes.append(node)
-        if words and words[0] in ("end", "else"):
-            node.words[:], last = [], list(words)
+        if tokens and tokens[0] in ("end", "else"):
+            node.tokens[:], last = [], list(tokens)
             return nodes, last
-        while words and words[0] in ("range", "if", "with"):
-            body, end = _block(actions)
+        while tokens and tokens[0] in ("range", "if", "with"):
+            body, end = _parse_block(actions)
             node.body.extend(body)
             if end == ["else"]:
-                node.otherwise.extend(_block(actions)[0])
-            words = end[1:]
-            if words:
-                node.otherwise.append(node := _Node("", words, [], []))
+                node.otherwise.extend(_parse_block(actions)[0])
+            tokens = end[1:]
+            if tokens:
+                node.otherwise.append(node := _Node("", tokens, [], []))
     return nodes, []
 
 
-def _written(nodes: list[_Node], dot: Any, names: ChainMap[str, Any]) -> Iterator[str]:
-    for text, words, body, otherwise in nodes:
+def _render_nodes(nodes: list[_Node], dot: Any, variables: ChainMap[str, Any]) -> Iterator[str]:
+    for text, tokens, body, otherwise in nodes:
         yield text
-        if not words:
+        if not tokens:
             continue
-        block = words[0] if words[0] in ("range", "if", "with") else ""
-        rest = words[1:] if block else list(words)
-        sign = next((word for word in rest if word in (":=", "=")), None)
-        targets = [rest.pop(0) for _ in range(rest.index(sign))][::2] if sign else []
-        found = _pipeline(rest[1:] if sign else rest, dot, names)
-        if block and not found:
-            yield from _written(otherwise, dot, names.new_child())
+        block = tokens[0] if tokens[0] in ("range", "if", "with") else ""
+        rest = tokens[1:] if block else list(tokens)
+        assignment = next((token for token in rest if token in (":=", "=")), None)
+        targets = [rest.pop(0) for _ in range(rest.index(assignment))][::2] if assignment else []
+        value = _eval_pipeline(rest[1:] if assignment else rest, dot, variables)
+        if block and not value:
+            yield from _render_nodes(otherwise, dot, variables.new_child())
         elif block == "range":
-            for key, one in sorted(found.items()) if isinstance(found, dict) else enumerate(found):
-                inner = dict(zip(reversed(targets), (one, key), strict=False))
-                yield from _written(body, one, names.new_child(inner))
+            for key, item in sorted(value.items()) if isinstance(value, dict) else enumerate(value):
+                inner = dict(zip(reversed(targets), (item, key), strict=False))
+                yield from _render_nodes(body, item, variables.new_child(inner))
         elif block:
-            inner = dict.fromkeys(targets, found)
-            yield from _written(body, found if block == "with" else dot, names.new_child(inner))
-        elif sign:
-            place = names.maps[0] if sign == ":=" else next(one for one in names.maps if targets[0] in one)
-            place[targets[0]] = found
+            inner = dict.fromkeys(targets, value)
+            yield from _render_nodes(body, value if block == "with" else dot, variables.new_child(inner))
+        elif assignment:
+            scope = (
+                variables.maps[0] if assignment == ":=" else next(item for item in variables.maps if targets[0] in item)
+            )
+            scope[targets[0]] = value
         else:
-            yield "<no value>" if found is None else go_text(found, "<nil>")
+            yield "<no value>" if value is None else go_text(value, "<nil>")
 
 
-def _pipeline(words: list[str], dot: Any, names: ChainMap[str, Any]) -> Any:
+def _eval_pipeline(tokens: list[str], dot: Any, variables: ChainMap[str, Any]) -> Any:
     """Evaluates a pipeline, consuming its tokens up to a closing parenthesis."""
-    before: list[Any] = []
+    piped: list[Any] = []
     while True:
-        function = _FUNCTIONS.get(words[0]) if words else None
+        function = _FUNCTIONS.get(tokens[0]) if tokens else None
         if function is not None:
-            words.pop(0)
+            tokens.pop(0)
         values = []
-        while words and words[0] != "|" and words[0][0] != ")":
-            values.append(_operand(words, dot, names))
-        values += before
+        while tokens and tokens[0] != "|" and tokens[0][0] != ")":
+            values.append(_eval_operand(tokens, dot, variables))
+        values += piped
         if function is None and len(values) != 1:
             raise ValueError("only functions take arguments" if values else "missing value for command")
         value = values[0] if function is None else function(*values)
-        if not words or words[0] != "|":
+        if not tokens or tokens[0] != "|":
             return value
-        words.pop(0)
-        before = [value]
+        tokens.pop(0)
+        piped = [value]
 
 
-def _operand(words: list[str], dot: Any, names: ChainMap[str, Any]) -> Any:
-    word = words.pop(0)
-    if word == "(":
-        value = _pipeline(words, dot, names)
-        word = words.pop(0)
-    elif word[0] == "$":
-        value = names[word.partition(".")[0]]
-    elif word[0] == ".":
+def _eval_operand(tokens: list[str], dot: Any, variables: ChainMap[str, Any]) -> Any:
+    token = tokens.pop(0)
+    if token == "(":
+        value = _eval_pipeline(tokens, dot, variables)
+        token = tokens.pop(0)
+    elif token[0] == "$":
+        value = variables[token.partition(".")[0]]
+    elif token[0] == ".":
         value = dot
-    elif word[0] == "`":
-        return word[1:-1]
+    elif token[0] == "`":
+        return token[1:-1]
     else:
         try:
-            return None if word == "nil" else json.loads(word)
+            return None if token == "nil" else json.loads(token)
         except ValueError:
-            raise ValueError(f"function {word!r} not defined") from None
-    for name in filter(None, word.split(".")[1:]):
+            raise ValueError(f"function {token!r} not defined") from None
+    for name in filter(None, token.split(".")[1:]):
         if value is not None and not isinstance(value, dict):
             raise ValueError(f"{go_text(value)!r} has no field {name}")
-        if names["is strict"] and name not in (value or {}):
+        if variables["is strict"] and name not in (value or {}):
             raise ValueError(f'map has no entry for key "{name}"')
         value = value.get(name) if value else None
     return value
@@ -176,7 +182,7 @@ def _exists(value: Any, *keys: Any) -> bool:
 def _printf(pattern: str, *values: Any) -> str:
     rest = iter(values)
 
-    def one(verb: re.Match[str]) -> str:
+    def format_verb(verb: re.Match[str]) -> str:
         flags, kind = verb.groups()
         if kind == "%":
             return "%"
@@ -185,17 +191,17 @@ def _printf(pattern: str, *values: Any) -> str:
             kind, value = "s", json.dumps(value, ensure_ascii=False) if kind == "q" else go_text(value, "<nil>")
         return f"%{flags}{kind}" % value
 
-    return _VERB.sub(one, pattern)
+    return _VERB.sub(format_verb, pattern)
 
 
 _FUNCTIONS: dict[str, Callable[..., Any]] = {
-    "and": lambda *values: next((one for one in values if not one), values[-1]),
-    "or": lambda *values: next((one for one in values if one), values[-1]),
+    "and": lambda *values: next((item for item in values if not item), values[-1]),
+    "or": lambda *values: next((item for item in values if item), values[-1]),
     "not": operator.not_,
     "len": len,
     "index": _index,
     "exists": _exists,
-    "println": lambda *values: " ".join(go_text(one, "<nil>") for one in values) + "\n",
+    "println": lambda *values: " ".join(go_text(item, "<nil>") for item in values) + "\n",
     "printf": _printf,
     "base64decode": lambda text: base64.b64decode(text).decode(errors="replace"),
     "eq": lambda first, *others: first in others,

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import zip_longest
 from typing import Any
 
-from apimachinery.jsonpath import compiled, find
+from apimachinery.jsonpath import compile_path, find
 
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", '"': '"', "'": "'", "\\": "\\"}
 _ACTION = re.compile(r"""\{((?:"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^"'}])*)\}""", re.DOTALL)
@@ -35,36 +35,36 @@ class JSONPathTemplate:
                     raise ValueError("{end} without {range}")
             elif action.startswith("range"):
                 bodies.append([])
-                bodies[-2].append(("range", path_of(action[5:].strip()), bodies[-1]))
+                bodies[-2].append(("range", normalize_path(action[5:].strip()), bodies[-1]))
             else:
-                bodies[-1] += [(kind, content, []) for kind, content in _pieces(action)]
+                bodies[-1] += [(kind, content, []) for kind, content in _parse_action(action)]
         if len(bodies) > 1:
             raise ValueError("{range} without {end}")
 
     def render(self, document: Any) -> str:
         return "".join(self._render(self._parts, document, document))
 
-    def _render(self, parts: Sequence[tuple[str, str, list[Any]]], here: Any, root: Any) -> Iterator[str]:
+    def _render(self, parts: Sequence[tuple[str, str, list[Any]]], current: Any, root: Any) -> Iterator[str]:
         for kind, content, body in parts:
-            values = [] if kind == "text" else _found(content, root if content.startswith("$") else here)
+            values = [] if kind == "text" else _evaluate(content, root if content.startswith("$") else current)
             if self._is_strict and kind == "path" and not values:
                 raise ValueError(f"{content.lstrip('.')} is not found")
             if kind == "range":
-                for one in values:
-                    yield from self._render(body, one, root)
+                for item in values:
+                    yield from self._render(body, item, root)
             else:
-                yield content if kind == "text" else " ".join(map(shown, values))
+                yield content if kind == "text" else " ".join(map(format_value, values))
 
 
-def _found(path: str, document: Any) -> list[Any]:
+def _evaluate(path: str, document: Any) -> list[Any]:
     """Evaluates a JSONPath.
 
     Raises ValueError for an out-of-range index, which scripts rely on to detect a missing `.items[0]`.
     """
     for index in _INDEX.finditer(path):
-        for one in find(path[: index.start()], document) if index[1] else ():
-            if isinstance(one, list) and not -len(one) <= int(index[1]) < len(one):
-                raise ValueError(f"array index out of bounds: index {index[1]}, length {len(one)}")
+        for item in find(path[: index.start()], document) if index[1] else ():
+            if isinstance(item, list) and not -len(item) <= int(index[1]) < len(item):
+                raise ValueError(f"array index out of bounds: index {index[1]}, length {len(item)}")
     return find(path, document)
 
 
@@ -76,26 +76,26 @@ def _split(text: str) -> list[tuple[str, str]]:
     return list(zip_longest(parts[::2], map(str.strip, parts[1::2]), fillvalue=""))
 
 
-def _pieces(action: str) -> list[tuple[str, str]]:
+def _parse_action(action: str) -> list[tuple[str, str]]:
     if action.startswith(("@", ".", "$", "[")):
-        return [("path", path_of(action))]
+        return [("path", normalize_path(action))]
     pieces: list[tuple[str, str]] = []
-    for word in _PIECE.findall(action):
-        if word[0] in "\"'":
-            pieces.append(("text", re.sub(r"\\(.)", lambda m: _ESCAPES.get(m[1], m[1]), word[1:-1])))
+    for token in _PIECE.findall(action):
+        if token[0] in "\"'":
+            pieces.append(("text", re.sub(r"\\(.)", lambda m: _ESCAPES.get(m[1], m[1]), token[1:-1])))
         else:
-            pieces.append(("path", path_of(word)))
+            pieces.append(("path", normalize_path(token)))
     return pieces
 
 
-def path_of(text: str) -> str:
+def normalize_path(text: str) -> str:
     """Validates a JSONPath and returns it, adding a missing leading dot. Raises ValueError."""
     path = text if text.startswith(("@", ".", "$", "[")) else f".{text}"
-    compiled(path)
+    compile_path(path)
     return path
 
 
-def shown(value: Any) -> str:
+def format_value(value: Any) -> str:
     """Formats a value: texts unchanged, structures as JSON."""
     if isinstance(value, str):
         return value
@@ -112,7 +112,7 @@ class CustomColumns:
         if not text or any(not path for _, _, path in pairs):
             raise ValueError("custom-columns format specified but no custom columns given, write NAME:.json.path,…")
         self.names = [name for name, _, _ in pairs]
-        self._paths = [path_of(path.strip("{}")) for _, _, path in pairs]
+        self._paths = [normalize_path(path.strip("{}")) for _, _, path in pairs]
 
     def row(self, obj: Any) -> list[str]:
         return [",".join(map(go_text, find(path, obj))) or "<none>" for path in self._paths]
@@ -123,7 +123,7 @@ def go_text(value: Any, none: str = "<none>") -> str:
     if isinstance(value, dict):
         return "map[" + " ".join(f"{key}:{go_text(value[key], none)}" for key in sorted(value)) + "]"
     if isinstance(value, list):
-        return "[" + " ".join(go_text(one, none) for one in value) + "]"
+        return "[" + " ".join(go_text(item, none) for item in value) + "]"
     if isinstance(value, bool):
         return str(value).lower()
     return none if value is None else str(value)

@@ -15,7 +15,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from component_base.processes import children
+from component_base.processes import child_pids
 
 NETWORK = "10.89.79"
 STATE = "/var/lib/skiff"
@@ -70,7 +70,7 @@ def _signal(pid: int, number: signal.Signals) -> None:
 
 
 def _freeze_descendants(pid: int) -> None:
-    for child in children(pid):
+    for child in child_pids(pid):
         _signal(child, signal.SIGSTOP)
         _freeze_descendants(child)
 
@@ -115,7 +115,7 @@ class Host:
         assert self._unshare.stdout is not None
         with self._unshare.stdout as output:
             assert output.readline() == b"booted\n", (self.logs / "boot.log").read_text()
-        (self._init,) = children(self._unshare.pid)
+        (self._init,) = child_pids(self._unshare.pid)
         peer = f"eth0 address 02:00:00:00:00:{self.number:02x} netns {self._init}"
         shell(f"ip link add {self.name} up master lan type veth peer name {peer}")
         self.shell(
@@ -184,7 +184,7 @@ class Host:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(kill_after)
             while process.poll() is None:
-                for child in children(process.pid):
+                for child in child_pids(process.pid):
                     _signal(child, signal.SIGKILL)
                 time.sleep(0.01)
             stdout.seek(0)

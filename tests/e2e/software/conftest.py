@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import PATIENCE, Cluster, Kubectl
+from tests.e2e.cluster import TIMEOUT, Cluster, Kubectl
 from tests.e2e.software import images
 from tests.e2e.software.trial import Trial
 
@@ -31,7 +31,7 @@ _rows: list[str] = []
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path.parent == Path(__file__).parent and item.path.name != SHORT:
-            item.add_marker(pytest.mark.timeout(1200 * PATIENCE))  # an image may need 500 MB of packages
+            item.add_marker(pytest.mark.timeout(1200 * TIMEOUT))  # an image may need 500 MB of packages
 
 
 def pytest_configure() -> None:
@@ -60,10 +60,10 @@ def _add_program(record: logging.LogRecord) -> bool:
 
 @pytest.fixture
 def trial(cluster: Cluster, newest: Kubectl, namespace: str, tmp_path: Path) -> Iterator[Trial]:
-    made = Trial(newest, namespace, tmp_path, Path(SOURCES))
-    yield made
+    created = Trial(newest, namespace, tmp_path, Path(SOURCES))
+    yield created
     log.info("clean up")
-    for undo in reversed(made.afterwards):
+    for undo in reversed(created.afterwards):
         undo()
     images.forget()
     shutil.rmtree(tmp_path, ignore_errors=True)  # files of images: gigabytes for all programs

@@ -27,7 +27,7 @@ log = logging.getLogger(__name__)
 #: Packages that were fetched, for the next run.
 CACHE = ROOT / "build" / "software"
 #: Layers of the images that a test has made, by their digests.
-FOLDER = Path(tempfile.gettempdir()) / f"skiff-layers-{os.getpid()}"
+DIRECTORY = Path(tempfile.gettempdir()) / f"skiff-layers-{os.getpid()}"
 #: By an image's name: its layers, and its configuration.
 _made: dict[str, tuple[list[str], dict[str, Any]]] = {}
 #: What Debian takes for granted.
@@ -54,28 +54,28 @@ def load(cluster: Cluster, name: str, root: Path, *, base: str = "scratch", line
     `base` is an image that this test has made, or the toolbox. It takes a tenth of the time that buildah needs.
     """
     log.info("image %s", name)
-    FOLDER.mkdir(exist_ok=True)
+    DIRECTORY.mkdir(exist_ok=True)
     if not _made:
         toolbox = toolbox_image(machine := {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()])
         _made["scratch"] = [], {"architecture": machine, "os": "linux", "config": {"Env": []}}
         (layer,) = (one["digest"] for one in json.loads(toolbox.manifest)["layers"])
-        (FOLDER / layer).write_bytes(toolbox.blobs[layer])
+        (DIRECTORY / layer).write_bytes(toolbox.blobs[layer])
         _made[toolbox.name] = [layer], json.loads(toolbox.blobs[json.loads(toolbox.manifest)["config"]["digest"]])
     layers, about = _made[base]
     root.chmod(0o755)
-    run("tar", f"--file={FOLDER}/new", f"--directory={root}", "--create", ".")
-    with (FOLDER / "new").open("rb") as layer_file:
+    run("tar", f"--file={DIRECTORY}/new", f"--directory={root}", "--create", ".")
+    with (DIRECTORY / "new").open("rb") as layer_file:
         layers = [*layers, f"sha256:{hashlib.file_digest(layer_file, 'sha256').hexdigest()}"]
-    (FOLDER / "new").rename(FOLDER / layers[-1])
+    (DIRECTORY / "new").rename(DIRECTORY / layers[-1])
     about = {**about, "config": configured(about["config"], lines), "rootfs": {"type": "layers", "diff_ids": layers}}
     about.pop("history", None)
     _made[name] = layers, about
-    (FOLDER / "config.json").write_text(json.dumps(about))
+    (DIRECTORY / "config.json").write_text(json.dumps(about))
     listed = {"Config": "config.json", "RepoTags": [name], "Layers": layers}
-    (FOLDER / "manifest.json").write_text(json.dumps([listed]))
+    (DIRECTORY / "manifest.json").write_text(json.dumps([listed]))
     files = ("manifest.json", "config.json", *dict.fromkeys(layers))
-    with subprocess.Popen(["tar", f"--directory={FOLDER}", "--create", *files], stdout=subprocess.PIPE) as archive:
-        cluster.run(SKIFF, "image", "load", "-", f"--state-dir={cluster.folder}", timeout=600, stdin=archive.stdout)
+    with subprocess.Popen(["tar", f"--directory={DIRECTORY}", "--create", *files], stdout=subprocess.PIPE) as archive:
+        cluster.run(SKIFF, "image", "load", "-", f"--state-dir={cluster.directory}", timeout=600, stdin=archive.stdout)
 
 
 def configured(base: Mapping[str, Any], lines: Sequence[str]) -> dict[str, Any]:
@@ -96,7 +96,7 @@ def configured(base: Mapping[str, Any], lines: Sequence[str]) -> dict[str, Any]:
 def forget() -> None:
     """Removes what `load` has kept of images."""
     _made.clear()
-    shutil.rmtree(FOLDER, ignore_errors=True)
+    shutil.rmtree(DIRECTORY, ignore_errors=True)
 
 
 def debian(root: Path, *packages: str) -> Path:
@@ -112,18 +112,18 @@ def debian(root: Path, *packages: str) -> Path:
         fetch = ("install", "--download-only", "--yes", "--no-install-recommends")
         run("apt-get", *options, *fetch, *ESSENTIAL, *packages)
         (archives / "complete").touch()
-    for folder in ("bin", "sbin", "lib", "lib64"):
-        (root / "usr" / folder).mkdir(parents=True, exist_ok=True)
-        (root / folder).symlink_to(f"usr/{folder}")
+    for directory in ("bin", "sbin", "lib", "lib64"):
+        (root / "usr" / directory).mkdir(parents=True, exist_ok=True)
+        (root / directory).symlink_to(f"usr/{directory}")
     (root / "var").mkdir()
     (root / "var/run").symlink_to("../run")
     for archive in sorted(archives.glob("*.deb")):
         with subprocess.Popen(["dpkg-deb", "--fsys-tarfile", archive], stdout=subprocess.PIPE) as files:
             leave_out = ("--exclude=./usr/share/doc/*", "--exclude=./usr/share/locale/*", "--exclude=./usr/share/man/*")
             run("tar", "-x", "--keep-directory-symlink", f"--directory={root}", *leave_out, stdin=files.stdout)
-    for folder in ("tmp", "run", "run/postgresql", "root"):  # what installation scripts make; any user may write
-        (root / folder).mkdir(exist_ok=True)
-        (root / folder).chmod(0o777)
+    for directory in ("tmp", "run", "run/postgresql", "root"):  # what installation scripts make; any user may write
+        (root / directory).mkdir(exist_ok=True)
+        (root / directory).chmod(0o777)
     accounts = root / "usr/share/base-passwd"
     for name in ("passwd", "group"):
         (root / "etc" / name).write_text((accounts / f"{name}.master").read_text())

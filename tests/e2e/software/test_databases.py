@@ -21,7 +21,7 @@ def test_patroni(trial: Trial) -> None:
     """Three members choose a leader by Endpoints. A table is written; the leader's pod is deleted, another member
     leads, has the table, and takes writes.
     """
-    root = debian(trial.folder, "patroni", "python3-kubernetes", "postgresql-15", "locales", "gzip")
+    root = debian(trial.directory, "patroni", "python3-kubernetes", "postgresql-15", "locales", "gzip")
     run("chroot", root, "localedef", "-i", "en_US", "-f", "UTF-8", "en_US.UTF-8")
     (root / "usr/local/bin").mkdir(parents=True, exist_ok=True)
     (root / "usr/local/bin/patroni").symlink_to("/usr/bin/patroni")
@@ -97,7 +97,7 @@ def test_rabbitmq(trial: Trial) -> None:
     """Three members find each other through the apiserver. A message in a replicated queue is there after its
     leader's pod was deleted.
     """
-    root = debian(trial.folder, "rabbitmq-server", "curl", "procps")
+    root = debian(trial.directory, "rabbitmq-server", "curl", "procps")
     trial.program = f"RabbitMQ {version('rabbitmq-server')}"
     lines = ["ENV PATH=/usr/lib/rabbitmq/bin:/usr/sbin:/usr/bin", "ENV HOME=/var/lib/rabbitmq", "ENV LC_ALL=C.UTF-8"]
     trial.image("docker.io/library/rabbitmq:3.8", root, lines=[*lines, *entry(root, RABBITMQ)])
@@ -109,8 +109,8 @@ def test_rabbitmq(trial: Trial) -> None:
     trial.rollout("statefulset/rabbitmq", seconds=600)  # their probes come once a minute
 
     def api(pod: str, path: str, *data: str) -> Any:
-        asked = ("curl", "-sf", "-uguest:guest", *data, f"http://localhost:15672/api/{path}")
-        return json.loads(trial.inside(pod, *asked) or "null")
+        requested = ("curl", "-sf", "-uguest:guest", *data, f"http://localhost:15672/api/{path}")
+        return json.loads(trial.inside(pod, *requested) or "null")
 
     eventually(lambda: len(api("rabbitmq-1", "nodes")) == 3, "the three are one cluster")
     api("rabbitmq-1", "queues/%2F/q", "-XPUT", '-d{"durable": true, "arguments": {"x-queue-type": "quorum"}}')
@@ -129,19 +129,19 @@ def test_wordpress(trial: Trial) -> None:
     site is there after both pods were deleted.
     """
     trial.program = "WordPress {} with MariaDB {}"
-    mysql = debian(trial.folder / "mysql", "mariadb-server")
+    mysql = debian(trial.directory / "mysql", "mariadb-server")
     trial.image("docker.io/library/mysql:8.0", mysql, lines=entry(mysql, MYSQL))
     site = debian(
-        trial.folder / "wordpress", "wordpress", "wordpress-theme-twentytwentythree", "php-cli", "php-mysql", "curl"
+        trial.directory / "wordpress", "wordpress", "wordpress-theme-twentytwentythree", "php-cli", "php-mysql", "curl"
     )
     trial.image("docker.io/library/wordpress:6.2.1-apache", site, lines=entry(site, WORDPRESS))
     trial.program = f"WordPress {version('wordpress')} with MariaDB {version('mariadb-server')}"
-    shutil.copytree(trial.sources / "website/content/en/examples/application/wordpress", trial.folder / "site")
-    (trial.folder / "site/kustomization.yaml").write_text(
+    shutil.copytree(trial.sources / "website/content/en/examples/application/wordpress", trial.directory / "site")
+    (trial.directory / "site/kustomization.yaml").write_text(
         "secretGenerator: [{name: mysql-pass, literals: [password=known]}]\n"
         "resources: [mysql-deployment.yaml, wordpress-deployment.yaml]\n"
     )
-    trial.kubectl("apply", "-n", trial.namespace, "-k", f"{trial.folder}/site")
+    trial.kubectl("apply", "-n", trial.namespace, "-k", f"{trial.directory}/site")
     trial.rollout("deployment/wordpress-mysql", "deployment/wordpress")
 
     def fetch(path: str, *more: str) -> str:
@@ -167,11 +167,11 @@ def test_minio(trial: Trial) -> None:
     values = yaml.safe_load((chart / "values.yaml").read_text())
     server, client = (f"{values[key]['repository']}:{values[key]['tag']}" for key in ("image", "mcImage"))
     trial.built("docker.io/library/minio:program", "minio/bin/minio", place="usr/bin")
-    script = trial.folder / "entry/usr/bin/docker-entrypoint.sh"
+    script = trial.directory / "entry/usr/bin/docker-entrypoint.sh"
     script.parent.mkdir(parents=True)
     script.write_text('#!/bin/sh\nexec "$@"\n')
     script.chmod(0o755)
-    trial.image(server, trial.folder / "entry", base="docker.io/library/minio:program")
+    trial.image(server, trial.directory / "entry", base="docker.io/library/minio:program")
     trial.built(client, "minio-client/bin/mc", place="usr/bin")
     trial.changed.append("the size: 4 servers with 1 GiB each for 16 with 500")
     size = ("--set=replicas=4", "--set=persistence.size=1Gi", "--set=resources.requests.memory=256Mi")
@@ -221,12 +221,12 @@ def test_nats(trial: Trial) -> None:
     """Its chart with three servers and JetStream. A message in a stream is there after the pod of the stream's leader
     was deleted, and after all were.
     """
-    server = debian(trial.folder / "server", "nats-server")
+    server = debian(trial.directory / "server", "nats-server")
     trial.program = f"NATS {version('nats-server')}"
     chart = trial.sources / "nats-k8s/helm/charts/nats"
     image = yaml.safe_load((chart / "values.yaml").read_text())["container"]["image"]
     trial.image(f"docker.io/library/nats:{image['tag']}", server, lines=['ENTRYPOINT ["nats-server"]'])
-    client = python(trial.folder / "client", "nats-py")
+    client = python(trial.directory / "client", "nats-py")
     (client / "client.py").write_text(JETSTREAM)
     trial.image("docker.io/library/nats-client:latest", client, lines=[*PYTHON, 'CMD ["sleep", "infinity"]'])
     trial.changed.append("no reloader and no box of tools, whose programs could not be had")

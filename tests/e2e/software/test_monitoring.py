@@ -41,7 +41,7 @@ def test_prometheus(trial: Trial) -> None:
     """With its example configuration for Kubernetes it finds the apiserver, the node and pods, and knows the
     memory of its own pod; again after that pod was deleted.
     """
-    root = conda(trial.folder, "prometheus")  # Debian's cannot ask a cluster
+    root = conda(trial.directory, "prometheus")  # Debian's cannot ask a cluster
     trial.program = f"Prometheus {version('prometheus', root)}"
     trial.image("docker.io/library/prometheus:latest", root, lines=[CONDA])
     examples = trial.sources / "prometheus/documentation/examples"
@@ -53,8 +53,8 @@ def test_prometheus(trial: Trial) -> None:
     for job in configuration["scrape_configs"]:
         if job["kubernetes_sd_configs"] == [{"role": "node"}]:
             job["tls_config"]["ca_file"] = "/etc/config/ca.crt"
-    authority = trial.kubectl.json("get", "configmap", "-n", "kube-system", "kubelet-serving-ca")["data"]
-    files = {**authority, "prometheus-kubernetes.yml": yaml.safe_dump(configuration)}
+    ca = trial.kubectl.json("get", "configmap", "-n", "kube-system", "kubelet-serving-ca")["data"]
+    files = {**ca, "prometheus-kubernetes.yml": yaml.safe_dump(configuration)}
     trial.apply(
         {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "prometheus"}, "data": files}, PROMETHEUS
     )
@@ -63,14 +63,14 @@ def test_prometheus(trial: Trial) -> None:
         """The labels of each series in the answer."""
         address = trial.field("pods -l app=prometheus", ".items[0].status.podIP")
         url = f"http://{address}:9090/api/v1/query?{urlencode({'query': query})}"
-        answer = json.loads(trial.kubectl.cluster.run("curl", "-s", url).stdout)
-        return [series["metric"] for series in answer["data"]["result"]]
+        response = json.loads(trial.kubectl.cluster.run("curl", "-s", url).stdout)
+        return [series["metric"] for series in response["data"]["result"]]
 
-    wanted = {f"kubernetes-{job}" for job in ("apiservers", "nodes", "cadvisor", "pods")}
+    expected = {f"kubernetes-{job}" for job in ("apiservers", "nodes", "cadvisor", "pods")}
     memory = f'container_memory_working_set_bytes{{namespace="{trial.namespace}",container="prometheus"}} > 1e6'
     for _ in range(2):
         trial.rollout("deployment/prometheus")
-        eventually(lambda: wanted <= {one["job"] for one in ask("up == 1")}, "apiserver, nodes and pods are scraped")
+        eventually(lambda: expected <= {one["job"] for one in ask("up == 1")}, "apiserver, nodes and pods are scraped")
         eventually(lambda: ask(memory), "it knows its own memory")
         trial.kubectl("delete", "pod", *place, "-l", "app=prometheus")
 
@@ -99,12 +99,12 @@ def test_prometheus_operator(trial: Trial) -> None:
     """
     source = trial.sources / "prometheus-operator"
     trial.program = f"Prometheus operator {(source / 'VERSION').read_text().strip()}"
-    server = conda(trial.folder / "prometheus", "prometheus")
+    server = conda(trial.directory / "prometheus", "prometheus")
     trial.image("docker.io/library/prometheus:latest", server, lines=[CONDA, 'ENTRYPOINT ["prometheus"]'])
-    alerts = debian(trial.folder / "alertmanager", "prometheus-alertmanager")
+    alerts = debian(trial.directory / "alertmanager", "prometheus-alertmanager")
     trial.image("docker.io/library/alertmanager:latest", alerts, lines=['ENTRYPOINT ["prometheus-alertmanager"]'])
     versions = {"Prometheus": version("prometheus", server), "Alertmanager": version("prometheus-alertmanager")}
-    application = debian(trial.folder / "application", "prometheus-node-exporter")
+    application = debian(trial.directory / "application", "prometheus-node-exporter")
     start = 'ENTRYPOINT ["prometheus-node-exporter", "--web.listen-address=:8080"]'
     deployment = yaml.safe_load(
         (source / "example/user-guides/getting-started/example-app-deployment.yaml").read_text()
@@ -139,9 +139,9 @@ def test_prometheus_operator(trial: Trial) -> None:
         return json.loads(trial.kubectl.cluster.run("curl", "-sg", f"http://{address}:{port}/api/{path}").stdout)
 
     def works() -> None:
-        told = [f"alertmanager-example-{number}" for number in range(3)]
+        reported = [f"alertmanager-example-{number}" for number in range(3)]
         path = "v2/alerts?filter=alertname=ExampleAlert"
-        eventually(lambda: all(get(one, 9093, path) for one in told), "all know the alert")
+        eventually(lambda: all(get(one, 9093, path) for one in reported), "all know the alert")
         path = "v1/query?query=sum(up{job='example-app'})"
         query = partial(get, "prometheus-example-1", 9090, path)
         eventually(lambda: query()["data"]["result"][0]["value"][1] == "3", "three are watched")
@@ -210,13 +210,13 @@ def test_k9s(trial: Trial) -> None:
     trial.program = f"k9s {re.findall(r'([0-9.]{5,})', run(program, 'version', '--short').stdout)[0]}"
     admin = yaml.safe_load(trial.kubectl.cluster.kubeconfig.read_text())
     admin["users"][0]["user"] = {"token": trial.editor("somebody")}
-    (trial.folder / "config").write_text(yaml.safe_dump(admin))
+    (trial.directory / "config").write_text(yaml.safe_dump(admin))
     say = "while true; do echo still here; sleep 1; done"
     web = ("deployment", "web", "--image=skiff.local/toolbox:latest", "-n", trial.namespace, "--", "sh", "-c", say)
     trial.kubectl("create", *web)
     trial.rollout("deployment/web")
     terminal = ("tmux", "-L", trial.namespace)
-    own = (f"HOME={trial.folder}", f"KUBECONFIG={trial.folder}/config", "LC_ALL=C.UTF-8", "TERM=xterm-256color")
+    own = (f"HOME={trial.directory}", f"KUBECONFIG={trial.directory}/config", "LC_ALL=C.UTF-8", "TERM=xterm-256color")
     run(
         *terminal,
         "new-session",

@@ -61,7 +61,7 @@ def test_tekton(trial: Trial) -> None:
         "names of images, as its own `ko` does, and of the one with a shell",
         "no autoscaler for the webhook",
     ]
-    system = debian(trial.folder / "ubuntu", "curl", "jq", "tini")
+    system = debian(trial.directory / "ubuntu", "curl", "jq", "tini")
     (system / "sbin/tini").symlink_to("/usr/bin/tini")
     trial.image(ubuntu := "mirror.gcr.io/ubuntu:latest", system)
     for name in ("controller", "webhook", "events", "resolvers", "entrypoint", "nop", "workingdirinit"):
@@ -69,7 +69,7 @@ def test_tekton(trial: Trial) -> None:
         base = "scratch" if name == "nop" else ubuntu
         trial.built(f"ko.local/{name}:1", f"pipeline/bin/{name}", place="ko-app", base=base)
     order = ("100-namespace", "300-crds", ".", "resolvers")
-    files = [file for folder in order for file in sorted((source / "config" / folder).glob("*.yaml"))]
+    files = [file for directory in order for file in sorted((source / "config" / directory).glob("*.yaml"))]
     text = "\n---\n".join(file.read_text() for file in files)
     text = re.sub(r"ko://github.com/tektoncd/pipeline/cmd/([a-z]+)", r"ko.local/\1:1", text)
     text = re.sub(r"cgr.dev/chainguard/busybox@\w+:\w+", "skiff.local/toolbox:latest", text)
@@ -114,7 +114,7 @@ def test_kueue(trial: Trial) -> None:
     trial.built(re.findall(r"image: (\S+/kueue:\S+)", manifest)[0], "kueue/bin/manager", "USER 65532", place="")
     job = next(documents(source / "examples/getting-started/quick-start-job.yaml"))
     container = job["spec"]["template"]["spec"]["containers"][0]
-    (empty := trial.folder / "empty").mkdir()
+    (empty := trial.directory / "empty").mkdir()
     trial.image(container["image"], empty, base="skiff.local/toolbox:latest")
     trial.apply(manifest)
     trial.rollout("deployment/kueue-controller-manager", namespace="kueue-system", seconds=240)

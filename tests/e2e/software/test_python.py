@@ -9,7 +9,7 @@ import sys
 
 import yaml
 
-from tests.e2e.cluster import PATIENCE, eventually
+from tests.e2e.cluster import TIMEOUT, eventually
 from tests.e2e.software.images import CONDA, PYTHON, conda, debian, python, run, version
 from tests.e2e.software.trial import Trial
 
@@ -51,7 +51,7 @@ def test_dask(trial: Trial) -> None:
     """The operator's chart, and a DaskCluster that computes. `kubectl scale` adds a worker; with the DaskCluster
     all of its pods go.
     """
-    root = python(trial.folder, "dask-kubernetes", "distributed", "dask")
+    root = python(trial.directory, "dask-kubernetes", "distributed", "dask")
     trial.program = f"Dask's operator {version('dask_kubernetes', root)}"
     trial.changed.append("`dask scheduler` for `dask-scheduler`, which the newest Dask does not have")
     operator = 'ENTRYPOINT ["kopf", "run", "-m", "dask_kubernetes.operator.controller"]'
@@ -130,7 +130,7 @@ def test_spark(trial: Trial) -> None:
     """`spark-submit` in cluster mode: a driver's pod starts two executors and computes π. An executor is deleted
     meanwhile, and the driver starts another; in the end the executors are gone.
     """
-    root = conda(trial.folder, "pyspark", "openjdk=17", "procps-ng")
+    root = conda(trial.directory, "pyspark", "openjdk=17", "procps-ng")
     trial.program = f"Apache Spark {version('pyspark', root)}"
     library = next(root.glob("opt/conda/lib/python3*/site-packages/pyspark"))
     (root / "opt/spark").symlink_to(f"/{library.relative_to(root)}")
@@ -166,7 +166,7 @@ def test_jupyterhub(trial: Trial) -> None:
         return f"{found['name']}:{found['tag']}"
 
     packages = ("jupyterhub", "jupyterhub-kubespawner", "jupyterhub-idle-culler", "jupyterlab")
-    root = python(trial.folder / "hub", *packages, more=("python3-pycurl", "libstdc++6", "tini"))
+    root = python(trial.directory / "hub", *packages, more=("python3-pycurl", "libstdc++6", "tini"))
     trial.program = f"JupyterHub {version('jupyterhub', root)}"
     trial.changed.append("the version of its scheduler")
     (root / "home/jovyan").mkdir(parents=True)
@@ -174,22 +174,24 @@ def test_jupyterhub(trial: Trial) -> None:
     lines = ("ENV HOME=/home/jovyan", "USER 1000", 'ENTRYPOINT ["tini", "--"]')
     paths = ("ENV JUPYTER_CONFIG_PATH=/opt/python/etc/jupyter", "ENV JUPYTER_PATH=/opt/python/share/jupyter")
     trial.image(image("hub"), root, lines=[*PYTHON, *paths, *lines, "WORKDIR /srv/jupyterhub"])
-    (trial.folder / "empty").mkdir()
-    trial.image(image("singleuser"), trial.folder / "empty", base=image("hub"), lines=["WORKDIR /home/jovyan"])
-    proxy = conda(trial.folder / "proxy", "configurable-http-proxy")
+    (trial.directory / "empty").mkdir()
+    trial.image(image("singleuser"), trial.directory / "empty", base=image("hub"), lines=["WORKDIR /home/jovyan"])
+    proxy = conda(trial.directory / "proxy", "configurable-http-proxy")
     trial.image(image("proxy", "chp"), proxy, lines=[CONDA, 'ENTRYPOINT ["configurable-http-proxy"]'])
-    tools = debian(trial.folder / "tools", "iptables")
+    tools = debian(trial.directory / "tools", "iptables")
     (tools / "usr/sbin/iptables").symlink_to("iptables-nft")
     trial.image(image("singleuser", "networkTools"), tools)
     trial.built(image("prePuller", "hook"), "zero-to-jupyterhub-k8s/bin/image-awaiter", place="")
     trial.built(image("scheduling", "userScheduler"), "kubernetes/bin/kube-scheduler")
     pause = 'ENTRYPOINT ["sleep", "infinity"]'
-    trial.image(image("prePuller", "pause"), trial.folder / "empty", base="skiff.local/toolbox:latest", lines=[pause])
+    trial.image(
+        image("prePuller", "pause"), trial.directory / "empty", base="skiff.local/toolbox:latest", lines=[pause]
+    )
     settings = ("--set=hub.config.Authenticator.allow_all=true", "--set=hub.config.DummyAuthenticator.password=known")
     # A busy machine takes over 30 s to start a notebook.
-    patience = f"--set=hub.config.KubeSpawner.http_timeout={240 * PATIENCE}"
-    trial.helm("install", "hub", str(chart), *settings, patience, "--wait", "--timeout=280s")
-    jar = trial.folder / "cookies"
+    timeout = f"--set=hub.config.KubeSpawner.http_timeout={240 * TIMEOUT}"
+    trial.helm("install", "hub", str(chart), *settings, timeout, "--wait", "--timeout=280s")
+    jar = trial.directory / "cookies"
 
     def visit(path: str, *more: str) -> str:
         address = trial.field("service/proxy-public", ".status.loadBalancer.ingress[0].ip")
@@ -250,25 +252,31 @@ def test_ansible(trial: Trial) -> None:
     """Its collection `kubernetes.core`, with the rights to edit one namespace: a playbook makes a Deployment, scales it
     and runs a command in a pod. The second run mends a Deployment that was deleted, and removes it.
     """
-    run(sys.executable, "-m", "pip", "install", "-q", f"--target={trial.folder}/lib", "ansible-core", "kubernetes")
-    core = next((trial.folder / "lib").glob("ansible_core-*.dist-info")).name.removesuffix(".dist-info").split("-")[1]
-    place = trial.folder / "ansible_collections/kubernetes"
+    run(sys.executable, "-m", "pip", "install", "-q", f"--target={trial.directory}/lib", "ansible-core", "kubernetes")
+    core = (
+        next((trial.directory / "lib").glob("ansible_core-*.dist-info")).name.removesuffix(".dist-info").split("-")[1]
+    )
+    place = trial.directory / "ansible_collections/kubernetes"
     place.mkdir(parents=True)
     (place / "core").symlink_to(trial.sources / "kubernetes.core")
     number = yaml.safe_load((place / "core/galaxy.yml").read_text())["version"]
     trial.program = f"Ansible {core} with kubernetes.core {number}"
     here = ("-n", trial.namespace)
     admin = yaml.safe_load(trial.kubectl.cluster.kubeconfig.read_text())["clusters"][0]["cluster"]
-    (trial.folder / "ca.crt").write_bytes(base64.b64decode(admin["certificate-authority-data"]))
+    (trial.directory / "ca.crt").write_bytes(base64.b64decode(admin["certificate-authority-data"]))
     login = {
         "K8S_AUTH_HOST": admin["server"],
-        "K8S_AUTH_SSL_CA_CERT": str(trial.folder / "ca.crt"),
+        "K8S_AUTH_SSL_CA_CERT": str(trial.directory / "ca.crt"),
         "K8S_AUTH_API_KEY": trial.editor("ansible"),
     }
-    paths = {"PYTHONPATH": f"{trial.folder}/lib", "ANSIBLE_COLLECTIONS_PATH": str(trial.folder), "LC_ALL": "C.UTF-8"}
+    paths = {
+        "PYTHONPATH": f"{trial.directory}/lib",
+        "ANSIBLE_COLLECTIONS_PATH": str(trial.directory),
+        "LC_ALL": "C.UTF-8",
+    }
     variables = [f"{key}={value}" for key, value in {**login, **paths, "KUBECONFIG": "/dev/null"}.items()]
     for state in ("present", "absent"):
-        book = trial.folder / f"{state}.yml"
+        book = trial.directory / f"{state}.yml"
         book.write_text(PLAYBOOK.replace("PLACE", trial.namespace).replace("STATE", state))
         play = (
             "-m",

@@ -55,8 +55,8 @@ wait $!
 def install(trial: Trial) -> None:
     """Knative Serving, and its ingress for the Gateway API, from their own manifests."""
     objects: list[Object] = []
-    for project, folder in (("serving", "config/core"), ("net-gateway-api", "config")):
-        files = sorted((trial.sources / project / folder).rglob("*.yaml"))
+    for project, directory in (("serving", "config/core"), ("net-gateway-api", "config")):
+        files = sorted((trial.sources / project / directory).rglob("*.yaml"))
         text = "\n---\n".join(file.read_text() for file in files)
         for program in sorted(set(re.findall(rf"ko://knative.dev/{project}/cmd/([a-z]+)", text))):
             trial.built(f"ko.local/{project}/{program}:1", f"{project}/bin/{program}", "USER 65532", place="ko-app")
@@ -81,11 +81,11 @@ def test_knative(trial: Trial) -> None:
     trial.program = "Knative Serving, August 2026"
     trial.changed.append("names of images, as its own `ko` does")
     install(trial)
-    (trial.folder / "hello/bin").mkdir(parents=True)
-    (script := trial.folder / "hello/bin/hello").write_text(WEB)
+    (trial.directory / "hello/bin").mkdir(parents=True)
+    (script := trial.directory / "hello/bin/hello").write_text(WEB)
     script.chmod(0o755)
     lines = ('ENTRYPOINT ["/bin/hello"]', "USER 65532")
-    trial.image("ko.local/helloworld:1", trial.folder / "hello", base="skiff.local/toolbox:latest", lines=lines)
+    trial.image("ko.local/helloworld:1", trial.directory / "hello", base="skiff.local/toolbox:latest", lines=lines)
     trial.apply(HELLO, remove=False)
     trial.wait("condition=Ready", "ksvc/hello")
     cluster, host = trial.kubectl.cluster, trial.field("ksvc/hello", ".status.url").removeprefix("http://")
@@ -99,18 +99,18 @@ def test_knative(trial: Trial) -> None:
     eventually(lambda: not pods(), "it sleeps", 120)
     assert cluster.run(*ask).stdout == "Hello World! 200\n"
 
-    answers, loop = trial.folder / "answers", 'while sleep 0.05; do "$@" 2>&1 || echo; done'
-    with answers.open("w") as file, cluster.popen("sh", "-c", loop, "sh", *ask, stdout=file) as asking:
+    responses, loop = trial.directory / "answers", 'while sleep 0.05; do "$@" 2>&1 || echo; done'
+    with responses.open("w") as file, cluster.popen("sh", "-c", loop, "sh", *ask, stdout=file) as asking:
         try:
             trial.apply(HELLO.replace("World", "Knative").rstrip() + SPLIT, remove=False)
             trial.wait("condition=Ready", "ksvc/hello")
-            eventually(lambda: "Knative" in answers.read_text(), "the second revision answers")
+            eventually(lambda: "Knative" in responses.read_text(), "the second revision answers")
             place = ("-n", "knative-serving")
             trial.kubectl("delete", "pod", *place, "-l", "app in (activator, controller)", "--wait=false")
             trial.rollout("deployment/activator", "deployment/controller", namespace="knative-serving")
-            eventually(lambda: len(answers.read_text().splitlines()) > 600, "there are many answers")
+            eventually(lambda: len(responses.read_text().splitlines()) > 600, "there are many answers")
         finally:
             asking.terminate()
-    found = Counter(answers.read_text().splitlines())
+    found = Counter(responses.read_text().splitlines())
     assert set(found) == {"Hello World! 200", "Hello Knative! 200"}, found
     trial.kubectl("delete", "-n", trial.namespace, "ksvc/hello", "--cascade=foreground", "--timeout=60s")

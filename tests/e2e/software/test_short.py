@@ -59,7 +59,7 @@ def test_redis(trial: Trial) -> None:
     """A leader with a volume and two followers, as in Kubernetes' guestbook: what is written to the leader is read
     from the followers. The leader's pod is deleted: its data are there again, and the followers find it by name.
     """
-    debian(trial.folder, "redis-server")
+    debian(trial.directory, "redis-server")
     trial.program = f"Redis {version('redis-server')}"
     trial.image("docker.io/library/redis:7")
     trial.apply(REDIS)
@@ -131,7 +131,7 @@ def test_etcd(trial: Trial) -> None:
     """Three members find each other by name. One is evicted; its PodDisruptionBudget protects the next, and what was
     written is read from the others. The member comes back with its volume.
     """
-    debian(trial.folder, "etcd-server", "etcd-client")
+    debian(trial.directory, "etcd-server", "etcd-client")
     trial.program = f"etcd {version('etcd-server')}"
     trial.image("docker.io/library/etcd:3", lines=["ENV ETCDCTL_API=3"])
     trial.apply(ETCD)
@@ -253,7 +253,7 @@ def test_kopf(trial: Trial) -> None:
     """The operator of its tutorial makes a claim for each EphemeralVolumeClaim, and passes labels on. One is
     deleted while the operator is away: it goes when the operator is back, and its claim with it.
     """
-    root = python(trial.folder, "kopf", "pykube-ng")
+    root = python(trial.directory, "kopf", "pykube-ng")
     trial.program = f"kopf {version('kopf', root)}"
     (root / "operator.py").write_text(OPERATOR)
     trial.image("docker.io/library/kopf-operator:latest", lines=PYTHON)

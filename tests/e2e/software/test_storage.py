@@ -17,7 +17,7 @@ def test_local_path_provisioner(trial: Trial) -> None:
     image = next(line.split()[-1] for line in manifest.splitlines() if "image: docker.io/rancher" in line)
     trial.program = f"local-path-provisioner {image.partition(':v')[2]}"
     trial.built(image, "local-path-provisioner/bin/local-path-provisioner")
-    empty = trial.folder / "empty"
+    empty = trial.directory / "empty"
     empty.mkdir()
     trial.image("docker.io/library/busybox:latest", empty, base="skiff.local/toolbox:latest")
     trial.image("docker.io/library/nginx:stable-alpine", empty, base="skiff.local/toolbox:latest",
@@ -32,9 +32,9 @@ def test_local_path_provisioner(trial: Trial) -> None:
     trial.wait("condition=Ready", "pod/volume-test")
     assert trial.inside("volume-test", "cat", "/data/file") == "kept"
     volume = trial.field("pvc/local-path-pvc", ".spec.volumeName")
-    folder = Path(trial.field(f"pv/{volume}", ".spec.hostPath.path"))
-    assert (folder / "file").read_text() == "kept\n"
+    directory = Path(trial.field(f"pv/{volume}", ".spec.hostPath.path"))
+    assert (directory / "file").read_text() == "kept\n"
     trial.kubectl("delete", "pod", "-n", "local-path-storage", "-l", "app=local-path-provisioner", "--wait=false")
     trial.kubectl("delete", "-n", trial.namespace, "pod/volume-test", "pvc/local-path-pvc", "--grace-period=1")
     trial.wait("delete", f"pv/{volume}")
-    eventually(lambda: not folder.exists(), "the folder is gone")
+    eventually(lambda: not directory.exists(), "the folder is gone")

@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 class Trial:
     kubectl: Kubectl
     namespace: str
-    folder: Path
+    directory: Path
     sources: Path
     #: Name and version, for the table.
     program: str = ""
@@ -31,7 +31,7 @@ class Trial:
     afterwards: list[Callable[[], object]] = field(default_factory=list)
 
     def image(self, name: str, root: Path | None = None, **more: Any) -> None:
-        load(self.kubectl.cluster, name, root or self.folder, **more)
+        load(self.kubectl.cluster, name, root or self.directory, **more)
 
     def built(
         self,
@@ -43,7 +43,7 @@ class Trial:
     ) -> None:
         """An image with one program of `sources`: `REPOSITORY/bin/NAME`."""
         name = f"{place}/{Path(program).name}"
-        root = self.folder / f"image-{program.replace('/', '-')}"
+        root = self.directory / f"image-{program.replace('/', '-')}"
         copy_with_libraries(self.sources / program, root, name)
         self.image(image, root, base=base, lines=[f'ENTRYPOINT ["/{name}"]', *lines])
 
@@ -68,7 +68,7 @@ class Trial:
         # `--namespace` would refuse objects that name another one; a context's namespace is a mere default.
         admin = yaml.safe_load(self.kubectl.cluster.kubeconfig.read_text())
         admin["contexts"][0]["context"]["namespace"] = self.namespace
-        Path(own := f"{self.folder}.kubeconfig").write_text(yaml.safe_dump(admin))
+        Path(own := f"{self.directory}.kubeconfig").write_text(yaml.safe_dump(admin))
         place = (f"--kubeconfig={own}", "-f", "-")
         if remove:
             end = ("--ignore-not-found", "--timeout=60s")

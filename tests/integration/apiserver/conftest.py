@@ -36,8 +36,8 @@ def encryption(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 @pytest.fixture(scope="session")
 def server(tmp_path_factory: pytest.TempPathFactory, shared_store: Store, encryption: str) -> Iterator[ApiServer]:
-    folder: Path = tmp_path_factory.mktemp("apiserver")
-    with start_apiserver(folder, shared_store.url, encryption) as running:
+    directory: Path = tmp_path_factory.mktemp("apiserver")
+    with start_apiserver(directory, shared_store.url, encryption) as running:
         yield running
 
 

@@ -28,7 +28,7 @@ def convert(obj: Obj, api_version: str) -> Obj:
 class ConversionWebhook:
     """If `refusal` is set, the server answers with it instead; `seen` has the reviews it received."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self.refusal = ""
         #: The server puts this into the metadata of what it converts.
         self.metadata: Obj = {}
@@ -36,18 +36,18 @@ class ConversionWebhook:
         #: The server hangs while this is not set.
         self.answers = threading.Event()
         self.answers.set()
-        authority = CertificateAuthority.create("webhook-authority")
-        pair = authority.issue("webhook", dns=["localhost"], ips=["127.0.0.1"], usages=Usage.SERVER)
-        authority.pair().write(folder / "hook-ca.crt", folder / "hook-ca.key")
-        pair.write(folder / "hook.crt", folder / "hook.key")
+        ca = CertificateAuthority.create("webhook-authority")
+        pair = ca.issue("webhook", dns=["localhost"], ips=["127.0.0.1"], usages=Usage.SERVER)
+        ca.key_pair().write(directory / "hook-ca.crt", directory / "hook-ca.key")
+        pair.write(directory / "hook.crt", directory / "hook.key")
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(folder / "hook.crt", folder / "hook.key")
+        context.load_cert_chain(directory / "hook.crt", directory / "hook.key")
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), self._handler())
         self._server.socket = context.wrap_socket(self._server.socket, server_side=True)
         self._thread = threading.Thread(target=self._server.serve_forever, kwargs={"poll_interval": 0.05})
         self.client_config = {
             "url": f"https://127.0.0.1:{self._server.server_port}/convert",
-            "caBundle": base64.b64encode((folder / "hook-ca.crt").read_bytes()).decode(),
+            "caBundle": base64.b64encode((directory / "hook-ca.crt").read_bytes()).decode(),
         }
 
     def _handler(self) -> type[BaseHTTPRequestHandler]:

@@ -22,7 +22,7 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
-FOLDER = Path(__file__).parent / "kubectl"
+DIRECTORY = Path(__file__).parent / "kubectl"
 COMMAND = re.compile(r"(?P<sign>[$!])(?P<until>-)?(?:1\.(?P<minor>\d+))? (?P<words>.*)")
 SECONDS = 200.0
 
@@ -44,10 +44,10 @@ class Step:
         if (code == 0) != self.succeeds:
             return f"it ended with {code}"
         text, place = " ".join(output.split()), 0
-        for wanted in self.seen:
-            found = text.find(" ".join(wanted.split()), place)
+        for expected in self.seen:
+            found = text.find(" ".join(expected.split()), place)
             if found < 0:
-                return f"this is not to be seen (here): {wanted}"
+                return f"this is not to be seen (here): {expected}"
             place = found
         for unwanted in self.unseen:
             if " ".join(unwanted.split()) in text:
@@ -56,7 +56,7 @@ class Step:
 
 
 def sessions() -> list[Path]:
-    return sorted(FOLDER.glob("*.txt"))
+    return sorted(DIRECTORY.glob("*.txt"))
 
 
 def steps(path: Path) -> list[Step]:
@@ -83,12 +83,12 @@ class Terminal:
     minor: int
     kubeconfig: Path
     namespace: str
-    folder: Path
+    directory: Path
 
     @classmethod
-    def open(cls, program: Path, kubeconfig: Path, namespace: str, folder: Path) -> Terminal:
-        home = folder / "home"
-        shutil.copytree(FOLDER / "files", home)
+    def open(cls, program: Path, kubeconfig: Path, namespace: str, directory: Path) -> Terminal:
+        home = directory / "home"
+        shutil.copytree(DIRECTORY / "files", home)
         for path in home.rglob("*.yaml"):
             path.write_text(path.read_text().replace("$NS", namespace))
         shutil.copy(kubeconfig, home / "config")
@@ -97,14 +97,14 @@ class Terminal:
         return cls(program, minor_version(program), home / "config", namespace, home)
 
     def run(self, words: list[str]) -> tuple[int, str]:
-        environment = {**os.environ, "HOME": str(self.folder), "KUBECONFIG": str(self.kubeconfig)}
+        environment = {**os.environ, "HOME": str(self.directory), "KUBECONFIG": str(self.kubeconfig)}
         words = [word.replace("$NS", self.namespace) for word in words]
         while re.match(r"[A-Z_]+=", words[0]):
             name, _, value = words.pop(0).partition("=")
             environment[name] = value
         argv = [str(self.program), f"--namespace={self.namespace}", *words]
         done = subprocess.run(
-            argv, env=environment, cwd=self.folder, capture_output=True, text=True, timeout=SECONDS, check=False
+            argv, env=environment, cwd=self.directory, capture_output=True, text=True, timeout=SECONDS, check=False
         )
         return done.returncode, done.stdout + done.stderr
 
@@ -114,13 +114,15 @@ class Terminal:
             if not step.oldest <= self.minor <= step.newest:
                 continue
             code, output = self.run(list(step.words))
-            step.seen = [wanted.replace("$NS", self.namespace) for wanted in step.seen]
+            step.seen = [expected.replace("$NS", self.namespace) for expected in step.seen]
             if wrong := step.judge(code, output):
                 raise AssertionError(f"{path.name}: {step.line}\n{wrong}\n{output}")
 
 
 def minor_version(program: Path) -> int:
-    said = subprocess.run([program, "version", "--client", "--output=yaml"], capture_output=True, text=True, check=True)
-    match = re.search(r'minor: "?(\d+)', said.stdout)
-    assert match, said.stdout
+    output = subprocess.run(
+        [program, "version", "--client", "--output=yaml"], capture_output=True, text=True, check=True
+    )
+    match = re.search(r'minor: "?(\d+)', output.stdout)
+    assert match, output.stdout
     return int(match[1])

@@ -166,15 +166,15 @@ def good(info: ResourceInfo, name: str) -> Obj:
 
 def body(rng: random.Random, info: ResourceInfo, name: str) -> Any:
     """An object of the kind: valid, changed within its schema, or broken."""
-    made = good(info, name)
+    created = good(info, name)
     node = type_of(info.group, info.version, info.kind)
     if info.kind == "CustomResourceDefinition" and rng.random() < 0.8:
-        made["metadata"]["name"] = "fuzz.fuzz.io"
+        created["metadata"]["name"] = "fuzz.fuzz.io"
     if node is None or rng.random() < 0.3:
-        return made
+        return created
     if rng.random() < 0.1:
         return value(rng, node)
-    return changed(rng, made, node, rng.choice((1, 1, 2, 5)))
+    return changed(rng, created, node, rng.choice((1, 1, 2, 5)))
 
 
 def changed(rng: random.Random, obj: Any, node: SchemaNode | None, times: int) -> Any:

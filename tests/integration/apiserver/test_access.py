@@ -37,52 +37,54 @@ def bind(api: httpx.Client, namespace: str, role: str, user: str) -> None:
         "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role},
         "subjects": [{"kind": "User", "apiGroup": "rbac.authorization.k8s.io", "name": user}],
     }
-    answer = api.post(f"{RBAC}/namespaces/{namespace}/rolebindings", json=body)
-    assert answer.status_code == 201, answer.text
+    response = api.post(f"{RBAC}/namespaces/{namespace}/rolebindings", json=body)
+    assert response.status_code == 201, response.text
     caught_up(api)
 
 
 def token_of(api: httpx.Client, namespace: str, account: str = "default", **spec: Any) -> str:
     path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
-    answer = api.post(path, json={"spec": spec})
-    assert answer.status_code == 201, answer.text
-    token: str = answer.json()["status"]["token"]
+    response = api.post(path, json={"spec": spec})
+    assert response.status_code == 201, response.text
+    token: str = response.json()["status"]["token"]
     return token
 
 
-def test_strangers_are_anonymous_and_liars_refused(server: ApiServer) -> None:
+def test_no_credentials_are_anonymous_and_invalid_ones_rejected(server: ApiServer) -> None:
     with server.anonymous() as stranger:
-        answer = stranger.get("/")
-        assert answer.status_code == 403
-        assert answer.json()["message"] == 'forbidden: User "system:anonymous" cannot get path "/"'
+        response = stranger.get("/")
+        assert response.status_code == 403
+        assert response.json()["message"] == 'forbidden: User "system:anonymous" cannot get path "/"'
         assert stranger.get("/healthz").text == "ok"
         about = stranger.get("/version").json()
         assert about["emulationMinor"] == about["minor"] == str(int(about["minCompatibilityMinor"]) + 1)
-        answer = stranger.get("/version", headers=bearer("wrong"))
-        assert (answer.status_code, answer.json()["message"]) == (401, "Unauthorized")
+        response = stranger.get("/version", headers=bearer("wrong"))
+        assert (response.status_code, response.json()["message"]) == (401, "Unauthorized")
 
 
-def test_a_certificate_that_nobody_knows_is_no_end(server: ApiServer, api: httpx.Client, namespace: str) -> None:
+def test_unknown_client_certificate_does_not_abort_handshake(
+    server: ApiServer, api: httpx.Client, namespace: str
+) -> None:
     """The client learns the reason, or is authenticated by its other credentials."""
-    folder = server.certificates.folder
+    directory = server.certificates.directory
     team = between(server.certificates.authority, "team", SystemClock())
     eve, jane = CertificateAuthority.create("other").issue("eve", ["system:masters"]), team.issue("jane", ["dev"])
-    eve.write(folder / "eve.crt", folder / "eve.key")
-    KeyPair(jane.certificate + team.certificate_pem, jane.key).write(folder / "team.crt", folder / "team.key")
+    eve.write(directory / "eve.crt", directory / "eve.key")
+    KeyPair(jane.certificate + team.certificate_pem, jane.key).write(directory / "team.crt", directory / "team.key")
     path, token = "/apis/authentication.k8s.io/v1/selfsubjectreviews", token_of(api, namespace)
     found = []
     for name, headers in (("eve", {}), ("eve", bearer(token)), ("eve", bearer("wrong")), ("team", {})):
-        context = ssl.create_default_context(cafile=str(folder / "ca.crt"))
-        context.load_cert_chain(folder / f"{name}.crt", folder / f"{name}.key")
+        context = ssl.create_default_context(cafile=str(directory / "ca.crt"))
+        context.load_cert_chain(directory / f"{name}.crt", directory / f"{name}.key")
         with httpx.Client(base_url=server.url, verify=context) as client:
-            answer = client.post(path, json={}, headers=headers)
-        found.append((answer.status_code, answer.json()["status"]))
+            response = client.post(path, json={}, headers=headers)
+        found.append((response.status_code, response.json()["status"]))
     assert [code for code, _ in found] == [401, 201, 401, 201]
     assert found[1][1]["userInfo"]["username"] == f"system:serviceaccount:{namespace}:default"
     assert found[3][1]["userInfo"]["groups"] == ["dev", "system:authenticated"]
 
 
-def test_users_see_what_their_roles_say(server: ApiServer, api: httpx.Client, namespace: str) -> None:
+def test_rbac_limits_user_access(server: ApiServer, api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}"
     with server.http("jane", ("dev",)) as jane:
         refused = jane.get(f"{path}/pods")
@@ -96,7 +98,7 @@ def test_users_see_what_their_roles_say(server: ApiServer, api: httpx.Client, na
         assert jane.get("/api/v1/pods").status_code == 403
 
 
-def test_rights_cannot_be_made_up(server: ApiServer, api: httpx.Client, namespace: str) -> None:
+def test_privilege_escalation_is_denied(server: ApiServer, api: httpx.Client, namespace: str) -> None:
     bind(api, namespace, "admin", "joe")
     with server.http("joe", ("dev",)) as joe:
         own = {"metadata": {"name": "own"}, "rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]}
@@ -128,7 +130,7 @@ def test_accounts_have_tokens(server: ApiServer, api: httpx.Client, namespace: s
         assert {client.get("/version", headers=bearer(unused)).status_code for unused in others} == {401}
 
 
-def test_acting_as_somebody_else(server: ApiServer, api: httpx.Client, namespace: str) -> None:
+def test_impersonation(server: ApiServer, api: httpx.Client, namespace: str) -> None:
     headers = {"impersonate-user": "jane", "impersonate-group": "dev"}
     me = api.post("/apis/authentication.k8s.io/v1/selfsubjectreviews", json={}, headers=headers).json()
     assert me["status"]["userInfo"] == {"username": "jane", "groups": ["dev", "system:authenticated"]}
@@ -140,19 +142,19 @@ def test_acting_as_somebody_else(server: ApiServer, api: httpx.Client, namespace
         )
 
 
-def test_what_one_may_do(server: ApiServer, api: httpx.Client, namespace: str) -> None:
+def test_self_subject_reviews(server: ApiServer, api: httpx.Client, namespace: str) -> None:
     bind(api, namespace, "view", "ann")
     attributes = {"verb": "list", "resource": "pods", "namespace": namespace}
     with server.http("ann", ()) as ann:
         path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
-        answer = ann.post(path, json={"spec": {"resourceAttributes": attributes}}).json()
-        assert answer["status"]["allowed"]
+        response = ann.post(path, json={"spec": {"resourceAttributes": attributes}}).json()
+        assert response["status"]["allowed"]
         attributes["verb"] = "delete"
-        answer = ann.post(path, json={"spec": {"resourceAttributes": attributes}}).json()
-        assert not answer["status"]["allowed"]
+        response = ann.post(path, json={"spec": {"resourceAttributes": attributes}}).json()
+        assert not response["status"]["allowed"]
 
 
-def test_nodes_keep_to_themselves(server: ApiServer, api: httpx.Client, namespace: str) -> None:
+def test_nodes_are_restricted_to_own_objects(server: ApiServer, api: httpx.Client, namespace: str) -> None:
     name = f"node-of-{namespace}"[:60]
     with server.http(f"system:node:{name}", NODE_GROUPS) as node:
         assert node.post("/api/v1/nodes", json={"metadata": {"name": name}}).status_code == 201
@@ -164,38 +166,38 @@ def test_nodes_keep_to_themselves(server: ApiServer, api: httpx.Client, namespac
         assert node.get(secret).status_code == 403
         volumes = [{"name": "v", "secret": {"secretName": "s"}}]
         spec = {"nodeName": name, "containers": [{"name": "c", "image": "i"}], "volumes": volumes}
-        made = api.post(f"/api/v1/namespaces/{namespace}/pods", json={"metadata": {"name": "p"}, "spec": spec})
-        assert made.status_code == 201, made.text
+        created = api.post(f"/api/v1/namespaces/{namespace}/pods", json={"metadata": {"name": "p"}, "spec": spec})
+        assert created.status_code == 201, created.text
         caught_up(api)
         assert node.get(secret).status_code == 200
-        bound = {"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": made.json()["metadata"]["uid"]}
+        bound = {"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": created.json()["metadata"]["uid"]}
         assert token_of(node, namespace, boundObjectRef=bound)
         path = f"/api/v1/namespaces/{namespace}/serviceaccounts/default/token"
         assert node.post(path, json={"spec": {}}).status_code == 403
 
 
-def test_pods_come_out_complete(api: httpx.Client, namespace: str) -> None:
+def test_admission_fills_in_pod_defaults(api: httpx.Client, namespace: str) -> None:
     spec = {"containers": [{"name": "c", "image": "i"}]}
-    made = api.post(f"/api/v1/namespaces/{namespace}/pods", json={"metadata": {"name": "p"}, "spec": spec}).json()
-    assert made["spec"]["serviceAccountName"] == made["spec"]["serviceAccount"] == "default"
-    assert made["spec"]["volumes"][0]["name"].startswith("kube-api-access-")
-    assert made["spec"]["priority"] == 0
-    assert {one["key"] for one in made["spec"]["tolerations"]} == {
+    created = api.post(f"/api/v1/namespaces/{namespace}/pods", json={"metadata": {"name": "p"}, "spec": spec}).json()
+    assert created["spec"]["serviceAccountName"] == created["spec"]["serviceAccount"] == "default"
+    assert created["spec"]["volumes"][0]["name"].startswith("kube-api-access-")
+    assert created["spec"]["priority"] == 0
+    assert {one["key"] for one in created["spec"]["tolerations"]} == {
         "node.kubernetes.io/not-ready",
         "node.kubernetes.io/unreachable",
     }
 
 
-def test_namespaces_guard_what_is_in_them(api: httpx.Client, namespace: str) -> None:
+def test_namespace_lifecycle_admission(api: httpx.Client, namespace: str) -> None:
     labels = {"pod-security.kubernetes.io/enforce": "baseline"}
     headers = {"content-type": "application/merge-patch+json"}
     patch = {"metadata": {"labels": labels}}
     assert api.patch(f"/api/v1/namespaces/{namespace}", json=patch, headers=headers).status_code == 200
     spec = {"hostNetwork": True, "containers": [{"name": "c", "image": "i"}]}
     caught_up(api)
-    answer = api.post(f"/api/v1/namespaces/{namespace}/pods", json={"metadata": {"name": "p"}, "spec": spec})
-    assert answer.status_code == 403
-    assert 'violates PodSecurity "baseline:latest": host namespaces (hostNetwork=true)' in answer.json()["message"]
+    response = api.post(f"/api/v1/namespaces/{namespace}/pods", json={"metadata": {"name": "p"}, "spec": spec})
+    assert response.status_code == 403
+    assert 'violates PodSecurity "baseline:latest": host namespaces (hostNetwork=true)' in response.json()["message"]
     counted = (
         'pod_security_evaluations_total{decision="deny",policy_level="baseline",policy_version="latest",mode="enforce"'
     )
@@ -204,7 +206,7 @@ def test_namespaces_guard_what_is_in_them(api: httpx.Client, namespace: str) -> 
     assert refused.json()["message"] == 'namespaces "default" is forbidden: this namespace may not be deleted'
 
 
-def test_everything_of_a_fresh_cluster_is_there(api: httpx.Client) -> None:
+def test_bootstrap_objects_exist(api: httpx.Client) -> None:
     names = {one["metadata"]["name"] for one in api.get("/api/v1/namespaces").json()["items"]}
     assert names >= {"default", "kube-system", "kube-public", "kube-node-lease"}
     roles = api.get(f"{RBAC}/clusterroles").json()["items"]
@@ -238,10 +240,10 @@ class Kubelet:
 @pytest.fixture(scope="module")
 def joined(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
     """An apiserver that is allowed to call kubelets."""
-    folder: Path = tmp_path_factory.mktemp("joined")
-    certificates = Certificates.create(folder / "pki")
+    directory: Path = tmp_path_factory.mktemp("joined")
+    certificates = Certificates.create(directory / "pki")
     certificates.user("kubelet-client", [])
-    pki = certificates.folder
+    pki = certificates.directory
     flags = [
         f"--kubelet-client-certificate={pki / 'kubelet-client.crt'}",
         f"--kubelet-client-key={pki / 'kubelet-client.key'}",
@@ -249,12 +251,15 @@ def joined(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
         "--kubelet-preferred-address-types=InternalIP",
         "--enable-bootstrap-token-auth",
     ]
-    with start_store(folder) as store, start_apiserver(folder, store.url, *flags, certificates=certificates) as server:
+    with (
+        start_store(directory) as store,
+        start_apiserver(directory, store.url, *flags, certificates=certificates) as server,
+    ):
         yield server
 
 
-async def test_the_way_to_a_kubelet(joined: ApiServer) -> None:
-    pki = joined.certificates.folder
+async def test_requests_are_proxied_to_kubelet(joined: ApiServer) -> None:
+    pki = joined.certificates.directory
     joined.certificates.authority.issue("kubelet", ips=["127.0.0.1"], usages=Usage.SERVER).write(
         pki / "kubelet.crt", pki / "kubelet.key"
     )
@@ -279,8 +284,8 @@ def _run_a_pod(server: ApiServer, port: int) -> None:
         headers = {"content-type": "application/merge-patch+json"}
         assert api.patch("/api/v1/nodes/n/status", json={"status": status}, headers=headers).status_code == 200
         spec = {"nodeName": "n", "containers": [{"name": "c", "image": "i"}]}
-        made = api.post("/api/v1/namespaces/default/pods", json={"metadata": {"name": "p"}, "spec": spec})
-        assert made.status_code == 201, made.text
+        created = api.post("/api/v1/namespaces/default/pods", json={"metadata": {"name": "p"}, "spec": spec})
+        assert created.status_code == 201, created.text
 
 
 def _logs(server: ApiServer) -> str:
@@ -319,14 +324,14 @@ async def _exec(server: ApiServer) -> tuple[bytes, bytes]:
     path = "/api/v1/namespaces/default/pods/p/exec?command=cat&stdin=true&stdout=true"
     writer.write(f"POST {path} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n\r\n".encode())
     assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 101")
-    asked = await reader.readline()
+    requested = await reader.readline()
     writer.write(b"echo")
     echoed = await reader.readexactly(4)
     writer.close()
-    return asked, echoed
+    return requested, echoed
 
 
-def test_a_new_node_asks_for_its_certificate(joined: ApiServer) -> None:
+def test_new_node_requests_its_certificate(joined: ApiServer) -> None:
     fields = {"token-id": "abcdef", "token-secret": "0123456789abcdef", "usage-bootstrap-authentication": "true"}
     data = {key: base64.b64encode(value.encode()).decode() for key, value in fields.items()}
     secret = {"metadata": {"name": "bootstrap-token-abcdef"}, "type": "bootstrap.kubernetes.io/token", "data": data}

@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from apimachinery import Obj
-from tests.integration.apiserver.custom_kinds import MERGE, SPEC, collection, crontab, definition, establish, version
+from tests.integration.apiserver.crd_helpers import MERGE, SPEC, collection, crontab, definition, establish, version
 from tests.integration.apiserver.test_admission_webhooks import (
     REGISTRATION,
     allow,
@@ -38,8 +38,8 @@ def test_match_conditions_of_webhooks(api: httpx.Client, namespace: str, maps: s
     ):
         assert api.post(maps, json=config_map("mine", a="1")).status_code == 201
         assert not server.requests
-        made = api.post(maps, json=config_map("asked", a="1"))
-        assert made.status_code == 201, made.text
+        created = api.post(maps, json=config_map("asked", a="1"))
+        assert created.status_code == 201, created.text
         assert [review.object["request"]["name"] for review in server.requests] == ["asked"]
         refused = api.post(maps, json=config_map("broken"))
         assert refused.status_code == 403
@@ -58,8 +58,8 @@ def policy(api: httpx.Client, name: str, namespace: str, spec: Obj, *bindings: O
     body = {"metadata": {"name": name}, "spec": {"matchConstraints": {"resourceRules": rules}, **spec}}
     urls = []
     try:
-        assert (made := api.post(f"{REGISTRATION}/validatingadmissionpolicies", json=body)).status_code == 201, (
-            made.text
+        assert (created := api.post(f"{REGISTRATION}/validatingadmissionpolicies", json=body)).status_code == 201, (
+            created.text
         )
         urls.append(f"{REGISTRATION}/validatingadmissionpolicies/{name}")
         for index, one in enumerate(bindings or ({},)):
@@ -70,7 +70,7 @@ def policy(api: httpx.Client, name: str, namespace: str, spec: Obj, *bindings: O
             }
             body = {"metadata": {"name": f"{name}-{index}"}, "spec": {**bound, **one}}
             url = f"{REGISTRATION}/validatingadmissionpolicybindings"
-            assert (made := api.post(url, json=body)).status_code == 201, made.text
+            assert (created := api.post(url, json=body)).status_code == 201, created.text
             urls.append(f"{url}/{name}-{index}")
         caught_up(api)
         yield
@@ -97,7 +97,7 @@ def test_a_policy_denies(api: httpx.Client, namespace: str, maps: str) -> None:
     assert api.post(maps, json=config_map("bad")).status_code == 201
 
 
-def test_policies_do_not_judge_reviews(api: httpx.Client, namespace: str, maps: str) -> None:
+def test_policies_skip_reviews(api: httpx.Client, namespace: str, maps: str) -> None:
     everything = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*"]}
     spec = {"matchConstraints": {"resourceRules": [everything]}, "validations": [validation("false")]}
     body = {"spec": {"user": "anna", "resourceAttributes": {"namespace": namespace, "verb": "get"}}}
@@ -128,12 +128,12 @@ def test_messages_and_reasons(api: httpx.Client, namespace: str, maps: str) -> N
         )
 
 
-def test_warnings_instead_of_refusals(api: httpx.Client, namespace: str, maps: str) -> None:
+def test_warn_action_does_not_deny(api: httpx.Client, namespace: str, maps: str) -> None:
     spec = {"validations": [validation("false", message="never")]}
     with policy(api, "warned", namespace, spec, {"validationActions": ["Warn", "Audit"]}):
-        made = api.post(maps, json=config_map("m"))
-        assert made.status_code == 201
-        assert made.headers["warning"] == (
+        created = api.post(maps, json=config_map("m"))
+        assert created.status_code == 201
+        assert created.headers["warning"] == (
             "299 - \"Validation failed for ValidatingAdmissionPolicy 'warned' with binding 'warned-0': never\""
         )
 
@@ -182,10 +182,10 @@ def test_parameters_come_in_the_version_that_the_policy_names(api: httpx.Client,
     references: list[Obj] = [{"name": "p"}, {"selector": {}}]
     for reference in references:
         with policy(api, "newer", namespace, spec, {"paramRef": {**reference, "parameterNotFoundAction": "Deny"}}):
-            assert (made := api.post(f"{maps}?dryRun=All", json=config_map("m"))).status_code == 201, made.text
+            assert (created := api.post(f"{maps}?dryRun=All", json=config_map("m"))).status_code == 201, created.text
 
 
-def test_what_expressions_see(api: httpx.Client, namespace: str, maps: str) -> None:
+def test_expression_variables(api: httpx.Client, namespace: str, maps: str) -> None:
     texts = [
         "request.operation in ['CREATE', 'UPDATE'] && request.resource.resource == 'configmaps'",
         f"namespaceObject.metadata.name == '{namespace}' && request.namespace == '{namespace}'",
@@ -195,13 +195,13 @@ def test_what_expressions_see(api: httpx.Client, namespace: str, maps: str) -> N
         "authorizer.requestResource.check('create').allowed()",
     ]
     with policy(api, "seen", namespace, {"validations": [validation(text) for text in texts]}):
-        made = api.post(maps, json=config_map("m", a="1"))
-        assert made.status_code == 201, made.text
+        created = api.post(maps, json=config_map("m", a="1"))
+        assert created.status_code == 201, created.text
         changed = api.put(f"{maps}/m", json=config_map("m", a="2"))
         assert changed.status_code == 200, changed.text
 
 
-def test_rules_choose_what_is_judged(api: httpx.Client, namespace: str, maps: str) -> None:
+def test_rules_select_requests(api: httpx.Client, namespace: str, maps: str) -> None:
     everything = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*"]}
     excluded = {**everything, "resources": ["secrets"]}
     named = {**everything, "resources": ["configmaps"], "resourceNames": ["chosen"]}
@@ -217,7 +217,7 @@ def test_rules_choose_what_is_judged(api: httpx.Client, namespace: str, maps: st
         assert api.delete(f"{maps}/m").status_code == 200
 
 
-def test_connections_are_judged(api: httpx.Client, namespace: str) -> None:
+def test_policies_apply_to_connect(api: httpx.Client, namespace: str) -> None:
     """Connections to containers are refused in a namespace where a policy forbids them."""
     rules = [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CONNECT"], "resources": ["pods/exec"]}]
     rule = validation("object.command[0] != 'sh' && request.operation == 'CONNECT'", message="no shells")
@@ -229,7 +229,7 @@ def test_connections_are_judged(api: httpx.Client, namespace: str) -> None:
         assert "no shells" not in api.post(f"{pods}/p/exec?command=ls&container=c").text
 
 
-def test_another_version_is_judged_as_the_rule_names_it(api: httpx.Client, namespace: str) -> None:
+def test_object_is_converted_to_rule_version(api: httpx.Client, namespace: str) -> None:
     rules = [{"apiGroups": ["autoscaling"], "apiVersions": ["v1"], "operations": ["*"],
               "resources": ["horizontalpodautoscalers"]}]  # fmt: skip
     spec = {
@@ -244,8 +244,8 @@ def test_another_version_is_judged_as_the_rule_names_it(api: httpx.Client, names
     body = {"metadata": {"name": "h"}, "spec": {"maxReplicas": 3, "scaleTargetRef": target, "metrics": [cpu]}}
     url = f"/apis/autoscaling/v2/namespaces/{namespace}/horizontalpodautoscalers"
     with policy(api, "scaled", namespace, spec):
-        made = api.post(url, json=body)
-        assert made.status_code == 201, made.text
+        created = api.post(url, json=body)
+        assert created.status_code == 201, created.text
         cpu["resource"] = {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 60}}
         assert api.put(f"{url}/h", json=body).status_code == 422
 
@@ -258,12 +258,12 @@ def mutating(api: httpx.Client, name: str, namespace: str, *mutations: Obj, **mo
     constraints = {"resourceRules": rules}
     spec = {"matchConstraints": constraints, "reinvocationPolicy": "Never", "mutations": list(mutations), **more}
     policies, bindings = f"{REGISTRATION}/mutatingadmissionpolicies", f"{REGISTRATION}/mutatingadmissionpolicybindings"
-    made = api.post(policies, json={"metadata": {"name": name}, "spec": spec})
-    assert made.status_code == 201, made.text
+    created = api.post(policies, json={"metadata": {"name": name}, "spec": spec})
+    assert created.status_code == 201, created.text
     selector = {"matchLabels": {"kubernetes.io/metadata.name": namespace}}
     bound = {"policyName": name, "matchResources": {"namespaceSelector": selector}}
-    made = api.post(bindings, json={"metadata": {"name": name}, "spec": bound})
-    assert made.status_code == 201, made.text
+    created = api.post(bindings, json={"metadata": {"name": name}, "spec": bound})
+    assert created.status_code == 201, created.text
     api.get("/api/v1/namespaces/default")
     try:
         yield
@@ -301,9 +301,9 @@ def test_policies_are_called_again_after_any_mutation_their_own_included(
     with ExitStack() as stack:
         for number, again in enumerate(policies):
             stack.enter_context(mutating(api, f"count-{number}", namespace, COUNT, reinvocationPolicy=again))
-        made = api.post(maps, json={"metadata": {"name": "counted", "annotations": {"n": "0"}}})
-    assert made.status_code == 201, made.text
-    assert made.json()["metadata"]["annotations"]["n"] == counted
+        created = api.post(maps, json={"metadata": {"name": "counted", "annotations": {"n": "0"}}})
+    assert created.status_code == 201, created.text
+    assert created.json()["metadata"]["annotations"]["n"] == counted
 
 
 def test_mutations_by_patch_and_by_configuration(api: httpx.Client, namespace: str, maps: str) -> None:
@@ -316,10 +316,10 @@ def test_mutations_by_patch_and_by_configuration(api: httpx.Client, namespace: s
     with mutating(
         api, "both", namespace, json_patch(patch.replace("x/y", "xy")), configuration(labels), variables=variables
     ):
-        made = api.post(maps, json=config_map("m"))
-        assert made.status_code == 201, made.text
-        assert made.json()["data"] == {"a": "1", "xy": "CREATE"}
-        assert made.json()["metadata"]["labels"] == {"seen": "1", "by": "policy"}
+        created = api.post(maps, json=config_map("m"))
+        assert created.status_code == 201, created.text
+        assert created.json()["data"] == {"a": "1", "xy": "CREATE"}
+        assert created.json()["metadata"]["labels"] == {"seen": "1", "by": "policy"}
 
 
 def test_configurations_merge_lists_by_their_keys(api: httpx.Client, namespace: str) -> None:
@@ -332,9 +332,9 @@ def test_configurations_merge_lists_by_their_keys(api: httpx.Client, namespace: 
     body = {"metadata": {"name": "d"}, "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": template}}
     conditions = [{"name": "deployments", "expression": "request.kind.kind == 'Deployment'"}]
     with mutating(api, "sidecar", namespace, configuration(text), matchConditions=conditions):
-        made = api.post(f"/apis/apps/v1/namespaces/{namespace}/deployments", json=body)
-        assert made.status_code == 201, made.text
-        containers = made.json()["spec"]["template"]["spec"]["containers"]
+        created = api.post(f"/apis/apps/v1/namespaces/{namespace}/deployments", json=body)
+        assert created.status_code == 201, created.text
+        containers = created.json()["spec"]["template"]["spec"]["containers"]
         assert [one["name"] for one in containers] == ["sidecar", "main"] or [one["name"] for one in containers] == [
             "main",
             "sidecar",
@@ -356,23 +356,21 @@ def test_mutations_that_fail(api: httpx.Client, namespace: str, maps: str) -> No
     owner = "Object.metadata.ownerReferences{uid: 'u', name: 'n'}"
     whole = configuration(f"Object{{metadata: Object.metadata{{ownerReferences: [{owner}], managedFields: []}}}}")
     with mutating(api, "whole", namespace, whole):
-        said = api.post(maps, json=config_map("n")).json()["message"]
-        assert said.endswith("structs: .metadata.ownerReferences[0], .metadata.managedFields")
+        output = api.post(maps, json=config_map("n")).json()["message"]
+        assert output.endswith("structs: .metadata.ownerReferences[0], .metadata.managedFields")
     untouched = json_patch('[JSONPatch{op: "test", path: "/metadata/name", value: "z"}]')
     with mutating(api, "tested", namespace, untouched):
         assert api.post(maps, json=config_map("n")).status_code == 201
 
 
-def test_a_mutation_may_leave_out_what_names_the_object_but_makes_no_other_of_it(
-    api: httpx.Client, namespace: str, maps: str
-) -> None:
-    made = api.post(maps, json=config_map("m")).json()["metadata"]
+def test_mutation_may_omit_but_not_change_object_identity(api: httpx.Client, namespace: str, maps: str) -> None:
+    created = api.post(maps, json=config_map("m")).json()["metadata"]
     new = json_patch("[JSONPatch{op: 'replace', path: '/metadata', value: Object.metadata{name: 'm'}}]")
     with mutating(api, "short", namespace, new):
         changed = api.patch(f"{maps}/m", json={"data": {"a": "1"}}, headers=MERGE)
         assert changed.status_code == 200, changed.text
         same = ("namespace", "uid", "creationTimestamp")
-        assert [changed.json()["metadata"][field] for field in same] == [made[field] for field in same]
+        assert [changed.json()["metadata"][field] for field in same] == [created[field] for field in same]
         assert api.delete(f"{maps}/m").status_code == 200
         assert api.post(maps, json=config_map("m")).json()["metadata"]["namespace"] == namespace
     with mutating(
@@ -385,7 +383,7 @@ def test_a_mutation_may_leave_out_what_names_the_object_but_makes_no_other_of_it
         assert api.post(maps, json=config_map("n")).json()["message"].endswith('"Secret": must be ConfigMap')
 
 
-def test_rules_of_custom_kinds_and_policies_about_them(api: httpx.Client, namespace: str) -> None:
+def test_crd_validation_rules_and_policies(api: httpx.Client, namespace: str) -> None:
     rules = [
         {"rule": "self.low <= self.high", "message": "low is above high", "fieldPath": ".low"},
         {
@@ -436,8 +434,8 @@ def test_admission_sees_the_grace_period_that_a_deleted_pod_gets(api: httpx.Clie
     pods = f"/api/v1/namespaces/{namespace}/pods"
     api.post(pods, json=pod("p", nodeName="n", terminationGracePeriodSeconds=70))
     api.post(pods, json=pod("unbound"))
-    told = validation("false", messageExpression="'grace ' + string(request.options.gracePeriodSeconds)")
-    spec = {"matchConstraints": {"resourceRules": [rule("pods", operations=("DELETE",))]}, "validations": [told]}
+    reported = validation("false", messageExpression="'grace ' + string(request.options.gracePeriodSeconds)")
+    spec = {"matchConstraints": {"resourceRules": [rule("pods", operations=("DELETE",))]}, "validations": [reported]}
     with policy(api, "grace", namespace, spec, {"validationActions": ["Warn"]}):
         for path, grace in ("p", 70), ("p", 70), ("p?gracePeriodSeconds=5", 5), ("unbound?gracePeriodSeconds=5", 0):
             assert api.delete(f"{pods}/{path}").headers["warning"].endswith(f'grace {grace}"')

@@ -12,10 +12,10 @@ import httpx
 import pytest
 
 from apimachinery import Obj
-from tests.integration.apiserver.custom_kinds import collection, crontab, definition, establish, version
+from tests.integration.apiserver.crd_helpers import collection, crontab, definition, establish, version
 from tests.integration.apiserver.test_verbs import config_map, pod
 from tests.integration.cluster_parts import caught_up
-from tests.integration.https_server import Answer, HttpsServer, Request
+from tests.integration.https_server import HttpsServer, Request, StubResponse
 from tests.integration.ports import free_port
 
 REGISTRATION = "/apis/admissionregistration.k8s.io/v1"
@@ -26,10 +26,10 @@ Verdict = Callable[[Obj], Obj]
 def webhook(verdict: Verdict, review: str = "v1") -> HttpsServer:
     """A webhook server that answers each review with the result of `verdict` for its request."""
 
-    def answer(request: Request) -> Answer:
-        asked = request.object["request"]
-        response = {"uid": asked["uid"], **verdict(asked)}
-        return Answer(
+    def answer(request: Request) -> StubResponse:
+        requested = request.object["request"]
+        response = {"uid": requested["uid"], **verdict(requested)}
+        return StubResponse(
             200, {"kind": "AdmissionReview", "apiVersion": f"admission.k8s.io/{review}", "response": response}
         )
 
@@ -57,8 +57,8 @@ def registered(api: httpx.Client, kind: str, name: str, namespace: str, *hooks: 
     in_namespace = {"matchLabels": {"kubernetes.io/metadata.name": namespace}}
     defaults = {"sideEffects": "None", "admissionReviewVersions": ["v1"], "namespaceSelector": in_namespace}
     body = {"metadata": {"name": name}, "webhooks": [{**defaults, **hook} for hook in hooks]}
-    made = api.post(f"{REGISTRATION}/{plural}", json=body)
-    assert made.status_code == 201, made.text
+    created = api.post(f"{REGISTRATION}/{plural}", json=body)
+    assert created.status_code == 201, created.text
     caught_up(api)
     try:
         yield
@@ -77,45 +77,49 @@ def maps(namespace: str) -> str:
     return f"/api/v1/namespaces/{namespace}/configmaps"
 
 
-def test_what_a_webhook_is_asked(api: httpx.Client, namespace: str, maps: str) -> None:
+def test_admission_review_contents(api: httpx.Client, namespace: str, maps: str) -> None:
     with webhook(allow) as server, registered(api, "validating", "asked", namespace, hook(server)):
         assert api.post(f"{maps}?fieldManager=me", json=config_map("m", a="1")).status_code == 201
         review = server.requests[-1].object
         assert (review["kind"], review["apiVersion"]) == ("AdmissionReview", "admission.k8s.io/v1")
-        asked = review["request"]
-        assert asked["kind"] == asked["requestKind"] == {"group": "", "version": "v1", "kind": "ConfigMap"}
-        assert asked["resource"] == asked["requestResource"] == {"group": "", "version": "v1", "resource": "configmaps"}
-        assert (asked["name"], asked["namespace"], asked["operation"]) == ("m", namespace, "CREATE")
-        assert "cluster-admins" in asked["userInfo"]["groups"]
-        assert asked["object"]["data"] == {"a": "1"}
-        assert (asked["object"]["kind"], asked["object"]["apiVersion"]) == ("ConfigMap", "v1")
-        assert asked["object"]["metadata"]["uid"]
-        assert asked["oldObject"] is None
-        assert asked["dryRun"] is False
-        assert asked["options"] == {"kind": "CreateOptions", "apiVersion": "meta.k8s.io/v1", "fieldManager": "me"}
-        assert "subResource" not in asked
+        requested = review["request"]
+        assert requested["kind"] == requested["requestKind"] == {"group": "", "version": "v1", "kind": "ConfigMap"}
+        assert (
+            requested["resource"]
+            == requested["requestResource"]
+            == {"group": "", "version": "v1", "resource": "configmaps"}
+        )
+        assert (requested["name"], requested["namespace"], requested["operation"]) == ("m", namespace, "CREATE")
+        assert "cluster-admins" in requested["userInfo"]["groups"]
+        assert requested["object"]["data"] == {"a": "1"}
+        assert (requested["object"]["kind"], requested["object"]["apiVersion"]) == ("ConfigMap", "v1")
+        assert requested["object"]["metadata"]["uid"]
+        assert requested["oldObject"] is None
+        assert requested["dryRun"] is False
+        assert requested["options"] == {"kind": "CreateOptions", "apiVersion": "meta.k8s.io/v1", "fieldManager": "me"}
+        assert "subResource" not in requested
         assert server.requests[-1].path.endswith("?timeout=10s")
         api.patch(f"{maps}/m?timeout=3s", json={"data": {"a": "2"}}, headers=MERGE)
         assert server.requests[-1].path.endswith("?timeout=3s"), (
             "the webhook need not work longer than the client waits"
         )
-        asked = server.requests[-1].object["request"]
-        assert (asked["operation"], asked["options"]["kind"]) == ("UPDATE", "UpdateOptions")
-        assert (asked["oldObject"]["data"], asked["object"]["data"]) == ({"a": "1"}, {"a": "2"})
+        requested = server.requests[-1].object["request"]
+        assert (requested["operation"], requested["options"]["kind"]) == ("UPDATE", "UpdateOptions")
+        assert (requested["oldObject"]["data"], requested["object"]["data"]) == ({"a": "1"}, {"a": "2"})
         # The webhook is called for each object, but the request names none.
         options = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"}
         api.request("DELETE", maps, json=options)
-        asked = server.requests[-1].object["request"]
-        assert (asked["operation"], "name" in asked, asked["object"]) == ("DELETE", False, None)
-        assert (asked["oldObject"]["metadata"]["name"], asked["oldObject"]["data"]) == ("m", {"a": "2"})
-        assert asked["options"] == {**options, "apiVersion": "meta.k8s.io/v1"}
+        requested = server.requests[-1].object["request"]
+        assert (requested["operation"], "name" in requested, requested["object"]) == ("DELETE", False, None)
+        assert (requested["oldObject"]["metadata"]["name"], requested["oldObject"]["data"]) == ("m", {"a": "2"})
+        assert requested["options"] == {**options, "apiVersion": "meta.k8s.io/v1"}
         count = len(server.requests)
         api.get(maps)
         assert len(server.requests) == count
 
 
-def test_refusals_and_warnings(api: httpx.Client, namespace: str, maps: str) -> None:
-    answers: Iterator[Obj] = iter(
+def test_denials_and_warnings(api: httpx.Client, namespace: str, maps: str) -> None:
+    responses: Iterator[Obj] = iter(
         [
             {"allowed": False, "status": {"message": "not today", "reason": "Nope", "code": 402}},
             {"allowed": False},
@@ -123,7 +127,7 @@ def test_refusals_and_warnings(api: httpx.Client, namespace: str, maps: str) -> 
         ]
     )
     with (
-        webhook(lambda asked: next(answers)) as server,
+        webhook(lambda asked: next(responses)) as server,
         registered(api, "validating", "refusing", namespace, hook(server)),
     ):
         refused = api.post(maps, json=config_map("a"))
@@ -135,12 +139,12 @@ def test_refusals_and_warnings(api: httpx.Client, namespace: str, maps: str) -> 
         assert refused.json()["message"] == (
             'admission webhook "one.example.org" denied the request without explanation'
         )
-        made = api.post(maps, json=config_map("a"))
-        assert made.status_code == 201
-        assert made.headers["warning"] == '299 - "mind the gap"'
+        created = api.post(maps, json=config_map("a"))
+        assert created.status_code == 201
+        assert created.headers["warning"] == '299 - "mind the gap"'
 
 
-def test_mutations_are_made_in_order_and_seen_again(api: httpx.Client, namespace: str, maps: str) -> None:
+def test_mutations_are_ordered_and_reinvoked(api: httpx.Client, namespace: str, maps: str) -> None:
     def first(asked: Obj) -> Obj:
         count = int((asked["object"].get("data") or {}).get("first", "0"))
         return patch({"op": "add", "path": "/data/first", "value": str(count + 1)})
@@ -159,17 +163,17 @@ def test_mutations_are_made_in_order_and_seen_again(api: httpx.Client, namespace
             hook(two, "a.example.org", admissionReviewVersions=["v1beta1"], rules=[rule(operations=("CREATE",))]),
         )
         with registered(api, "mutating", "mutating", namespace, *hooks):
-            made = api.post(maps, json={"metadata": {"generateName": "m-"}, "data": {"x": "y"}}).json()
-        assert made["data"] == {"x": "y", "first": "2", "second": "1"}
+            created = api.post(maps, json={"metadata": {"generateName": "m-"}, "data": {"x": "y"}}).json()
+        assert created["data"] == {"x": "y", "first": "2", "second": "1"}
         assert len(two.requests) == 1
-        asked = one.requests[0].object["request"]
-        assert "name" not in asked
-        assert "uid" not in asked["object"]["metadata"]
+        requested = one.requests[0].object["request"]
+        assert "name" not in requested
+        assert "uid" not in requested["object"]["metadata"]
         assert two.requests[0].object["apiVersion"] == "admission.k8s.io/v1beta1"
-        assert api.get(f"{maps}/{made['metadata']['name']}").json()["data"] == made["data"]
+        assert api.get(f"{maps}/{created['metadata']['name']}").json()["data"] == created["data"]
 
 
-def test_what_was_mutated_is_defaulted_and_validated(api: httpx.Client, namespace: str) -> None:
+def test_mutated_object_is_defaulted_and_validated(api: httpx.Client, namespace: str) -> None:
     def verdict(asked: Obj) -> Obj:
         container = {"name": "extra" if asked["name"] == "good" else "", "image": "i"}
         return patch({"op": "add", "path": "/spec/containers/-", "value": container})
@@ -178,14 +182,14 @@ def test_what_was_mutated_is_defaulted_and_validated(api: httpx.Client, namespac
     with webhook(verdict) as server:
         config = hook(server, rules=[rule("pods", operations=("CREATE",))])
         with registered(api, "mutating", "pods", namespace, config):
-            made = api.post(pods, json=pod("good")).json()
-            assert made["spec"]["containers"][1]["terminationMessagePath"] == "/dev/termination-log"
+            created = api.post(pods, json=pod("good")).json()
+            assert created["spec"]["containers"][1]["terminationMessagePath"] == "/dev/termination-log"
             refused = api.post(pods, json=pod("bad"))
             assert refused.status_code == 422
             assert "spec.containers[1].name: Required value" in refused.json()["message"]
 
 
-def test_what_happens_when_nobody_answers(api: httpx.Client, namespace: str, maps: str) -> None:
+def test_failure_policy_for_unreachable_webhook(api: httpx.Client, namespace: str, maps: str) -> None:
     port = free_port()
     config = {"url": f"https://127.0.0.1:{port}/x"}
     ignored = {"name": "off.example.org", "clientConfig": config, "rules": [rule()], "failurePolicy": "Ignore"}
@@ -205,12 +209,12 @@ def test_dry_runs_are_only_for_webhooks_without_side_effects(api: httpx.Client, 
         config = hook(server, sideEffects="NoneOnDryRun", admissionReviewVersions=["v1beta1"])
         with registered(api, "validating", "dry", namespace, config):
             assert api.post(f"{maps}?dryRun=All", json=config_map("a")).status_code == 201
-            asked = server.requests[-1].object["request"]
-            assert asked["dryRun"] is True
-            assert asked["options"]["dryRun"] == ["All"]
+            requested = server.requests[-1].object["request"]
+            assert requested["dryRun"] is True
+            assert requested["options"]["dryRun"] == ["All"]
 
 
-def test_whom_selectors_leave_out(api: httpx.Client, namespace: str, maps: str) -> None:
+def test_selectors_exclude_objects(api: httpx.Client, namespace: str, maps: str) -> None:
     selector = {"matchLabels": {"seen": "yes"}}
     with (
         webhook(allow) as server,
@@ -238,22 +242,20 @@ def test_another_version_of_a_resource_is_converted(api: httpx.Client, namespace
     only_v2 = {**rule("horizontalpodautoscalers", "autoscaling"), "apiVersions": ["v2"]}
     with webhook(verdict) as server:
         with registered(api, "mutating", "converted", namespace, hook(server, rules=[only_v2])):
-            made = api.post(f"/apis/autoscaling/v1/{path}", json=body).json()
-        assert made["spec"]["maxReplicas"] == 7
-        assert made["spec"]["targetCPUUtilizationPercentage"] == 50
-        asked = server.requests[0].object["request"]
-        assert (asked["kind"]["version"], asked["requestKind"]["version"]) == ("v2", "v1")
-        assert asked["object"]["apiVersion"] == "autoscaling/v2"
-        assert asked["object"]["spec"]["metrics"][0]["resource"]["name"] == "cpu"
+            created = api.post(f"/apis/autoscaling/v1/{path}", json=body).json()
+        assert created["spec"]["maxReplicas"] == 7
+        assert created["spec"]["targetCPUUtilizationPercentage"] == 50
+        requested = server.requests[0].object["request"]
+        assert (requested["kind"]["version"], requested["requestKind"]["version"]) == ("v2", "v1")
+        assert requested["object"]["apiVersion"] == "autoscaling/v2"
+        assert requested["object"]["spec"]["metrics"][0]["resource"]["name"] == "cpu"
         api.delete(f"/apis/autoscaling/v1/{path}/h")
         with registered(api, "mutating", "exact", namespace, hook(server, rules=[only_v2], matchPolicy="Exact")):
             assert api.post(f"/apis/autoscaling/v1/{path}", json=body).json()["spec"]["maxReplicas"] == 3
 
 
 @pytest.mark.parametrize("served", [True, False])
-def test_custom_kinds_are_mutated_in_the_version_that_a_rule_names(
-    api: httpx.Client, namespace: str, served: bool
-) -> None:
+def test_custom_resources_are_mutated_in_rule_version(api: httpx.Client, namespace: str, served: bool) -> None:
     group = establish(api, definition(version("v1"), {**version("v2", storage=False), "served": served}))
 
     def verdict(asked: Obj) -> Obj:
@@ -264,10 +266,10 @@ def test_custom_kinds_are_mutated_in_the_version_that_a_rule_names(
 
     only_v2 = {**rule("crontabs", group), "apiVersions": ["v2"]}
     with webhook(verdict) as server, registered(api, "mutating", "custom", namespace, hook(server, rules=[only_v2])):
-        made = api.post(collection(group, namespace), json=crontab(group, "c"))
-    assert made.status_code == 201, made.text
-    assert made.json()["apiVersion"] == f"{group}/v1"
-    assert made.json()["spec"] == {"cron": "* * * * *", "color": "v2", "replicas": 1}
+        created = api.post(collection(group, namespace), json=crontab(group, "c"))
+    assert created.status_code == 201, created.text
+    assert created.json()["apiVersion"] == f"{group}/v1"
+    assert created.json()["spec"] == {"cron": "* * * * *", "color": "v2", "replicas": 1}
     assert server.requests[0].object["request"]["object"]["apiVersion"] == f"{group}/v2"
 
 
@@ -291,9 +293,9 @@ def test_a_null_from_a_webhook_is_there_until_a_custom_object_is_stored(
     url = collection(group, namespace)
     rules = [rule(resource, group, apiVersions=[seen]) for resource in ("crontabs/*", "crontabs")]
     with webhook(verdict) as server, registered(api, "mutating", "nulls", namespace, hook(server, rules=rules)):
-        made = api.post(url, json=crontab(group, "c"))
-        assert made.json().get("spec") == {"text": "a"}, made.text
-        noted = api.put(f"{url}/c/status", json=made.json())
+        created = api.post(url, json=crontab(group, "c"))
+        assert created.json().get("spec") == {"text": "a"}, created.text
+        noted = api.put(f"{url}/c/status", json=created.json())
         assert noted.json().get("status") == {"text": "a"}, noted.text
         assert api.get(f"{url}/c").json() == noted.json()
 
@@ -314,16 +316,21 @@ def test_subresources_and_connections(api: httpx.Client, namespace: str) -> None
             assert api.post(deployments, json=body).status_code == 201
             assert not server.requests
             assert api.patch(f"{deployments}/d/scale", json={"spec": {"replicas": 2}}, headers=MERGE).status_code == 200
-            asked = server.requests[0].object["request"]
-            assert (asked["subResource"], asked["resource"]["resource"]) == ("scale", "deployments")
-            assert asked["oldObject"]["kind"] == "Scale"
+            requested = server.requests[0].object["request"]
+            assert (requested["subResource"], requested["resource"]["resource"]) == ("scale", "deployments")
+            assert requested["oldObject"]["kind"] == "Scale"
             assert api.patch(f"{deployments}/d/scale", json={"spec": {"replicas": 5}}, headers=MERGE).status_code == 400
             pods = f"/api/v1/namespaces/{namespace}/pods"
             api.post(pods, json=pod("p"))
             refused = api.post(f"{pods}/p/attach?stdin=true&container=c")
             assert "attaching is not allowed" in refused.json()["message"]
-            asked = server.requests[-1].object["request"]
-            assert asked["object"] == {"kind": "PodAttachOptions", "apiVersion": "v1", "stdin": True, "container": "c"}
+            requested = server.requests[-1].object["request"]
+            assert requested["object"] == {
+                "kind": "PodAttachOptions",
+                "apiVersion": "v1",
+                "stdin": True,
+                "container": "c",
+            }
             eviction = {
                 "apiVersion": "policy/v1",
                 "kind": "Eviction",
@@ -392,18 +399,18 @@ def test_webhooks_never_decide_about_webhooks(api: httpx.Client) -> None:
     assert api.delete(f"{path}/{name}").status_code == 200
 
 
-def test_a_webhook_that_spoils_managed_fields_is_put_right(api: httpx.Client, namespace: str, maps: str) -> None:
+def test_managed_fields_corrupted_by_webhook_are_restored(api: httpx.Client, namespace: str, maps: str) -> None:
     """Old ones drop the parts of managedFields that they do not know."""
     entry = "/metadata/managedFields/0"
     spoil = patch(*({"op": "remove", "path": f"{entry}/{name}"} for name in ("apiVersion", "fieldsType", "fieldsV1")))
     with webhook(lambda asked: spoil) as server, registered(api, "mutating", "old", namespace, hook(server)):
-        made = api.post(f"{maps}?fieldManager=me", json=config_map("m", a="1"))
-        assert "managedFields was in an invalid state after admission" in made.headers["warning"]
-        (kept,) = made.json()["metadata"]["managedFields"]
+        created = api.post(f"{maps}?fieldManager=me", json=config_map("m", a="1"))
+        assert "managedFields was in an invalid state after admission" in created.headers["warning"]
+        (kept,) = created.json()["metadata"]["managedFields"]
         assert (kept["manager"], kept["apiVersion"], kept["fieldsV1"]) == ("me", "v1", {"f:data": {".": {}, "f:a": {}}})
 
 
-def test_webhooks_judge_reviews(api: httpx.Client, namespace: str) -> None:
+def test_webhooks_apply_to_reviews(api: httpx.Client, namespace: str) -> None:
     deny = {"allowed": False, "status": {"message": "not here"}}
     reviews = rule("localsubjectaccessreviews", "authorization.k8s.io")
     hooked = webhook(lambda asked: deny)
@@ -411,5 +418,5 @@ def test_webhooks_judge_reviews(api: httpx.Client, namespace: str) -> None:
         body = {"spec": {"user": "anna", "resourceAttributes": {"namespace": namespace, "verb": "get"}}}
         path = f"/apis/authorization.k8s.io/v1/namespaces/{namespace}/localsubjectaccessreviews"
         assert "not here" in api.post(path, json=body).json()["message"]
-        asked = server.requests[-1].object["request"]
-        assert (asked["operation"], asked["object"]["spec"]["user"]) == ("CREATE", "anna")
+        requested = server.requests[-1].object["request"]
+        assert (requested["operation"], requested["object"]["spec"]["user"]) == ("CREATE", "anna")

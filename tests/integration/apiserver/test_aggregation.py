@@ -13,7 +13,7 @@ import pytest
 
 from apimachinery import Obj
 from tests.integration.cluster_parts import ApiServer
-from tests.integration.https_server import Answer, HttpsServer, Request
+from tests.integration.https_server import HttpsServer, Request, StubResponse
 from tests.waiting import eventually
 
 APISERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
@@ -43,28 +43,32 @@ def beats() -> Iterator[bytes]:
         time.sleep(0.05)
 
 
-def extension(request: Request) -> Answer:
+def extension(request: Request) -> StubResponse:
     """A small server with one kind, which only supports legacy discovery."""
     path = request.path.partition("?")[0]
     if path == ROOT:
-        return Answer(200, {"kind": "APIResourceList", "groupVersion": f"{GROUP}/{VERSION}", "resources": [FLUNDERS]})
+        return StubResponse(
+            200, {"kind": "APIResourceList", "groupVersion": f"{GROUP}/{VERSION}", "resources": [FLUNDERS]}
+        )
     if path == "/openapi/v3":
-        return Answer(200, {"paths": {ROOT[1:]: {"serverRelativeURL": f"/openapi/v3{ROOT}?hash=1"}}})
+        return StubResponse(200, {"paths": {ROOT[1:]: {"serverRelativeURL": f"/openapi/v3{ROOT}?hash=1"}}})
     if path == f"/openapi/v3{ROOT}":
-        return Answer(200, {"openapi": "3.0.0", "paths": {f"{ROOT}/flunders": {}}})
+        return StubResponse(200, {"openapi": "3.0.0", "paths": {f"{ROOT}/flunders": {}}})
     if path == "/openapi/v2":
         item = {"get": {"responses": {"200": {"schema": {"$ref": "#/definitions/flunder"}}}}}
         definitions = {"flunder": {"type": "object"}, "unused": {"type": "object"}}
-        return Answer(
+        return StubResponse(
             200, {"swagger": "2.0", "paths": {f"{ROOT}/flunders": item, "/x": {}}, "definitions": definitions}
         )
     if path == f"{ROOT}/stream":
-        return Answer(pieces=two_pieces())
+        return StubResponse(pieces=two_pieces())
     if path == f"{ROOT}/beats":
-        return Answer(pieces=beats())
+        return StubResponse(pieces=beats())
     if path.startswith(f"{ROOT}/"):
-        return Answer(418 if request.method == "DELETE" else 200, {"method": request.method, "path": request.path})
-    return Answer(404, {"kind": "Status", "status": "Failure", "code": 404})
+        return StubResponse(
+            418 if request.method == "DELETE" else 200, {"method": request.method, "path": request.path}
+        )
+    return StubResponse(404, {"kind": "Status", "status": "Failure", "code": 404})
 
 
 def last(other: HttpsServer, path: str) -> Request:
@@ -83,10 +87,10 @@ def other(api: httpx.Client, namespace: str) -> Iterator[HttpsServer]:
     """Registers a server behind a Service, and waits until it counts as available."""
     with HttpsServer(extension, dns=[f"api.{namespace}.svc"]) as server:
         spec = {"type": "ExternalName", "externalName": "localhost"}
-        made = api.post(f"/api/v1/namespaces/{namespace}/services", json={"metadata": {"name": "api"}, "spec": spec})
-        assert made.status_code == 201, made.text
-        made = api.post(APISERVICES, json=api_service(namespace, server))
-        assert made.status_code == 201, made.text
+        created = api.post(f"/api/v1/namespaces/{namespace}/services", json={"metadata": {"name": "api"}, "spec": spec})
+        assert created.status_code == 201, created.text
+        created = api.post(APISERVICES, json=api_service(namespace, server))
+        assert created.status_code == 201, created.text
         eventually(lambda: available(api).get("status") == "True")
         eventually(lambda: api.get(f"{ROOT}/x").status_code == 200)
         yield server
@@ -107,7 +111,7 @@ def api_service(namespace: str, server: HttpsServer) -> Obj:
     }
 
 
-def test_requests_go_to_the_other_server(server: ApiServer, api: httpx.Client, other: HttpsServer) -> None:
+def test_requests_are_proxied_to_extension_server(server: ApiServer, api: httpx.Client, other: HttpsServer) -> None:
     found = api.get(f"{ROOT}/namespaces/a/flunders/f?x=%2F&y", headers={"authorization": "Bearer secret"})
     assert found.json() == {"method": "GET", "path": f"{ROOT}/namespaces/a/flunders/f?x=%2F&y"}
     assert found.headers["x-kubernetes-pf-flowschema-uid"]
@@ -127,16 +131,16 @@ def test_requests_go_to_the_other_server(server: ApiServer, api: httpx.Client, o
 
 def test_streams_come_piece_by_piece(api: httpx.Client, other: HttpsServer) -> None:
     del other
-    with api.stream("GET", f"{ROOT}/stream?watch=1") as answer:
-        pieces = answer.iter_raw()
+    with api.stream("GET", f"{ROOT}/stream?watch=1") as response:
+        pieces = response.iter_raw()
         assert next(pieces) == b'{"n":1}\n'
         go_on.set()
         assert next(pieces) == b'{"n":2}\n'
 
 
-def test_a_client_that_leaves_takes_the_connection_along(api: httpx.Client, other: HttpsServer) -> None:
-    with api.stream("GET", f"{ROOT}/beats?watch=1") as answer:
-        assert next(answer.iter_raw()).startswith(b"{}")
+def test_client_disconnect_closes_backend_connection(api: httpx.Client, other: HttpsServer) -> None:
+    with api.stream("GET", f"{ROOT}/beats?watch=1") as response:
+        assert next(response.iter_raw()).startswith(b"{}")
         connection = last(other, f"{ROOT}/beats?watch=1").connection
         assert connection not in other.ended
     eventually(lambda: connection in other.ended)
@@ -226,7 +230,7 @@ def test_an_apiservice_that_loses_its_service_is_local(api: httpx.Client, other:
     assert api.get(f"{ROOT}/x").status_code == 404
 
 
-def test_apiservices_of_what_is_answered_here(api: httpx.Client) -> None:
+def test_local_apiservices_are_registered(api: httpx.Client) -> None:
     def all_there() -> Obj | None:
         found = {one["metadata"]["name"]: one for one in api.get(APISERVICES).json()["items"]}
         return found if {"v1.", "v1.apps", "v2.autoscaling"} <= found.keys() else None

@@ -27,12 +27,12 @@ async def test_kubernetes_asyncio(server: ApiServer, namespace: str) -> None:
     async with client.ApiClient(settings) as connection:
         core: Any = client.CoreV1Api(connection)
         body: Any = client.V1ConfigMap(metadata=client.V1ObjectMeta(name="c", labels={"a": "b"}), data={"a": "1"})
-        made = await core.create_namespaced_config_map(namespace, body)
+        created = await core.create_namespaced_config_map(namespace, body)
         seen: list[tuple[str, str]] = []
         watched = watch.Watch().stream(
             core.list_namespaced_config_map,
             namespace,
-            resource_version=made.metadata.resource_version,
+            resource_version=created.metadata.resource_version,
             timeout_seconds=60,
         )
 
@@ -72,8 +72,8 @@ def deployment(namespace: str) -> Any:
 
 def test_lightkube(server: ApiServer, namespace: str) -> None:
     kube: Any = Client(config=lightkube_config(server), namespace=namespace, field_manager="lightkube")
-    made = kube.create(deployment(namespace))
-    assert (made.spec.replicas, made.spec.strategy.type) == (1, "RollingUpdate")
+    created = kube.create(deployment(namespace))
+    assert (created.spec.replicas, created.spec.strategy.type) == (1, "RollingUpdate")
     scale = kube.get(Deployment.Scale, "web")
     scale.spec.replicas = 3
     assert kube.replace(scale, "web").spec.replicas == 3

@@ -52,11 +52,11 @@ class Log:
 
 @pytest.fixture(scope="module")
 def audit_log(tmp_path_factory: pytest.TempPathFactory, shared_store: Store, encryption: str) -> Iterator[Log]:
-    folder = tmp_path_factory.mktemp("audited")
-    policy, path = folder / "policy.yaml", folder / "log" / "audit.log"
+    directory = tmp_path_factory.mktemp("audited")
+    policy, path = directory / "policy.yaml", directory / "log" / "audit.log"
     policy.write_text(POLICY)
     flags = (f"--audit-policy-file={policy}", f"--audit-log-path={path}")
-    with start_apiserver(folder, shared_store.url, encryption, *flags) as running:
+    with start_apiserver(directory, shared_store.url, encryption, *flags) as running:
         yield Log(running, path)
 
 
@@ -70,12 +70,12 @@ def marked(name: str, **more: str) -> dict[str, str]:
     return {"audit-id": name, **more}
 
 
-def test_an_event_says_who_asked_for_what_and_what_came_of_it(audit_log: Log, client: httpx.Client) -> None:
+def test_event_records_user_request_and_result(audit_log: Log, client: httpx.Client) -> None:
     body = {"metadata": {"name": "audited-1"}, "stringData": {"password": "hunter2"}}
     headers = marked("create-secret", **{"user-agent": "probe/1", "x-forwarded-for": "192.0.2.7, nonsense"})
-    answer = client.post("/api/v1/namespaces/default/secrets?fieldManager=me", json=body, headers=headers)
-    assert answer.status_code == 201
-    assert answer.headers["audit-id"] == "create-secret"
+    response = client.post("/api/v1/namespaces/default/secrets?fieldManager=me", json=body, headers=headers)
+    assert response.status_code == 201
+    assert response.headers["audit-id"] == "create-secret"
     (event,) = audit_log.of("create-secret")
     assert list(event)[:6] == ["kind", "apiVersion", "level", "auditID", "stage", "requestURI"]
     assert (event["kind"], event["apiVersion"]) == ("Event", "audit.k8s.io/v1")
@@ -98,11 +98,11 @@ def test_an_event_says_who_asked_for_what_and_what_came_of_it(audit_log: Log, cl
 
 def test_bodies_are_written_at_their_level_and_without_managed_fields(audit_log: Log, client: httpx.Client) -> None:
     path = "/api/v1/namespaces/default/configmaps"
-    answer = client.post(path, json={"metadata": {"name": "audited-2"}, "data": {"a": "b"}}, headers=marked("create"))
-    assert answer.json()["metadata"]["managedFields"]
+    response = client.post(path, json={"metadata": {"name": "audited-2"}, "data": {"a": "b"}}, headers=marked("create"))
+    assert response.json()["metadata"]["managedFields"]
     (event,) = audit_log.of("create")
     assert event["requestObject"]["data"] == {"a": "b"}
-    assert event["responseObject"]["metadata"]["uid"] == answer.json()["metadata"]["uid"]
+    assert event["responseObject"]["metadata"]["uid"] == response.json()["metadata"]["uid"]
     assert "managedFields" not in event["responseObject"]["metadata"]
     client.get(path, params={"pretty": "true"}, headers=marked("list"))
     (event,) = audit_log.of("list")
@@ -151,7 +151,7 @@ def test_an_applied_configuration_and_options_of_a_deletion_are_bodies(audit_log
     assert event["responseStatus"]["status"] == "Success"
 
 
-def test_a_refusal_is_told_with_its_reason(audit_log: Log) -> None:
+def test_denial_is_logged_with_reason(audit_log: Log) -> None:
     with audit_log.server.http("bob", ()) as bob:
         assert bob.get("/api/v1/namespaces/default/secrets/x", headers=marked("refused")).status_code == 403
     (event,) = audit_log.of("refused")
@@ -161,7 +161,7 @@ def test_a_refusal_is_told_with_its_reason(audit_log: Log) -> None:
     assert event["annotations"]["authorization.k8s.io/decision"] == "forbid"
 
 
-def test_who_cannot_be_told_is_nobody_and_gets_one_event(audit_log: Log) -> None:
+def test_failed_authentication_logs_single_event_without_user(audit_log: Log) -> None:
     with audit_log.server.anonymous() as stranger:
         headers = marked("stranger", authorization="Bearer of-nothing")
         assert stranger.get("/api/v1/namespaces/default/secrets", headers=headers).status_code == 401
@@ -180,7 +180,7 @@ def test_impersonation_names_both(audit_log: Log, client: httpx.Client) -> None:
     assert event["authenticationMetadata"] == {"impersonationConstraint": "impersonate:user-info"}
 
 
-def test_the_user_of_a_token_can_be_traced_to_who_asked_for_it(audit_log: Log, client: httpx.Client) -> None:
+def test_token_use_is_traceable_to_requester(audit_log: Log, client: httpx.Client) -> None:
     accounts = "/api/v1/namespaces/default/serviceaccounts"
     client.post(accounts, json={"metadata": {"name": "traced"}})
     token = client.post(f"{accounts}/traced/token", json={"spec": {}}, headers=marked("issue")).json()["status"][
@@ -193,7 +193,7 @@ def test_the_user_of_a_token_can_be_traced_to_who_asked_for_it(audit_log: Log, c
     assert issued["annotations"]["authentication.kubernetes.io/issued-credential-id"] == credential
 
 
-def test_a_watch_has_an_event_when_it_begins_and_one_when_it_ends(audit_log: Log, client: httpx.Client) -> None:
+def test_watch_logs_start_and_completion(audit_log: Log, client: httpx.Client) -> None:
     path = "/api/v1/namespaces/default/pods"
     with client.stream("GET", path, params={"watch": "1", "timeoutSeconds": "60"}, headers=marked("watching")):
         (event,) = audit_log.of("watching")
@@ -203,7 +203,7 @@ def test_a_watch_has_an_event_when_it_begins_and_one_when_it_ends(audit_log: Log
     assert started["requestReceivedTimestamp"] == ended["requestReceivedTimestamp"]
 
 
-def test_what_the_policy_leaves_out_is_not_written(audit_log: Log, client: httpx.Client) -> None:
+def test_requests_excluded_by_policy_are_not_logged(audit_log: Log, client: httpx.Client) -> None:
     client.get("/version", headers=marked("version"))
     client.delete("/api/v1/namespaces/default/pods/none", headers=marked("no-rule"))
     client.get("/apis", headers=marked("last"))
@@ -229,8 +229,8 @@ def test_admission_leaves_annotations(audit_log: Log, client: httpx.Client) -> N
     account = {"metadata": {"name": "default"}}
     client.post("/api/v1/namespaces/audited-pods/serviceaccounts", json=account)
     pod = {"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
-    answer = client.post("/api/v1/namespaces/audited-pods/pods", json=pod, headers=marked("pod"))
-    assert answer.status_code == 201, answer.text
+    response = client.post("/api/v1/namespaces/audited-pods/pods", json=pod, headers=marked("pod"))
+    assert response.status_code == 201, response.text
     (event,) = audit_log.of("pod")
     assert event["annotations"]["pod-security.kubernetes.io/enforce-policy"] == "privileged:latest"
     violations = event["annotations"]["pod-security.kubernetes.io/audit-violations"]

@@ -113,9 +113,9 @@ def test_a_bulk_apply(kubectl: Run) -> None:
     assert first.stdout.count(" created\n") == RELEASE
     again = kubectl("apply", "-f", "-", text=text)
     assert again.returncode == 0, again.stderr
-    said = [line.rpartition(" ")[2] for line in again.stdout.splitlines()]
+    output = [line.rpartition(" ")[2] for line in again.stdout.splitlines()]
     # stringData cannot be read back, so kubectl patches each secret.
-    assert (said.count("unchanged"), said.count("configured")) == (RELEASE * 4 // 5, RELEASE // 5)
+    assert (output.count("unchanged"), output.count("configured")) == (RELEASE * 4 // 5, RELEASE // 5)
     pruned = kubectl("apply", "--prune", "-l", "release=r", "-f", "-", text=release(RELEASE // 2))
     assert pruned.returncode == 0, pruned.stderr
     assert pruned.stdout.count(" pruned\n") == RELEASE // 2 * 4 // 5  # ServiceAccounts are not deleted

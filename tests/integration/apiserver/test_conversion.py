@@ -12,7 +12,7 @@ import pytest
 
 from apimachinery import Obj
 from tests.integration.apiserver.conversion_webhook import ConversionWebhook
-from tests.integration.apiserver.custom_kinds import (
+from tests.integration.apiserver.crd_helpers import (
     APPLY,
     DEFINITIONS,
     MERGE,
@@ -60,8 +60,8 @@ def test_objects_are_read_and_written_in_both_versions(
     assert (request["desiredAPIVersion"], len(request["objects"])) == (f"{group}/v2", 1)
     written = crontab(group, "b", "v2", schedule="2 * * * *")
     del written["spec"]["cron"]
-    made = api.post(new, json=written).json()
-    assert (made["spec"], made["metadata"]["labels"]) == ({"schedule": "2 * * * *"}, {"converted": "yes"})
+    created = api.post(new, json=written).json()
+    assert (created["spec"], created["metadata"]["labels"]) == ({"schedule": "2 * * * *"}, {"converted": "yes"})
     assert api.get(f"{old}/b").json()["spec"] == {"cron": "2 * * * *"}
     listed = api.get(f"{new}?fieldSelector=spec.schedule%3D2+*+*+*+*").json()
     assert [one["metadata"]["name"] for one in listed["items"]] == ["b"]
@@ -105,11 +105,11 @@ def store_as_v2(api: httpx.Client, made: Obj, *names: str) -> None:
 def test_objects_stored_in_different_versions_are_listed_alike(
     api: httpx.Client, namespace: str, hook: ConversionWebhook
 ) -> None:
-    made = converted(hook)
-    group = establish(api, made)
+    created = converted(hook)
+    group = establish(api, created)
     old, new = collection(group, namespace), collection(group, namespace, "v2")
     api.post(old, json=crontab(group, "a", cron="1"))
-    store_as_v2(api, made, "v1", "v2")
+    store_as_v2(api, created, "v1", "v2")
     api.post(old, json=crontab(group, "b", cron="2"))
     for path, field in ((old, "cron"), (new, "schedule")):
         items = api.get(path).json()["items"]
@@ -121,35 +121,35 @@ def test_a_write_that_changes_nothing_moves_an_object_to_the_storage_version(
     api: httpx.Client, namespace: str, hook: ConversionWebhook, through: str
 ) -> None:
     """So operators migrate their objects, before they remove the old version."""
-    made = converted(hook)
-    group = establish(api, made)
+    created = converted(hook)
+    group = establish(api, created)
     body = crontab(group, "a", cron="1")
     body["metadata"]["labels"] = {"converted": "yes"}  # or the webhook's own label would be a change
     api.post(collection(group, namespace), json=body)
-    store_as_v2(api, made, "v1", "v2")
+    store_as_v2(api, created, "v1", "v2")
     path = f"{collection(group, namespace, through)}/a"
     moved = api.patch(path, json={}, headers=MERGE).json()
     assert api.patch(path, json={}, headers=MERGE).json() == moved, "once is enough"
-    status = f"{DEFINITIONS}/{made['metadata']['name']}/status"
+    status = f"{DEFINITIONS}/{created['metadata']['name']}/status"
     assert api.patch(status, json={"status": {"storedVersions": ["v2"]}}, headers=MERGE).status_code == 200
-    store_as_v2(api, made, "v2")
+    store_as_v2(api, created, "v2")
     found = api.get(f"{collection(group, namespace, 'v2')}/a")
     assert found.json().get("spec") == {"schedule": "1"}, found.text
 
 
-def test_defaults_of_the_storage_version_show_in_what_was_written_in_another(
+def test_storage_version_defaults_apply_across_versions(
     api: httpx.Client, namespace: str, hook: ConversionWebhook
 ) -> None:
-    made = copy.deepcopy(converted(hook))
-    stored = made["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
+    created = copy.deepcopy(converted(hook))
+    stored = created["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
     stored["properties"]["color"]["default"] = "red"
-    group = establish(api, made)
+    group = establish(api, created)
     new = collection(group, namespace, "v2")
-    answer = api.post(new, json={**crontab(group, "a", "v2"), "spec": {"schedule": "1"}}).json()
-    assert answer["spec"] == api.get(f"{new}/a").json()["spec"] == {"schedule": "1", "color": "red"}
+    response = api.post(new, json={**crontab(group, "a", "v2"), "spec": {"schedule": "1"}}).json()
+    assert response["spec"] == api.get(f"{new}/a").json()["spec"] == {"schedule": "1", "color": "red"}
 
 
-def test_owners_of_renamed_fields_keep_them(api: httpx.Client, namespace: str, hook: ConversionWebhook) -> None:
+def test_field_ownership_survives_conversion(api: httpx.Client, namespace: str, hook: ConversionWebhook) -> None:
     group = establish(api, converted(hook))
 
     def apply(version: str, manager: str, **spec: str) -> httpx.Response:
@@ -171,15 +171,15 @@ def test_owners_of_renamed_fields_keep_them(api: httpx.Client, namespace: str, h
     assert (written.status_code, written.json()["spec"]["color"]) == (200, "blue")
 
 
-def test_a_webhook_that_refuses_is_quoted(api: httpx.Client, namespace: str, hook: ConversionWebhook) -> None:
+def test_webhook_error_is_quoted(api: httpx.Client, namespace: str, hook: ConversionWebhook) -> None:
     group = establish(api, converted(hook))
     old, new = collection(group, namespace), collection(group, namespace, "v2")
     hook.refusal = "no way"
     api.post(old, json=crontab(group, "a", cron="1"))
     refused = api.get(f"{new}/a")
     assert refused.status_code == 500
-    wanted = f"conversion webhook for {group}/v1, Kind=CronTab failed: no way"
-    assert wanted in refused.json()["message"]
+    expected = f"conversion webhook for {group}/v1, Kind=CronTab failed: no way"
+    assert expected in refused.json()["message"]
     assert api.get(new).status_code == 500
     body = {**crontab(group, "b", "v2"), "spec": {}}
     assert api.post(new, json=body).status_code == 500
@@ -236,7 +236,7 @@ def test_a_webhook_that_hangs_holds_up_no_request_that_does_not_need_it(
 
 
 @pytest.mark.parametrize("has_status", [False, True])
-def test_who_has_applied_a_label_can_drop_it_in_another_version(
+def test_applied_label_can_be_removed_in_another_version(
     api: httpx.Client, namespace: str, hook: ConversionWebhook, has_status: bool
 ) -> None:
     """Without what was applied before, the object has no metadata, and without a status it has nothing at all."""
@@ -268,14 +268,14 @@ def test_annotations_that_a_webhook_has_emptied_are_no_change(
     assert same["metadata"] == created["metadata"]
 
 
-def test_scaling_takes_the_number_from_who_has_written_it_in_another_version(
+def test_scale_takes_replicas_ownership_across_versions(
     api: httpx.Client, namespace: str, hook: ConversionWebhook
 ) -> None:
-    made = copy.deepcopy(converted(hook))
-    for one, name in zip(made["spec"]["versions"], ("replicas", "size"), strict=True):
+    created = copy.deepcopy(converted(hook))
+    for one, name in zip(created["spec"]["versions"], ("replicas", "size"), strict=True):
         one["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"][name] = {"type": "integer"}
         one["subresources"]["scale"]["specReplicasPath"] = f".spec.{name}"
-    group = establish(api, made)
+    group = establish(api, created)
     old, new = (f"{collection(group, namespace, version)}/a" for version in SPECS)
     body = crontab(group, "a", replicas=1)
     assert api.patch(f"{old}?fieldManager=m", json=body, headers=APPLY).status_code == 201
@@ -292,13 +292,13 @@ def test_an_object_that_cannot_be_converted_hinders_no_list_of_another_namespace
     api: httpx.Client, namespace: str, hook: ConversionWebhook, hangs: bool
 ) -> None:
     """Otherwise no namespace could be deleted while an operator is down."""
-    made = converted(hook)
-    group = establish(api, made)
+    created = converted(hook)
+    group = establish(api, created)
     assert api.post(collection(group, "default"), json=crontab(group, "old", cron="1")).status_code == 201
     hook.refusal = "no way"
     if hangs:
         hook.answers.clear()
-    store_as_v2(api, made, "v1", "v2")
+    store_as_v2(api, created, "v1", "v2")
     new = collection(group, namespace, "v2")
     for name in "ab":
         assert api.post(new, json={**crontab(group, name, "v2"), "spec": {}}).status_code == 201
@@ -311,16 +311,16 @@ def test_an_object_that_cannot_be_converted_hinders_no_list_of_another_namespace
 
 
 @pytest.mark.parametrize("has_webhook", [True, False])
-def test_a_status_written_in_another_version_drops_what_that_version_lacks(
+def test_status_update_prunes_fields_unknown_to_its_version(
     api: httpx.Client, namespace: str, hook: ConversionWebhook, has_webhook: bool
 ) -> None:
     """As upstream; built-in kinds keep their spec."""
-    made = converted(hook)
+    created = converted(hook)
     fields = {name: {"type": "string"} for name in ("cron", "color", "size")}
-    made["spec"]["versions"][0] = version("v1", storage=True, spec={"type": "object", "properties": fields})
+    created["spec"]["versions"][0] = version("v1", storage=True, spec={"type": "object", "properties": fields})
     if not has_webhook:
-        del made["spec"]["conversion"]
-    group = establish(api, made)
+        del created["spec"]["conversion"]
+    group = establish(api, created)
     old, new = (collection(group, namespace, one) for one in SPECS)
     assert api.post(old, json=crontab(group, "a", cron="1", color="red", size="s")).json()["spec"]["size"] == "s"
     assert api.patch(f"{new}/a/status", json={"status": {"replicas": 1}}, headers=MERGE).status_code == 200

@@ -13,7 +13,7 @@ import httpx
 import pytest
 from kubernetes import client, config, watch
 
-from tests.integration.apiserver.custom_kinds import DEFINITIONS, crontab, definition, establish, wait_until_gone
+from tests.integration.apiserver.crd_helpers import DEFINITIONS, crontab, definition, establish, wait_until_gone
 from tests.integration.cluster_parts import ApiServer
 
 BINARIES = sorted(Path("/usr/lib/google-cloud-sdk/bin").glob("kubectl.1.*"))
@@ -33,10 +33,10 @@ def kubectl(request: pytest.FixtureRequest, server: ApiServer, namespace: str, t
 
 
 def test_kubectl_flow(kubectl: Run, api: httpx.Client) -> None:
-    made = definition()
-    name, group = made["metadata"]["name"], made["spec"]["group"]
+    created = definition()
+    name, group = created["metadata"]["name"], created["spec"]["group"]
     assert f"customresourcedefinition.apiextensions.k8s.io/{name} created" in kubectl(
-        "apply", "-f", "-", text=json.dumps(made)
+        "apply", "-f", "-", text=json.dumps(created)
     )
     kubectl("wait", f"crd/{name}", "--for=condition=Established", "--timeout=30s")
     assert "crontabs" in kubectl("api-resources", f"--api-group={group}")

@@ -11,11 +11,11 @@ TEMPLATE = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name":
 WORKLOAD = {"selector": {"matchLabels": {"a": "b"}}, "template": TEMPLATE}
 
 
-def test_in_objects(api: httpx.Client, namespace: str, digits: str) -> None:
+def test_unicode_digits_in_objects(api: httpx.Client, namespace: str, digits: str) -> None:
     def created(group: str, plural: str, spec: Obj, **metadata: object) -> int:
         body = {"metadata": {"generateName": "a", **metadata}, "spec": spec}
-        answer = api.post(f"/apis/{group}/v1/namespaces/{namespace}/{plural}", json=body)
-        return answer.status_code
+        response = api.post(f"/apis/{group}/v1/namespaces/{namespace}/{plural}", json=body)
+        return response.status_code
 
     block = {"ipBlock": {"cidr": f"10.0.0.0/{digits}"}}
     costly = {"labels": {"a": "b"}, "annotations": {"controller.kubernetes.io/pod-deletion-cost": digits}}
@@ -29,7 +29,7 @@ def test_in_objects(api: httpx.Client, namespace: str, digits: str) -> None:
     ] == [201, 422, 400, 422, 422, 422]
 
 
-def test_in_queries(api: httpx.Client, namespace: str, digits: str) -> None:
+def test_unicode_digits_in_queries(api: httpx.Client, namespace: str, digits: str) -> None:
     someone = {"impersonate-user": "system:kube-scheduler"}  # flow control estimates the lists of all but masters
     assert [
         api.get("/api/v1/namespaces", params={"limit": digits}, headers=someone).status_code,

@@ -38,7 +38,7 @@ def put(store: Store, key: str, value: bytes | None) -> None:
     asyncio.run(write())
 
 
-def test_secrets_are_encrypted_in_the_store(api: httpx.Client, namespace: str, shared_store: Store) -> None:
+def test_secrets_are_encrypted_at_rest(api: httpx.Client, namespace: str, shared_store: Store) -> None:
     secrets, key = f"/api/v1/namespaces/{namespace}/secrets", f"/registry/secrets/{namespace}/a"
     body = {"metadata": {"name": "a"}, "stringData": {"word": "open sesame"}}
     created = api.post(secrets, json=body).json()
@@ -59,9 +59,7 @@ def test_secrets_are_encrypted_in_the_store(api: httpx.Client, namespace: str, s
     assert stored(shared_store, key) == found, "what has the newest key is not written again"
 
 
-def test_what_cannot_be_decrypted_is_not_taken_for_deleted(
-    api: httpx.Client, namespace: str, shared_store: Store
-) -> None:
+def test_undecryptable_object_is_not_treated_as_deleted(api: httpx.Client, namespace: str, shared_store: Store) -> None:
     """The answers are those of kube-apiserver 1.36.2."""
     templates, key = f"/api/v1/namespaces/{namespace}/podtemplates", f"/registry/podtemplates/{namespace}/lost"
     pod = {"spec": {"containers": [{"name": "a", "image": "a"}]}}
@@ -87,8 +85,8 @@ def test_what_cannot_be_decrypted_is_not_taken_for_deleted(
         ("lost", {**unread, "gracePeriodSeconds": 0}, 422),
         ("lost", {**unread, "dryRun": ["All"]}, 200),
     ):
-        answer = api.request("DELETE", f"{templates}/{name}", json=options)
-        assert answer.status_code == code, answer.text
+        response = api.request("DELETE", f"{templates}/{name}", json=options)
+        assert response.status_code == code, response.text
     assert api.delete(templates, params=dict.fromkeys(unread, "true")).status_code == 422
     assert api.delete(f"{templates}/lost", params=dict.fromkeys(unread, "true")).status_code == 200
     caught_up(api)

@@ -12,7 +12,7 @@ import pytest
 
 from tests.integration.apiserver.test_verbs import config_map
 from tests.integration.cluster_parts import MASTERS, ApiServer, caught_up
-from tests.integration.https_server import Answer, HttpsServer, Request
+from tests.integration.https_server import HttpsServer, Request, StubResponse
 from tests.waiting import eventually
 
 FLOWS = "/apis/flowcontrol.apiserver.k8s.io/v1"
@@ -48,8 +48,8 @@ def level(api: httpx.Client) -> Iterator[tuple[str, str]]:
     limited = {"nominalConcurrencyShares": 0, "lendablePercent": 0, "borrowingLimitPercent": 0}
     limited["limitResponse"] = {"type": "Reject"}  # type: ignore[assignment]
     body = {"metadata": {"name": "narrow"}, "spec": {"type": "Limited", "limited": limited}}
-    made = api.post(f"{FLOWS}/prioritylevelconfigurations", json=body)
-    assert made.status_code == 201, made.text
+    created = api.post(f"{FLOWS}/prioritylevelconfigurations", json=body)
+    assert created.status_code == 201, created.text
     eventually(lambda: dangling(api, "crowd") == "Found")
     subject = {"kind": "User", "name": USER, "apiGroup": "rbac.authorization.k8s.io"}
     role = {"kind": "ClusterRole", "name": "cluster-admin", "apiGroup": "rbac.authorization.k8s.io"}
@@ -57,7 +57,7 @@ def level(api: httpx.Client) -> Iterator[tuple[str, str]]:
     bindings = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
     assert api.post(bindings, json=binding).status_code == 201
     caught_up(api)
-    yield schema["metadata"]["uid"], made.json()["metadata"]["uid"]
+    yield schema["metadata"]["uid"], created.json()["metadata"]["uid"]
     api.delete(f"{FLOWS}/flowschemas/crowd")
     api.delete(f"{FLOWS}/prioritylevelconfigurations/narrow")
     api.delete(f"{bindings}/{USER}")
@@ -68,26 +68,26 @@ def test_requests_are_classified(server: ApiServer, api: httpx.Client, level: tu
     with server.http("root", (MASTERS,)) as root:
         assert root.get("/api/v1/nodes").headers["x-kubernetes-pf-flowschema-uid"] == exempt
     with server.http(USER, ()) as client:
-        answer = client.get("/api/v1/namespaces/default/configmaps")
-        assert answer.status_code == 200
-        assert answer.headers["x-kubernetes-pf-flowschema-uid"] == level[0]
-        assert answer.headers["x-kubernetes-pf-prioritylevel-uid"] == level[1]
+        response = client.get("/api/v1/namespaces/default/configmaps")
+        assert response.status_code == 200
+        assert response.headers["x-kubernetes-pf-flowschema-uid"] == level[0]
+        assert response.headers["x-kubernetes-pf-prioritylevel-uid"] == level[1]
         api.delete(f"{FLOWS}/prioritylevelconfigurations/narrow")
         eventually(lambda: dangling(api, "crowd") == "NotFound")
-        answer = client.get("/api/v1/namespaces/default/configmaps")
-        assert answer.headers["x-kubernetes-pf-flowschema-uid"] != level[0]
+        response = client.get("/api/v1/namespaces/default/configmaps")
+        assert response.headers["x-kubernetes-pf-flowschema-uid"] != level[0]
 
 
-def test_what_is_too_much_is_refused(
+def test_excess_requests_are_rejected(
     server: ApiServer, api: httpx.Client, namespace: str, level: tuple[str, str]
 ) -> None:
-    release, asked = threading.Event(), threading.Event()
+    release, requested = threading.Event(), threading.Event()
 
-    def slow(request: Request) -> Answer:
-        asked.set()
+    def slow(request: Request) -> StubResponse:
+        requested.set()
         release.wait(30)
         response = {"uid": request.object["request"]["uid"], "allowed": True}
-        return Answer(200, {"kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "response": response})
+        return StubResponse(200, {"kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "response": response})
 
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     with HttpsServer(slow) as webhook, server.http(USER, ()) as client, ThreadPoolExecutor(1) as pool:
@@ -106,7 +106,7 @@ def test_what_is_too_much_is_refused(
         caught_up(api)
         try:
             busy = pool.submit(client.post, path, json=config_map("a"))
-            assert asked.wait(20)
+            assert requested.wait(20)
             refused = client.get(path)
             assert refused.status_code == 429
             assert refused.text == "Too many requests, please try again later.\n"
@@ -138,7 +138,7 @@ def test_a_watch_gives_its_seat_back_once_it_has_begun(server: ApiServer, level:
         assert client.get(path).status_code == 200
 
 
-def test_objects_that_must_be_there_come_back(api: httpx.Client) -> None:
+def test_mandatory_objects_are_recreated(api: httpx.Client) -> None:
     path = f"{FLOWS}/prioritylevelconfigurations/catch-all"
     uid = api.get(path).json()["metadata"]["uid"]
     api.delete(path)

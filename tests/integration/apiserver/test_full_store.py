@@ -7,7 +7,7 @@ from tests.integration.cluster_parts import start_apiserver, start_store
 MAPS, PODS = "/api/v1/namespaces/default/configmaps", "/api/v1/namespaces/default/pods"
 
 
-def test_pods_can_be_deleted_from_a_full_store(tmp_path: Path) -> None:
+def test_pods_can_be_deleted_from_full_datastore(tmp_path: Path) -> None:
     with (
         start_store(tmp_path, 0, "ours", "--quota-backend-bytes=3000000") as store,
         start_apiserver(tmp_path, store.url, "--disable-admission-plugins=ServiceAccount") as server,

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from apiserver.dashboard.middleware import page
+from apiserver.dashboard.middleware import serve_page
 from tests.integration.cluster_parts import ApiServer, start_apiserver, start_store
 
 COUNT = int(os.environ.get("HOSTILE_N") or 10)
@@ -29,8 +29,8 @@ MAPS = "/api/v1/namespaces/default/configmaps"
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
-    folder = tmp_path_factory.mktemp("hostile")
-    with start_store(folder) as store, start_apiserver(folder, store.url) as running:
+    directory = tmp_path_factory.mktemp("hostile")
+    with start_store(directory) as store, start_apiserver(directory, store.url) as running:
         yield running
 
 
@@ -41,7 +41,7 @@ class Attack:
         self.server = server
         self._port = int(server.url.rpartition(":")[2])
         self._tls = server.tls()
-        self._nameless = ssl.create_default_context(cafile=str(server.certificates.folder / "ca.crt"))
+        self._nameless = ssl.create_default_context(cafile=str(server.certificates.directory / "ca.crt"))
         self._stack = stack
 
     def plain(self) -> socket.socket:
@@ -170,7 +170,7 @@ class Bystander:
 
 @pytest.mark.timeout(60 + COUNT)
 @pytest.mark.parametrize("attack", ATTACKS)
-def test_the_others_are_answered(server: ApiServer, attack: Callable[[Attack], None]) -> None:
+def test_normal_clients_are_served_during_attack(server: ApiServer, attack: Callable[[Attack], None]) -> None:
     before = memory_mb(server)
     bystander = Bystander(server)
     with ExitStack() as stack, bystander.working():
@@ -193,7 +193,7 @@ def test_the_others_are_answered(server: ApiServer, attack: Callable[[Attack], N
     assert "Traceback" not in server.text()
 
 
-def test_what_is_too_much_for_one_request(server: ApiServer) -> None:
+def test_request_size_limits(server: ApiServer) -> None:
     with server.http() as http:
         big = http.post(MAPS, content=b"x" * (3 * 1024 * 1024 + 1), headers={"content-type": "application/json"})
         assert (big.status_code, big.json()["message"]) == (413, "Request entity too large: limit is 3145728")
@@ -204,17 +204,17 @@ def test_what_is_too_much_for_one_request(server: ApiServer) -> None:
         assert http.get("/version", headers={"x-long": "x" * 1_100_000}).status_code == 431
 
 
-def test_numbers_that_are_none(server: ApiServer) -> None:
+def test_malformed_numbers(server: ApiServer) -> None:
     path = "/apis/apps/v1/namespaces/default/deployments"
     json_type = {"content-type": "application/json"}
     with server.http() as http:
         for number in ("1e999", str(2**70), "NaN", "-Infinity", "1.5", "9" * 100_000, "-0.0", "01", "0x10", "1_000"):
             body = f'{{"metadata":{{"name":"d"}},"spec":{{"replicas":{number}}}}}'
-            answer = http.post(path, content=body, headers=json_type)
-            assert (answer.status_code, answer.json()["reason"]) == (400, "BadRequest"), number
+            response = http.post(path, content=body, headers=json_type)
+            assert (response.status_code, response.json()["reason"]) == (400, "BadRequest"), number
 
 
-def test_who_sends_slowly_takes_nobodys_place(tmp_path: Path) -> None:
+def test_slow_sender_holds_no_seat(tmp_path: Path) -> None:
     few = "--max-requests-inflight=1", "--max-mutating-requests-inflight=1"
     with start_store(tmp_path) as store, start_apiserver(tmp_path, store.url, *few) as server, ExitStack() as stack:
         for sent in (0, 0, 0, 200_000, 200_000):
@@ -223,7 +223,7 @@ def test_who_sends_slowly_takes_nobodys_place(tmp_path: Path) -> None:
             assert http.post(MAPS, json={"metadata": {"name": "quick"}}).status_code == 201
 
 
-def test_bodies_that_nobody_reads_are_not_waited_for(server: ApiServer) -> None:
+def test_unread_bodies_are_not_awaited(server: ApiServer) -> None:
     asks = "Expect: 100-continue\r\n"
     with ExitStack() as stack:
         attack = Attack(server, stack)
@@ -243,4 +243,4 @@ def test_anonymous_clients_cannot_add_metric_labels(server: ApiServer) -> None:
 
 
 def test_dashboard_responses_share_one_copy_of_a_file() -> None:
-    assert page("GET", "/bundle.json", {}).body is page("GET", "/bundle.json", {}).body
+    assert serve_page("GET", "/bundle.json", {}).body is serve_page("GET", "/bundle.json", {}).body

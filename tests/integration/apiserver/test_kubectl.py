@@ -21,20 +21,20 @@ from threading import Lock
 import httpx
 import pytest
 
-from tests.e2e.cluster import KUBECTL_FOLDERS, kubectls, need
+from tests.e2e.cluster import KUBECTL_DIRECTORIES, kubectls, need
 from tests.integration.apiserver.kubectl_sessions import Terminal, sessions
 from tests.integration.cluster_parts import ApiServer, launch, start_apiserver, start_store
 from tests.integration.ports import free_port
 
 #: Sessions at once; they mostly wait for kubectl to start.
 PLAYERS = 2
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 
 def programs() -> list[Path]:
     if os.environ.get("KUBECTLS") != "all":
         return kubectls()
-    found = [path for folder in KUBECTL_FOLDERS for path in sorted(Path(folder).glob("kubectl.1.*"))]
+    found = [path for directory in KUBECTL_DIRECTORIES for path in sorted(Path(directory).glob("kubectl.1.*"))]
     return [*found, *(Path(name) for name in os.environ.get("KUBECTL_PROGRAMS", "").split(":") if name)]
 
 
@@ -58,7 +58,7 @@ class Stage:
     """An apiserver with controllers. The sessions run at the same time, each in its own namespace."""
 
     server: ApiServer
-    folder: Path
+    directory: Path
     pool: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(PLAYERS))
     #: A session runs only once at a time, since some of its objects are cluster-wide.
     turns: dict[Path, Lock] = field(default_factory=lambda: {session: Lock() for session in sessions()})
@@ -78,14 +78,14 @@ class Stage:
         namespace = re.sub("[^a-z0-9]+", "-", f"{session.stem}-{program.name}")
         with self.server.http() as api:
             assert api.post("/api/v1/namespaces", json={"metadata": {"name": namespace}}).status_code == 201
-            for made in ("configmaps/kube-root-ca.crt", "serviceaccounts/default"):
-                wait_for(api, f"/api/v1/namespaces/{namespace}/{made}")
-        Terminal.open(program, self.kubeconfig, namespace, self.folder / namespace).play(session)
+            for created in ("configmaps/kube-root-ca.crt", "serviceaccounts/default"):
+                wait_for(api, f"/api/v1/namespaces/{namespace}/{created}")
+        Terminal.open(program, self.kubeconfig, namespace, self.directory / namespace).play(session)
 
 
 def wait_for(api: httpx.Client, path: str) -> None:
     """Waits until the controllers have created the object."""
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
     while api.get(path).status_code != 200:
         assert time.monotonic() < end, f"{path} is not made"
         time.sleep(0.05)
@@ -93,17 +93,17 @@ def wait_for(api: httpx.Client, path: str) -> None:
 
 @pytest.fixture(scope="module")
 def stage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
-    folder = tmp_path_factory.mktemp("kubectl")
-    with start_store(folder / "store") as store, start_apiserver(folder, store.url) as server:
-        pki = server.certificates.folder
+    directory = tmp_path_factory.mktemp("kubectl")
+    with start_store(directory / "store") as store, start_apiserver(directory, store.url) as server:
+        pki = server.certificates.directory
         argv = [
             *(sys.executable, "-m", "controller_manager", f"--kubeconfig={server.kubeconfig()}", "--controllers=*"),
             *("--bind-address=127.0.0.1", f"--secure-port={free_port()}", "--leader-elect=false"),
             *(f"--root-ca-file={pki / 'ca.crt'}", f"--service-account-private-key-file={pki / 'sa.key'}"),
             *(f"--cluster-signing-cert-file={pki / 'ca.crt'}", f"--cluster-signing-key-file={pki / 'ca.key'}"),
         ]
-        with launch("controllers", argv, folder):
-            yield Stage(server, folder)
+        with launch("controllers", argv, directory):
+            yield Stage(server, directory)
 
 
 @pytest.fixture(scope="module")

@@ -29,7 +29,7 @@ def policies(word: str) -> str:
     return "\n---\n".join(map(json.dumps, parts))
 
 
-def test_files_rule_from_the_start_and_change(tmp_path: Path, shared_store: Store, encryption: str) -> None:
+def test_admission_manifests_load_at_startup_and_reload(tmp_path: Path, shared_store: Store, encryption: str) -> None:
     plugins = []
     for name, kind in (
         ("Policy", "ValidatingAdmissionPolicyConfiguration"),

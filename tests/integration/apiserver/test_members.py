@@ -22,24 +22,24 @@ from tests.integration.etcd_raft.processes import MemberProcess
 PATH = "/api/v1/namespaces/default/configmaps"
 #: Objects that are written before a member is killed, and after.
 BEFORE, AFTER = 60, 60
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 
 @pytest.fixture
 def members(tmp_path: Path) -> Iterator[list[MemberProcess]]:
-    made = [MemberProcess.make(name, tmp_path) for name in ("a", "b", "c")]
-    cluster = ",".join(f"{member.name}={member.peer_url}" for member in made)
+    created = [MemberProcess.make(name, tmp_path) for name in ("a", "b", "c")]
+    cluster = ",".join(f"{member.name}={member.peer_url}" for member in created)
     with ExitStack() as stack:
-        for member in made:
+        for member in created:
             stack.callback(member.end)
             member.start(cluster)
-        for member in made:
+        for member in created:
             asyncio.run(member.ready())
-        yield made
+        yield created
 
 
 def leader_of(members: list[MemberProcess]) -> MemberProcess:
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
     while time.monotonic() < end:
         for member in members:
             if "etcd_server_is_leader 1" in member.metrics():
@@ -64,8 +64,8 @@ class Watching(threading.Thread):
             while not self.enough.is_set():
                 query = {"watch": "1", "resourceVersion": version, "timeoutSeconds": "3"}
                 try:
-                    with client.stream("GET", PATH, params=query) as answer:
-                        for line in answer.iter_lines():
+                    with client.stream("GET", PATH, params=query) as response:
+                        for line in response.iter_lines():
                             event = orjson.loads(line)
                             meta = event["object"]["metadata"]
                             version = meta["resourceVersion"]
@@ -78,7 +78,7 @@ def write(client: httpx.Client, name: str) -> None:
     """Repeats the write until it is acknowledged. AlreadyExists after a failure means that the first attempt
     succeeded.
     """
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
     while time.monotonic() < end:
         try:
             if client.post(PATH, json=config_map(name)).status_code in (201, 409):
@@ -86,7 +86,7 @@ def write(client: httpx.Client, name: str) -> None:
         except httpx.HTTPError:
             pass
         time.sleep(0.02)
-    raise AssertionError(f"{name} could not be written within {PATIENCE} s")
+    raise AssertionError(f"{name} could not be written within {TIMEOUT} s")
 
 
 def test_a_leader_is_killed_and_nothing_is_lost(tmp_path: Path, members: list[MemberProcess]) -> None:
@@ -94,7 +94,7 @@ def test_a_leader_is_killed_and_nothing_is_lost(tmp_path: Path, members: list[Me
     with start_apiserver(tmp_path / "api", urls) as server, server.http() as client:
         watching = Watching(server)
         watching.start()
-        assert watching.begun.wait(PATIENCE)
+        assert watching.begun.wait(TIMEOUT)
         names = [f"n-{number}" for number in range(BEFORE + AFTER)]
         for name in names[:BEFORE]:
             write(client, name)
@@ -104,7 +104,7 @@ def test_a_leader_is_killed_and_nothing_is_lost(tmp_path: Path, members: list[Me
             write(client, name)
         found = {item["metadata"]["name"] for item in client.get(PATH).json()["items"]}
         assert set(names) <= found
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + TIMEOUT
         while time.monotonic() < end and not set(names) <= set(watching.seen):
             time.sleep(0.05)
         watching.enough.set()
@@ -125,7 +125,7 @@ async def the_last_one_is_found(named: MemberProcess) -> None:
     """A client that knew only one member, and asked it for the others while it was running."""
     client = EtcdClient([named.client_url])
     try:
-        await client.learn_members()
+        await client.sync_endpoints()
         named.kill()
         assert (await client.range(b"/registry/", b"/registry0", count_only=True, serializable=True)).count > 0
     finally:

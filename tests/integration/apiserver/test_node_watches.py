@@ -22,7 +22,7 @@ CHANGES = [
 ]
 
 
-def test_reports_are_left_out_for_those_who_ask(api: httpx.Client, namespace: str) -> None:
+def test_node_status_updates_are_omitted_on_request(api: httpx.Client, namespace: str) -> None:
     def told(stream: httpx.Response) -> list[str]:
         found = []
         for event in map(orjson.loads, stream.iter_lines()):
@@ -37,15 +37,15 @@ def test_reports_are_left_out_for_those_who_ask(api: httpx.Client, namespace: st
     with ExitStack() as stack:
         usual = stack.enter_context(api.stream("GET", NODES, params=query))
         quiet = stack.enter_context(api.stream("GET", NODES, params=query | NO_HEARTBEATS))
-        answers = [api.patch(f"{NODES}/{namespace}{part}", json=body, headers=merge) for part, body in CHANGES]
-        versions = [one.json()["metadata"]["resourceVersion"] for one in answers]
+        responses = [api.patch(f"{NODES}/{namespace}{part}", json=body, headers=merge) for part, body in CHANGES]
+        versions = [one.json()["metadata"]["resourceVersion"] for one in responses]
         api.delete(f"{NODES}/{namespace}")
         assert told(usual) == versions
         late = stack.enter_context(api.stream("GET", NODES, params=query | NO_HEARTBEATS))
         assert told(quiet) == told(late) == versions[3:]
 
 
-def test_they_get_what_their_views_have_and_no_images(api: httpx.Client, namespace: str) -> None:
+def test_node_watch_has_view_fields_and_no_images(api: httpx.Client, namespace: str) -> None:
     status = {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}], "images": [{"names": ["large"]}]}
     api.post(NODES, json={"metadata": {"name": namespace, "labels": {ZONE: "a"}}, "status": status})
     spec = {"podCIDR": "10.244.9.0/24", "taints": [{"key": TO_BE_DELETED_TAINT, "effect": "NoSchedule"}]}

@@ -19,13 +19,13 @@ import pytest
 
 from apimachinery import Obj
 from component_base.pki import Usage
-from tests.integration.apiserver.custom_kinds import DEFINITIONS
+from tests.integration.apiserver.crd_helpers import DEFINITIONS
 from tests.integration.cluster_parts import ApiServer
 from tests.integration.ports import free_port
 from tests.waiting import until
 
 GROUP = "skiff.example.com"
-PATIENCE = 60.0
+TIMEOUT = 60.0
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 
 
@@ -42,23 +42,23 @@ def definition(group: str, plural: str, kind: str, scope: str = "Namespaced") ->
 @pytest.fixture(scope="module")
 def kinds(server: ApiServer) -> Iterator[None]:
     """The kind of the examples, and the kind that operators use to notice each other."""
-    made = [definition(GROUP, "boats", "Boat"), definition("kopf.dev", "kopfpeerings", "KopfPeering")]
+    created = [definition(GROUP, "boats", "Boat"), definition("kopf.dev", "kopfpeerings", "KopfPeering")]
     with server.http() as api:
-        for one in made:
+        for one in created:
             assert api.post(DEFINITIONS, json=one).status_code == 201
-        for one in made:
+        for one in created:
             spec = one["spec"]
             path = f"/apis/{spec['group']}/v1/{spec['names']['plural']}"
-            end = time.monotonic() + PATIENCE
+            end = time.monotonic() + TIMEOUT
             while api.get(path).status_code != 200:
                 assert time.monotonic() < end, path
                 time.sleep(0.02)
         yield
-        for one in made:
+        for one in created:
             api.delete(f"{DEFINITIONS}/{one['metadata']['name']}")
 
 
-class Sea:
+class OperatorHarness:
     """A namespace with an operator: its registry of handlers, and its boats."""
 
     def __init__(self, server: ApiServer, namespace: str) -> None:
@@ -68,7 +68,7 @@ class Sea:
 
     def registry(self) -> kopf.OperatorRegistry:
         registry = kopf.OperatorRegistry()
-        pki = self.server.certificates.folder
+        pki = self.server.certificates.directory
         info = kopf.ConnectionInfo(
             server=self.server.url,
             ca_path=str(pki / "ca.crt"),
@@ -96,17 +96,17 @@ class Sea:
                     **more,
                 )
             )
-            await asyncio.wait_for(ready.wait(), PATIENCE)
+            await asyncio.wait_for(ready.wait(), TIMEOUT)
             try:
                 yield
             finally:
                 stop.set()
 
     async def launch(self, name: str, spec: Obj | None = None) -> Obj:
-        answer = await self.try_to_launch(name, spec or {})
-        assert answer.status_code == 201, answer.text
-        made: Obj = answer.json()
-        return made
+        response = await self.try_to_launch(name, spec or {})
+        assert response.status_code == 201, response.text
+        created: Obj = response.json()
+        return created
 
     async def try_to_launch(self, name: str, spec: Obj) -> httpx.Response:
         body = {"apiVersion": f"{GROUP}/v1", "kind": "Boat", "metadata": {"name": name}, "spec": spec}
@@ -114,12 +114,12 @@ class Sea:
 
     async def patch(self, name: str, change: Obj) -> None:
         headers = {"content-type": "application/merge-patch+json"}
-        answer = await self.http.patch(f"{self.boats}/{name}", json=change, headers=headers)
-        assert answer.status_code == 200, answer.text
+        response = await self.http.patch(f"{self.boats}/{name}", json=change, headers=headers)
+        assert response.status_code == 200, response.text
 
     async def until(self, path: str, true: Callable[[Obj], Any]) -> Obj:
         """Repeats a GET until the condition is true for the answer, and returns this answer."""
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + TIMEOUT
         while True:
             found: Obj = (await self.http.get(path)).json()
             if true(found):
@@ -129,13 +129,13 @@ class Sea:
 
 
 @pytest.fixture
-async def sea(server: ApiServer, namespace: str, kinds: None) -> AsyncIterator[Sea]:
-    made = Sea(server, namespace)
-    yield made
-    await made.http.aclose()
+async def sea(server: ApiServer, namespace: str, kinds: None) -> AsyncIterator[OperatorHarness]:
+    created = OperatorHarness(server, namespace)
+    yield created
+    await created.http.aclose()
 
 
-async def test_a_creation_is_handled_and_noted(sea: Sea) -> None:
+async def test_a_creation_is_handled_and_noted(sea: OperatorHarness) -> None:
     registry = sea.registry()
 
     @kopf.on.create(GROUP, "v1", "boats", id="created", registry=registry)
@@ -154,9 +154,9 @@ async def test_a_creation_is_handled_and_noted(sea: Sea) -> None:
     assert (event["type"], event["message"], event["involvedObject"]["kind"]) == ("Normal", "with 3 sails", "Boat")
 
 
-async def test_changes_and_deletions_are_handled_and_children_adopted(sea: Sea) -> None:
+async def test_changes_and_deletions_are_handled_and_children_adopted(sea: OperatorHarness) -> None:
     registry = sea.registry()
-    told: list[Any] = []
+    reported: list[Any] = []
     maps = f"/api/v1/namespaces/{sea.namespace}/configmaps"
 
     @kopf.on.create(GROUP, "v1", "boats", registry=registry)
@@ -167,43 +167,43 @@ async def test_changes_and_deletions_are_handled_and_children_adopted(sea: Sea) 
 
     @kopf.on.update(GROUP, "v1", "boats", registry=registry)
     def updated(diff: kopf.Diff, **_: Any) -> None:
-        told.append([tuple(one) for one in diff])
+        reported.append([tuple(one) for one in diff])
 
     @kopf.on.field(GROUP, "v1", "boats", field="spec.sails", registry=registry)
     def sails(old: Any, new: Any, **_: Any) -> None:
-        told.append((old, new))
+        reported.append((old, new))
 
     @kopf.on.delete(GROUP, "v1", "boats", registry=registry)
     def deleted(name: str, **_: Any) -> None:
-        told.append(f"{name} is gone")
+        reported.append(f"{name} is gone")
 
     async with sea.operator(registry):
         boat = await sea.launch("two", {"sails": 1})
         child = await sea.until(f"{maps}/two-crew", lambda found: found["kind"] == "ConfigMap")
         owner = child["metadata"]["ownerReferences"][0]
         assert (owner["kind"], owner["uid"], owner["controller"]) == ("Boat", boat["metadata"]["uid"], True)
-        await until(lambda: (None, 1) in told)
+        await until(lambda: (None, 1) in reported)
         held = await sea.until(f"{sea.boats}/two", lambda found: found["metadata"].get("finalizers"))
         assert held["metadata"]["finalizers"] == ["kopf.zalando.org/KopfFinalizerMarker"]
         await sea.until(f"{sea.boats}/two", lambda found: "annotations" in found["metadata"])
         await sea.patch("two", {"spec": {"sails": 2}})
-        await until(lambda: (1, 2) in told and [("change", ("spec", "sails"), 1, 2)] in told)
+        await until(lambda: (1, 2) in reported and [("change", ("spec", "sails"), 1, 2)] in reported)
         assert (await sea.http.delete(f"{sea.boats}/two")).status_code == 200
         await sea.until(f"{sea.boats}/two", lambda found: found.get("code") == 404)
-    assert told[-1] == "two is gone"
+    assert reported[-1] == "two is gone"
 
 
-async def test_the_operator_of_lower_priority_pauses(sea: Sea) -> None:
+async def test_the_operator_of_lower_priority_pauses(sea: OperatorHarness) -> None:
     peering = {"apiVersion": "kopf.dev/v1", "kind": "KopfPeering", "metadata": {"name": "harbour"}}
     path = f"/apis/kopf.dev/v1/namespaces/{sea.namespace}/kopfpeerings"
     assert (await sea.http.post(path, json=peering)).status_code == 201
     low, high = sea.registry(), sea.registry()
-    told: list[tuple[str, str]] = []
+    reported: list[tuple[str, str]] = []
     for registry, who in ((low, "low"), (high, "high")):
 
         @kopf.on.create(GROUP, "v1", "boats", registry=registry)
         def created(name: str, who: str = who, **_: Any) -> None:
-            told.append((who, name))
+            reported.append((who, name))
 
     def operator(registry: kopf.OperatorRegistry, priority: int) -> contextlib.AbstractAsyncContextManager[None]:
         return sea.operator(
@@ -213,17 +213,17 @@ async def test_the_operator_of_lower_priority_pauses(sea: Sea) -> None:
     async with operator(low, 1):
         await sea.until(f"{path}/harbour", lambda found: len(found.get("status", {})) == 1)
         await sea.launch("first")
-        await until(lambda: told == [("low", "first")])
+        await until(lambda: reported == [("low", "first")])
         async with operator(high, 100):
             both = await sea.until(f"{path}/harbour", lambda found: len(found["status"]) == 2)
             assert sorted(one["priority"] for one in both["status"].values()) == [1, 100]
             await asyncio.sleep(0.1)
             await sea.launch("second")
-            await until(lambda: ("high", "second") in told)
+            await until(lambda: ("high", "second") in reported)
         await sea.until(f"{path}/harbour", lambda found: len(found["status"]) == 1)
 
 
-async def test_built_in_kinds_and_filters(sea: Sea) -> None:
+async def test_built_in_kinds_and_filters(sea: OperatorHarness) -> None:
     registry = sea.registry()
     events: list[tuple[str | None, str]] = []
     chosen: list[str] = []
@@ -260,9 +260,9 @@ async def test_built_in_kinds_and_filters(sea: Sea) -> None:
     assert {"plain", "other", "unnoted", "empty", "right"} <= {name for _, name in events}
 
 
-async def test_an_admission_webhook_of_an_operator(sea: Sea, server: ApiServer) -> None:
+async def test_an_admission_webhook_of_an_operator(sea: OperatorHarness, server: ApiServer) -> None:
     registry, settings = sea.registry(), kopf.OperatorSettings()
-    pki = server.certificates.folder
+    pki = server.certificates.directory
     server.certificates.authority.issue("webhook", dns=["localhost"], ips=["127.0.0.1"], usages=Usage.SERVER).write(
         pki / "webhook.crt", pki / "webhook.key"
     )
@@ -290,15 +290,15 @@ async def test_an_admission_webhook_of_an_operator(sea: Sea, server: ApiServer) 
     name = settings.admission.managed
     async with sea.operator(registry, settings):
         await sea.until(f"{configurations}/{name}", lambda found: found.get("webhooks"))
-        end, tries = time.monotonic() + PATIENCE, 0
+        end, tries = time.monotonic() + TIMEOUT, 0
         while True:  # until the apiserver calls both hooks: it learns of each through its own watch
-            made = await sea.try_to_launch(f"try-{tries}", {"sails": 1})
-            if "mind the weather" in made.headers.get("warning", "") and "flag" in made.json()["spec"]:
+            created = await sea.try_to_launch(f"try-{tries}", {"sails": 1})
+            if "mind the weather" in created.headers.get("warning", "") and "flag" in created.json()["spec"]:
                 break
-            assert time.monotonic() < end, made.text
+            assert time.monotonic() < end, created.text
             tries += 1
             await asyncio.sleep(0.1)
-        assert made.json()["spec"] == {"sails": 1, "flag": "blue"}
+        assert created.json()["spec"] == {"sails": 1, "flag": "blue"}
         refused = await sea.try_to_launch("bad", {"sails": -1})
         assert refused.status_code == 418
         assert "sails cannot be negative" in refused.json()["message"]

@@ -10,8 +10,8 @@ from apimachinery.protobuf import MEDIA_TYPE, open_envelope, wire
 from apimachinery.protobuf.messages import decode
 from apimachinery.schema.build import object_meta
 from apimachinery.schema.nodes import ObjectNode
-from kubeclient.rest import MERGE
-from tests.integration.apiserver.custom_kinds import collection, crontab, definition, establish, version
+from kubeclient.rest import MERGE_PATCH
+from tests.integration.apiserver.crd_helpers import collection, crontab, definition, establish, version
 
 
 def accept(kind: str) -> dict[str, str]:
@@ -72,7 +72,7 @@ def test_watches(api: httpx.Client, namespace: str) -> None:
     assert (kind, metadata_of(message)["name"]) == ("PartialObjectMetadata", "a")
 
 
-def test_custom_kinds_have_metadata_as_well(api: httpx.Client, namespace: str) -> None:
+def test_partial_metadata_of_custom_resources(api: httpx.Client, namespace: str) -> None:
     group = establish(api, definition(version()))
     path = collection(group, namespace)
     assert api.post(path, json=crontab(group, "a")).is_success
@@ -86,21 +86,21 @@ def test_custom_kinds_have_metadata_as_well(api: httpx.Client, namespace: str) -
 @pytest.mark.parametrize("method", ["GET", "DELETE"])
 def test_a_list_is_not_given_as_one_object(api: httpx.Client, namespace: str, media: str, method: str) -> None:
     headers = {"accept": f"{media};as=PartialObjectMetadata;g=meta.k8s.io;v=v1"}
-    answer = api.request(method, f"/api/v1/namespaces/{namespace}/endpoints", headers=headers)
-    assert answer.status_code == 406
-    assert "deprecated" in answer.headers["warning"]
+    response = api.request(method, f"/api/v1/namespaces/{namespace}/endpoints", headers=headers)
+    assert response.status_code == 406
+    assert "deprecated" in response.headers["warning"]
 
 
 AS_LIST = accept("PartialObjectMetadataList")
 
 
-def test_a_write_that_asks_for_a_list_is_done_but_its_answer_is_refused(api: httpx.Client, namespace: str) -> None:
+def test_write_accepting_only_list_is_applied_but_not_acceptable(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/serviceaccounts"
     body = {"metadata": {"name": "a", "finalizers": ["example.com/kept"]}}
     assert api.post(path, json=body, headers=AS_LIST).status_code == 406
     assert api.post(path, json=body, headers=AS_LIST).status_code == 409
     assert api.put(f"{path}/a", json=body, headers=AS_LIST).status_code == 406
-    assert api.patch(f"{path}/a", json={}, headers=AS_LIST | {"content-type": MERGE}).status_code == 406
+    assert api.patch(f"{path}/a", json={}, headers=AS_LIST | {"content-type": MERGE_PATCH}).status_code == 406
     assert api.post(f"{path}/a/token", json={"spec": {}}, headers=AS_LIST).status_code == 406
     assert api.delete(f"{path}/a", headers=AS_LIST).status_code == 406
     assert "deletionTimestamp" in api.get(f"{path}/a").json()["metadata"]
@@ -112,13 +112,13 @@ def test_a_scale_is_not_given_as_a_list_but_a_status_is_sent_as_it_is(api: httpx
     spec = {"selector": {"matchLabels": {"a": "b"}}, "template": template}
     assert api.post(path, json={"metadata": {"name": "a"}, "spec": spec}).status_code == 201
     assert api.get(f"{path}/a/scale", headers=AS_LIST).status_code == 406
-    assert api.patch(f"{path}/a/scale", json={}, headers=AS_LIST | {"content-type": MERGE}).status_code == 406
+    assert api.patch(f"{path}/a/scale", json={}, headers=AS_LIST | {"content-type": MERGE_PATCH}).status_code == 406
     assert api.delete(f"{path}/a", headers=AS_LIST).status_code == 200
 
 
-def test_a_watch_that_asks_for_lists_ends_instead_of_its_first_event(api: httpx.Client, namespace: str) -> None:
+def test_watch_accepting_only_lists_closes_at_first_event(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/secrets"
     for name in ("live", "initial"):
-        with api.stream("GET", path, params={"watch": "1"}, headers=AS_LIST) as answer:
+        with api.stream("GET", path, params={"watch": "1"}, headers=AS_LIST) as response:
             assert api.post(path, json={"metadata": {"name": name}}).status_code == 201
-            assert (answer.status_code, next(answer.iter_bytes(), b"")) == (200, b"")
+            assert (response.status_code, next(response.iter_bytes(), b"")) == (200, b"")

@@ -29,9 +29,9 @@ def test_labels_addresses_and_named_ports(api: httpx.Client, namespace: str) -> 
     assert api.patch(f"{pods}/a/status", json=status, headers=merge).status_code == 200
     caught_up(api)
     path = PATH.replace("podaddresses", f"namespaces/{namespace}/podaddresses")
-    answer = api.get(path)
-    assert SECRET not in answer.text
-    (found,) = answer.json()["items"]
+    response = api.get(path)
+    assert SECRET not in response.text
+    (found,) = response.json()["items"]
     assert found["metadata"].pop("resourceVersion")
     assert found["metadata"].pop("uid")
     assert found == {
@@ -40,7 +40,7 @@ def test_labels_addresses_and_named_ports(api: httpx.Client, namespace: str) -> 
         "addresses": ["10.244.0.2"],
         "ports": [{"name": "http", "port": 8080, "protocol": "TCP"}],
     }
-    since = answer.json()["metadata"]["resourceVersion"]
+    since = response.json()["metadata"]["resourceVersion"]
     ended = {"status": {"phase": "Succeeded"}}
     assert api.patch(f"{pods}/a/status", json=ended, headers=merge).status_code == 200
     with api.stream("GET", path, params={"watch": "true", "resourceVersion": since, "timeoutSeconds": "30"}) as stream:
@@ -55,12 +55,12 @@ def test_no_other_form_shows_more_of_the_pods(api: httpx.Client, namespace: str,
     caught_up(api)
     accept = {"accept": f"application/json;as={kind};g=meta.k8s.io;v=v1"}
     query = {"watch": watch, "timeoutSeconds": "1", "includeObject": "Object"}
-    answer = api.get(PATH, headers=accept, params=query)
-    assert answer.status_code == 406
-    assert SECRET not in answer.text
+    response = api.get(PATH, headers=accept, params=query)
+    assert response.status_code == 406
+    assert SECRET not in response.text
 
 
-def test_it_is_not_among_what_users_see(api: httpx.Client) -> None:
+def test_pod_addresses_are_hidden_from_users(api: httpx.Client) -> None:
     assert "networking.skiff.dev" not in api.get("/apis").text
     assert api.get(f"{PATH}/a").status_code == 404
     assert api.post(PATH, json={}).status_code == 405

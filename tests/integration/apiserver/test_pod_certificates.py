@@ -17,7 +17,7 @@ from kubeclient.rest import RestClient
 from kubelet.pod import Pod, from_object
 from kubelet.volumes.payload import VolumePendingError
 from kubelet.volumes.projected_credentials import ProjectedCredentials
-from tests.integration.apiserver.test_finer_rights import MERGE, grant
+from tests.integration.apiserver.test_secondary_authorization import MERGE, grant
 from tests.integration.cluster_parts import ApiServer
 from tests.pod_signer import NAME, Signer
 from tests.unit.kubelet.fake_api import RecordedEvents
@@ -35,24 +35,22 @@ async def received(config: KubeConfig, pod: Pod, sign: Callable[[], None]) -> di
     client, news = RestClient(config), asyncio.Event()
     grants = ProjectedCredentials(client, SystemClock(), NODE, RecordedEvents(), lambda uid: news.set())
     with pytest.raises(VolumePendingError):
-        await grants.of(pod, pod.spec.volumes[0])
+        await grants.files_for_volume(pod, pod.spec.volumes[0])
     await asyncio.to_thread(sign)
     async with asyncio.timeout(SECONDS):
         while True:
             await news.wait()
             news.clear()
             with suppress(VolumePendingError):
-                found = await grants.of(pod, pod.spec.volumes[0])
+                found = await grants.files_for_volume(pod, pod.spec.volumes[0])
                 await client.close()
                 return {path: content for files in found.values() for path, content in files.items()}
 
 
-def test_a_pod_gets_a_certificate_and_the_signers_authority(
-    server: ApiServer, api: httpx.Client, namespace: str
-) -> None:
-    asked = {"signerName": NAME, "keyType": "ED25519", "userAnnotations": {"example.com/a": "b"}}
+def test_pod_gets_certificate_and_signer_ca(server: ApiServer, api: httpx.Client, namespace: str) -> None:
+    requested = {"signerName": NAME, "keyType": "ED25519", "userAnnotations": {"example.com/a": "b"}}
     sources = [
-        {"podCertificate": {**asked, "credentialBundlePath": "bundle.pem"}},
+        {"podCertificate": {**requested, "credentialBundlePath": "bundle.pem"}},
         {"clusterTrustBundle": {"signerName": NAME, "labelSelector": {}, "path": "ca.pem"}},
     ]
     container = {"name": "c", "image": "i", "volumeMounts": [{"name": "tls", "mountPath": "/tls"}]}
@@ -61,12 +59,15 @@ def test_a_pod_gets_a_certificate_and_the_signers_authority(
     assert api.post("/api/v1/nodes", json={"metadata": {"name": NODE}}).status_code == 201
     pod = api.post(f"/api/v1/namespaces/{namespace}/pods", json={"metadata": {"name": "p"}, "spec": spec}).json()
 
-    rights = (
+    permissions = (
         "create get list patch",
         GROUP,
         "clustertrustbundles podcertificaterequests podcertificaterequests/status",
     )
-    anybody, owner = grant(api, "anybody", rights), grant(api, "signer", rights, ("sign attest", GROUP, "signers"))
+    anybody, owner = (
+        grant(api, "anybody", permissions),
+        grant(api, "signer", permissions, ("sign attest", GROUP, "signers")),
+    )
     signer = Signer(time.time())
     bundle = {
         "metadata": {"name": "example.com:pods:v1"},
@@ -78,14 +79,14 @@ def test_a_pod_gets_a_certificate_and_the_signers_authority(
     def sign() -> None:
         (request,) = api.get(REQUESTS, params={"fieldSelector": f"spec.nodeName={NODE}"}, headers=owner).json()["items"]
         assert request["spec"]["unverifiedUserAnnotations"] == {"example.com/a": "b"}
-        answer = {"status": signer.status(request, time.time())}
+        response = {"status": signer.status(request, time.time())}
         path = f"{API}/namespaces/{namespace}/podcertificaterequests/{request['metadata']['name']}/status"
-        refused = api.patch(path, json=answer, headers=anybody | MERGE)
+        refused = api.patch(path, json=response, headers=anybody | MERGE)
         assert (refused.status_code, refused.json()["details"]["causes"][0]["field"]) == (422, "spec.signerName")
-        assert api.patch(path, json=answer, headers=owner | MERGE).status_code == 200
+        assert api.patch(path, json=response, headers=owner | MERGE).status_code == 200
 
     config = KubeConfig.load(server.kubeconfig(f"system:node:{NODE}", ("system:nodes",)))
     files = asyncio.run(received(config, from_object(pod), sign))
-    leaf, authority = x509.load_pem_x509_certificates(files["bundle.pem"])
+    leaf, ca = x509.load_pem_x509_certificates(files["bundle.pem"])
     assert leaf.subject.rfc4514_string() == f"CN={namespace}/default"
-    assert x509.load_pem_x509_certificate(files["ca.pem"]) == authority
+    assert x509.load_pem_x509_certificate(files["ca.pem"]) == ca

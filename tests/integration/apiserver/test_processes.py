@@ -15,7 +15,7 @@ import httpx
 import orjson
 import pytest
 
-from apiserver.storage.reflector import LOOK_BACK
+from apiserver.storage.reflector import LOOK_BACK_REVISIONS
 from tests.integration.apiserver.test_verbs import config_map
 from tests.integration.cluster_parts import ApiServer, Store, start_apiserver, start_store
 from tests.integration.ports import free_port
@@ -31,12 +31,12 @@ def store(tmp_path: Path) -> Iterator[Store]:
         yield running
 
 
-def test_a_first_start_that_was_cut_off_is_finished_by_the_next_one(tmp_path: Path, store: Store) -> None:
+def test_interrupted_bootstrap_completes_on_restart(tmp_path: Path, store: Store) -> None:
     """The address of the Service kubernetes had been taken, and the Service was not stored any more."""
     spec = {"parentRef": {"resource": "services", "namespace": "default", "name": "kubernetes"}}
     labels = {"ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io", "ipaddress.kubernetes.io/ip-family": "IPv4"}
-    made = {"name": "10.96.0.1", "uid": "u", "creationTimestamp": "2026-01-01T00:00:00Z", "labels": labels}
-    left = {"apiVersion": "networking.k8s.io/v1", "kind": "IPAddress", "metadata": made, "spec": spec}
+    created = {"name": "10.96.0.1", "uid": "u", "creationTimestamp": "2026-01-01T00:00:00Z", "labels": labels}
+    left = {"apiVersion": "networking.k8s.io/v1", "kind": "IPAddress", "metadata": created, "spec": spec}
     pair = (b"/registry/ipaddresses/10.96.0.1", orjson.dumps(left))
     key, value = (b64encode(one).decode() for one in pair)
     httpx.post(f"{store.url}/v3/kv/put", json={"key": key, "value": value}).raise_for_status()
@@ -45,7 +45,7 @@ def test_a_first_start_that_was_cut_off_is_finished_by_the_next_one(tmp_path: Pa
         assert client.get("/api/v1/namespaces/default/services/kubernetes").json()["spec"]["clusterIP"] == "10.96.0.1"
 
 
-def test_others_learn_where_the_apiservers_are(tmp_path: Path, store: Store) -> None:
+def test_apiserver_addresses_are_published(tmp_path: Path, store: Store) -> None:
     flags = "--advertise-address=192.0.2.9"
     with start_apiserver(tmp_path / "a", store.url, flags) as server, server.http() as client:
         port = int(server.url.rpartition(":")[2])
@@ -94,7 +94,7 @@ def test_addresses_are_given_out_once(tmp_path: Path, store: Store) -> None:
         assert len(found) == len(set(found)) == 40
 
 
-def test_a_store_that_returns_is_followed_again(tmp_path: Path, store: Store) -> None:
+def test_reconnects_after_etcd_restart(tmp_path: Path, store: Store) -> None:
     port = int(store.url.rpartition(":")[2])
     with start_apiserver(tmp_path / "a", store.url) as server, server.http() as client:
         assert client.post(PATH, json=config_map("before")).status_code == 201
@@ -126,31 +126,31 @@ def test_an_apiserver_returns_with_everything(tmp_path: Path, store: Store) -> N
         assert (event["type"], event["object"]["code"], event["object"]["reason"]) == ("ERROR", 410, "Expired")
 
 
-def test_watches_go_on_after_a_restart_unless_they_have_missed_something(tmp_path: Path, store: Store) -> None:
+def test_watches_resume_after_restart_unless_events_were_missed(tmp_path: Path, store: Store) -> None:
     """Otherwise all nodes of a cluster would list at the same moment."""
     secrets = PATH.replace("configmaps", "secrets")
     with start_apiserver(tmp_path / "a", store.url) as first, first.http() as client:
         client.post(secrets, json={"metadata": {"name": "gone"}}).raise_for_status()
-        asked = {"watch": "1", "allowWatchBookmarks": "true", "labelSelector": "seen"}
-        with client.stream("GET", PATH, params=asked) as answer:
-            for number in range(LOOK_BACK):  # which the watch does not see
+        requested = {"watch": "1", "allowWatchBookmarks": "true", "labelSelector": "seen"}
+        with client.stream("GET", PATH, params=requested) as response:
+            for number in range(LOOK_BACK_REVISIONS):  # which the watch does not see
                 before = client.post(PATH, json=config_map(f"c-{number}")).json()["metadata"]["resourceVersion"]
             client.delete(f"{secrets}/gone").raise_for_status()
             client.get(PATH).raise_for_status()
             first.process.terminate()
-            *_, last = map(orjson.loads, answer.iter_lines())
+            *_, last = map(orjson.loads, response.iter_lines())
         assert last["type"] == "BOOKMARK"
     with start_apiserver(tmp_path / "a", store.url, certificates=first.certificates) as again, again.http() as client:
         client.post(PATH, json={"metadata": {"name": "new", "labels": {"seen": ""}}}).raise_for_status()
         for since in (before, last["object"]["metadata"]["resourceVersion"]):
-            with client.stream("GET", PATH, params=asked | {"resourceVersion": since}) as answer:
-                assert orjson.loads(next(answer.iter_lines()))["type"] == "ADDED"
+            with client.stream("GET", PATH, params=requested | {"resourceVersion": since}) as response:
+                assert orjson.loads(next(response.iter_lines()))["type"] == "ADDED"
         missed = client.get(secrets, params={"watch": "1", "resourceVersion": before, "timeoutSeconds": "5"})
         assert missed.json()["object"]["reason"] == "Expired"
 
 
 @pytest.mark.parametrize("program", ["ours", ""])
-def test_a_store_that_is_set_back_is_read_again(tmp_path: Path, program: str) -> None:
+def test_relists_after_etcd_rollback(tmp_path: Path, program: str) -> None:
     """Somebody puts yesterday's folder back, and the apiserver runs on."""
     port, data, copy = free_port(), tmp_path / "etcd", tmp_path / "copy"
     with ExitStack() as stack:
@@ -169,14 +169,14 @@ def test_a_store_that_is_set_back_is_read_again(tmp_path: Path, program: str) ->
         eventually(lambda: [one["metadata"]["name"] for one in client.get(PATH).json().get("items", ())] == ["kept"])
         since = client.get(PATH).json()["metadata"]["resourceVersion"]
         client.post(PATH, json=config_map("new")).raise_for_status()
-        with client.stream("GET", PATH, params={"watch": "1", "resourceVersion": since}) as answer:
-            assert orjson.loads(next(answer.iter_lines()))["object"]["metadata"]["name"] == "new"
+        with client.stream("GET", PATH, params={"watch": "1", "resourceVersion": since}) as response:
+            assert orjson.loads(next(response.iter_lines()))["object"]["metadata"]["name"] == "new"
 
 
-def test_sigterm_ends_watches_and_the_process(tmp_path: Path, store: Store) -> None:
+def test_sigterm_closes_watches_and_exits(tmp_path: Path, store: Store) -> None:
     with start_apiserver(tmp_path / "a", store.url) as server, server.http() as client:
-        with client.stream("GET", PATH, params={"watch": "1"}) as answer:
-            lines = answer.iter_lines()
+        with client.stream("GET", PATH, params={"watch": "1"}) as response:
+            lines = response.iter_lines()
             threading.Timer(0.2, server.process.terminate).start()
             try:
                 seen = [orjson.loads(line)["type"] for line in lines]
@@ -186,7 +186,7 @@ def test_sigterm_ends_watches_and_the_process(tmp_path: Path, store: Store) -> N
         assert server.process.wait(40) == 0
 
 
-def test_what_cannot_start_says_why(tmp_path: Path, store: Store) -> None:
+def test_startup_errors_are_reported(tmp_path: Path, store: Store) -> None:
     with start_apiserver(tmp_path / "a", store.url) as server:
         port = int(server.url.rpartition(":")[2])
         with pytest.raises(AssertionError, match=f"cannot listen on 127.0.0.1:{port}"):
@@ -198,7 +198,7 @@ def test_what_cannot_start_says_why(tmp_path: Path, store: Store) -> None:
             start_apiserver(tmp_path / "d", store.url, flag, certificates=server.certificates)
 
 
-def test_revisions_end_with_their_compaction_though_nothing_has_changed(tmp_path: Path, store: Store) -> None:
+def test_compaction_expires_revisions_without_changes(tmp_path: Path, store: Store) -> None:
     flag = "--etcd-compaction-interval=300ms"
     with start_apiserver(tmp_path / "a", store.url, flag) as server, server.http() as client:
         for name in "ab":

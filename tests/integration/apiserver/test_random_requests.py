@@ -47,12 +47,12 @@ class Client:
         if request.body or request.method in ("POST", "PUT", "PATCH"):
             connection.putheader("Content-Length", str(len(request.body)))
         connection.endheaders(request.body)
-        answer = connection.getresponse()
-        streaming = answer.status == 200 and answer.getheader("content-length") is None and request.method != "HEAD"
-        data = b"" if streaming else answer.read()
-        if streaming or answer.will_close:
+        response = connection.getresponse()
+        streaming = response.status == 200 and response.getheader("content-length") is None and request.method != "HEAD"
+        data = b"" if streaming else response.read()
+        if streaming or response.will_close:
             self.close()
-        return answer.status, {name.lower(): value for name, value in answer.getheaders()}, data
+        return response.status, {name.lower(): value for name, value in response.getheaders()}, data
 
     def close(self) -> None:
         if self._connection is not None:
@@ -60,7 +60,7 @@ class Client:
             self._connection = None
 
 
-def complaint(request: Request, status: int, headers: dict[str, str], data: bytes) -> str:
+def check_response(request: Request, status: int, headers: dict[str, str], data: bytes) -> str:
     """What is wrong with an answer; "" if nothing is."""
     if status >= 500 and not any(one in data for one in RIGHTLY):
         return f"answered {status}"
@@ -68,8 +68,8 @@ def complaint(request: Request, status: int, headers: dict[str, str], data: byte
         return ""
     kind = headers.get("content-type", "").partition(";")[0]
     if status >= 400 and kind == "application/json":
-        said = json.loads(data)
-        if said.get("kind") != "Status" or said.get("code") != status or not said.get("message"):
+        output = json.loads(data)
+        if output.get("kind") != "Status" or output.get("code") != status or not output.get("message"):
             return f"{status} without a Status that says so"
     elif kind == "application/json":
         json.loads(data)
@@ -89,15 +89,15 @@ def test_no_request_makes_the_server_fail(tmp_path: Path) -> None:
     with start_store(tmp_path) as store, start_apiserver(tmp_path, store.url, everything) as server:
         client = Client(server)
         for namespace in NAMESPACES:
-            made = json.dumps({"metadata": {"name": namespace}}).encode()
-            client.send(Request("POST", "/api/v1/namespaces", (), made))
+            created = json.dumps({"metadata": {"name": namespace}}).encode()
+            client.send(Request("POST", "/api/v1/namespaces", (), created))
             account = json.dumps({"metadata": {"name": "default"}}).encode()
             client.send(Request("POST", f"/api/v1/namespaces/{namespace}/serviceaccounts", (), account))
         for number in range(COUNT):
             request = requests.next()
             try:
                 status, headers, data = client.send(request)
-                problem = complaint(request, status, headers, data)
+                problem = check_response(request, status, headers, data)
             except (OSError, http.client.HTTPException, ValueError) as error:
                 client.close()
                 status, headers, data, problem = 0, {}, b"", f"{type(error).__name__}: {error}"

@@ -85,9 +85,9 @@ def test_exact_and_future_revisions(api: httpx.Client, namespace: str) -> None:
 
 
 def events(api: httpx.Client, path: str, **query: str) -> Iterator[dict[str, Any]]:
-    with api.stream("GET", path, params={"watch": "1", "timeoutSeconds": "3", **query}) as answer:
-        assert answer.status_code == 200, answer.read()
-        for line in answer.iter_lines():
+    with api.stream("GET", path, params={"watch": "1", "timeoutSeconds": "3", **query}) as response:
+        assert response.status_code == 200, response.read()
+        for line in response.iter_lines():
             yield orjson.loads(line)
 
 
@@ -106,15 +106,15 @@ def test_a_watch_from_a_revision(api: httpx.Client, namespace: str) -> None:
     assert len(set(revisions)) == 3
 
 
-def test_a_watcher_tells_a_deleted_pod_from_one_that_left_its_selection(api: httpx.Client, namespace: str) -> None:
+def test_watch_distinguishes_deletion_from_selector_mismatch(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/pods"
     for name in ("done", "adopted"):
         labelled = pod(name) | {"metadata": {"name": name, "labels": {"worker": "1"}}}
-        made = api.post(path, json=labelled).json()
+        created = api.post(path, json=labelled).json()
     api.delete(f"{path}/done")  # no node runs it: it goes at once
     patch = {"Content-Type": "application/merge-patch+json"}
     api.patch(f"{path}/adopted", json={"metadata": {"labels": {"worker": "2"}}}, headers=patch)
-    seen = events(api, path, labelSelector="worker=1", resourceVersion=made["metadata"]["resourceVersion"])
+    seen = events(api, path, labelSelector="worker=1", resourceVersion=created["metadata"]["resourceVersion"])
     found = [next(seen) for _ in range(3)]
     assert [(one["type"], "deletionTimestamp" in one["object"]["metadata"]) for one in found] == [
         ("MODIFIED", True),
@@ -126,7 +126,7 @@ def test_a_watcher_tells_a_deleted_pod_from_one_that_left_its_selection(api: htt
 @pytest.mark.parametrize(
     ("phase", "told"), [("Running", [("MODIFIED", 0), ("DELETED", 0)]), ("Failed", [("DELETED", 30)])]
 )
-def test_a_kubelet_hears_that_force_has_ended_a_grace_period(
+def test_force_deletion_is_visible_to_kubelet(
     api: httpx.Client, namespace: str, phase: str, told: list[tuple[str, int]]
 ) -> None:
     """Or the containers would run on beside those of the next pod. For a pod that has ended, the write is saved."""
@@ -142,7 +142,7 @@ def test_a_kubelet_hears_that_force_has_ended_a_grace_period(
         assert (event["type"], event["object"]["metadata"]["deletionGracePeriodSeconds"]) == expected
 
 
-def test_a_deletion_answers_with_its_own_revision(api: httpx.Client, namespace: str) -> None:
+def test_delete_returns_its_own_revision(api: httpx.Client, namespace: str) -> None:
     """Who waits until a cache has reached it must not find the object there."""
     path = f"/api/v1/namespaces/{namespace}/pods"
     api.post(path, json=pod("p"))
@@ -154,11 +154,11 @@ def test_a_watch_from_a_revision_to_come_is_open_and_silent_until_then(api: http
     path = fill(api, namespace, 1)
     after = int(api.get(path).json()["metadata"]["resourceVersion"]) + 3
     query = {"watch": "1", "timeoutSeconds": "5", "resourceVersion": str(after)}
-    with api.stream("GET", path, params=query) as answer:
-        assert answer.status_code == 200
-        made = [api.post(path, json=config_map(f"x{number}")).json()["metadata"] for number in range(5)]
-        expected = [one["name"] for one in made if int(one["resourceVersion"]) > after]
-        lines = answer.iter_lines()
+    with api.stream("GET", path, params=query) as response:
+        assert response.status_code == 200
+        created = [api.post(path, json=config_map(f"x{number}")).json()["metadata"] for number in range(5)]
+        expected = [one["name"] for one in created if int(one["resourceVersion"]) > after]
+        lines = response.iter_lines()
         found = [orjson.loads(next(lines)) for _ in expected]
     assert [(one["type"], one["object"]["metadata"]["name"]) for one in found] == [("ADDED", one) for one in expected]
     assert 0 < len(expected) < 5
@@ -194,8 +194,8 @@ def test_a_bookmark_is_an_empty_object_of_its_kind_and_may_be_the_first_event(
 ) -> None:
     path = f"/api/v1/namespaces/{namespace}/pods"
     query = {"watch": "1", "allowWatchBookmarks": "true", "timeoutSeconds": "3"}
-    with api.stream("GET", path, params=query) as answer:
-        empty = orjson.loads(next(answer.iter_lines()))["object"]
+    with api.stream("GET", path, params=query) as response:
+        empty = orjson.loads(next(response.iter_lines()))["object"]
     assert (empty["spec"], empty["status"]) == ({"containers": None}, {})
     tables = api.get(path, params=query, headers={"accept": "application/json;as=Table;v=v1;g=meta.k8s.io"})
     assert [bool(orjson.loads(line)["object"]["columnDefinitions"]) for line in tables.iter_lines()] == [True, False]
@@ -205,22 +205,22 @@ def test_only_streamed_lists_are_compressed_and_can_be_read_while_they_grow(api:
     path = fill(api, namespace, 2)
     query = {"watch": "1", "resourceVersionMatch": "NotOlderThan", "timeoutSeconds": "2", "sendInitialEvents": "true"}
     streamed = {**query, "allowWatchBookmarks": "true"}
-    for asked, encodings, encoding in (
+    for requested, encodings, encoding in (
         (streamed, "gzip, deflate", "gzip"),
         (streamed, "identity", None),
         (query, "gzip", None),
     ):
-        with api.stream("GET", path, params=asked, headers={"accept-encoding": encodings}) as answer:
-            assert answer.headers.get("content-encoding") == encoding
-            found = answer.iter_lines()
+        with api.stream("GET", path, params=requested, headers={"accept-encoding": encodings}) as response:
+            assert response.headers.get("content-encoding") == encoding
+            found = response.iter_lines()
             assert [orjson.loads(next(found))["type"] for _ in range(2)] == ["ADDED"] * 2
-            name = f"later-{encodings[:4]}-{len(asked)}"
+            name = f"later-{encodings[:4]}-{len(requested)}"
             assert api.post(path, json={"metadata": {"name": name}}).status_code == 201
             assert any(f'"{name}"' in line for line in found), "it comes on its own, not with the end"
             assert api.delete(f"{path}/{name}").status_code == 200
 
 
-def test_a_watch_ends_in_time_with_a_bookmark(api: httpx.Client, namespace: str) -> None:
+def test_watch_times_out_with_bookmark(api: httpx.Client, namespace: str) -> None:
     path = fill(api, namespace, 1)
     found = list(events(api, path, resourceVersion="0", allowWatchBookmarks="true", timeoutSeconds="3"))
     assert [one["type"] for one in found] == ["ADDED", "BOOKMARK", "BOOKMARK"]
@@ -231,11 +231,11 @@ def test_a_watch_ends_in_time_with_a_bookmark(api: httpx.Client, namespace: str)
     assert list(short) == [], "the moment for a bookmark, two seconds before the end, has passed"
 
 
-def test_a_watched_table_tells_its_columns_once(api: httpx.Client, namespace: str) -> None:
+def test_table_watch_sends_columns_once(api: httpx.Client, namespace: str) -> None:
     path = fill(api, namespace, 2)
     accept = {"accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
-    with api.stream("GET", path, params={"watch": "1", "timeoutSeconds": "1"}, headers=accept) as answer:
-        found = [orjson.loads(line)["object"] for line in answer.iter_lines()]
+    with api.stream("GET", path, params={"watch": "1", "timeoutSeconds": "1"}, headers=accept) as response:
+        found = [orjson.loads(line)["object"] for line in response.iter_lines()]
     assert found[0]["columnDefinitions"]
     assert found[1]["columnDefinitions"] is None
 
@@ -254,17 +254,17 @@ def test_a_table_with_what_there_is_not(api: httpx.Client, namespace: str) -> No
     assert api.get(path, params={"includeObject": "None"}, headers=table).json()["rows"][0]["object"] is None
 
 
-def test_each_renewal_of_the_controller_managers_lease_tells_the_time_of_a_revision(api: httpx.Client) -> None:
+def test_lease_renewals_timestamp_revisions(api: httpx.Client) -> None:
     """The apiserver's own Lease is renewed too rarely for `--at -1m`."""
-    path, told = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases", {}
+    path, reported = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases", {}
     for name in ("kube-controller-manager", "somebody"):
         spec = {"renewTime": datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")}
-        made = api.post(path, json={"metadata": {"name": name}, "spec": spec}).raise_for_status().json()
-        told[name] = int(made["metadata"]["resourceVersion"])
+        created = api.post(path, json={"metadata": {"name": name}, "spec": spec}).raise_for_status().json()
+        reported[name] = int(created["metadata"]["resourceVersion"])
     revisions = [revision for _, revision in api.get("/revisions").json()["marks"][:-1]]
-    for name in told:
+    for name in reported:
         api.delete(f"{path}/{name}")
-    assert [name for name in told if told[name] in revisions] == ["kube-controller-manager"]
+    assert [name for name in reported if reported[name] in revisions] == ["kube-controller-manager"]
 
 
 def test_past_states_by_time_and_every_version_of_an_object(

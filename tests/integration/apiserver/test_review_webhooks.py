@@ -18,7 +18,7 @@ from apiserver.authz.webhook import WebhookAuthorizer
 from apiserver.interfaces import AccessDecision, AdmissionRequest, Attributes, AuthorizerError, User
 from apiserver.webhooks.kubeconfig_client import ReviewClient
 from component_base.ttl_cache import TtlCache
-from tests.integration.https_server import Answer, HttpsServer, Request
+from tests.integration.https_server import HttpsServer, Request, StubResponse
 from tests.integration.ports import free_port
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
@@ -28,7 +28,7 @@ from tests.unit.apiserver.test_admission_files import configured
 READ = Attributes(User("jane", ("g",), "7", {"k": ("v",)}), "get", "", "apps", "v1", "deployments", "scale", "ns", "d")
 
 
-def decide(request: Request) -> Answer:
+def decide(request: Request) -> StubResponse:
     review = request.object
     spec = review["spec"]
     if review["kind"] == "TokenReview":
@@ -40,7 +40,7 @@ def decide(request: Request) -> Answer:
         status = {"denied": True, "allowed": False, "reason": "no paths"}
     else:
         status = {"allowed": spec["resourceAttributes"]["verb"] == "get", "reason": "because"}
-    return Answer(200, {**review, "status": status})
+    return StubResponse(200, {**review, "status": status})
 
 
 @pytest.fixture
@@ -49,7 +49,7 @@ def server() -> Iterator[HttpsServer]:
         yield running
 
 
-def kubeconfig(folder: Path, url: str, authority: bytes = b"") -> str:
+def kubeconfig(directory: Path, url: str, authority: bytes = b"") -> str:
     cluster = {"server": url}
     if authority:
         cluster["certificate-authority-data"] = base64.b64encode(authority).decode()
@@ -59,7 +59,7 @@ def kubeconfig(folder: Path, url: str, authority: bytes = b"") -> str:
         "contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}],
         "current-context": "x",
     }
-    path = folder / "webhook.conf"
+    path = directory / "webhook.conf"
     path.write_text(yaml.safe_dump(document))
     return str(path)
 
@@ -76,10 +76,10 @@ async def test_tokens(tmp_path: Path, server: HttpsServer) -> None:
         with pytest.raises(InvalidTokenError, match="never heard of it"):
             await webhook.authenticate_token("bad", ())
     assert len(server.requests) == 2
-    asked = server.requests[0]
-    assert asked.headers["authorization"] == "Bearer mine"
-    assert asked.path == "/tokens"
-    assert asked.object == {
+    requested = server.requests[0]
+    assert requested.headers["authorization"] == "Bearer mine"
+    assert requested.path == "/tokens"
+    assert requested.object == {
         "apiVersion": "authentication.k8s.io/v1",
         "kind": "TokenReview",
         "spec": {"token": "good", "audiences": ["api"]},
@@ -92,9 +92,7 @@ async def test_tokens(tmp_path: Path, server: HttpsServer) -> None:
     await client.close()
 
 
-async def test_a_remembered_refusal_keeps_nothing_of_the_requests_it_refused(
-    tmp_path: Path, server: HttpsServer
-) -> None:
+async def test_cached_denial_retains_no_request_frames(tmp_path: Path, server: HttpsServer) -> None:
     """An exception that is raised again gathers the frames of every time."""
     clock, depths = ManualClock(), set()
     client = ReviewClient(kubeconfig(tmp_path, server.url, server.authority), clock)
@@ -107,7 +105,7 @@ async def test_a_remembered_refusal_keeps_nothing_of_the_requests_it_refused(
     assert len(depths) == 1
 
 
-async def test_rights(tmp_path: Path, server: HttpsServer) -> None:
+async def test_authorization_webhook(tmp_path: Path, server: HttpsServer) -> None:
     clock = ManualClock()
     client = ReviewClient(kubeconfig(tmp_path, server.url, server.authority), clock)
     authorizer = WebhookAuthorizer(client, "v1beta1", clock, 300.0, 30.0)
@@ -147,9 +145,9 @@ async def test_rights(tmp_path: Path, server: HttpsServer) -> None:
         ({"allowed": True, "authenticated": True}, {"apiVersion": "other.io/v1"}, "in other.io/v1"),
     ],
 )
-async def test_a_yes_has_to_be_one(tmp_path: Path, status: Obj, more: Obj, said: str) -> None:
+async def test_malformed_allow_is_not_accepted(tmp_path: Path, status: Obj, more: Obj, said: str) -> None:
     clock = ManualClock()
-    with HttpsServer(lambda asked: Answer(200, {**asked.object, "status": status, **more})) as server:
+    with HttpsServer(lambda asked: StubResponse(200, {**asked.object, "status": status, **more})) as server:
         client = ReviewClient(kubeconfig(tmp_path, server.url, server.authority), clock)
         with pytest.raises(AuthorizerError, match=said):
             await WebhookAuthorizer(client, "v1", clock, 300.0, 30.0).authorize(READ)
@@ -158,15 +156,15 @@ async def test_a_yes_has_to_be_one(tmp_path: Path, status: Obj, more: Obj, said:
         await client.close()
 
 
-def test_long_questions_take_no_memory() -> None:
+def test_large_reviews_are_not_cached() -> None:
     known: TtlCache[int] = TtlCache(ManualClock())
     known.put({"token": "x" * 10_000}, 1, 60.0)
     assert known.get({"token": "x" * 10_000}) == 1
     assert known.get({"token": "x" * 9_999}) is None
-    assert max(map(len, known._known)) < 100
+    assert max(map(len, known._entries)) < 100
 
 
-class ImpatientClock(ManualClock):
+class NoSleepClock(ManualClock):
     """A clock whose `sleep` returns at once."""
 
     def __init__(self) -> None:
@@ -178,20 +176,20 @@ class ImpatientClock(ManualClock):
 
 
 async def test_a_silent_server(tmp_path: Path) -> None:
-    clock = ImpatientClock()
+    clock = NoSleepClock()
     client = ReviewClient(kubeconfig(tmp_path, f"https://127.0.0.1:{free_port()}"), clock)
     with pytest.raises(AuthorizerError, match="connect: connection refused") as caught:
         await WebhookAuthorizer(client, "v1", clock, 300.0, 30.0).authorize(READ)
-    assert caught.value.verdict is AccessDecision.NO_OPINION
+    assert caught.value.decision is AccessDecision.NO_OPINION
     with pytest.raises(InvalidTokenError, match="connection refused"):
         await TokenWebhook(client, "v1", (), clock, 60.0).authenticate_token("t", ())
     assert clock.slept == []
     await client.close()
 
 
-async def test_an_overloaded_server_is_asked_again(tmp_path: Path) -> None:
-    clock = ImpatientClock()
-    with HttpsServer(lambda _: Answer(503)) as busy:
+async def test_overloaded_webhook_is_retried(tmp_path: Path) -> None:
+    clock = NoSleepClock()
+    with HttpsServer(lambda _: StubResponse(503)) as busy:
         client = ReviewClient(kubeconfig(tmp_path, busy.url, busy.authority), clock)
         with pytest.raises(AuthorizerError):
             await WebhookAuthorizer(client, "v1", clock, 300.0, 30.0).authorize(READ)
@@ -204,13 +202,13 @@ def test_files_that_cannot_be_used(tmp_path: Path) -> None:
         ReviewClient(str(tmp_path / "none"), ManualClock())
 
 
-def review(request: Request) -> Answer:
+def review(request: Request) -> StubResponse:
     images = [one["image"] for one in request.object["spec"]["containers"]]
     if "lost" in images:
-        return Answer(400)
+        return StubResponse(400)
     allowed = not any(image.startswith("bad") for image in images)
     status = {"allowed": allowed, "reason": "too old" if "bad-old" in images else "", "auditAnnotations": {"by": "me"}}
-    return Answer(200, {**request.object, "status": status})
+    return StubResponse(200, {**request.object, "status": status})
 
 
 class TestImagePolicy:
@@ -219,17 +217,17 @@ class TestImagePolicy:
         with HttpsServer(review) as running:
             yield running
 
-    def plugin(self, folder: Path, server: HttpsServer, **more: object) -> Chain:
-        config = {"kubeConfigFile": kubeconfig(folder, server.url, server.authority), **more}
-        return configured(MemoryObjects(), folder, "ImagePolicyWebhook", {"imagePolicy": config})
+    def plugin(self, directory: Path, server: HttpsServer, **more: object) -> Chain:
+        config = {"kubeConfigFile": kubeconfig(directory, server.url, server.authority), **more}
+        return configured(MemoryObjects(), directory, "ImagePolicyWebhook", {"imagePolicy": config})
 
     def pod(self, *images: str, subresource: str = "", **more: str) -> AdmissionRequest:
         spec = {"containers": [{"image": image} for image in images]}
         spec |= {name: [{"image": image}] for name, image in more.items()}
         annotations = {"my.image-policy.k8s.io/ticket": "1", "other": "2"}
-        asked = request("pods", {"metadata": {"name": "p", "annotations": annotations}, "spec": spec})
-        asked.subresource = subresource
-        return asked
+        requested = request("pods", {"metadata": {"name": "p", "annotations": annotations}, "spec": spec})
+        requested.subresource = subresource
+        return requested
 
     @pytest.mark.parametrize(
         ("images", "more", "said"),
@@ -246,25 +244,25 @@ class TestImagePolicy:
     async def test_the_server_decides(
         self, tmp_path: Path, server: HttpsServer, images: tuple[str, ...], more: dict[str, str], said: str | None
     ) -> None:
-        plugin, asked = self.plugin(tmp_path, server), self.pod(*images, **more)
+        plugin, requested = self.plugin(tmp_path, server), self.pod(*images, **more)
         if said is None:
-            await plugin.validate(asked)
+            await plugin.validate(requested)
         else:
             with pytest.raises(StatusError, match=said) as caught:
-                await plugin.validate(asked)
+                await plugin.validate(requested)
             assert caught.value.code == 403
-        assert asked.annotations == {"imagepolicywebhook.image-policy.k8s.io/by": "me"}
+        assert requested.annotations == {"imagepolicywebhook.image-policy.k8s.io/by": "me"}
         assert server.requests[0].object["spec"]["annotations"] == {"my.image-policy.k8s.io/ticket": "1"}
 
-    async def test_a_refusal_does_not_tell_the_password_of_the_server(self, tmp_path: Path) -> None:
-        with HttpsServer(lambda asked: Answer(404, {})) as server:
+    async def test_denial_does_not_leak_password(self, tmp_path: Path) -> None:
+        with HttpsServer(lambda asked: StubResponse(404, {})) as server:
             url, server.url = server.url, server.url.replace("://", "://me:secret@")
             with pytest.raises(StatusError, match=f"{url}/"):
                 await self.plugin(tmp_path, server).validate(self.pod("good"))
         sent = {name.lower(): value for name, value in server.requests[0].headers.items()}
         assert sent["authorization"] == "Basic bWU6c2VjcmV0"
 
-    async def test_answers_are_remembered(self, tmp_path: Path, server: HttpsServer) -> None:
+    async def test_responses_are_cached(self, tmp_path: Path, server: HttpsServer) -> None:
         plugin = self.plugin(tmp_path, server, denyTTL=-1)
         for _ in range(2):
             await plugin.validate(self.pod("good"))
@@ -275,5 +273,5 @@ class TestImagePolicy:
     async def test_a_lost_server_lets_pods_pass_only_if_it_should(self, tmp_path: Path, server: HttpsServer) -> None:
         with pytest.raises(StatusError, match=r'pods "p" is forbidden: .* returned HTTP 400 and no review'):
             await self.plugin(tmp_path, server).validate(self.pod("lost"))
-        await self.plugin(tmp_path, server, defaultAllow=True).validate(asked := self.pod("lost"))
-        assert asked.annotations == {"imagepolicywebhook.image-policy.k8s.io/failed-open": "true"}
+        await self.plugin(tmp_path, server, defaultAllow=True).validate(requested := self.pod("lost"))
+        assert requested.annotations == {"imagepolicywebhook.image-policy.k8s.io/failed-open": "true"}

@@ -44,7 +44,7 @@ def test_scale_is_applied_and_owned(api: httpx.Client, namespace: str) -> None:
     assert apply("scaler", {}).json()["spec"] == {"replicas": 4}  # one manager gives the field up; the other keeps it
 
 
-def test_who_scales_what_no_manifest_sizes_is_in_nobodys_way(api: httpx.Client, namespace: str) -> None:
+def test_scaling_unowned_replicas_causes_no_conflict(api: httpx.Client, namespace: str) -> None:
     template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments/d"
 

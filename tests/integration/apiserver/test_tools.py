@@ -31,8 +31,8 @@ spec: {type: NodePort, selector: {app: web}, ports: [{port: 80}]}
 
 def test_the_official_client_works(server: ApiServer, namespace: str) -> None:
     configuration: Any = config
-    made = configuration.new_client_from_config(str(server.kubeconfig()))
-    core: Any = client.CoreV1Api(made)
+    created = configuration.new_client_from_config(str(server.kubeconfig()))
+    core: Any = client.CoreV1Api(created)
     body = client.V1ConfigMap(metadata=client.V1ObjectMeta(name="c"), data={"a": "b"})
     core.create_namespaced_config_map(namespace, body)
     assert [one.metadata.name for one in core.list_namespaced_config_map(namespace).items] == ["c"]
@@ -44,7 +44,7 @@ def test_the_official_client_works(server: ApiServer, namespace: str) -> None:
     with pytest.raises(client.ApiException) as missing:
         core.read_namespaced_config_map("c", namespace)
     assert missing.value.status == 404
-    made.close()
+    created.close()
 
 
 def test_plain_paths(server: ApiServer) -> None:

@@ -1,4 +1,7 @@
-"""Our apiserver on etcd data that upstream's apiserver wrote. `compare/stored.py` made the recording, with 1.34.3."""
+"""Our apiserver on etcd data that upstream's apiserver wrote.
+
+`tools/compare/stored.py` made the recording, with 1.34.3.
+"""
 
 import asyncio
 import base64
@@ -10,11 +13,11 @@ import pytest
 
 from apimachinery import Obj, protobuf
 from apimachinery.protobuf import wire
-from compare.bodies import WATCHED_OVER
-from compare.stored import FLAGS, RECORDING
 from component_base.clock import SystemClock
 from kubeclient.etcd3 import EtcdClient
 from tests.integration.cluster_parts import Store, caught_up, start_apiserver, start_store
+from tools.compare.bodies import SERVER_MANAGED_KINDS
+from tools.compare.stored import FLAGS, RECORDING
 
 RECORDS = {record["path"]: record for record in map(json.loads, RECORDING.read_text().splitlines())}
 MERGE_PATCH = {"content-type": "application/merge-patch+json"}
@@ -50,7 +53,7 @@ def content(obj: Obj) -> Obj:
     metadata.pop("resourceVersion", None)
     metadata.pop("managedFields", None)
     metadata.setdefault("labels", {}).pop("migrated", None)
-    if obj["kind"] in WATCHED_OVER:
+    if obj["kind"] in SERVER_MANAGED_KINDS:
         del obj["status"]
     if obj["kind"] == "EndpointSlice":  # a change of its labels counts
         metadata.pop("generation", None)
@@ -121,7 +124,7 @@ NOT_UNDERSTOOD = {
 
 
 @pytest.mark.parametrize("reason", NOT_UNDERSTOOD)
-def test_what_is_not_understood_is_an_error(client: httpx.Client, etcd: Store, reason: str) -> None:
+def test_undecodable_value_is_an_error(client: httpx.Client, etcd: Store, reason: str) -> None:
     key = "/registry/configmaps/compare/new"
     collection = "/api/v1/namespaces/compare/configmaps"
     put(etcd, {key: NOT_UNDERSTOOD[reason]})

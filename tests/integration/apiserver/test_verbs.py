@@ -28,15 +28,15 @@ def pod(name: str, **spec: object) -> dict[str, object]:
 
 def test_a_slash_before_the_version_of_the_core_group(api: httpx.Client, namespace: str) -> None:
     """Go's GroupVersion is written so by some clients."""
-    made = api.post(f"/api/v1/namespaces/{namespace}/configmaps", json=config_map("m") | {"apiVersion": "/v1"})
-    assert (made.status_code, made.json()["apiVersion"]) == (201, "v1")
+    created = api.post(f"/api/v1/namespaces/{namespace}/configmaps", json=config_map("m") | {"apiVersion": "/v1"})
+    assert (created.status_code, created.json()["apiVersion"]) == (201, "v1")
 
 
-def test_an_object_goes_through_its_life(api: httpx.Client, namespace: str) -> None:
+def test_object_lifecycle(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
-    made = api.post(path, json=config_map("one", a="1"))
-    assert made.status_code == 201
-    first = made.json()
+    created = api.post(path, json=config_map("one", a="1"))
+    assert created.status_code == 201
+    first = created.json()
     assert first["metadata"]["uid"]
     assert first["metadata"]["creationTimestamp"].endswith("Z")
     assert api.get(f"{path}/one").json() == first
@@ -63,17 +63,17 @@ def test_an_object_goes_through_its_life(api: httpx.Client, namespace: str) -> N
     assert missing.json()["message"] == 'configmaps "one" not found'
 
 
-def test_a_second_object_of_the_name_is_refused(api: httpx.Client, namespace: str) -> None:
+def test_duplicate_name_is_rejected(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     api.post(path, json=config_map("one"))
-    answer = api.post(path, json=config_map("one"))
-    assert answer.status_code == 409
-    assert answer.json()["reason"] == "AlreadyExists"
-    assert answer.json()["message"] == 'configmaps "one" already exists'
+    response = api.post(path, json=config_map("one"))
+    assert response.status_code == 409
+    assert response.json()["reason"] == "AlreadyExists"
+    assert response.json()["message"] == 'configmaps "one" already exists'
     api.patch(f"{path}/one", json={"metadata": {"finalizers": ["example.com/x"]}}, headers=MERGE)
     assert api.delete(f"{path}/one").status_code == 200
-    answer = api.post(path, json=config_map("one"))
-    assert answer.json()["message"] == 'object is being deleted: configmaps "one" already exists'
+    response = api.post(path, json=config_map("one"))
+    assert response.json()["message"] == 'object is being deleted: configmaps "one" already exists'
     api.patch(f"{path}/one", json={"metadata": {"finalizers": None}}, headers=MERGE)
 
 
@@ -86,9 +86,9 @@ def test_names_are_generated(api: httpx.Client, namespace: str) -> None:
 
 def test_an_update_without_change_keeps_the_revision(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
-    made = api.post(path, json=config_map("one", a="1")).json()
-    again = api.put(f"{path}/one", json=made).json()
-    assert again["metadata"]["resourceVersion"] == made["metadata"]["resourceVersion"]
+    created = api.post(path, json=config_map("one", a="1")).json()
+    again = api.put(f"{path}/one", json=created).json()
+    assert again["metadata"]["resourceVersion"] == created["metadata"]["resourceVersion"]
 
 
 def test_managed_fields_never_make_an_object_too_large(api: httpx.Client, namespace: str) -> None:
@@ -106,10 +106,10 @@ def test_managed_fields_never_make_an_object_too_large(api: httpx.Client, namesp
 
 def test_the_order_of_members_is_no_change(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
-    made = api.post(path, json=config_map("one", b="1", a="2")).json()
-    in_order = orjson.dumps(made, option=orjson.OPT_SORT_KEYS)
+    created = api.post(path, json=config_map("one", b="1", a="2")).json()
+    in_order = orjson.dumps(created, option=orjson.OPT_SORT_KEYS)
     again = api.put(f"{path}/one", content=in_order, headers={"content-type": "application/json"}).json()
-    assert again["metadata"]["resourceVersion"] == made["metadata"]["resourceVersion"]
+    assert again["metadata"]["resourceVersion"] == created["metadata"]["resourceVersion"]
 
 
 def test_patches_of_each_kind(api: httpx.Client, namespace: str) -> None:
@@ -146,7 +146,7 @@ def test_a_patch_may_leave_out_the_namespace(api: httpx.Client, namespace: str) 
     assert (done.status_code, done.json()["metadata"]["namespace"]) == (200, namespace)
 
 
-def test_what_belongs_to_the_cluster_gets_no_namespace_by_a_patch(api: httpx.Client, namespace: str) -> None:
+def test_patch_cannot_namespace_cluster_scoped_object(api: httpx.Client, namespace: str) -> None:
     path = "/apis/scheduling.k8s.io/v1/priorityclasses"
     api.post(path, json={"metadata": {"name": namespace}, "value": 1})
     for named in (namespace, "absent"):
@@ -161,7 +161,7 @@ def test_an_empty_list_of_managers_is_none(api: httpx.Client, namespace: str) ->
     assert "managedFields" not in done.json()["metadata"]
 
 
-def test_whoever_says_that_a_list_is_empty_owns_it(api: httpx.Client) -> None:
+def test_setting_empty_list_takes_ownership(api: httpx.Client) -> None:
     """In both cases, the object shows the same."""
     path = "/apis/storage.k8s.io/v1/csinodes"
 
@@ -172,11 +172,11 @@ def test_whoever_says_that_a_list_is_empty_owns_it(api: httpx.Client) -> None:
     for name, drivers, owner in (("said", [], ["me"]), ("unsaid", None, [])):
         body = {"metadata": {"name": name}, "spec": {"drivers": drivers}}
         assert owners(api.post(path, json=body, params={"fieldManager": "me"})) == owner
-    said = api.patch(f"{path}/said?fieldManager=you", json={"spec": {"drivers": []}}, headers=MERGE)
-    assert owners(said) == ["you"]
+    output = api.patch(f"{path}/said?fieldManager=you", json={"spec": {"drivers": []}}, headers=MERGE)
+    assert owners(output) == ["you"]
 
 
-def test_what_was_read_elsewhere_can_be_applied(api: httpx.Client, namespace: str) -> None:
+def test_exported_object_can_be_applied(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps/copy?fieldManager=me"
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "copy", "resourceVersion": "4711"}}
     assert api.patch(path, json=body, headers={"Content-Type": "application/apply-patch+yaml"}).status_code == 201
@@ -194,7 +194,7 @@ def test_two_appliers_conflict(api: httpx.Client, namespace: str) -> None:
     assert forced.json()["data"] == {"k": "2"}
 
 
-def test_unknown_fields_warn_or_refuse(api: httpx.Client, namespace: str) -> None:
+def test_unknown_fields_warn_or_reject(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/pods"
     body = pod("p", nonsense=1)
     warned = api.post(path, json=body, params={"dryRun": "All"})
@@ -212,7 +212,7 @@ def test_a_dry_run_leaves_nothing(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     assert api.post(path, json=config_map("one"), params={"dryRun": "All"}).status_code == 201
     assert api.get(f"{path}/one").status_code == 404
-    made = api.post(path, json=config_map("one")).json()
+    created = api.post(path, json=config_map("one")).json()
     changed = api.patch(
         f"{path}/one",
         json={"data": {"a": "1"}},
@@ -221,7 +221,7 @@ def test_a_dry_run_leaves_nothing(api: httpx.Client, namespace: str) -> None:
     )
     assert changed.json()["data"] == {"a": "1"}
     assert api.delete(f"{path}/one", params={"dryRun": "All"}).status_code == 200
-    assert api.get(f"{path}/one").json() == made
+    assert api.get(f"{path}/one").json() == created
 
 
 def test_bad_bodies_are_explained(api: httpx.Client, namespace: str) -> None:
@@ -241,12 +241,12 @@ def test_bad_bodies_are_explained(api: httpx.Client, namespace: str) -> None:
     assert api.post(path, content=bomb, headers={**headers, "content-encoding": "gzip"}).status_code == 413
 
 
-def test_yaml_goes_in_and_comes_out(api: httpx.Client, namespace: str) -> None:
+def test_yaml_round_trip(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     headers = {"content-type": "application/yaml", "accept": "application/yaml"}
-    made = api.post(path, content=yaml.safe_dump(config_map("one", a="1")), headers=headers)
-    assert made.headers["content-type"] == "application/yaml"
-    assert yaml.safe_load(made.text)["data"] == {"a": "1"}
+    created = api.post(path, content=yaml.safe_dump(config_map("one", a="1")), headers=headers)
+    assert created.headers["content-type"] == "application/yaml"
+    assert yaml.safe_load(created.text)["data"] == {"a": "1"}
 
 
 def test_other_representations(api: httpx.Client, namespace: str) -> None:
@@ -280,19 +280,19 @@ def test_methods_that_do_not_exist(api: httpx.Client, namespace: str) -> None:
 def test_conditional_updates_need_a_revision(api: httpx.Client, namespace: str) -> None:
     path = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
     api.post(path, json={"metadata": {"name": "l"}, "spec": {}})
-    answer = api.put(f"{path}/l", json={"metadata": {"name": "l"}, "spec": {"holderIdentity": "x"}})
-    assert answer.status_code == 422
-    assert "metadata.resourceVersion: Invalid value: 0: must be specified for an update" in answer.json()["message"]
+    response = api.put(f"{path}/l", json={"metadata": {"name": "l"}, "spec": {"holderIdentity": "x"}})
+    assert response.status_code == 422
+    assert "metadata.resourceVersion: Invalid value: 0: must be specified for an update" in response.json()["message"]
 
 
-def test_protobuf_goes_in_and_comes_out(api: httpx.Client, namespace: str) -> None:
+def test_protobuf_round_trip(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     only = {"accept": protobuf.MEDIA_TYPE}
     headers = {"content-type": protobuf.MEDIA_TYPE, **only}
-    made = api.post(path, content=protobuf.encode(config_map("one", a="1")), headers=headers)
-    assert made.status_code == 201, made.text
-    assert made.headers["content-type"] == protobuf.MEDIA_TYPE
-    assert protobuf.decode(made.content)["data"] == {"a": "1"}
+    created = api.post(path, content=protobuf.encode(config_map("one", a="1")), headers=headers)
+    assert created.status_code == 201, created.text
+    assert created.headers["content-type"] == protobuf.MEDIA_TYPE
+    assert protobuf.decode(created.content)["data"] == {"a": "1"}
     assert api.get(f"{path}/one", headers={"accept": f"{protobuf.MEDIA_TYPE},application/json"}).json()["data"]
     listed = protobuf.decode(api.get(path, headers=only).content)
     assert [item["metadata"]["name"] for item in listed["items"]] == ["one"]
@@ -300,9 +300,9 @@ def test_protobuf_goes_in_and_comes_out(api: httpx.Client, namespace: str) -> No
     assert protobuf.decode(missing.content)["reason"] == "NotFound"
     assert api.delete(f"{path}/one", headers=only).status_code == 200
     query = {"watch": "1", "timeoutSeconds": "1", "resourceVersion": listed["metadata"]["resourceVersion"]}
-    with api.stream("GET", path, params=query, headers=only) as answer:
-        assert answer.headers["content-type"] == protobuf.WATCH_MEDIA_TYPE
-        frame = answer.read()
+    with api.stream("GET", path, params=query, headers=only) as response:
+        assert response.headers["content-type"] == protobuf.WATCH_MEDIA_TYPE
+        frame = response.read()
     assert int.from_bytes(frame[:4]) == len(frame) - 4
     assert b"DELETED" in frame
     assert api.get(path, headers={"accept": f"{protobuf.MEDIA_TYPE};as=Table;v=v1;g=meta.k8s.io"}).status_code == 406

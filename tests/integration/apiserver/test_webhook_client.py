@@ -12,13 +12,13 @@ from apimachinery import Obj
 from apiserver.webhooks.client import WebhookClient, WebhookError, parse_client_config
 from apiserver.webhooks.service_resolver import ServiceResolver
 from component_base.rng import system_rng
-from tests.integration.https_server import Answer, HttpsServer, Request
+from tests.integration.https_server import HttpsServer, Request, StubResponse
 from tests.integration.ports import free_port
 from tests.unit.apiserver.memory_objects import MemoryObjects
 
 
-def echo(request: Request) -> Answer:
-    return Answer(200, {"path": request.path, "host": request.headers["host"], "got": request.object})
+def echo(request: Request) -> StubResponse:
+    return StubResponse(200, {"path": request.path, "host": request.headers["host"], "got": request.object})
 
 
 def bundle(server: HttpsServer) -> str:
@@ -32,9 +32,9 @@ def objects() -> MemoryObjects:
 
 @pytest.fixture
 async def client(objects: MemoryObjects) -> AsyncIterator[WebhookClient]:
-    made = WebhookClient(ServiceResolver(objects, system_rng(), may_go=bool))
-    yield made
-    await made.close()
+    created = WebhookClient(ServiceResolver(objects, system_rng(), is_allowed=bool))
+    yield created
+    await created.close()
 
 
 def put_service(objects: MemoryObjects, port: int, ready: bool = True) -> None:
@@ -61,13 +61,13 @@ async def test_a_url_is_called_and_its_connection_kept(client: WebhookClient) ->
     with HttpsServer(echo) as server:
         hook = parse_client_config({"url": f"{server.url}//x/..//a/?b=c", "caBundle": bundle(server)})
         for number in range(3):
-            answer = await client.call(hook, {"n": number}, 5)
-            assert answer == {"path": "/a?b=c&timeout=5s", "host": f"127.0.0.1:{server.port}", "got": {"n": number}}
+            response = await client.call(hook, {"n": number}, 5)
+            assert response == {"path": "/a?b=c&timeout=5s", "host": f"127.0.0.1:{server.port}", "got": {"n": number}}
         assert len({request.connection for request in server.requests}) == 1
         assert server.requests[0].headers["content-type"] == "application/json"
 
 
-async def test_a_server_may_be_its_own_authority(client: WebhookClient) -> None:
+async def test_server_certificate_may_be_ca_bundle(client: WebhookClient) -> None:
     """Envtest writes the server's certificate into caBundle."""
     with HttpsServer(echo) as server:
         own = base64.b64encode(server.certificate).decode()
@@ -80,8 +80,8 @@ async def test_a_service_is_reached_at_a_ready_endpoint_under_its_own_name(
     with HttpsServer(echo, dns=["hook.web.svc"]) as server:
         put_service(objects, server.port)
         config = {"service": {"namespace": "web", "name": "hook", "path": "//v"}, "caBundle": bundle(server)}
-        answer = await client.call(parse_client_config(config), {}, 10)
-        assert answer == {"path": "/v?timeout=10s", "host": "hook.web.svc:443", "got": {}}
+        response = await client.call(parse_client_config(config), {}, 10)
+        assert response == {"path": "/v?timeout=10s", "host": "hook.web.svc:443", "got": {}}
     with HttpsServer(echo, dns=["other.web.svc"]) as server:
         put_service(objects, server.port)
         text = await fails(client, {**config, "caBundle": bundle(server)})
@@ -98,7 +98,7 @@ async def test_services_without_endpoints_or_port(client: WebhookClient, objects
     assert (await fails(client, config)).endswith(': no service port 8080 found for service "hook"')
 
 
-async def test_what_cannot_be_reached_or_trusted(client: WebhookClient) -> None:
+async def test_unreachable_or_untrusted_webhook(client: WebhookClient) -> None:
     port = free_port()
     text = await fails(client, {"url": f"https://127.0.0.1:{port}/"})
     assert text == (
@@ -112,13 +112,13 @@ async def test_what_cannot_be_reached_or_trusted(client: WebhookClient) -> None:
     )
 
 
-async def test_late_answers(client: WebhookClient) -> None:
+async def test_webhook_timeout(client: WebhookClient) -> None:
     release = threading.Event()
 
-    def wait(request: Request) -> Answer:
+    def wait(request: Request) -> StubResponse:
         del request
         release.wait(30)
-        return Answer(200, {})
+        return StubResponse(200, {})
 
     with HttpsServer(wait) as server:
         text = await fails(client, {"url": f"{server.url}/x", "caBundle": bundle(server)}, 0.1)
@@ -129,17 +129,17 @@ async def test_late_answers(client: WebhookClient) -> None:
 @pytest.mark.parametrize(
     ("answer", "text"),
     [
-        (Answer(404, b"no"), "the server could not find the requested resource"),
-        (Answer(500, b"boom"), 'an error on the server ("boom") has prevented the request from succeeding'),
-        (Answer(200, b"[]"), "the response is not a JSON object"),
-        (Answer(200, b"x" * 1001), "the response is larger than 1000 bytes"),
+        (StubResponse(404, b"no"), "the server could not find the requested resource"),
+        (StubResponse(500, b"boom"), 'an error on the server ("boom") has prevented the request from succeeding'),
+        (StubResponse(200, b"[]"), "the response is not a JSON object"),
+        (StubResponse(200, b"x" * 1001), "the response is larger than 1000 bytes"),
         (
-            Answer(307, b"", {"location": "https://127.0.0.1:1/"}),
+            StubResponse(307, b"", {"location": "https://127.0.0.1:1/"}),
             "the server responded with the status code 307 but did not return more information",
         ),
     ],
 )
-async def test_useless_answers(client: WebhookClient, answer: Answer, text: str) -> None:
+async def test_invalid_responses(client: WebhookClient, answer: StubResponse, text: str) -> None:
     with HttpsServer(lambda request: answer) as server:
         hook = parse_client_config({"url": server.url, "caBundle": bundle(server)})
         with pytest.raises(WebhookError) as caught:
@@ -157,20 +157,20 @@ async def test_useless_answers(client: WebhookClient, answer: Answer, text: str)
         (503, {"retry-after": "0"}, "/v?timeout=10s"),
     ],
 )
-async def test_a_webhook_is_asked_again_where_and_when_it_says(
+async def test_follows_redirects_and_retry_after(
     client: WebhookClient, status: int, headers: dict[str, str], then: str
 ) -> None:
     """As upstream 1.36 does. It also goes to other servers, which we do not."""
 
-    def answer(request: Request) -> Answer:
+    def answer(request: Request) -> StubResponse:
         if len(server.requests) == 2:
             return echo(request)
-        return Answer(status, b"", {name: value.format(**request.headers) for name, value in headers.items()})
+        return StubResponse(status, b"", {name: value.format(**request.headers) for name, value in headers.items()})
 
     with HttpsServer(answer) as server:
         hook = parse_client_config({"url": f"{server.url}/v/", "caBundle": bundle(server)})
-        said = await client.call(hook, {"a": 1}, 10)
-        assert (said["path"], said["got"]) == (then, {"a": 1})
+        output = await client.call(hook, {"a": 1}, 10)
+        assert (output["path"], output["got"]) == (then, {"a": 1})
         with pytest.raises(WebhookError):
             await client.call(hook, {}, 10)
         assert len(server.requests) == 2 + 11, "not for ever"

@@ -17,12 +17,12 @@ import httpx
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from apiserver.workers import VARIABLE, listening
-from bench import lean_http
+from apiserver.workers import WORKER_ENV_VAR, accepting_workers
 from kubeclient.kubeconfig import KubeConfig
 from tests.integration.apiserver.test_verbs import config_map
 from tests.integration.cluster_parts import ApiServer, Store, start_apiserver, start_store
 from tests.waiting import eventually
+from tools.bench import lean_http
 
 PATH = "/api/v1/namespaces/default/configmaps"
 ENDPOINTS = "/api/v1/namespaces/default/endpoints/kubernetes"
@@ -46,10 +46,10 @@ def workers_of(server: ApiServer, count: int) -> dict[str, httpx.Client]:
     with ExitStack() as spare:  # they stay open, or the worker with the fewest connections gets each next one
         for _ in range(200):
             client = server.http()
-            before = asked(client)
+            before = list_counts(client)
             for _ in range(5):
                 assert client.get(PATH, params={"limit": "1"}).status_code == 200
-            after = asked(client)
+            after = list_counts(client)
             mine = max(after, key=lambda worker: after[worker] - before.get(worker, 0.0))
             if mine in found:
                 spare.callback(client.close)
@@ -60,7 +60,7 @@ def workers_of(server: ApiServer, count: int) -> dict[str, httpx.Client]:
     raise AssertionError(f"only workers {list(found)} answer")
 
 
-def asked(client: httpx.Client) -> dict[str, float]:
+def list_counts(client: httpx.Client) -> dict[str, float]:
     """The number of lists of ConfigMaps, by worker."""
     lines = client.get("/metrics").text.splitlines()
     counts = [line for line in lines if line.startswith("apiserver_request_total{") and 'verb="LIST"' in line]
@@ -82,12 +82,12 @@ def written_by(server: ApiServer, prefix: str, stop: threading.Event, done: list
         name = f"{prefix}-{number}"
         while not stop.is_set():
             try:
-                answer = client.post(PATH, json=config_map(name))
+                response = client.post(PATH, json=config_map(name))
             except httpx.TransportError:
                 client.close()
                 client = server.http()
                 continue
-            assert answer.status_code in (201, 409), answer.text
+            assert response.status_code in (201, 409), response.text
             done.append(name)
             break
     client.close()
@@ -120,8 +120,8 @@ class Watching:
             self.seen |= {item["metadata"]["name"] for item in found["items"]}
             self._revision = found["metadata"]["resourceVersion"]
         query = {"watch": "true", "resourceVersion": self._revision, "timeoutSeconds": "2"}
-        with client.stream("GET", PATH, params=query) as answer:
-            for line in answer.iter_lines():
+        with client.stream("GET", PATH, params=query) as response:
+            for line in response.iter_lines():
                 event = json.loads(line)
                 if event["type"] == "ERROR":  # this worker was started in the meantime
                     self._revision = ""
@@ -161,12 +161,12 @@ def test_a_worker_that_is_killed_costs_nothing(tmp_path: Path, store: Store) -> 
         stop.set()
         for writer in writers:
             writer.join()
-        wanted = {name for one in done for name in one}
+        expected = {name for one in done for name in one}
         with server.http() as client:
             listed = {item["metadata"]["name"] for item in client.get(PATH).json()["items"]}
-        assert wanted <= listed
+        assert expected <= listed
         for one in watching:
-            eventually(lambda one=one: wanted <= one.seen)  # type: ignore[misc]
+            eventually(lambda one=one: expected <= one.seen)  # type: ignore[misc]
             one.end()
         eventually(lambda: server.text().count("serving https://") == 3)
         both = workers_of(server, 2).values()
@@ -181,7 +181,7 @@ def test_workers_agree_and_are_counted_apart(tmp_path: Path, store: Store) -> No
     with start_apiserver(tmp_path, store.url, "--workers=2") as server:
         eventually(lambda: server.text().count("serving https://") == 2)
         first, second = workers_of(server, 2).values()
-        assert asked(first).keys() == asked(second).keys() == {"0", "1"}
+        assert list_counts(first).keys() == list_counts(second).keys() == {"0", "1"}
         families = list(text_string_to_metric_families(first.get("/metrics").text))
         assert len({(one.name, one.type) for one in families}) == len(families)
         [memory] = [one for one in families if one.name == "process_resident_memory_bytes"]
@@ -219,9 +219,9 @@ async def test_lasting_connections_move_to_a_worker_with_less_to_do(tmp_path: Pa
         async with lean_http.opened(KubeConfig.load(server.kubeconfig()), 16) as connections:  # all with the first
             eventually(lambda: server.text().count("serving https://") == 3)
             for _ in range(200):
-                before = asked(client).get("1", 0)
+                before = list_counts(client).get("1", 0)
                 await lean_http.send(connections, 500, lambda one, _: one.prepared("GET", f"{PATH}?limit=1"))
-                if asked(client).get("1", 0) - before > 150:
+                if list_counts(client).get("1", 0) - before > 150:
                     return
     pytest.fail("the first worker keeps its clients")
 
@@ -230,15 +230,16 @@ async def test_lasting_connections_move_to_a_worker_with_less_to_do(tmp_path: Pa
 EAGER = """
 import sys
 from apiserver import __main__, workers
-workers.LOOK_SECONDS, workers.BUSY, workers.QUIET, workers.QUIET_LOOKS = 0.2, 0.02, 0.01, 5
-workers.BUSY_LOOKS = 1
+workers.SAMPLE_SECONDS, workers.SCALE_DOWN_SAMPLES = 0.2, 5
+workers.SCALE_UP_UTILIZATION, workers.SCALE_DOWN_UTILIZATION = 0.02, 0.01
+workers.SCALE_UP_SAMPLES = 1
 workers.os.sched_getaffinity = lambda _: {0, 1}
 __main__.STOP_SECONDS = 0.1
 sys.exit(__main__.main())
 """
 
 
-def test_workers_come_and_go_with_the_load(tmp_path: Path, store: Store) -> None:
+def test_workers_scale_with_load(tmp_path: Path, store: Store) -> None:
     program = sys.executable, "-c", EAGER
     with start_apiserver(tmp_path, store.url, "--most-workers=2", program=program) as server:
         stop, done = threading.Event(), list[str]()
@@ -247,7 +248,7 @@ def test_workers_come_and_go_with_the_load(tmp_path: Path, store: Store) -> None
         eventually(lambda: server.text().count("serving https://") == 2)
         other, going_on = workers_of(server, 2)["1"], threading.Event()
         variables = Path(f"/proc/{children(server)[0]}/environ").read_text().split("\0")
-        [about] = [one.partition("=")[2] for one in variables if one.startswith(VARIABLE)]
+        [about] = [one.partition("=")[2] for one in variables if one.startswith(WORKER_ENV_VAR)]
         assert os.getpriority(os.PRIO_PROCESS, children(server)[0]) == os.nice(0), "or a busy host starves its clients"
         assert os.getsid(children(server)[0]) != os.getsid(server.process.pid), "or both get one share of it"
 
@@ -261,7 +262,7 @@ def test_workers_come_and_go_with_the_load(tmp_path: Path, store: Store) -> None
             stop.set()
             writer.join()
             with open(f"/proc/{server.process.pid}/fd/{json.loads(about)['loads']}", "rb") as loads:
-                eventually(lambda: 1 not in listening(loads.fileno()))
+                eventually(lambda: 1 not in accepting_workers(loads.fileno()))
             time.sleep(1.0)  # it ended in this time if it did not wait for its clients
             going_on.set()
             assert slow.result().status_code == 201
@@ -272,7 +273,7 @@ def test_workers_come_and_go_with_the_load(tmp_path: Path, store: Store) -> None
             start_apiserver(tmp_path / "b", store.url, "--workers=2", f"--secure-port={server.url.rpartition(':')[2]}")
 
 
-def test_what_cannot_work_ends_all_workers(tmp_path: Path, store: Store) -> None:
+def test_startup_failure_stops_all_workers(tmp_path: Path, store: Store) -> None:
     with pytest.raises(AssertionError, match=r"no-such-file"):
         start_apiserver(tmp_path, store.url, "--workers=2", f"--token-auth-file={tmp_path / 'no-such-file'}")
 
@@ -283,7 +284,7 @@ def addresses(client: httpx.Client) -> set[str]:
     return listed if listed == sliced else set()
 
 
-def test_apiservers_come_and_go_in_the_endpoints(tmp_path: Path, store: Store) -> None:
+def test_endpoints_track_apiservers(tmp_path: Path, store: Store) -> None:
     with ExitStack() as stack:
         one = stack.enter_context(start_apiserver(tmp_path / "a", store.url, "--advertise-address=192.0.2.1"))
         client = stack.enter_context(one.http())

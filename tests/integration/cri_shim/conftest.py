@@ -13,7 +13,7 @@ import pytest
 import pytest_asyncio
 
 from tests.integration.cri_shim.docker_node import DockerNode
-from tests.integration.cri_shim.node import Node, new_folder, running
+from tests.integration.cri_shim.node import Node, new_directory, running
 
 ON_DOCKER = "SKIFF_TEST_DOCKER" in os.environ
 
@@ -51,8 +51,8 @@ def able() -> bool:
 
 def chosen(runtime: str, subnet: int) -> Node:
     if runtime == "docker":
-        return DockerNode(new_folder(), subnet=subnet)
-    return Node(new_folder(), own_plugin=runtime == "containerd", subnet=subnet)
+        return DockerNode(new_directory(), subnet=subnet)
+    return Node(new_directory(), own_plugin=runtime == "containerd", subnet=subnet)
 
 
 @pytest_asyncio.fixture(
@@ -62,9 +62,9 @@ async def node(request: pytest.FixtureRequest) -> AsyncIterator[Node]:
     """Tests that use this fixture run on both runtimes."""
     if not able():
         pytest.skip("needs root, containerd, runc and busybox")
-    made = chosen(request.param, 78 if request.param == "containerd" else 77)
-    async with running(made):
-        yield made
+    created = chosen(request.param, 78 if request.param == "containerd" else 77)
+    async with running(created):
+        yield created
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
@@ -72,6 +72,6 @@ async def shim() -> AsyncIterator[Node]:
     """For tests of features that only our shim has."""
     if not able():
         pytest.skip("needs root, containerd, runc and busybox")
-    made = chosen("docker" if ON_DOCKER else "shim", 79)
-    async with running(made):
-        yield made
+    created = chosen("docker" if ON_DOCKER else "shim", 79)
+    async with running(created):
+        yield created

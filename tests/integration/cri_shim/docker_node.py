@@ -14,26 +14,26 @@ from tests.integration.cri_shim.node import Node
 
 
 class DockerNode(Node):
-    def __init__(self, folder: Path, *, subnet: int) -> None:
-        super().__init__(folder, own_plugin=False, subnet=subnet)
-        self.docker_socket = folder / "docker.sock"
-        self.tasks = folder / "run" / "containerd" / "daemon" / "io.containerd.runtime.v2.task" / "moby"
+    def __init__(self, directory: Path, *, subnet: int) -> None:
+        super().__init__(directory, own_plugin=False, subnet=subnet)
+        self.docker_socket = directory / "docker.sock"
+        self.tasks = directory / "run" / "containerd" / "daemon" / "io.containerd.runtime.v2.task" / "moby"
 
     def start_containerd(self) -> None:
         """Starts Docker, which starts a containerd of its own."""
         command = [
             "dockerd",
-            f"--data-root={self.folder / 'root'}",
-            f"--exec-root={self.folder / 'run'}",
+            f"--data-root={self.directory / 'root'}",
+            f"--exec-root={self.directory / 'run'}",
             f"--host=unix://{self.docker_socket}",
-            f"--pidfile={self.folder / 'docker.pid'}",
+            f"--pidfile={self.directory / 'docker.pid'}",
             "--bridge=none",
             "--iptables=false",
             "--live-restore",
         ]
         # After a kill, its containerd may still be a zombie, which Docker 20.10 takes for a running one.
-        (self.folder / "run" / "containerd" / "containerd.pid").unlink(missing_ok=True)
-        with open(self.folder / "containerd.log", "ab") as log:
+        (self.directory / "run" / "containerd" / "containerd.pid").unlink(missing_ok=True)
+        with open(self.directory / "containerd.log", "ab") as log:
             self.containerd = subprocess.Popen(command, stdout=log, stderr=log)
 
     def engine_answers(self) -> bool:
@@ -56,7 +56,7 @@ class DockerNode(Node):
         """How many lines are in Docker's own log if it has cut one, which it does 10 s after a container's end if it is
         not done with writing; None if it has cut none.
         """
-        if b"logs may be truncated" not in (self.folder / "containerd.log").read_bytes():
+        if b"logs may be truncated" not in (self.directory / "containerd.log").read_bytes():
             return None
         frames, count = StreamDemuxer(), 0
         async for data in Docker(str(self.docker_socket)).stream(

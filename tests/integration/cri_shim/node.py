@@ -34,22 +34,22 @@ IMAGES = cri.DESCRIPTOR.services_by_name["ImageService"]
 class Node:
     """Folders, processes and a CRI client."""
 
-    def __init__(self, folder: Path, *, own_plugin: bool, subnet: int) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, *, own_plugin: bool, subnet: int) -> None:
+        self.directory = directory
         self.own_plugin = own_plugin
         self.subnet = subnet
         self.bridge = f"skt{subnet}"
-        self.containerd_socket = folder / "containerd.sock"
-        self.socket = self.containerd_socket if own_plugin else folder / "cri.sock"
+        self.containerd_socket = directory / "containerd.sock"
+        self.socket = self.containerd_socket if own_plugin else directory / "cri.sock"
         self.containerd: subprocess.Popen[bytes] | None = None
         self.shim: subprocess.Popen[bytes] | None = None
         self._channel: Http2Channel | None = None
         self.pods = 0
         #: containerd's folders of running containers.
-        self.tasks = folder / "run" / "io.containerd.runtime.v2.task" / "k8s.io"
+        self.tasks = directory / "run" / "io.containerd.runtime.v2.task" / "k8s.io"
 
     def prepare(self) -> None:
-        conf = self.folder / "cni"
+        conf = self.directory / "cni"
         conf.mkdir(parents=True)
         network = {
             "cniVersion": "0.4.0",
@@ -62,7 +62,7 @@ class Node:
                     "hairpinMode": True,
                     "ipam": {
                         "type": "host-local",
-                        "dataDir": str(self.folder / "ipam"),
+                        "dataDir": str(self.directory / "ipam"),
                         "ranges": [[{"subnet": f"10.213.{self.subnet}.0/24"}]],
                         "routes": [{"dst": "0.0.0.0/0"}],
                     },
@@ -72,21 +72,21 @@ class Node:
         }
         (conf / "10-test.conflist").write_text(json.dumps(network))
         text = containerd_config(
-            str(self.folder / "root"),
-            str(self.folder / "run"),
+            str(self.directory / "root"),
+            str(self.directory / "run"),
             str(self.containerd_socket),
             self.own_plugin,
             cni_conf_dir=str(conf),
         )
-        (self.folder / "containerd.toml").write_text(text)
-        other = self.folder / "other-runc"
-        other.write_text(f'#!/bin/sh\necho "$@" >>{self.folder}/other-runc.log\nexec runc "$@"\n')
+        (self.directory / "containerd.toml").write_text(text)
+        other = self.directory / "other-runc"
+        other.write_text(f'#!/bin/sh\necho "$@" >>{self.directory}/other-runc.log\nexec runc "$@"\n')
         other.chmod(0o755)
 
     def start_containerd(self) -> None:
-        with open(self.folder / "containerd.log", "ab") as log:
+        with open(self.directory / "containerd.log", "ab") as log:
             self.containerd = subprocess.Popen(
-                ["containerd", "--config", str(self.folder / "containerd.toml")], stdout=log, stderr=log
+                ["containerd", "--config", str(self.directory / "containerd.toml")], stdout=log, stderr=log
             )
 
     def engine_answers(self) -> bool:
@@ -105,18 +105,18 @@ class Node:
             "cri_shim",
             f"--listen=unix://{self.socket}",
             f"--containerd=unix://{self.containerd_socket}",
-            f"--root={self.folder / 'shim'}",
-            f"--state={self.folder / 'shimrun'}",
-            f"--cni-conf-dir={self.folder / 'cni'}",
-            f"--cni-bin-dir=/usr/lib/cni,{self.folder / 'bin'}",
-            f"--runtime-handlers=other={self.folder / 'other-runc'}",
+            f"--root={self.directory / 'shim'}",
+            f"--state={self.directory / 'shimrun'}",
+            f"--cni-conf-dir={self.directory / 'cni'}",
+            f"--cni-bin-dir=/usr/lib/cni,{self.directory / 'bin'}",
+            f"--runtime-handlers=other={self.directory / 'other-runc'}",
             "--v=4",
         ]
 
     def start_shim(self) -> None:
         if self.own_plugin:
             return
-        with open(self.folder / "shim.log", "ab") as log:
+        with open(self.directory / "shim.log", "ab") as log:
             self.shim = subprocess.Popen(self.shim_command(), stdout=log, stderr=log, cwd=ROOT)
 
     def kill_shim(self, number: int = signal.SIGKILL) -> None:
@@ -134,12 +134,12 @@ class Node:
             os.kill(pid, signal.SIGKILL)
         self._unmount()
         for name in ("run", "shimrun"):
-            shutil.rmtree(self.folder / name, ignore_errors=True)
+            shutil.rmtree(self.directory / name, ignore_errors=True)
 
     def _processes(self) -> list[int]:
         """The shim processes of this node's containerd, and all processes in cgroups of its pods."""
         found: set[int] = set()
-        marks = (str(self.folder).encode(), self.folder.name.encode())
+        marks = (str(self.directory).encode(), self.directory.name.encode())
         for entry in Path("/proc").glob("[0-9]*"):
             try:
                 command, groups = (entry / "cmdline").read_bytes(), (entry / "cgroup").read_bytes()
@@ -191,7 +191,9 @@ class Node:
 
     def logs(self) -> str:
         names = ("containerd.log", "shim.log")
-        return "\n".join((self.folder / name).read_text()[-4000:] for name in names if (self.folder / name).exists())
+        return "\n".join(
+            (self.directory / name).read_text()[-4000:] for name in names if (self.directory / name).exists()
+        )
 
     async def runtime(self, method: str, request: Any, timeout: float = 60.0) -> Any:
         assert self._channel is not None
@@ -210,14 +212,14 @@ class Node:
     def pod_config(self, name: str = "", **linux: Any) -> cri.PodSandboxConfig:
         self.pods += 1
         name = name or f"pod{self.pods}"
-        config = cri.PodSandboxConfig(hostname=name, log_directory=str(self.folder / "logs" / name))
+        config = cri.PodSandboxConfig(hostname=name, log_directory=str(self.directory / "logs" / name))
         config.metadata.name, config.metadata.namespace = name, "default"
         config.metadata.uid, config.metadata.attempt = f"uid-{name}", 0
         config.labels["app"] = name
         config.dns_config.servers.append("10.96.0.10")
         config.dns_config.searches.append("default.svc.cluster.local")
         config.dns_config.options.append("ndots:5")
-        config.linux.cgroup_parent = f"/skifftest/{self.folder.name}/{name}"
+        config.linux.cgroup_parent = f"/skifftest/{self.directory.name}/{name}"
         # As kubelets do, unless the pod shares its processes.
         config.linux.security_context.namespace_options.pid = cri.CONTAINER
         for key, value in linux.items():
@@ -226,8 +228,8 @@ class Node:
 
     async def sandbox(self, config: cri.PodSandboxConfig, handler: str = "") -> str:
         request = cri.RunPodSandboxRequest(config=config, runtime_handler=handler)
-        answer = await self.runtime("RunPodSandbox", request)
-        return str(answer.pod_sandbox_id)
+        response = await self.runtime("RunPodSandbox", request)
+        return str(response.pod_sandbox_id)
 
     def container_config(self, command: Sequence[str], name: str = "main") -> cri.ContainerConfig:
         config = cri.ContainerConfig(command=command, log_path=f"{name}.log")
@@ -249,8 +251,8 @@ class Node:
         return container
 
     async def status(self, container: str) -> cri.ContainerStatus:
-        answer = await self.runtime("ContainerStatus", cri.ContainerStatusRequest(container_id=container))
-        status: cri.ContainerStatus = answer.status
+        response = await self.runtime("ContainerStatus", cri.ContainerStatusRequest(container_id=container))
+        status: cri.ContainerStatus = response.status
         return status
 
     async def exited(self, container: str) -> cri.ContainerStatus:
@@ -261,8 +263,8 @@ class Node:
 
     async def exec(self, container: str, *command: str, timeout: int = 20) -> cri.ExecSyncResponse:
         request = cri.ExecSyncRequest(container_id=container, cmd=command, timeout=timeout)
-        answer: cri.ExecSyncResponse = await self.runtime("ExecSync", request)
-        return answer
+        response: cri.ExecSyncResponse = await self.runtime("ExecSync", request)
+        return response
 
     def log(self, pod: cri.PodSandboxConfig, name: str = "main") -> str:
         path = Path(pod.log_directory) / f"{name}.log"
@@ -291,16 +293,16 @@ class Node:
 
     def _remove_files(self) -> None:
         self._unmount()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
         for hierarchy in Path("/sys/fs/cgroup").iterdir():
-            groups = hierarchy / "skifftest" / self.folder.name
+            groups = hierarchy / "skifftest" / self.directory.name
             for path, _, _ in os.walk(groups, topdown=False):
                 os.rmdir(path)
 
     def _unmount(self) -> None:
         with open("/proc/self/mountinfo", encoding="utf-8") as file:
             points = [line.split()[4] for line in file]
-        for point in sorted((p for p in points if p.startswith(f"{self.folder}/")), reverse=True):
+        for point in sorted((p for p in points if p.startswith(f"{self.directory}/")), reverse=True):
             unmount(point)
 
 
@@ -317,10 +319,10 @@ async def until(read: Callable[[], Any], good: Callable[[Any], bool], seconds: f
     raise AssertionError(f"not reached within {seconds} s; last seen: {value}")
 
 
-def new_folder() -> Path:
-    folder = Path(tempfile.mkdtemp(prefix="skcri", dir="/tmp"))
-    folder.chmod(0o711)  # pods with users of their own pass through it
-    return folder
+def new_directory() -> Path:
+    directory = Path(tempfile.mkdtemp(prefix="skcri", dir="/tmp"))
+    directory.chmod(0o711)  # pods with users of their own pass through it
+    return directory
 
 
 @asynccontextmanager

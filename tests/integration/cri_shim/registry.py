@@ -22,7 +22,7 @@ HTPASSWD = "tester:$2b$04$8q0SBysNkr7J4pHKQAM/Ie8CQ99MJK/sFjNgA8fXGJYF.C8HNGWdS\
 @dataclass(frozen=True, slots=True)
 class Registry:
     address: str
-    folder: Path
+    directory: Path
     auth: tuple[str, str] | None
 
     def client(self) -> httpx.AsyncClient:
@@ -50,27 +50,28 @@ async def push_manifest(client: httpx.AsyncClient, repository: str, tag: str, bo
     return str(done.headers["docker-content-digest"])
 
 
-def _serve(folder: Path) -> subprocess.Popen[bytes]:
-    with (folder / "log").open("wb") as log:
-        return subprocess.Popen(["docker-registry", "serve", str(folder / "config.yml")], stdout=log, stderr=log)
+def _serve(directory: Path) -> subprocess.Popen[bytes]:
+    with (directory / "log").open("wb") as log:
+        return subprocess.Popen(["docker-registry", "serve", str(directory / "config.yml")], stdout=log, stderr=log)
 
 
 @asynccontextmanager
 async def started_registry(*, password: bool = False, port: int = 0) -> AsyncIterator[Registry]:
     with tempfile.TemporaryDirectory(prefix="skreg") as name:
-        folder = Path(name)
+        directory = Path(name)
         address = f"127.0.0.1:{port or free_port()}"
         text = (
-            f"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {folder / 'data'}\nhttp:\n  addr: {address}\n"
+            f"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: "
+            f"{directory / 'data'}\nhttp:\n  addr: {address}\n"
         )
         if password:
-            (folder / "htpasswd").write_text(HTPASSWD)
-            text += f"auth:\n  htpasswd:\n    realm: test\n    path: {folder / 'htpasswd'}\n"
-        (folder / "config.yml").write_text(text)
-        process = _serve(folder)
+            (directory / "htpasswd").write_text(HTPASSWD)
+            text += f"auth:\n  htpasswd:\n    realm: test\n    path: {directory / 'htpasswd'}\n"
+        (directory / "config.yml").write_text(text)
+        process = _serve(directory)
         try:
             await _answering(address)
-            yield Registry(address, folder, ("tester", "secret") if password else None)
+            yield Registry(address, directory, ("tester", "secret") if password else None)
         finally:
             process.terminate()
             await asyncio.to_thread(process.wait, 40)

@@ -60,7 +60,7 @@ async def test_a_running_container_is_taken_over_with_its_output(shim: Node, num
     await shim.remove(sandbox)
 
 
-async def test_output_made_while_no_shim_lives_is_kept(shim: Node) -> None:
+async def test_output_survives_shim_downtime(shim: Node) -> None:
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
     container = await shim.run(sandbox, pod, shim.container_config(["sh", "-c", COUNTER]))
@@ -76,12 +76,12 @@ async def test_output_made_while_no_shim_lives_is_kept(shim: Node) -> None:
     await shim.remove(sandbox)
 
 
-async def test_an_end_that_nobody_watched_is_found_afterwards(shim: Node) -> None:
+async def test_exit_during_shim_downtime_is_detected(shim: Node) -> None:
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
     container = await shim.run(sandbox, pod, shim.container_config(["sh", "-c", "printf half; sleep 0.7; exit 9"]))
     if not isinstance(shim, DockerNode):
-        spool = shim.folder / "shimrun" / "io" / container / "stdout.spool"
+        spool = shim.directory / "shimrun" / "io" / container / "stdout.spool"
         await until(spool.read_bytes, lambda data: data.endswith(b"half"))
     await asyncio.to_thread(shim.kill_shim)
     await until(lambda: shim.has_ended(container), bool)
@@ -125,7 +125,7 @@ exec runc "$@"
 
 async def test_a_process_half_started_holds_up_no_others(shim: Node) -> None:
     """containerd would wait 30 seconds for a reader of its output."""
-    runc, mark = shim.folder / "other-runc", shim.folder / "begun"
+    runc, mark = shim.directory / "other-runc", shim.directory / "begun"
     usual = runc.read_text()
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod, "other")
@@ -139,17 +139,17 @@ async def test_a_process_half_started_holds_up_no_others(shim: Node) -> None:
     shim.start_shim()
     await shim.ready()
     assert (await shim.exec(container, "true")).exit_code == 0
-    await until(lambda: os.listdir(shim.folder / "shimrun" / "exec"), lambda found: not found)
+    await until(lambda: os.listdir(shim.directory / "shimrun" / "exec"), lambda found: not found)
     await shim.remove(sandbox)
     runc.write_text(usual)
 
 
-async def test_a_sandbox_that_ends_by_itself_is_not_ready(shim: Node) -> None:
+async def test_exited_sandbox_is_not_ready(shim: Node) -> None:
     pod = shim.pod_config(pid=cri.POD)  # so it has a pause container
     sandbox = await shim.sandbox(pod)
     request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox, verbose=True)
-    answer = await shim.runtime("PodSandboxStatus", request)
-    os.kill(json.loads(answer.info["info"])["pid"], signal.SIGKILL)
+    response = await shim.runtime("PodSandboxStatus", request)
+    os.kill(json.loads(response.info["info"])["pid"], signal.SIGKILL)
 
     async def state() -> int:
         return int((await shim.runtime("PodSandboxStatus", request)).status.state)
@@ -162,7 +162,7 @@ async def test_a_sandbox_that_ends_by_itself_is_not_ready(shim: Node) -> None:
         await shim.remove(identity)
 
 
-async def test_after_a_reboot_the_old_pods_can_be_removed_and_new_ones_made(shim: Node) -> None:
+async def test_pods_can_be_removed_and_created_after_reboot(shim: Node) -> None:
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
     container = await shim.run(sandbox, pod, shim.container_config(["sleep", "1000"]))
@@ -184,7 +184,7 @@ async def test_after_a_reboot_the_old_pods_can_be_removed_and_new_ones_made(shim
         await shim.remove(identity)
 
 
-async def test_a_second_shim_on_the_same_socket_is_refused(shim: Node) -> None:
+async def test_second_shim_on_socket_is_rejected(shim: Node) -> None:
     process = await asyncio.create_subprocess_exec(*shim.shim_command(), stderr=asyncio.subprocess.PIPE, cwd=ROOT)
     _, errors = await process.communicate()
     assert process.returncode == 1
@@ -202,17 +202,17 @@ if os.environ["CNI_COMMAND"] == "ADD":
 """
 
 
-async def test_a_sandbox_half_made_is_not_ready_and_can_be_removed(shim: Node) -> None:
-    plugin = shim.folder / "bin" / "slow"
+async def test_partial_sandbox_is_not_ready_and_removable(shim: Node) -> None:
+    plugin = shim.directory / "bin" / "slow"
     plugin.parent.mkdir()
     plugin.write_text(SLOW_PLUGIN)
     plugin.chmod(0o755)
-    conf = shim.folder / "cni" / "10-test.conflist"
+    conf = shim.directory / "cni" / "10-test.conflist"
     good = conf.read_text()
     changed = json.loads(good)
     changed["plugins"].append({"type": "slow"})
     conf.write_text(json.dumps(changed))
-    leases = shim.folder / "ipam" / f"test{shim.subnet}"
+    leases = shim.directory / "ipam" / f"test{shim.subnet}"
     async with asyncio.TaskGroup() as group:
         making = group.create_task(asyncio.wait([group.create_task(_refused(shim))]))
         await until(lambda: [each for each in os.listdir(leases) if each.startswith("10.")], bool)
@@ -225,7 +225,7 @@ async def test_a_sandbox_half_made_is_not_ready_and_can_be_removed(shim: Node) -
     assert item.state == cri.SANDBOX_NOTREADY
     await shim.remove(item.id)
     assert not [each for each in os.listdir(leases) if each.startswith("10.")]
-    assert not os.listdir(shim.folder / "shimrun" / "netns")
+    assert not os.listdir(shim.directory / "shimrun" / "netns")
 
 
 async def _refused(shim: Node) -> None:
@@ -269,7 +269,7 @@ exit 0
 @pytest.mark.parametrize("step", ["create", "start"])
 async def test_a_start_that_containerd_dies_in_fails_only_if_nothing_ran(shim: Node, step: str, when: str) -> None:
     """Otherwise a Job would do its work twice."""
-    runc, mark = shim.folder / "other-runc", shim.folder / f"{when}-{step}"
+    runc, mark = shim.directory / "other-runc", shim.directory / f"{when}-{step}"
     usual = runc.read_text()
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod, "other")
@@ -312,7 +312,7 @@ def parent_of(pid: int) -> int:
     return int(Path(f"/proc/{pid}/stat").read_text().split()[3])
 
 
-async def test_a_containerd_shim_that_is_slow_to_answer_ends_no_pod_and_hides_no_end(shim: Node) -> None:
+async def test_slow_containerd_shim_neither_kills_pods_nor_hides_exits(shim: Node) -> None:
     """After two seconds containerd calls the states of its tasks unknown."""
     pod = shim.pod_config(pid=cri.POD)  # so it has a pause container
     sandbox = await shim.sandbox(pod)
@@ -338,11 +338,11 @@ async def test_a_containerd_shim_that_is_slow_to_answer_ends_no_pod_and_hides_no
 
 async def test_a_sandbox_whose_stop_was_interrupted_is_not_ready(shim: Node) -> None:
     """Some CNI plugins have removed their part of its network, so the kubelet must not start containers in it."""
-    plugin, failing = shim.folder / "bin" / "interrupted", shim.folder / "interrupted"
+    plugin, failing = shim.directory / "bin" / "interrupted", shim.directory / "interrupted"
     plugin.parent.mkdir(exist_ok=True)
     plugin.write_text(f"#!/bin/sh\n[ ! -e {failing} ] && exec /usr/lib/cni/portmap\n")
     plugin.chmod(0o755)
-    configuration = min((shim.folder / "cni").iterdir())
+    configuration = min((shim.directory / "cni").iterdir())
     original = configuration.read_text()
     network = json.loads(original)
     network["plugins"].append({"type": plugin.name})

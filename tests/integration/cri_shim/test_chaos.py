@@ -14,9 +14,9 @@ from component_base.rpc import RpcError
 from cri_shim.containerd_client import service
 from skiff_pb.containerd import containerd_pb2 as pb
 from skiff_pb.cri import runtime_pb2 as cri
+from tests.faulty_proxy import FaultyProxy
 from tests.integration.cri_shim.conftest import able
-from tests.integration.cri_shim.node import Node, new_folder, running, until
-from tests.strange_peer import StrangePeer
+from tests.integration.cri_shim.node import Node, new_directory, running, until
 
 pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.asyncio(loop_scope="session"), pytest.mark.timeout(180)]
 
@@ -54,11 +54,11 @@ async def nothing_left(shim: Node) -> None:
     for item in (await shim.runtime("ListPodSandbox", cri.ListPodSandboxRequest())).items:
         await shim.remove(item.id)
     await until(shim.containers, lambda found: not found)
-    for folder in ("netns", "sandboxes", "io"):
-        path = shim.folder / "shimrun" / folder
-        assert not path.exists() or os.listdir(path) == [], folder
-    await until(lambda: list(shim.folder.glob("shimrun/exec/*")), lambda found: not found)
-    addresses = shim.folder / "ipam" / f"test{shim.subnet}"
+    for directory in ("netns", "sandboxes", "io"):
+        path = shim.directory / "shimrun" / directory
+        assert not path.exists() or os.listdir(path) == [], directory
+    await until(lambda: list(shim.directory.glob("shimrun/exec/*")), lambda found: not found)
+    addresses = shim.directory / "ipam" / f"test{shim.subnet}"
     # On a very busy host, no pod may have come as far as to an address.
     assert not addresses.exists() or [name for name in os.listdir(addresses) if name.startswith("10.")] == []
 
@@ -78,17 +78,17 @@ async def test_nothing_is_left_of_pods_whose_shim_was_killed(shim: Node, seed: i
     await until(shim.strays, lambda found: not found)
 
 
-class BehindAStranger(Node):
+class NodeBehindFaultyProxy(Node):
     def shim_command(self) -> list[str]:
-        return [*super().shim_command(), f"--containerd=unix://{self.folder}/strange.sock"]
+        return [*super().shim_command(), f"--containerd=unix://{self.directory}/strange.sock"]
 
 
-async def test_nothing_is_left_of_pods_whose_containerd_answered_strangely() -> None:
+async def test_faulty_containerd_responses_leak_nothing() -> None:
     if not able():
         pytest.skip("needs root, containerd, runc and busybox")
-    node, rng = BehindAStranger(new_folder(), own_plugin=False, subnet=76), random.Random(1)
+    node, rng = NodeBehindFaultyProxy(new_directory(), own_plugin=False, subnet=76), random.Random(1)
     services = [service(name) for name in pb.DESCRIPTOR.services_by_name]
-    peer = StrangePeer(services, node.containerd_socket, node.folder / "strange.sock", seed=1)
+    peer = FaultyProxy(services, node.containerd_socket, node.directory / "strange.sock", seed=1)
     await peer.start()
     async with running(node):
         peer.moods = 15

@@ -59,7 +59,7 @@ async def test_output_goes_to_the_log_by_stream_and_line(pod: Pod) -> None:
     assert [text for _, _, text in lines if text == "unfinished"]
 
 
-async def test_a_clean_end_is_called_completed(pod: Pod) -> None:
+async def test_clean_exit_is_completed(pod: Pod) -> None:
     status = await pod.node.exited(await pod.run(pod.node.container_config(["true"])))
     assert (status.exit_code, status.reason) == (0, "Completed")
 
@@ -84,7 +84,7 @@ async def test_nothing_is_lost_of_much_output(pod: Pod) -> None:
     assert pod.node.own_plugin or len(lines) == (200_000 if kept is None else kept)
 
 
-async def test_a_missing_program_is_a_start_error(pod: Pod) -> None:
+async def test_missing_executable_is_start_error(pod: Pod) -> None:
     container = await pod.node.create(pod.id, pod.config, pod.node.container_config(["/no/such/program"]))
     with pytest.raises(RpcError, match="no such file"):
         await pod.node.runtime("StartContainer", cri.ContainerId(container_id=container))
@@ -93,7 +93,7 @@ async def test_a_missing_program_is_a_start_error(pod: Pod) -> None:
     assert "no such file" in status.message
 
 
-async def test_an_unknown_image_is_refused(pod: Pod) -> None:
+async def test_unknown_image_is_rejected(pod: Pod) -> None:
     config = pod.node.container_config(["true"])
     config.image.image = "skiff.local/none:1"
     with pytest.raises(RpcError, match="not found"):
@@ -131,10 +131,10 @@ async def test_rotated_logs_are_reopened(pod: Pod) -> None:
     assert path.with_suffix(".old").read_bytes() == kept
 
 
-async def test_exec_sync_gives_output_and_code_and_ends_in_time(pod: Pod) -> None:
+async def test_exec_sync_output_exit_code_and_timeout(pod: Pod) -> None:
     container = await pod.run(pod.node.container_config(["sleep", "1000"]))
-    answer = await pod.node.exec(container, "sh", "-c", "echo out; echo err >&2; exit 3")
-    assert (answer.stdout, answer.stderr, answer.exit_code) == (b"out\n", b"err\n", 3)
+    response = await pod.node.exec(container, "sh", "-c", "echo out; echo err >&2; exit 3")
+    assert (response.stdout, response.stderr, response.exit_code) == (b"out\n", b"err\n", 3)
     with pytest.raises(RpcError) as refused:
         await pod.node.exec(container, "sleep", "33", timeout=1)
     assert refused.value.code == Code.DEADLINE_EXCEEDED
@@ -145,7 +145,7 @@ async def test_exec_sync_gives_output_and_code_and_ends_in_time(pod: Pod) -> Non
     assert len(big.stdout) == 3_000_000
 
 
-async def test_a_command_that_nobody_waits_for_does_not_hold_up_the_next(shim: Node) -> None:
+async def test_abandoned_exec_does_not_block_next(shim: Node) -> None:
     """A pod that is deleted runs its preStop hook while the kubelet gives up a probe; containerd's plugin may hang."""
     config = shim.pod_config()
     sandbox = await shim.sandbox(config)
@@ -176,13 +176,13 @@ async def test_limits_reach_the_cgroup_and_can_be_changed(pod: Pod) -> None:
 
     async def read(name: str) -> str:
         controller = {"memory": "memory", "cpu": "cpu"}[name.partition(".")[0]]
-        answer = await pod.node.exec(container, "cat", f"/sys/fs/cgroup/{controller}/{name}")
-        return answer.stdout.decode().strip()
+        response = await pod.node.exec(container, "cat", f"/sys/fs/cgroup/{controller}/{name}")
+        return response.stdout.decode().strip()
 
     assert await read("memory.limit_in_bytes") == str(64 << 20)
     assert (await read("cpu.shares"), await read("cpu.cfs_quota_us")) == ("512", "50000")
-    wanted = cri.LinuxContainerResources(memory_limit_in_bytes=128 << 20, cpu_quota=20000, cpu_period=100000)
-    request = cri.UpdateContainerResourcesRequest(container_id=container, linux=wanted)
+    expected = cri.LinuxContainerResources(memory_limit_in_bytes=128 << 20, cpu_quota=20000, cpu_period=100000)
+    request = cri.UpdateContainerResourcesRequest(container_id=container, linux=expected)
     await pod.node.runtime("UpdateContainerResources", request)
     assert await read("memory.limit_in_bytes") == str(128 << 20)
     assert await read("cpu.cfs_quota_us") == "20000"
@@ -195,9 +195,9 @@ async def test_users_and_groups(pod: Pod) -> None:
     context.run_as_user.value, context.run_as_group.value = 1234, 2345
     context.supplemental_groups.extend([3456])
     container = await pod.run(config)
-    answer = (await pod.node.exec(container, "id")).stdout.decode()
-    assert "uid=1234 gid=2345" in answer
-    assert "3456" in answer
+    response = (await pod.node.exec(container, "id")).stdout.decode()
+    assert "uid=1234 gid=2345" in response
+    assert "3456" in response
     named = pod.node.container_config(["sleep", "1000"], "named")
     named.linux.security_context.run_as_username = "www"
     container = await pod.run(named)
@@ -214,8 +214,8 @@ async def test_the_default_container_is_confined(pod: Pod) -> None:
     container = await pod.run(config)
 
     async def sh(script: str) -> tuple[int, str]:
-        answer = await pod.node.exec(container, "sh", "-c", script)
-        return answer.exit_code, (answer.stdout + answer.stderr).decode()
+        response = await pod.node.exec(container, "sh", "-c", script)
+        return response.exit_code, (response.stdout + response.stderr).decode()
 
     assert (await sh("touch /file"))[0] != 0
     assert (await sh("echo 1 > /proc/sys/kernel/sysrq"))[0] != 0
@@ -274,15 +274,15 @@ async def test_an_image_can_be_a_volume(shim: Node) -> None:
     assert (await shim.exec(container, "cat", "/image/www/index.html", "/site/index.html")).stdout == b"toolbox\n" * 2
     assert (await shim.exec(container, "touch", "/image/x")).exit_code != 0
     await shim.remove(sandbox)
-    assert not os.listdir(shim.folder / "shimrun" / "image-mounts")
+    assert not os.listdir(shim.directory / "shimrun" / "image-mounts")
 
 
 async def test_devices_are_given_by_name(pod: Pod) -> None:
     config = pod.node.container_config(["sleep", "1000"])
     config.devices.add(container_path="/dev/mine", host_path="/dev/full", permissions="rw")
     container = await pod.run(config)
-    answer = await pod.node.exec(container, "sh", "-c", "echo x > /dev/mine")
-    assert b"No space left" in answer.stderr
+    response = await pod.node.exec(container, "sh", "-c", "echo x > /dev/mine")
+    assert b"No space left" in response.stderr
 
 
 async def test_privileged_sees_the_hosts_devices_and_may_mount(node: Node) -> None:
@@ -296,10 +296,10 @@ async def test_privileged_sees_the_hosts_devices_and_may_mount(node: Node) -> No
     sandbox = await node.sandbox(pod)
     container = await node.run(sandbox, pod, config)
     script = "mkdir /m && mount -t tmpfs none /m && touch /m/x && cat /proc/self/status && ls /dev"
-    answer = await node.exec(container, "sh", "-c", script)
-    assert answer.exit_code == 0, answer.stderr
-    assert b"Seccomp:\t0" in answer.stdout
-    assert b"loop" in answer.stdout or b"fuse" in answer.stdout
+    response = await node.exec(container, "sh", "-c", script)
+    assert response.exit_code == 0, response.stderr
+    assert b"Seccomp:\t0" in response.stdout
+    assert b"loop" in response.stdout or b"fuse" in response.stdout
     for identity in (plain, sandbox):
         await node.remove(identity)
 
@@ -317,8 +317,8 @@ async def test_usage_is_reported(pod: Pod) -> None:
     container = await pod.run(pod.node.container_config(["sh", "-c", "echo note > /file; while :; do :; done"]))
 
     async def usage() -> cri.ContainerStats:
-        answer = await pod.node.runtime("ContainerStats", cri.ContainerId(container_id=container))
-        stats: cri.ContainerStats = answer.stats
+        response = await pod.node.runtime("ContainerStats", cri.ContainerId(container_id=container))
+        stats: cri.ContainerStats = response.stats
         return stats
 
     first = await until(usage, lambda stats: stats.cpu.usage_core_nano_seconds.value > 0)
@@ -334,8 +334,8 @@ async def test_a_pods_usage_has_its_network_and_containers(shim: Node) -> None:
     sandbox = await shim.sandbox(config)
     container = await shim.run(sandbox, config, shim.container_config(["sleep", "1000"]))
     await shim.exec(container, "ping", "-c", "1", f"10.213.{shim.subnet}.1")
-    answer = await shim.runtime("PodSandboxStats", cri.PodSandboxId(pod_sandbox_id=sandbox))
-    linux = answer.stats.linux
+    response = await shim.runtime("PodSandboxStats", cri.PodSandboxId(pod_sandbox_id=sandbox))
+    linux = response.stats.linux
     assert linux.network.default_interface.name == "eth0"
     assert linux.network.default_interface.tx_bytes.value > 0
     assert linux.process.process_count.value >= 1
@@ -344,9 +344,9 @@ async def test_a_pods_usage_has_its_network_and_containers(shim: Node) -> None:
     await shim.remove(sandbox)
 
 
-async def test_read_only_mounts_can_be_so_to_the_bottom(shim: Node, tmp_path: Path) -> None:
-    answer = await shim.runtime("Status", cri.StatusRequest())
-    if not answer.runtime_handlers[0].features.recursive_read_only_mounts:
+async def test_recursive_read_only_mounts(shim: Node, tmp_path: Path) -> None:
+    response = await shim.runtime("Status", cri.StatusRequest())
+    if not response.runtime_handlers[0].features.recursive_read_only_mounts:
         pytest.skip("this runc does not know the option rro")
     (tmp_path / "below").mkdir()
     mounting.mount("none", str(tmp_path / "below"), "tmpfs", 0)
@@ -393,7 +393,7 @@ async def test_a_container_whose_start_was_given_up_can_be_removed(shim: Node) -
     await shim.remove(sandbox)
 
 
-async def test_events_tell_of_a_containers_life(shim: Node) -> None:
+async def test_container_lifecycle_events(shim: Node) -> None:
     seen: list[tuple[str, int]] = []
 
     async def listen() -> None:

@@ -54,7 +54,7 @@ pytestmark = [
 
 def unmount_below(directory: Path) -> None:
     """Removes the mounts that buildah leaves in its storage."""
-    for point in mount_table.points_below(str(directory), mount_table.read()):
+    for point in mount_table.mount_points_under(str(directory), mount_table.read()):
         mounting.unmount(point)
 
 
@@ -80,8 +80,8 @@ async def pull(node: Node, name: str, auth: cri.AuthConfig | None = None) -> str
 
 
 async def image_status(node: Node, name: str) -> cri.Image | None:
-    answer = await node.image("ImageStatus", cri.ImageRequest(image=cri.ImageSpec(image=name)))
-    return answer.image if answer.HasField("image") else None
+    response = await node.image("ImageStatus", cri.ImageRequest(image=cri.ImageSpec(image=name)))
+    return response.image if response.HasField("image") else None
 
 
 async def run_once(node: Node, image: str) -> str:
@@ -125,7 +125,7 @@ async def test_an_image_is_pulled_run_and_removed(node: Node, registry: Registry
     assert await image_status(node, identity) is None
 
 
-async def test_an_image_is_gone_for_all_who_remove_it_at_once(node: Node, registry: Registry) -> None:
+async def test_concurrent_image_removal(node: Node, registry: Registry) -> None:
     layers = [[FileEntry(f"/{layer}/{file}", b"x") for file in range(200)] for layer in range(8)]
     await registry.push(build_image("x", layers, {}, "amd64"), "gone", "1")
     name = f"{registry.address}/gone:1"
@@ -189,7 +189,7 @@ async def test_compressed_layers_and_deletions(shim: Node, registry: Registry) -
     assert "gone" not in text
 
 
-async def test_what_a_registry_does_not_have_is_not_found(node: Node, registry: Registry) -> None:
+async def test_missing_image_is_not_found(node: Node, registry: Registry) -> None:
     with pytest.raises(RpcError, match="not found") as refused:
         await pull(node, f"{registry.address}/nothing:1")
     assert refused.value.code == Code.NOT_FOUND
@@ -202,7 +202,7 @@ async def test_images_of_the_node_itself_need_no_registry(shim: Node) -> None:
     assert refused.value.code == Code.NOT_FOUND
 
 
-async def test_other_nodes_may_have_what_was_loaded_here_and_nothing_else(shim: Node, registry: Registry) -> None:
+async def test_only_loaded_images_are_shared_with_peers(shim: Node, registry: Registry) -> None:
     pulled, name, own = small_image("of others"), f"{registry.address}/pulled:1", "skiff.local/toolbox"
     await registry.push(pulled, "pulled", "1")
     await pull(shim, name)
@@ -227,11 +227,11 @@ async def test_other_nodes_may_have_what_was_loaded_here_and_nothing_else(shim: 
         await channel.close()
 
 
-async def test_wrong_bytes_are_refused(shim: Node, registry: Registry) -> None:
+async def test_digest_mismatch_is_rejected(shim: Node, registry: Registry) -> None:
     image = build_image("x", [[FileEntry("/poisoned", b"good" * 1000)]], {}, "amd64")
     await registry.push(image, "poisoned", "1")
     layer = next(digest for digest, data in image.blobs.items() if b"good" in data)
-    stored = next(registry.folder.glob(f"data/**/{layer.removeprefix('sha256:')}/data"))
+    stored = next(registry.directory.glob(f"data/**/{layer.removeprefix('sha256:')}/data"))
     stored.write_bytes(stored.read_bytes().replace(b"good", b"evil"))
     with pytest.raises(RpcError, match=r"digest|size"):
         await pull(shim, f"{registry.address}/poisoned:1")
@@ -270,9 +270,7 @@ async def test_archives_are_loaded(shim: Node, tmp_path: Path) -> None:
             assert "skiff.local/loaded:2" not in [tag for info in await images.all() for tag in info.tags]
 
 
-async def test_on_a_full_disk_a_node_keeps_what_was_loaded_until_a_newer_image_has_the_name(
-    shim: Node, tmp_path: Path
-) -> None:
+async def test_loaded_image_survives_full_disk_until_superseded(shim: Node, tmp_path: Path) -> None:
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         for text in (b"old", b"new"):
             image = build_image("shop:1", [[FileEntry("/version", text)]], {}, "amd64")
@@ -310,7 +308,7 @@ async def test_of_a_damaged_archive_nothing_stays(shim: Node, tmp_path: Path) ->
         assert not [tag for info in await images.all() for tag in info.tags if "half" in tag]
 
 
-async def test_files_that_are_no_archives_are_refused_in_a_sentence(shim: Node, tmp_path: Path) -> None:
+async def test_invalid_archives_are_rejected(shim: Node, tmp_path: Path) -> None:
     cases = {
         "text": (b"no tar file at all", "is not a tar file"),
         "empty.tar": (layer_tar([FileEntry("/x", b"")]), "neither manifest.json nor index.json"),
@@ -354,12 +352,12 @@ async def test_an_image_is_built_on_another(
         CMD ls -ld $PWD; ls /srv/site; cat /srv/site/index.html /srv/greeting*
     """
     (tmp_path / "Dockerfile").write_text(recipe.replace("PINNED", pinned))
-    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.folder / "root", {})
+    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         given = ["BASE=toolbox", "TEXT=hi"]
         context, options = str(tmp_path), ["--label=a=b"]
-        made = await builder.build(images, "built:1", tmp_path / "Dockerfile", context, given, options)
-    assert made == ["docker.io/library/built:1"]
+        created = await builder.build(images, "built:1", tmp_path / "Dockerfile", context, given, options)
+    assert created == ["docker.io/library/built:1"]
     assert list((tmp_path / "builds" / "tmp").rglob("kept")), "caches of RUN are not in our folder"
     text = await run_once(shim, "built:1")
     assert "drwx------" in text
@@ -372,11 +370,11 @@ async def test_an_image_is_built_on_another(
 @pytest.mark.skipif(shutil.which("buildah") is None, reason="this host has no buildah")
 async def test_a_build_that_fails_leaves_nothing_mounted(shim: Node, tmp_path: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM skiff.local/toolbox\nRUN touch /a\nRUN false <<END\nEND")
-    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.folder / "root", {})
+    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         with pytest.raises(BuildError, match="Here-documents"):
             await builder.build(images, "built:1", tmp_path / "Dockerfile", str(tmp_path), [], [])
-    left = mount_table.points_below(str(tmp_path), mount_table.read())
+    left = mount_table.mount_points_under(str(tmp_path), mount_table.read())
     unmount_below(tmp_path)
     assert left == []
 
@@ -387,8 +385,8 @@ async def test_on_a_full_disk_nothing_stays_of_builds_that_were_killed(
 ) -> None:
     monkeypatch.setattr(dockerfile_build, "MAX_DISK_USAGE", 0.0)
     (tmp_path / "Dockerfile").write_text("FROM skiff.local/toolbox\nCMD true")
-    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.folder / "root", {})
-    buildah = ("buildah", f"--root={builder.folder}", f"--runroot={builder.run}")
+    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
+    buildah = ("buildah", f"--root={builder.directory}", f"--runroot={builder.run}")
     await asyncio.to_thread(subprocess.run, [*buildah, "from", "scratch"], check=True)
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         await builder.build(images, "built:1", tmp_path / "Dockerfile", str(tmp_path), [], [])
@@ -406,7 +404,7 @@ async def test_the_build_cache_is_bounded_and_can_be_pruned(
     (context := tmp_path / "context").mkdir()
     (context / "data").write_bytes(b"x" * 3_000_000)
     (context / "Dockerfile").write_text("FROM scratch\nCOPY data /")
-    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.folder / "root", {})
+    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.directory / "root", {})
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         await builder.build(images, "cached:1", context / "Dockerfile", str(context), [], [])
         assert await asyncio.to_thread(builder.prune) > 2_000_000
@@ -417,7 +415,7 @@ async def test_the_build_cache_is_bounded_and_can_be_pruned(
     unmount_below(tmp_path)
 
 
-async def test_what_a_new_image_shares_with_one_that_is_being_removed_stays(
+async def test_shared_layers_survive_concurrent_removal(
     shim: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = (
@@ -457,9 +455,9 @@ async def test_layers_that_an_image_finds_unpacked_stay_when_their_old_image_is_
         monkeypatch.setattr(Containerd, "has_snapshot", and_then_removed)
         await images.load_built(new)
         (loaded,) = [image for image in await images.all() if new.name in image.tags]
-        assert await has_snapshot(images._catalog._content._containerd, loaded.chain)
+        assert await has_snapshot(images._catalog._content._containerd, loaded.chain_id)
         await images.remove(new.name)
-        assert not await has_snapshot(images._catalog._content._containerd, loaded.chain)
+        assert not await has_snapshot(images._catalog._content._containerd, loaded.chain_id)
 
 
 def _files(archive: bytes) -> dict[str, bytes]:
@@ -485,12 +483,12 @@ def _copy(archive: tarfile.TarFile, target: Path, without: str) -> None:
                 copy.addfile(member, archive.extractfile(member) if member.isreg() else None)
 
 
-async def test_the_room_images_take_is_told(node: Node) -> None:
-    answer = await node.image("ImageFsInfo", cri.Empty())
-    filesystem = answer.image_filesystems[0]
+async def test_image_disk_usage_is_reported(node: Node) -> None:
+    response = await node.image("ImageFsInfo", cri.Empty())
+    filesystem = response.image_filesystems[0]
     # containerd's plugin measures only every ten seconds.
     assert node.own_plugin or filesystem.used_bytes.value > 1_000_000
-    assert Path(filesystem.fs_id.mountpoint).is_relative_to(node.folder / "root")
+    assert Path(filesystem.fs_id.mountpoint).is_relative_to(node.directory / "root")
 
 
 async def test_a_removed_image_does_not_hurt_its_containers(shim: Node, registry: Registry) -> None:
@@ -515,7 +513,7 @@ async def test_loading_again_repairs_damaged_layers_and_blobs(shim: Node, tmp_pa
     command = ["/bin/sh", "-c", "/bin/busybox cat /damaged/*"]
     image = build_image("skiff.local/damaged:1", layers, {"Cmd": command}, "amd64")
     (tmp_path / "image.tar").write_bytes(oci_archive(image))
-    root = shim.folder / "root"
+    root = shim.directory / "root"
     async with open_images(f"unix://{shim.containerd_socket}") as images:
         await images.load(str(tmp_path / "image.tar"))
         unpacked = {file.name: file for file in root.glob("*/snapshots/*/fs/damaged/*")}

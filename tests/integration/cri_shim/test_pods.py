@@ -17,8 +17,8 @@ pytestmark = [pytest.mark.root, pytest.mark.asyncio(loop_scope="session")]
 
 
 async def pod_status(node: Node, sandbox: str) -> cri.PodSandboxStatus:
-    answer = await node.runtime("PodSandboxStatus", cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox))
-    status: cri.PodSandboxStatus = answer.status
+    response = await node.runtime("PodSandboxStatus", cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox))
+    status: cri.PodSandboxStatus = response.status
     return status
 
 
@@ -31,8 +31,8 @@ async def fetch(address: str, port: int, path: str = "/") -> str:
 
 
 async def test_the_runtime_is_ready(node: Node) -> None:
-    answer = await node.runtime("Status", cri.StatusRequest())
-    conditions = {condition.type: condition.status for condition in answer.status.conditions}
+    response = await node.runtime("Status", cri.StatusRequest())
+    conditions = {condition.type: condition.status for condition in response.status.conditions}
     assert conditions["RuntimeReady"]
     assert conditions["NetworkReady"]
     version = await node.runtime("Version", cri.VersionRequest())
@@ -102,7 +102,7 @@ async def test_containers_see_the_pods_name_and_resolver(node: Node) -> None:
     await node.remove(sandbox)
 
 
-async def test_containers_of_a_pod_share_network_memory_and_if_asked_processes(node: Node) -> None:
+async def test_containers_share_network_ipc_and_optionally_pids(node: Node) -> None:
     pod = node.pod_config(pid=cri.POD)
     sandbox = await node.sandbox(pod)
     first = node.container_config(["sh", "-c", "echo shared > /dev/shm/note; exec httpd -f -p 127.0.0.1:81"], "first")
@@ -178,12 +178,12 @@ async def test_stop_and_remove_can_be_repeated(node: Node) -> None:
 
 
 async def test_a_failed_network_leaves_nothing_behind(shim: Node) -> None:
-    conf = shim.folder / "cni" / "10-test.conflist"
+    conf = shim.directory / "cni" / "10-test.conflist"
     good = conf.read_text()
     conf.write_text(good.replace('"portmap"', '"nosuchplugin"'))
     try:
-        answer = await shim.runtime("Status", cri.StatusRequest())
-        network = next(c for c in answer.status.conditions if c.type == "NetworkReady")
+        response = await shim.runtime("Status", cri.StatusRequest())
+        network = next(c for c in response.status.conditions if c.type == "NetworkReady")
         assert not network.status
         assert "nosuchplugin" in network.message
         with pytest.raises(RpcError, match="nosuchplugin"):
@@ -191,12 +191,12 @@ async def test_a_failed_network_leaves_nothing_behind(shim: Node) -> None:
     finally:
         conf.write_text(good)
     assert not (await shim.runtime("ListPodSandbox", cri.ListPodSandboxRequest())).items
-    assert not os.listdir(shim.folder / "shimrun" / "netns")
-    held = [name for name in os.listdir(shim.folder / "ipam" / f"test{shim.subnet}") if name.startswith("10.")]
+    assert not os.listdir(shim.directory / "shimrun" / "netns")
+    held = [name for name in os.listdir(shim.directory / "ipam" / f"test{shim.subnet}") if name.startswith("10.")]
     assert held == []
 
 
-async def test_the_same_pod_is_not_made_twice(shim: Node) -> None:
+async def test_duplicate_sandbox_is_not_created(shim: Node) -> None:
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
     with pytest.raises(RpcError, match="reserve sandbox name"):
@@ -204,14 +204,14 @@ async def test_the_same_pod_is_not_made_twice(shim: Node) -> None:
     await shim.remove(sandbox)
 
 
-async def test_a_handler_chooses_the_program_that_runs_the_containers(shim: Node) -> None:
-    answer = await shim.runtime("Status", cri.StatusRequest())
-    assert "other" in [handler.name for handler in answer.runtime_handlers]
+async def test_runtime_handler_selects_binary(shim: Node) -> None:
+    response = await shim.runtime("Status", cri.StatusRequest())
+    assert "other" in [handler.name for handler in response.runtime_handlers]
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod, "other")
     container = await shim.run(sandbox, pod, shim.container_config(["sleep", "1000"]))
     assert (await shim.exec(container, "echo", "hello")).stdout == b"hello\n"
-    started = [line for line in (shim.folder / "other-runc.log").read_text().splitlines() if container in line]
+    started = [line for line in (shim.directory / "other-runc.log").read_text().splitlines() if container in line]
     assert any(" create " in line for line in started)
     await shim.remove(sandbox)
     with pytest.raises(RpcError, match='no runtime for "unknown"'):
@@ -223,9 +223,9 @@ async def test_removed_pods_leave_no_mounts_namespaces_or_snapshots(shim: Node) 
     sandbox = await shim.sandbox(pod)
     container = await shim.run(sandbox, pod, shim.container_config(["sleep", "1000"]))
     await shim.remove(sandbox)
-    assert not os.listdir(shim.folder / "shimrun" / "netns")
-    assert not os.listdir(shim.folder / "shimrun" / "sandboxes")
-    assert not list(shim.folder.glob("shimrun/io/*"))  # Docker needs no such folder
-    assert not os.listdir(shim.folder / "shim" / "sandboxes")
+    assert not os.listdir(shim.directory / "shimrun" / "netns")
+    assert not os.listdir(shim.directory / "shimrun" / "sandboxes")
+    assert not list(shim.directory.glob("shimrun/io/*"))  # Docker needs no such folder
+    assert not os.listdir(shim.directory / "shim" / "sandboxes")
     assert not {sandbox, container} & set(await shim.containers())
     assert sandbox not in await asyncio.to_thread(Path("/proc/self/mountinfo").read_text)

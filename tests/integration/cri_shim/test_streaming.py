@@ -97,7 +97,7 @@ async def test_exec_over_spdy(target: Target) -> None:
     assert status["details"]["causes"] == [{"reason": "ExitCode", "message": "6"}]
 
 
-async def test_a_command_hears_the_end_of_its_input_although_the_shim_was_killed(shim: Node) -> None:
+async def test_exec_gets_eof_after_shim_kill(shim: Node) -> None:
     """Otherwise that of `kubectl cp` would wait for ever."""
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
@@ -113,7 +113,7 @@ async def test_a_command_hears_the_end_of_its_input_although_the_shim_was_killed
     await shim.remove(sandbox)
 
 
-async def test_a_command_that_cannot_start_says_why(target: Target) -> None:
+async def test_exec_start_failure_is_reported(target: Target) -> None:
     node, _, container, _ = target
     async with spdy(await exec_url(node, container, ["/no/such"])) as session:
         streams = {kind: await session.open({"streamtype": kind}) for kind in ("error", "stdin", "stdout", "stderr")}
@@ -153,7 +153,7 @@ COMBINATIONS = [
 ]
 
 
-async def said(url: str, transport: str, kinds: Sequence[str]) -> dict[str, bytes]:
+async def read_channels(url: str, transport: str, kinds: Sequence[str]) -> dict[str, bytes]:
     """The answer on each channel. If stdin is among `kinds`, the client first types `x` and a line break."""
     if transport == "spdy":
         async with spdy(url) as session:
@@ -171,7 +171,7 @@ async def said(url: str, transport: str, kinds: Sequence[str]) -> dict[str, byte
 
 
 @pytest.mark.parametrize("transport", ["spdy", "websocket"])
-async def test_any_choice_of_streams_gives_the_output_and_how_it_ended(shim: Node, transport: str) -> None:
+async def test_all_stream_combinations_return_output_and_status(shim: Node, transport: str) -> None:
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
     container = await shim.run(sandbox, pod, shim.container_config(["sleep", "1000"]))
@@ -183,8 +183,8 @@ async def test_any_choice_of_streams_gives_the_output_and_how_it_ended(shim: Nod
             container_id=container, cmd=["sh", "-c", script], stdin=stdin, stdout=stdout, stderr=stderr, tty=tty
         )
         url = str((await shim.runtime("Exec", request)).url)
-        wanted = {"stdin": stdin, "stdout": stdout, "stderr": stderr, "resize": tty}
-        found = await said(url, transport, [name for name, asked in wanted.items() if asked])
+        expected = {"stdin": stdin, "stdout": stdout, "stderr": stderr, "resize": tty}
+        found = await read_channels(url, transport, [name for name, requested in expected.items() if requested])
         case = (transport, stdin, stdout, stderr, tty)
         assert json.loads(found["error"])["status"] == "Success", case
         if tty:
@@ -219,7 +219,7 @@ async def first_output(url: str, transport: str, kinds: Sequence[str]) -> dict[s
     return found
 
 
-async def test_attach_gives_the_streams_that_were_asked_for(shim: Node) -> None:
+async def test_attach_returns_requested_streams(shim: Node) -> None:
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
     script = "while :; do echo out; echo err >&2; sleep 0.1; done"
@@ -235,7 +235,7 @@ async def test_attach_gives_the_streams_that_were_asked_for(shim: Node) -> None:
     await shim.remove(sandbox)
 
 
-async def test_websocket_version_five_ends_standard_input(shim: Node) -> None:
+async def test_websocket_v5_closes_stdin(shim: Node) -> None:
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
     container = await shim.run(sandbox, pod, shim.container_config(["sleep", "1000"]))
@@ -280,7 +280,7 @@ async def test_attach_reads_and_writes_the_first_process(target: Target) -> None
         await everything(streams["stdout"])
 
 
-async def test_who_has_read_the_log_hears_only_what_it_lacks(shim: Node) -> None:
+async def test_attach_skips_output_already_read_from_log(shim: Node) -> None:
     """`kubectl run -i` reads the log before it attaches; the kubelet tells the shim how far."""
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
@@ -302,7 +302,7 @@ async def test_who_has_read_the_log_hears_only_what_it_lacks(shim: Node) -> None
     await shim.remove(sandbox)
 
 
-async def test_a_websocket_client_that_says_nothing_gets_early_output(shim: Node) -> None:
+async def test_silent_websocket_client_gets_early_output(shim: Node) -> None:
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
     config = shim.container_config(["sh", "-c", "echo early; sleep 1000"])
@@ -446,7 +446,7 @@ async def test_a_url_serves_once(target: Target) -> None:
         await connect(url, subprotocols=[V4], proxy=None)  # type: ignore[list-item]
 
 
-async def test_impossible_streams_are_refused(target: Target) -> None:
+async def test_invalid_stream_options_are_rejected(target: Target) -> None:
     node, _, container, _ = target
     with pytest.raises(RpcError, match="tty and stderr cannot both be true"):
         await node.runtime("Exec", cri.ExecRequest(container_id=container, cmd=["sh"], tty=True, stderr=True))

@@ -17,25 +17,25 @@ OURS = (sys.executable, "-m", "etcd_raft", "--experimental-watch-progress-notify
 
 async def delete(client: EtcdClient, key: bytes, range_end: bytes = b"") -> int:
     """Returns the write's revision. The product never deletes whole ranges."""
-    answer = await client._call(_KV, "DeleteRange", rpc_pb2.DeleteRangeRequest(key=key, range_end=range_end))
-    return int(answer.header.revision)
+    response = await client._call(_KV, "DeleteRange", rpc_pb2.DeleteRangeRequest(key=key, range_end=range_end))
+    return int(response.header.revision)
 
 
 class EtcdProcess:
     """One member, whose port stays the same after `stop` and `start`."""
 
-    def __init__(self, folder: Path, command: Sequence[str] = UPSTREAM) -> None:
+    def __init__(self, directory: Path, command: Sequence[str] = UPSTREAM) -> None:
         self._command = command
         self.endpoint = f"http://127.0.0.1:{free_port()}"
         self._peer = f"http://127.0.0.1:{free_port()}"
-        self._folder = folder
+        self._directory = directory
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
         self._process = subprocess.Popen(
             [
                 *self._command,
-                f"--data-dir={self._folder / 'data'}",
+                f"--data-dir={self._directory / 'data'}",
                 f"--listen-client-urls={self.endpoint}",
                 f"--advertise-client-urls={self.endpoint}",
                 f"--listen-peer-urls={self._peer}",
@@ -43,7 +43,7 @@ class EtcdProcess:
                 f"--initial-cluster=default={self._peer}",
             ],
             stdout=subprocess.DEVNULL,
-            stderr=(self._folder / "log").open("ab"),
+            stderr=(self._directory / "log").open("ab"),
         )
 
     def stop(self) -> None:

@@ -32,11 +32,11 @@ def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 
 @pytest.fixture
 async def client(server: EtcdProcess) -> AsyncIterator[EtcdClient]:
-    made = EtcdClient([server.endpoint])
-    await serving(made)
-    await delete(made, b"\0", b"\0")
-    yield made
-    await made.close()
+    created = EtcdClient([server.endpoint])
+    await serving(created)
+    await delete(created, b"\0", b"\0")
+    yield created
+    await created.close()
 
 
 async def serving(client: EtcdClient) -> None:
@@ -60,7 +60,7 @@ async def test_a_range_is_read_in_pages_at_one_revision(client: EtcdClient) -> N
     assert (await client.range(b"/p/", prefix_end(b"/p/"), count_only=True)).count == 7
 
 
-async def test_a_watch_starts_in_the_past_and_goes_on(client: EtcdClient) -> None:
+async def test_watch_replays_history_then_follows(client: EtcdClient) -> None:
     first = await client.put(b"/w/a", b"1")
     async with aclosing(client.watch(b"/w/", prefix_end(b"/w/"), first)) as responses:
         await client.put(b"/w/a", b"2")
@@ -72,7 +72,7 @@ async def test_a_watch_starts_in_the_past_and_goes_on(client: EtcdClient) -> Non
     assert events[-1].mod_revision == last
 
 
-async def test_a_watch_of_compacted_history_is_refused(client: EtcdClient) -> None:
+async def test_compacted_watch_is_rejected(client: EtcdClient) -> None:
     first = await client.put(b"/c", b"1")
     last = await client.put(b"/c", b"2")
     await client.compact(last)
@@ -102,19 +102,19 @@ async def test_many_watches_share_a_connection_and_events_larger_than_a_message_
     assert len(joined) == 4
 
 
-async def test_a_swap_writes_only_over_what_it_expects(client: EtcdClient) -> None:
-    made = await client.swap(b"/s", b"1", 0)
-    assert made == await client.revision() > 0
-    assert await client.swap(b"/s", b"2", 0) == 0
-    changed = await client.swap(b"/s", b"2", made)
-    assert changed == made + 1
-    assert await client.swap(b"/s", None, made) == 0
-    gone = await client.swap(b"/s", None, changed)
+async def test_compare_and_swap(client: EtcdClient) -> None:
+    created = await client.compare_and_swap(b"/s", b"1", 0)
+    assert created == await client.revision() > 0
+    assert await client.compare_and_swap(b"/s", b"2", 0) == 0
+    changed = await client.compare_and_swap(b"/s", b"2", created)
+    assert changed == created + 1
+    assert await client.compare_and_swap(b"/s", None, created) == 0
+    gone = await client.compare_and_swap(b"/s", None, changed)
     assert gone == changed + 1
-    assert await client.swap(b"/s", b"3", changed) == 0
+    assert await client.compare_and_swap(b"/s", b"3", changed) == 0
 
 
-async def test_a_lease_ends_its_keys(client: EtcdClient) -> None:
+async def test_lease_expiry_deletes_keys(client: EtcdClient) -> None:
     lease = await client.lease_grant(60)
     await client.put(b"/l", b"1", lease=lease)
     assert (await client.lease_keepalive(lease)) == 60
@@ -138,7 +138,7 @@ async def test_an_endpoint_that_is_down_is_passed_over(server: EtcdProcess, clie
     await other.close()
 
 
-async def test_a_watch_goes_on_after_the_member_was_restarted(server: EtcdProcess, client: EtcdClient) -> None:
+async def test_watch_resumes_after_member_restart(server: EtcdProcess, client: EtcdClient) -> None:
     watch = client.watch(b"/r", start_revision=await client.revision() + 1)
     first = asyncio.ensure_future(anext(watch))
     await client.put(b"/r", b"1")
@@ -151,9 +151,7 @@ async def test_a_watch_goes_on_after_the_member_was_restarted(server: EtcdProces
 
 
 @pytest.mark.parametrize("command", [UPSTREAM, OURS], ids=["upstream", "ours"])
-async def test_a_watch_notices_a_store_that_was_set_back_and_has_caught_up(
-    tmp_path: Path, command: tuple[str, ...]
-) -> None:
+async def test_watch_detects_rollback_after_catch_up(tmp_path: Path, command: tuple[str, ...]) -> None:
     process, data, copy = EtcdProcess(tmp_path, command), tmp_path / "data", tmp_path / "copy"
     async with EtcdClient([process.endpoint]) as client:
         try:
@@ -206,7 +204,7 @@ async def test_a_watch_leaves_a_member_that_hangs_together_with_the_calls(server
             assert [kv.value for kv in await asyncio.wait_for(anext(watch), 20)] == [b"2"]
 
 
-async def test_nobody_waits_for_the_connection_to_a_member_that_the_client_has_left(
+async def test_calls_do_not_wait_for_abandoned_endpoint(
     server: EtcdProcess, client: EtcdClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first endpoint is a lost host. After some attempts in vain, each one is given a long time."""
@@ -216,18 +214,18 @@ async def test_nobody_waits_for_the_connection_to_a_member_that_the_client_has_l
         return await (asyncio.Event().wait() if channel._target == lost else connect(channel))
 
     monkeypatch.setattr(Http2Channel, "_open", opening)
-    monkeypatch.setattr(etcd3_endpoints, "GONE_SECONDS", 600.0)
+    monkeypatch.setattr(etcd3_endpoints, "DEAD_PEER_SECONDS", 600.0)
     first = await client.put(b"/l", b"1")
     async with EtcdClient([lost, server.endpoint], timeout=600.0) as moving:
         waiting = asyncio.gather(anext(moving.watch(b"/l", start_revision=first)), moving.put(b"/other", b"1"))
         await asyncio.sleep(0.05)
-        moving._endpoints.leave(moving._endpoints.present, is_stuck=True)
+        moving._endpoints.start_failover(moving._endpoints.active, timed_out=True)
         changes, written = await asyncio.wait_for(waiting, 10)
     assert [kv.value for kv in changes] == [b"1"]
     assert written > first
 
 
-async def test_a_watch_ends_when_its_client_is_closed(client: EtcdClient) -> None:
+async def test_closing_client_stops_watch(client: EtcdClient) -> None:
     watch = client.watch(b"/e", start_revision=await client.put(b"/e", b"1"))
     await anext(watch)
     waiting = asyncio.ensure_future(anext(watch))

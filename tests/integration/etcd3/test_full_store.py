@@ -16,7 +16,7 @@ from tests.integration.etcd3.test_client import serving
 FULL = "database space exceeded"
 
 
-async def test_history_makes_room_for_new_writes(tmp_path: Path) -> None:
+async def test_compaction_frees_quota(tmp_path: Path) -> None:
     process = EtcdProcess(tmp_path, (*OURS, "--quota-backend-bytes=1000000"))
     process.start()
     client = EtcdClient([process.endpoint])

@@ -23,11 +23,11 @@ MAPS = require("v1", "configmaps")
 
 
 async def put(client: EtcdClient, name: str) -> int:
-    made = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": name, "namespace": "x"}}
-    return await client.put(MAPS.key("x", name).encode(), encoding.for_storage(made))
+    created = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": name, "namespace": "x"}}
+    return await client.put(MAPS.key("x", name).encode(), encoding.for_storage(created))
 
 
-async def test_a_feed_that_has_had_no_event_notices_a_store_that_has_caught_up(tmp_path: Path) -> None:
+async def test_idle_reflector_detects_rollback_after_catch_up(tmp_path: Path) -> None:
     process, data, copy = EtcdProcess(tmp_path, OURS), tmp_path / "data", tmp_path / "copy"
     async with EtcdClient([process.endpoint]) as client:
         feed = Reflector(client, SystemClock())
@@ -60,7 +60,7 @@ async def test_a_feed_that_has_had_no_event_notices_a_store_that_has_caught_up(t
             process.stop()
 
 
-async def test_a_watch_notices_a_store_that_was_set_back_before_its_first_stream(tmp_path: Path) -> None:
+async def test_watch_detects_rollback_before_first_stream(tmp_path: Path) -> None:
     process = EtcdProcess(tmp_path, OURS)
     async with EtcdClient([process.endpoint]) as client, asyncio.timeout(SECONDS):
         try:

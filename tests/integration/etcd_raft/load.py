@@ -16,7 +16,7 @@ from component_base.rng import Rng
 from component_base.rpc import RpcError
 from skiff_pb.etcd import rpc_pb2
 from tests.history import serializable, watching
-from tests.history.operations import Change, Chronicle, Operation, WatchRecord
+from tests.history.operations import Change, CommitLog, Operation, WatchRecord
 from tests.integration.etcd_raft.processes import KV, MemberProcess
 
 WATCH = rpc_pb2.DESCRIPTOR.services_by_name["Watch"]
@@ -213,9 +213,9 @@ class Load:
 
     # The verdict
 
-    async def judge(self, *members: MemberProcess) -> Chronicle:
+    async def judge(self, *members: MemberProcess) -> CommitLog:
         """Each of the named members must have the whole history; raises Violation if it is not what the clients saw."""
-        chronicle = Chronicle()
+        chronicle = CommitLog()
         for member in members:
             for revision, changes in await history(member):
                 chronicle.tell(member.name, revision, changes)

@@ -24,7 +24,7 @@ KV = rpc_pb2.DESCRIPTOR.services_by_name["KV"]
 MAINTENANCE = rpc_pb2.DESCRIPTOR.services_by_name["Maintenance"]
 START_SECONDS = 60.0
 #: Long limits: on a busy machine, members wait for a processor and for the disk.
-PATIENCE = 60.0
+TIMEOUT = 60.0
 #: Names and a flag for three members, so that both forms run whatever cores the machine has.
 MIXED = (("a", "--peer-thread=on"), ("b", "--peer-thread=on"), ("c", "--peer-thread=off"))
 
@@ -32,11 +32,11 @@ MIXED = (("a", "--peer-thread=on"), ("b", "--peer-thread=on"), ("c", "--peer-thr
 class Credentials:
     """One authority for all. Every member and client has the same certificate, valid for these addresses."""
 
-    def __init__(self, folder: Path, addresses: Sequence[str] = ("127.0.0.1",)) -> None:
-        authority = CertificateAuthority.create("etcd-ca")
-        self.ca, self.certificate, self.key = folder / "ca.crt", folder / "pair.crt", folder / "pair.key"
-        self.ca.write_bytes(authority.certificate_pem)
-        pair = authority.issue("member", ips=list(addresses), usages=Usage.SERVER | Usage.CLIENT)
+    def __init__(self, directory: Path, addresses: Sequence[str] = ("127.0.0.1",)) -> None:
+        ca = CertificateAuthority.create("etcd-ca")
+        self.ca, self.certificate, self.key = directory / "ca.crt", directory / "pair.crt", directory / "pair.key"
+        self.ca.write_bytes(ca.certificate_pem)
+        pair = ca.issue("member", ips=list(addresses), usages=Usage.SERVER | Usage.CLIENT)
         pair.write(self.certificate, self.key)
 
     def flags(self) -> list[str]:
@@ -58,7 +58,7 @@ class Credentials:
 @dataclass
 class MemberProcess:
     name: str
-    folder: Path
+    directory: Path
     client_port: int
     peer_port: int
     metrics_port: int
@@ -71,9 +71,9 @@ class MemberProcess:
     prefix: tuple[str, ...] = ()
 
     @classmethod
-    def make(cls, name: str, folder: Path, credentials: Credentials | None = None, *extra: str) -> MemberProcess:
+    def make(cls, name: str, directory: Path, credentials: Credentials | None = None, *extra: str) -> MemberProcess:
         client, peer, metrics = free_ports(3)
-        return cls(name, folder, client, peer, metrics, credentials, extra)
+        return cls(name, directory, client, peer, metrics, credentials, extra)
 
     @property
     def scheme(self) -> str:
@@ -89,7 +89,7 @@ class MemberProcess:
 
     @property
     def log(self) -> str:
-        return (self.folder / f"{self.name}.log").read_text()
+        return (self.directory / f"{self.name}.log").read_text()
 
     def arguments(self, cluster: str, state: str = "new") -> list[str]:
         return [
@@ -98,7 +98,7 @@ class MemberProcess:
             "-m",
             "etcd_raft",
             f"--name={self.name}",
-            f"--data-dir={self.folder / self.name}",
+            f"--data-dir={self.directory / self.name}",
             f"--listen-client-urls={self.client_url}",
             f"--advertise-client-urls={self.client_url}",
             f"--listen-peer-urls={self.peer_url}",
@@ -111,7 +111,7 @@ class MemberProcess:
         ]
 
     def start(self, cluster: str = "", state: str = "new") -> None:
-        with open(self.folder / f"{self.name}.log", "ab") as log:
+        with open(self.directory / f"{self.name}.log", "ab") as log:
             environment = {**os.environ, **self.environment}
             self.process = subprocess.Popen(self.arguments(cluster, state), stderr=log, stdout=log, env=environment)
 
@@ -124,12 +124,12 @@ class MemberProcess:
     def stop(self) -> int:
         assert self.process is not None
         self.process.terminate()
-        return self.process.wait(PATIENCE)
+        return self.process.wait(TIMEOUT)
 
     def ended(self) -> int:
         """The exit code, after the process has ended by itself."""
         assert self.process is not None
-        return self.process.wait(PATIENCE)
+        return self.process.wait(TIMEOUT)
 
     def end(self) -> None:
         if self.process is not None and self.process.poll() is None:
@@ -137,15 +137,15 @@ class MemberProcess:
 
     def health(self) -> dict[str, Any]:
         try:
-            with urllib.request.urlopen(f"http://{self.host}:{self.metrics_port}/health", timeout=6) as answer:
-                found: dict[str, Any] = json.load(answer)
+            with urllib.request.urlopen(f"http://{self.host}:{self.metrics_port}/health", timeout=6) as response:
+                found: dict[str, Any] = json.load(response)
                 return found
         except OSError:
             return {"health": "unreachable"}
 
     def metrics(self) -> str:
-        with urllib.request.urlopen(f"http://{self.host}:{self.metrics_port}/metrics", timeout=PATIENCE) as answer:
-            return str(answer.read().decode())
+        with urllib.request.urlopen(f"http://{self.host}:{self.metrics_port}/metrics", timeout=TIMEOUT) as response:
+            return str(response.read().decode())
 
     async def ready(self) -> None:
         found: dict[str, Any] = {}
@@ -171,7 +171,7 @@ class MemberProcess:
             self._etcdctl(arguments, endpoints, certificate),
             capture_output=True,
             text=True,
-            timeout=PATIENCE,
+            timeout=TIMEOUT,
             check=False,
             input=stdin,
             env={**os.environ, "ETCDCTL_API": "3"},
@@ -188,8 +188,8 @@ class MemberProcess:
         )
 
     def _etcdctl(self, arguments: Sequence[str], endpoints: str, certificate: bool) -> list[str]:
-        patience = ("--dial-timeout=20s", "--command-timeout=30s")
-        command = ["etcdctl", f"--endpoints={endpoints or self.client_url}", *patience, *arguments]
+        timeout = ("--dial-timeout=20s", "--command-timeout=30s")
+        command = ["etcdctl", f"--endpoints={endpoints or self.client_url}", *timeout, *arguments]
         if self.credentials:
             command.append(f"--cacert={self.credentials.ca}")
             if certificate:
@@ -243,8 +243,8 @@ async def contents(member: MemberProcess) -> dict[bytes, bytes]:
     channel = member.channel()
     try:
         everything = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0")
-        answer = await channel.unary(KV, "Range", everything, timeout=10.0)
-        return {kv.key: kv.value for kv in answer.kvs}
+        response = await channel.unary(KV, "Range", everything, timeout=10.0)
+        return {kv.key: kv.value for kv in response.kvs}
     finally:
         await channel.close()
 
@@ -252,7 +252,7 @@ async def contents(member: MemberProcess) -> dict[bytes, bytes]:
 async def status(member: MemberProcess) -> Any:
     channel = member.channel()
     try:
-        return await channel.unary(MAINTENANCE, "Status", rpc_pb2.Empty(), timeout=PATIENCE)
+        return await channel.unary(MAINTENANCE, "Status", rpc_pb2.Empty(), timeout=TIMEOUT)
     finally:
         await channel.close()
 
@@ -260,8 +260,8 @@ async def status(member: MemberProcess) -> Any:
 async def until(condition: Callable[[], bool], what: str) -> None:
     """Waits for the result of other tasks or members."""
     try:
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             while not condition():  # noqa: ASYNC110 - the other side gives no sign
                 await asyncio.sleep(0.02)
     except TimeoutError:
-        raise AssertionError(f"not within {PATIENCE:g} s: {what}") from None
+        raise AssertionError(f"not within {TIMEOUT:g} s: {what}") from None

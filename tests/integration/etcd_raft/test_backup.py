@@ -101,8 +101,8 @@ async def test_etcds_is_restored_by_ours(ours: MemberProcess, tmp_path: Path) ->
         theirs.end()
     command = ours.arguments("")
     restore = [a for a in command if a.startswith(("--name", "--data-dir", "--initial-adv", "--initial-cluster="))]
-    made = [*command[:3], "restore", str(tmp_path / "backup"), *restore]
-    await asyncio.to_thread(subprocess.run, made, check=True, capture_output=True)
+    created = [*command[:3], "restore", str(tmp_path / "backup"), *restore]
+    await asyncio.to_thread(subprocess.run, created, check=True, capture_output=True)
     ours.start()
     await ours.ready()
     check(ours)

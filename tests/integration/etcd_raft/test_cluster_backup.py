@@ -39,12 +39,12 @@ T = TypeVar("T")
 @contextmanager
 def running(layout: Layout) -> Iterator[None]:
     """The store of the cluster in this folder."""
-    wanted = settings.load(layout.settings)
-    assert wanted is not None
-    certificates.ensure(wanted, layout, SystemClock())
+    expected = settings.load(layout.settings)
+    assert expected is not None
+    certificates.ensure(expected, layout, SystemClock())
     layout.run.mkdir(exist_ok=True)
     with (layout.state.parent / "log").open("ab") as log:
-        member = subprocess.Popen(plan.processes(wanted, layout)[0].argv, stdout=log, stderr=log)
+        member = subprocess.Popen(plan.processes(expected, layout)[0].argv, stdout=log, stderr=log)
     try:
         yield
     finally:
@@ -54,11 +54,11 @@ def running(layout: Layout) -> Iterator[None]:
 
 def ask(layout: Layout, question: Callable[[EtcdClient], Awaitable[T]]) -> T:
     """A client with the apiserver's certificate, as soon as the store answers."""
-    wanted = settings.load(layout.settings)
-    assert wanted is not None
+    expected = settings.load(layout.settings)
+    assert expected is not None
 
     async def run() -> T:
-        client = etcd_members.client(layout, (etcd_members.client_url(wanted),))
+        client = etcd_members.client(layout, (etcd_members.client_url(expected),))
         try:
             async with asyncio.timeout(START_SECONDS):
                 await ready(client)
@@ -126,7 +126,7 @@ def skiff(*arguments: str | Path) -> Result:
     return CliRunner().invoke(root, [str(each) for each in arguments])
 
 
-def test_a_cluster_comes_back_in_another_folder_at_another_address(tmp_path: Path) -> None:
+def test_restore_to_other_directory_and_address(tmp_path: Path) -> None:
     client_port, peer_port, metrics_port = free_ports(3)
     first, second, file = Layout.of(tmp_path / "first"), Layout.of(tmp_path / "second"), tmp_path / "saved"
     flags = {"etcd.listen-metrics-urls": f"http://127.0.0.1:{metrics_port}"}

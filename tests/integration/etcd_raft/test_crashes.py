@@ -20,7 +20,7 @@ from skiff_pb.etcd import rpc_pb2
 from tests.integration.etcd_raft.processes import (
     KV,
     MIXED,
-    PATIENCE,
+    TIMEOUT,
     Credentials,
     MemberProcess,
     Writers,
@@ -54,7 +54,7 @@ def cluster_of(members: list[MemberProcess]) -> str:
 
 
 async def leader_of(members: list[MemberProcess]) -> MemberProcess:
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             for member in members:
                 if member.process is not None and member.process.poll() is None:
@@ -65,7 +65,7 @@ async def leader_of(members: list[MemberProcess]) -> MemberProcess:
 
 
 @pytest.mark.timeout(300)
-async def test_a_lone_member_killed_again_and_again_keeps_what_it_acknowledged(one: MemberProcess) -> None:
+async def test_single_member_keeps_acknowledged_writes_across_kills(one: MemberProcess) -> None:
     rng = seeded(1)
     writers = Writers(one)
     for _ in range(ROUNDS):
@@ -105,7 +105,7 @@ async def test_large_values_leave_the_heap_and_survive_a_kill(one: MemberProcess
     assert heap_megabytes(one) < 120, "an empty member has 20 MB, the log's newest part 60, the newest values 16"
     assert await contents(one) == values
     one.kill()
-    assert not list(one.folder.glob("one/member/snap/*.tmp"))
+    assert not list(one.directory.glob("one/member/snap/*.tmp"))
     one.start()
     await one.ready()
     assert await contents(one) == values
@@ -128,7 +128,7 @@ async def test_a_crash_around_the_sync_is_survived(one: MemberProcess, place: st
 
 
 @pytest.mark.timeout(300)
-async def test_a_disk_that_fails_ends_the_member_with_a_sentence(one: MemberProcess) -> None:
+async def test_disk_failure_exits_with_error(one: MemberProcess) -> None:
     one.start()
     await one.ready()
     assert one.stop() == 0
@@ -206,22 +206,22 @@ async def test_a_leader_that_stands_still_is_replaced_and_follows_when_it_wakes(
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    folder = tmp_path / "disk"
-    folder.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=40m", "tmpfs", str(folder)], check=True)
-    yield folder
-    subprocess.run(["umount", "-l", str(folder)], check=True)
+    directory = tmp_path / "disk"
+    directory.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=40m", "tmpfs", str(directory)], check=True)
+    yield directory
+    subprocess.run(["umount", "-l", str(directory)], check=True)
 
 
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounts a file system")
 @pytest.mark.timeout(300)
-async def test_a_full_disk_ends_the_member_and_loses_nothing(small_disk: Path) -> None:
+async def test_full_disk_exits_without_data_loss(small_disk: Path) -> None:
     member = MemberProcess.make("one", small_disk, None, "--snapshot-count=1000000")
     try:
         member.start()
         await member.ready()
-        written = await written_until_refused(member)
+        written = await write_until_rejected(member)
         assert member.ended() == 1
         assert "No space left on device; free space or repair the disk" in member.log
         enlarge(small_disk)
@@ -232,12 +232,12 @@ async def test_a_full_disk_ends_the_member_and_loses_nothing(small_disk: Path) -
         member.end()
 
 
-async def written_until_refused(member: MemberProcess) -> int:
+async def write_until_rejected(member: MemberProcess) -> int:
     channel, written = member.channel(), 0
     try:
         while True:
             put = rpc_pb2.PutRequest(key=b"k%d" % written, value=bytes(200_000))
-            await channel.unary(KV, "Put", put, timeout=PATIENCE)
+            await channel.unary(KV, "Put", put, timeout=TIMEOUT)
             written += 1
     except RpcError:
         return written
@@ -250,7 +250,7 @@ def enlarge(disk: Path) -> None:
 
 
 @pytest.mark.timeout(300)
-async def test_the_last_of_three_goes_on_alone_when_told_to(three: list[MemberProcess]) -> None:
+async def test_force_new_cluster_from_last_member(three: list[MemberProcess]) -> None:
     for member in three:
         member.start(cluster_of(three))
     for member in three:

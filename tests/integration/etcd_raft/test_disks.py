@@ -30,8 +30,8 @@ F_ADD_SEALS, F_SEAL_WRITE = 1033, 8
 class LoopDisk:
     """An ext4 file system on a loop device, mounted at `folder`."""
 
-    def __init__(self, folder: Path, content: LoopDisk | None = None) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, content: LoopDisk | None = None) -> None:
+        self.directory = directory
         self._memory = os.memfd_create("disk", os.MFD_ALLOW_SEALING)
         os.truncate(self._memory, DISK_BYTES)
         path = f"/proc/{os.getpid()}/fd/{self._memory}"
@@ -46,7 +46,7 @@ class LoopDisk:
             os.close(self._memory)
             pytest.skip(f"this host has no loop devices: {found.stderr.strip()}")
         self._device = found.stdout.strip()
-        subprocess.run(["mount", self._device, str(folder)], check=True)
+        subprocess.run(["mount", self._device, str(directory)], check=True)
 
     def _copy(self, source: int) -> None:
         """Skips blocks of zeros."""
@@ -62,12 +62,12 @@ class LoopDisk:
     def replaced(self) -> LoopDisk:
         """Replaces the disk by a new one with everything that had reached the old one."""
         self._unmount()
-        new = LoopDisk(self.folder, content=self)
+        new = LoopDisk(self.directory, content=self)
         os.close(self._memory)
         return new
 
     def _unmount(self) -> None:
-        subprocess.run(["umount", str(self.folder)], check=True)
+        subprocess.run(["umount", str(self.directory)], check=True)
         subprocess.run(["losetup", "--detach", self._device], check=True)
 
     def close(self) -> None:
@@ -75,11 +75,11 @@ class LoopDisk:
         os.close(self._memory)
 
 
-async def test_a_disk_that_answers_eio_ends_the_member_and_loses_nothing(tmp_path: Path) -> None:
-    folder = tmp_path / "disk"
-    folder.mkdir()
-    disk = LoopDisk(folder)
-    member = MemberProcess.make("one", tmp_path, None, f"--data-dir={folder / 'data'}")
+async def test_eio_exits_without_data_loss(tmp_path: Path) -> None:
+    directory = tmp_path / "disk"
+    directory.mkdir()
+    disk = LoopDisk(directory)
+    member = MemberProcess.make("one", tmp_path, None, f"--data-dir={directory / 'data'}")
     try:
         member.start()
         await member.ready()

@@ -44,8 +44,8 @@ async def test_keys_and_transactions(one: MemberProcess) -> None:
     one.etcdctl("put", "ab", "2")
     assert one.etcdctl("get", "--prefix", "a", "--keys-only").split() == ["a", "ab"]
     assert one.etcdctl("del", "ab").strip() == "1"
-    said = one.etcdctl("txn", stdin='value("a") = "1"\n\nput b yes\n\nput b no\n\n')
-    assert said.startswith("SUCCESS")
+    output = one.etcdctl("txn", stdin='value("a") = "1"\n\nput b yes\n\nput b no\n\n')
+    assert output.startswith("SUCCESS")
     assert one.etcdctl("get", "b", "--print-value-only").strip() == "yes"
 
 
@@ -64,7 +64,7 @@ async def test_watch_sees_history_and_news(one: MemberProcess) -> None:
         watching.wait()
 
 
-async def test_leases_end_and_take_their_keys(one: MemberProcess) -> None:
+async def test_lease_expiry_deletes_keys(one: MemberProcess) -> None:
     lease = one.etcdctl("lease", "grant", "600").split()[1]
     one.etcdctl("put", "leased", "x", f"--lease={lease}")
     assert "leased" in one.etcdctl("lease", "timetolive", lease, "--keys")
@@ -153,7 +153,7 @@ async def test_a_founder_without_its_data_does_not_found_again(stage: list[Membe
     for member in stage:
         await member.ready()
     stage[0].kill()
-    shutil.rmtree(stage[0].folder / stage[0].name)
+    shutil.rmtree(stage[0].directory / stage[0].name)
     stage[0].start(cluster)
     assert stage[0].ended() == 1
     assert "belongs to a running cluster already" in stage[0].log
@@ -174,8 +174,8 @@ async def test_clients_need_a_certificate(stage: list[MemberProcess]) -> None:
     member.start()
     await member.ready()
     member.etcdctl("put", "a", "b")
-    said = member.etcdctl("--command-timeout=2s", "get", "a", check=False, certificate=False)
-    assert "bad certificate" in said or "Error" in said
+    output = member.etcdctl("--command-timeout=2s", "get", "a", check=False, certificate=False)
+    assert "bad certificate" in output or "Error" in output
 
 
 async def test_a_revoked_certificate_no_longer_gets_in(tmp_path: Path) -> None:
@@ -201,7 +201,7 @@ def _id(status: dict[str, dict[str, dict[str, int]]]) -> int:
     return status["Status"]["header"]["member_id"]
 
 
-async def test_one_sentence_for_what_cannot_be(tmp_path: Path) -> None:
+async def test_invalid_usage_gives_short_error(tmp_path: Path) -> None:
     member = MemberProcess.make("one", tmp_path)
     member.start()
     await member.ready()
@@ -210,7 +210,7 @@ async def test_one_sentence_for_what_cannot_be(tmp_path: Path) -> None:
     assert second.ended() == 1
     assert "Address already in use" in second.log
     assert len(second.log.strip().splitlines()) == 1
-    assert not second.folder.joinpath("two").exists(), "a later start would go on with what it left"
+    assert not second.directory.joinpath("two").exists(), "a later start would go on with what it left"
     twin = MemberProcess.make("one", tmp_path)
     twin.start()
     assert twin.ended() == 1
@@ -223,7 +223,7 @@ def _others(member: MemberProcess) -> tuple[int, int]:
 
 
 @pytest.mark.skipif(shutil.which("etcd") is None, reason="etcd is not installed")
-async def test_etcds_own_folder_is_refused(tmp_path: Path) -> None:
+async def test_upstream_data_directory_is_rejected(tmp_path: Path) -> None:
     member = MemberProcess.make("one", tmp_path)
     member.start_upstream()
     await until(lambda: "is healthy" in member.etcdctl("endpoint", "health", check=False), "etcd is healthy")

@@ -17,7 +17,7 @@ from tests.integration.etcd_raft.test_crashes import cluster_of, leader_of
 
 pytestmark = pytest.mark.timeout(300)
 #: Enough for a machine that is three times slower than ours and also runs other tests.
-PATIENCE = 40.0
+TIMEOUT = 40.0
 
 
 @pytest.fixture(params=["--peer-thread=on", "--peer-thread=off"])
@@ -37,26 +37,26 @@ async def everybody(members: list[MemberProcess]) -> None:
         await member.ready()
 
 
-async def test_kills_a_pause_and_a_cold_start_leave_a_right_history(three: list[MemberProcess]) -> None:
+async def test_history_is_valid_after_kills_pause_and_cold_start(three: list[MemberProcess]) -> None:
     await everybody(three)
     async with Load(three, seeded(1)) as load:
-        await load.answered_since(now(), PATIENCE)
+        await load.answered_since(now(), TIMEOUT)
         victim = await leader_of(three)
         victim.kill()
-        await load.answered_since(now(), PATIENCE)
+        await load.answered_since(now(), TIMEOUT)
         victim.start(cluster_of(three))
         await victim.ready()
         sleeper = await leader_of(three)
         assert sleeper.process is not None
         sleeper.process.send_signal(signal.SIGSTOP)
-        await load.answered_since(now() + 0.5, PATIENCE)
+        await load.answered_since(now() + 0.5, TIMEOUT)
         sleeper.process.send_signal(signal.SIGCONT)
         for member in three:
             member.kill()
         for member in three:
             member.start(cluster_of(three))
-        await load.answered_since(now(), PATIENCE)
-        await load.has_written(100, PATIENCE)
+        await load.answered_since(now(), TIMEOUT)
+        await load.has_written(100, TIMEOUT)
     await load.judge(*three)
     assert any(operation.response is None for operation in load.operations)
 
@@ -73,16 +73,16 @@ async def test_a_rolling_restart_and_a_replaced_member_fail_no_operation(three: 
             await member.ready()
         lost = three[2]
         lost.kill()
-        shutil.rmtree(lost.folder / lost.name)
+        shutil.rmtree(lost.directory / lost.name)
         listed = three[0].etcdctl("member", "list").splitlines()
         gone = next(line.split(",")[0] for line in listed if lost.peer_url in line)
         three[0].etcdctl("member", "remove", gone)
-        new = MemberProcess.make("d", lost.folder, lost.credentials, *lost.extra)
+        new = MemberProcess.make("d", lost.directory, lost.credentials, *lost.extra)
         three[0].etcdctl("member", "add", "d", f"--peer-urls={new.peer_url}")
         three[2] = new
         load.members[:] = three
         new.start(cluster_of(three), state="existing")
         await new.ready()
-        await load.answered_since(now(), PATIENCE)
+        await load.answered_since(now(), TIMEOUT)
     assert load.given_up == 0
     await load.judge(*three)

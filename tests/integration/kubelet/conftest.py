@@ -25,32 +25,32 @@ from component_base.http2.channel import Http2Channel
 from kubelet.agent import Agent
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.cri.client import CriClient
-from kubelet.machine import read_machine
+from kubelet.machine import read_machine_info
 from kubelet.settings import KubeletSettings
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 
 BUSYBOX = "registry.k8s.io/busybox:1.36"
 PAUSE = "registry.k8s.io/pause:3.10"
-CNI_FOLDER = next((f for f in ("/usr/lib/cni", "/opt/cni/bin") if Path(f, "bridge").exists()), "")
+CNI_DIRECTORY = next((f for f in ("/usr/lib/cni", "/opt/cni/bin") if Path(f, "bridge").exists()), "")
 SUBNET = "10.97.8.0/24"
 #: Enough for steps that take a second or two on an idle machine; below pytest's limit, so that a failure shows the last
 # state.
-PATIENCE = 40.0
+TIMEOUT = 40.0
 
 pytestmark = pytest.mark.root
 
 
 def usable() -> bool:
     tools = all(shutil.which(tool) for tool in ("containerd", "runc", "ctr", "busybox"))
-    return os.geteuid() == 0 and tools and bool(CNI_FOLDER)
+    return os.geteuid() == 0 and tools and bool(CNI_DIRECTORY)
 
 
 def _layer(files: dict[str, bytes], links: list[str]) -> bytes:
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as tar:
-        for folder in ("bin", "tmp", "etc", "dev", "proc", "sys", "root", "var", "run"):
-            entry = tarfile.TarInfo(folder)
-            entry.type, entry.mode = tarfile.DIRTYPE, 0o1777 if folder == "tmp" else 0o755
+        for directory in ("bin", "tmp", "etc", "dev", "proc", "sys", "root", "var", "run"):
+            entry = tarfile.TarInfo(directory)
+            entry.type, entry.mode = tarfile.DIRTYPE, 0o1777 if directory == "tmp" else 0o755
             tar.addfile(entry)
         for path, data in files.items():
             entry = tarfile.TarInfo(path)
@@ -76,13 +76,13 @@ def docker_archive(path: Path, tag: str, layer: bytes, config: dict[str, Any]) -
             tar.addfile(entry, io.BytesIO(data))
 
 
-def _configuration(folder: Path) -> str:
+def _configuration(directory: Path) -> str:
     return f"""
 version = 2
-root = "{folder}/root"
-state = "{folder}/state"
+root = "{directory}/root"
+state = "{directory}/state"
 [grpc]
-  address = "{folder}/containerd.sock"
+  address = "{directory}/containerd.sock"
 [plugins."io.containerd.grpc.v1.cri"]
   sandbox_image = "{PAUSE}"
   restrict_oom_score_adj = true
@@ -90,20 +90,20 @@ state = "{folder}/state"
   stream_server_address = "127.0.0.1"
   stream_server_port = "0"
   [plugins."io.containerd.grpc.v1.cri".cni]
-    bin_dir = "{CNI_FOLDER}"
-    conf_dir = "{folder}/cni"
+    bin_dir = "{CNI_DIRECTORY}"
+    conf_dir = "{directory}/cni"
 """
 
 
-def _network(folder: Path) -> str:
-    ipam = {"type": "host-local", "dataDir": f"{folder}/addresses", "ranges": [[{"subnet": SUBNET}]]}
+def _network(directory: Path) -> str:
+    ipam = {"type": "host-local", "dataDir": f"{directory}/addresses", "ranges": [[{"subnet": SUBNET}]]}
     bridge = {"type": "bridge", "bridge": "skifftest0", "isGateway": True, "hairpinMode": True, "ipam": ipam}
     ports = {"type": "portmap", "capabilities": {"portMappings": True}}
     return json.dumps({"cniVersion": "0.4.0", "name": "skifftest", "plugins": [bridge, ports]})
 
 
 def wait_for(socket: Path, server: subprocess.Popen[bytes], log: Path) -> None:
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while not socket.exists():
         assert server.poll() is None and time.monotonic() < deadline, log.read_text()  # noqa: PT018 - one reason
         time.sleep(0.05)
@@ -113,25 +113,27 @@ def wait_for(socket: Path, server: subprocess.Popen[bytes], log: Path) -> None:
 def containerd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     if not usable():
         pytest.skip("needs root, containerd, runc, busybox and the CNI plugins: run `make setup` as root")
-    folder = tmp_path_factory.mktemp("containerd")
-    (folder / "cni").mkdir()
-    (folder / "cni" / "10-test.conflist").write_text(_network(folder))
-    (folder / "config.toml").write_text(_configuration(folder))
+    directory = tmp_path_factory.mktemp("containerd")
+    (directory / "cni").mkdir()
+    (directory / "cni" / "10-test.conflist").write_text(_network(directory))
+    (directory / "config.toml").write_text(_configuration(directory))
     busybox = Path(shutil.which("busybox") or "").read_bytes()
     links = subprocess.run(["busybox", "--list"], capture_output=True, text=True, check=True).stdout.split()
     layer = _layer({"bin/busybox": busybox}, [link for link in links if link != "busybox"])
-    docker_archive(folder / "busybox.tar", BUSYBOX, layer, {"Cmd": ["sh"], "Env": ["PATH=/bin"]})
-    docker_archive(folder / "pause.tar", PAUSE, layer, {"Entrypoint": ["/bin/sleep", "1000000"], "Env": ["PATH=/bin"]})
-    with (folder / "log").open("wb") as log:
-        server = subprocess.Popen(["containerd", "--config", str(folder / "config.toml")], stdout=log, stderr=log)
-    socket = folder / "containerd.sock"
-    wait_for(socket, server, folder / "log")
+    docker_archive(directory / "busybox.tar", BUSYBOX, layer, {"Cmd": ["sh"], "Env": ["PATH=/bin"]})
+    docker_archive(
+        directory / "pause.tar", PAUSE, layer, {"Entrypoint": ["/bin/sleep", "1000000"], "Env": ["PATH=/bin"]}
+    )
+    with (directory / "log").open("wb") as log:
+        server = subprocess.Popen(["containerd", "--config", str(directory / "config.toml")], stdout=log, stderr=log)
+    socket = directory / "containerd.sock"
+    wait_for(socket, server, directory / "log")
     for image in ("pause", "busybox"):
-        load = ["ctr", "-a", str(socket), "-n", "k8s.io", "images", "import", str(folder / f"{image}.tar")]
+        load = ["ctr", "-a", str(socket), "-n", "k8s.io", "images", "import", str(directory / f"{image}.tar")]
         subprocess.run(load, check=True, capture_output=True)
     yield socket
     server.send_signal(signal.SIGTERM)
-    server.wait(PATIENCE)
+    server.wait(TIMEOUT)
     subprocess.run(["ip", "link", "delete", "skifftest0"], capture_output=True, check=False)
     for cgroup in ("skifftestpods", "skifftest"):
         CgroupManager().remove(cgroup)
@@ -140,23 +142,23 @@ def containerd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 @pytest.fixture(scope="session")
 def shim(containerd: Path) -> Iterator[Path]:
     """Our own CRI server beside containerd's, on the same images."""
-    folder = containerd.parent
-    socket = folder / "cri.sock"
+    directory = containerd.parent
+    socket = directory / "cri.sock"
     command = [
         *(sys.executable, "-m", "cri_shim"),
         f"--listen=unix://{socket}",
         f"--containerd=unix://{containerd}",
-        f"--root={folder}/shim",
-        f"--state={folder}/shim-state",
-        f"--cni-conf-dir={folder}/cni",
-        f"--cni-bin-dir={CNI_FOLDER}",
+        f"--root={directory}/shim",
+        f"--state={directory}/shim-state",
+        f"--cni-conf-dir={directory}/cni",
+        f"--cni-bin-dir={CNI_DIRECTORY}",
     ]
-    with (folder / "shim.log").open("wb") as log:
+    with (directory / "shim.log").open("wb") as log:
         server = subprocess.Popen(command, stdout=log, stderr=log)
-    wait_for(socket, server, folder / "shim.log")
+    wait_for(socket, server, directory / "shim.log")
     yield socket
     server.send_signal(signal.SIGTERM)
-    server.wait(PATIENCE)
+    server.wait(TIMEOUT)
 
 
 @pytest.fixture(scope="session", params=["shim", "containerd"])
@@ -171,7 +173,7 @@ class Kubelet:
     events: RecordedEvents
     agent: Agent
 
-    async def until(self, condition: Callable[[], bool], seconds: float = PATIENCE) -> None:
+    async def until(self, condition: Callable[[], bool], seconds: float = TIMEOUT) -> None:
         try:
             async with asyncio.timeout(seconds):
                 while not condition():  # noqa: ASYNC110 - the other side gives no sign
@@ -193,17 +195,17 @@ async def kubelet(runtime_socket: Path, tmp_path: Path) -> AsyncIterator[Kubelet
         cluster_dns=("10.96.0.10",),
         cgroup_root="skifftestpods",
     )
-    agent = Agent(settings, api, runtime, events, clock, read_machine())
+    agent = Agent(settings, api, runtime, events, clock, read_machine_info())
     async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(work) for work in (agent.services.run(), agent.follow_pods(), agent.pleg.run())]
-        tasks.append(group.create_task(agent.fleet.housekeep()))
+        tasks = [group.create_task(work) for work in (agent.services.run(), agent.watch_pods(), agent.pleg.run())]
+        tasks.append(group.create_task(agent.pod_workers.run_housekeeping()))
         yield Kubelet(api, events, agent)
         for path in [p for p in api.objects if "/pods/" in p]:
             api.delete_pod(path, grace=0)
-        async with asyncio.timeout(PATIENCE):
-            while agent.fleet.workers:  # noqa: ASYNC110 - the other side gives no sign
+        async with asyncio.timeout(TIMEOUT):
+            while agent.pod_workers.workers:  # noqa: ASYNC110 - the other side gives no sign
                 await asyncio.sleep(0.02)
         for task in tasks:
             task.cancel()
-    await agent.fleet.stop()
+    await agent.pod_workers.stop()
     await runtime.close()

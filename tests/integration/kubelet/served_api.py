@@ -30,11 +30,11 @@ class ServedApi:
             await self._watch(scope["path"], params, receive, send)
             return
         try:
-            answer = await self._answer(scope["method"], scope["path"], json.loads(body) if body else {}, params)
+            response = await self._answer(scope["method"], scope["path"], json.loads(body) if body else {}, params)
             code = 200
         except StatusError as error:
-            answer, code = error.body(), error.code
-        content = json.dumps(answer).encode()
+            response, code = error.body(), error.code
+        content = json.dumps(response).encode()
         headers = [(b"content-type", b"application/json"), (b"content-length", str(len(content)).encode())]
         await send({"type": "http.response.start", "status": code, "headers": headers})
         await send({"type": "http.response.body", "body": content})

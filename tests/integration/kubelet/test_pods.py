@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kubelet.pod import from_object
-from kubelet.volumes.projected_credentials import BUNDLES
+from kubelet.volumes.projected_credentials import TRUST_BUNDLES_PATH
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.deviceplugin import v1beta1_pb2 as api
 from tests.device_plugin import DevicePlugin
@@ -26,7 +26,7 @@ def container(command: str, name: str = "a", **more: Any) -> dict[str, Any]:
     return {"name": name, "command": ["sh", "-c", command], **more}
 
 
-async def test_a_pod_with_env_configmap_and_probe_becomes_ready_and_goes(kubelet: Kubelet) -> None:
+async def test_pod_with_env_config_map_and_probe_lifecycle(kubelet: Kubelet) -> None:
     api = kubelet.api
     api.put(
         "/api/v1/namespaces/default/configmaps/settings",
@@ -56,7 +56,7 @@ async def test_a_pod_with_env_configmap_and_probe_becomes_ready_and_goes(kubelet
     (log,) = kubelet.agent.settings.pod_log_dir.glob("default_web_*/a/0.log")
     assert "color=green name=web" in log.read_text()
     api.delete_pod(path)
-    await kubelet.until(lambda: path not in api.objects and not kubelet.agent.fleet.workers)
+    await kubelet.until(lambda: path not in api.objects and not kubelet.agent.pod_workers.workers)
     assert not list((kubelet.agent.settings.root / "pods").iterdir())
     assert not list(kubelet.agent.settings.pod_log_dir.iterdir())
 
@@ -181,7 +181,7 @@ async def test_prestop_runs_within_the_grace_period(kubelet: Kubelet, tmp_path: 
     assert (tmp_path / "out" / "file").read_text() == "prestop\nterm\n"
 
 
-async def test_a_shortened_grace_period_ends_a_stubborn_pod(kubelet: Kubelet) -> None:
+async def test_shortened_grace_period_kills_pod(kubelet: Kubelet) -> None:
     path = kubelet.api.pod(
         "stubborn",
         {"terminationGracePeriodSeconds": 600, "containers": [container("trap '' TERM; while :; do sleep 0.1; done")]},
@@ -248,9 +248,9 @@ async def test_a_pod_waits_for_its_certificate(kubelet: Kubelet) -> None:
     api, signer = kubelet.api, Signer(time.time())
     api.put("/api/v1/nodes/node-1", {"metadata": {"name": "node-1"}})
     api.put("/api/v1/namespaces/default/serviceaccounts/default", {"metadata": {"name": "default"}})
-    asked = {"signerName": NAME, "keyType": "ECDSAP256", "certificateChainPath": "chain", "keyPath": "key"}
+    requested = {"signerName": NAME, "keyType": "ECDSAP256", "certificateChainPath": "chain", "keyPath": "key"}
     trusted = {"signerName": NAME, "labelSelector": {}, "path": "ca", "optional": True}
-    sources = [{"podCertificate": asked}, {"clusterTrustBundle": trusted}]
+    sources = [{"podCertificate": requested}, {"clusterTrustBundle": trusted}]
     command = "cat /tls/chain; until [ -s /tls/ca ]; do sleep 0.1; done; cat /tls/ca; test -s /tls/key"
     volumes = [{"name": "tls", "projected": {"sources": sources}}]
     path = api.pod("tls", {"containers": [container(command)], "volumes": volumes, "restartPolicy": "Never"})
@@ -260,17 +260,17 @@ async def test_a_pod_waits_for_its_certificate(kubelet: Kubelet) -> None:
 
     await kubelet.until(lambda: bool(requests()))
     request = api.objects[requests()[0]]
-    answer = signer.status(request, time.time())
-    api.put(requests()[0], {**request, "status": answer})
-    await kubelet.until(lambda: log_of(kubelet, "default_tls_*/a/0.log") == answer["certificateChain"])
+    response = signer.status(request, time.time())
+    api.put(requests()[0], {**request, "status": response})
+    await kubelet.until(lambda: log_of(kubelet, "default_tls_*/a/0.log") == response["certificateChain"])
     spec = {"signerName": NAME, "trustBundle": signer.authority}
-    api.put(f"{BUNDLES}/ca", {"metadata": {"name": "ca"}, "spec": spec})
+    api.put(f"{TRUST_BUNDLES_PATH}/ca", {"metadata": {"name": "ca"}, "spec": spec})
     await kubelet.until(lambda: api.status(path).get("phase") == "Succeeded")
-    assert log_of(kubelet, "default_tls_*/a/0.log") == answer["certificateChain"] + signer.authority
+    assert log_of(kubelet, "default_tls_*/a/0.log") == response["certificateChain"] + signer.authority
     assert "FailedMount" not in kubelet.events.reasons
 
 
-async def test_missing_objects_and_images_are_told_and_healed(kubelet: Kubelet) -> None:
+async def test_missing_objects_and_images_are_reported_and_retried(kubelet: Kubelet) -> None:
     api = kubelet.api
     env = [{"name": "X", "valueFrom": {"configMapKeyRef": {"name": "later", "key": "x"}}}]
     waits = api.pod("waits", {"containers": [container("sleep 1000", env=env)]})
@@ -289,10 +289,10 @@ async def test_missing_objects_and_images_are_told_and_healed(kubelet: Kubelet) 
     await kubelet.until(lambda: ready(kubelet, waits))
 
 
-async def test_a_pod_that_does_not_fit_is_refused(kubelet: Kubelet) -> None:
+async def test_oversized_pod_is_rejected(kubelet: Kubelet) -> None:
     kubelet.agent.state.allocatable = {"cpu": "1", "pods": "110", "memory": "1Gi"}
-    wanted = {"requests": {"cpu": "2"}}
-    path = kubelet.api.pod("big", {"containers": [container("sleep 1", resources=wanted)]})
+    expected = {"requests": {"cpu": "2"}}
+    path = kubelet.api.pod("big", {"containers": [container("sleep 1", resources=expected)]})
     await kubelet.until(lambda: kubelet.api.status(path).get("phase") == "Failed")
     assert kubelet.api.status(path)["reason"] == "OutOfcpu"
     assert kubelet.api.status(path)["message"] == (
@@ -300,7 +300,7 @@ async def test_a_pod_that_does_not_fit_is_refused(kubelet: Kubelet) -> None:
     )
 
 
-async def test_the_deadline_ends_a_pod(kubelet: Kubelet) -> None:
+async def test_active_deadline_terminates_pod(kubelet: Kubelet) -> None:
     path = kubelet.api.pod("late", {"activeDeadlineSeconds": 2, "containers": [container("sleep 1000")]})
     await kubelet.until(lambda: kubelet.api.status(path).get("phase") == "Failed")
     assert kubelet.api.status(path)["reason"] == "DeadlineExceeded"
@@ -324,17 +324,17 @@ async def test_an_ephemeral_container_joins_a_running_pod(kubelet: Kubelet) -> N
     assert ready(kubelet, path)
 
 
-async def test_a_new_kubelet_takes_over_running_pods_and_buries_the_forgotten(kubelet: Kubelet) -> None:
+async def test_restart_adopts_pods_and_removes_orphans(kubelet: Kubelet) -> None:
     api = kubelet.api
     stays, goes = (api.pod(name, {"containers": [container("sleep 1000")]}) for name in ("stays", "goes"))
     await kubelet.until(lambda: ready(kubelet, stays) and ready(kubelet, goes))
     before = statuses(kubelet, stays)["a"]["containerID"]
-    await kubelet.agent.fleet.stop()
-    fleet = kubelet.agent.fleet
+    await kubelet.agent.pod_workers.stop()
+    fleet = kubelet.agent.pod_workers
     fleet.workers.clear()
     uid = api.objects.pop(goes)["metadata"]["uid"]
     fleet.on_change("uid-stays", from_object(api.objects[stays]))
-    await fleet._sweep()
+    await fleet._clean_up_orphans()
     await kubelet.until(lambda: not (kubelet.agent.settings.root / "pods" / uid).exists())
     assert statuses(kubelet, stays)["a"]["containerID"] == before
     assert statuses(kubelet, stays)["a"]["restartCount"] == 0
@@ -346,16 +346,16 @@ async def test_a_new_kubelet_takes_over_running_pods_and_buries_the_forgotten(ku
 @pytest.mark.parametrize("runtime_socket", ["shim"], indirect=True)
 async def test_plugged_devices(kubelet: Kubelet) -> None:
     """The short name is part of the addresses of its sockets, which may have 107 characters."""
-    folder, resource = kubelet.agent.settings.root / "device-plugins", "example.com/zero"
-    running = asyncio.create_task(kubelet.agent.devices.plugins.run())
-    await kubelet.until((folder / "kubelet.sock").exists)
-    answer = api.ContainerAllocateResponse(
+    directory, resource = kubelet.agent.settings.root / "device-plugins", "example.com/zero"
+    running = asyncio.create_task(kubelet.agent.device_manager.plugins.run())
+    await kubelet.until((directory / "kubelet.sock").exists)
+    response = api.ContainerAllocateResponse(
         devices=[cri.Device(container_path="/dev/gpu0", host_path="/dev/zero", permissions="r")],
-        mounts=[cri.Mount(container_path="/driver", host_path=str(folder), readonly=True)],
+        mounts=[cri.Mount(container_path="/driver", host_path=str(directory), readonly=True)],
     )
-    plugin = DevicePlugin(folder, resource, ("one", "two"), answer=answer)
+    plugin = DevicePlugin(directory, resource, ("one", "two"), answer=response)
     await plugin.start()
-    await kubelet.until(lambda: kubelet.agent.devices.plugins.counts()[1] == {resource: 2})
+    await kubelet.until(lambda: kubelet.agent.device_manager.plugins.capacity_and_allocatable()[1] == {resource: 2})
     command = "test -S /own/kubelet.sock && head -c 2 /dev/gpu0 | wc -c; ls /driver; echo $GPUS; "
     wants = {"limits": {resource: "1"}, "requests": {resource: "1"}}
     mounts = [{"name": "own", "mountPath": "/own"}]
@@ -377,8 +377,8 @@ async def test_plugged_devices(kubelet: Kubelet) -> None:
     await kubelet.until(lambda: kubelet.api.status(other).get("phase") == "Failed")
     assert kubelet.api.status(other)["reason"] == "UnexpectedAdmissionError"
     uid = kubelet.api.objects[path]["metadata"]["uid"]
-    assert kubelet.agent.devices.of(uid, "a")
+    assert kubelet.agent.device_manager.container_devices(uid, "a")
     kubelet.api.delete_pod(path, grace=0)
-    await kubelet.until(lambda: not kubelet.agent.devices.of(uid, "a"))
+    await kubelet.until(lambda: not kubelet.agent.device_manager.container_devices(uid, "a"))
     await plugin.stop()
     running.cancel()

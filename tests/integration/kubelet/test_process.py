@@ -18,7 +18,7 @@ import yaml
 
 from component_base.pki import CertificateAuthority, Usage
 from serving.http_server import HttpServer
-from tests.integration.kubelet.conftest import PATIENCE
+from tests.integration.kubelet.conftest import TIMEOUT
 from tests.integration.kubelet.served_api import ServedApi
 from tests.integration.ports import free_ports
 from tests.unit.kubelet.fake_api import FakeApi
@@ -37,7 +37,7 @@ class Running:
     port: int
     healthz_port: int
 
-    async def until(self, condition: Callable[[], Any], seconds: float = PATIENCE) -> None:
+    async def until(self, condition: Callable[[], Any], seconds: float = TIMEOUT) -> None:
         try:
             async with asyncio.timeout(seconds):
                 while not condition():  # noqa: ASYNC110 - the other side gives no sign
@@ -46,12 +46,12 @@ class Running:
             raise AssertionError(f"never came true; the kubelet said:\n{self.log.read_text()}") from None
 
 
-def write_credentials(folder: Path, port: int) -> None:
-    authority = CertificateAuthority.create("test")
-    authority.pair().write(folder / "ca.crt", folder / "ca.key")
-    server = authority.issue("node-1", ips=["127.0.0.1"], usages=Usage.SERVER)
-    server.write(folder / "server.crt", folder / "server.key")
-    authority.issue("kube-apiserver-kubelet-client").write(folder / "client.crt", folder / "client.key")
+def write_credentials(directory: Path, port: int) -> None:
+    ca = CertificateAuthority.create("test")
+    ca.key_pair().write(directory / "ca.crt", directory / "ca.key")
+    server = ca.issue("node-1", ips=["127.0.0.1"], usages=Usage.SERVER)
+    server.write(directory / "server.crt", directory / "server.key")
+    ca.issue("kube-apiserver-kubelet-client").write(directory / "client.crt", directory / "client.key")
     context = {"name": "c", "context": {"cluster": "c", "user": "u"}}
     cluster = {"name": "c", "cluster": {"server": f"http://127.0.0.1:{port}"}}
     config = {
@@ -60,7 +60,7 @@ def write_credentials(folder: Path, port: int) -> None:
         "clusters": [cluster],
         "users": [{"name": "u", "user": {}}],
     }
-    (folder / "kubeconfig").write_text(yaml.safe_dump(config))
+    (directory / "kubeconfig").write_text(yaml.safe_dump(config))
 
 
 @pytest.fixture
@@ -94,16 +94,16 @@ async def running(containerd: Path, tmp_path: Path) -> AsyncIterator[Running]:
         process = subprocess.Popen(command, stderr=output)  # noqa: ASYNC220 - returns at once
     context = ssl.create_default_context(cafile=str(tmp_path / "ca.crt"))
     context.load_cert_chain(tmp_path / "client.crt", tmp_path / "client.key")
-    async with httpx.AsyncClient(base_url=f"https://127.0.0.1:{port}", verify=context, timeout=PATIENCE) as client:
+    async with httpx.AsyncClient(base_url=f"https://127.0.0.1:{port}", verify=context, timeout=TIMEOUT) as client:
         yield Running(api, served, client, log, process, port, healthz_port)
     for path in [p for p in api.objects if "/pods/" in p]:
         api.delete_pod(path, grace=0)
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             while any("/pods/" in p for p in api.objects):  # noqa: ASYNC110 - the other side gives no sign
                 await asyncio.sleep(0.02)
     process.terminate()
-    await asyncio.to_thread(process.wait, PATIENCE)
+    await asyncio.to_thread(process.wait, TIMEOUT)
     await server.stop()
 
 
@@ -117,13 +117,13 @@ async def test_the_node_registers_runs_a_pod_and_serves_its_logs(running: Runnin
     assert api.objects[LEASE]["spec"]["holderIdentity"] == "node-1"
     path = api.pod("talker", {"containers": [{"name": "a", "command": ["sh", "-c", "echo hello; sleep 1000"]}]})
     await running.until(lambda: api.condition(path, "Ready") == "True")
-    answer = await running.client.get("/containerLogs/default/talker/a")
-    assert (answer.status_code, answer.text) == (200, "hello\n")
+    response = await running.client.get("/containerLogs/default/talker/a")
+    assert (response.status_code, response.text) == (200, "hello\n")
     assert running.served.user == "kube-apiserver-kubelet-client"
-    answer = await running.client.get("/containerLogs/default/talker/b")
-    assert answer.status_code == 404
-    answer = await running.client.post("/run/default/talker/a", params={"cmd": "echo from inside"})
-    assert answer.text == "from inside\n"
+    response = await running.client.get("/containerLogs/default/talker/b")
+    assert response.status_code == 404
+    response = await running.client.post("/run/default/talker/a", params={"cmd": "echo from inside"})
+    assert response.text == "from inside\n"
     summary = (await running.client.get("/stats/summary")).json()
     assert [p["podRef"]["name"] for p in summary["pods"]] == ["talker"]
     text = (await running.client.get("/metrics/resource")).text

@@ -45,18 +45,18 @@ def outside(cluster: Cluster) -> set[str]:
     return {f"{one['kind']} {one['metadata']['name']} {text}" for one, text in zip(found, texts, strict=True)}
 
 
-def stage(folder: Path, cluster: Cluster) -> LessonEnvironment:
-    return LessonEnvironment(Lesson.read(folder), json.loads(cluster.kubeconfig.read_text()), True)
+def stage(directory: Path, cluster: Cluster) -> LessonEnvironment:
+    return LessonEnvironment(Lesson.read(directory), json.loads(cluster.kubeconfig.read_text()), True)
 
 
-@pytest.mark.parametrize("name", learn.names())
+@pytest.mark.parametrize("name", learn.lesson_names())
 def test_a_lesson(cluster: Cluster, name: str) -> None:
     played = stage(LESSONS_DIRECTORY / name, cluster)
-    if lacking := played.lesson.lacks(cluster):
+    if lacking := played.lesson.missing_prerequisite(cluster):
         pytest.skip(f"this host has no means for it: it needs {lacking}")
     cluster.play(cpu="1m", memory="1Mi")  # without it, there would be no metrics
     before = outside(cluster)
-    played.rehearse(cluster)
+    played.self_test(cluster)
     cluster.settle()
     assert outside(cluster) == before
 
@@ -81,7 +81,7 @@ def test_a_learner_takes_a_lesson(cluster: Cluster, capsys: pytest.CaptureFixtur
     assert cluster.get("configmap/back", "default")
 
 
-def test_an_exam_ends_by_itself_and_tells_what_was_done(
+def test_exam_times_out_and_reports_results(
     cluster: Cluster, capsys: pytest.CaptureFixture[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exam, "TASKS", 4)  # a short one, which has the task `never-gone` with this seed
@@ -94,33 +94,33 @@ def test_an_exam_ends_by_itself_and_tells_what_was_done(
     assert run(["patch", "configmap", "old-orders", "--type=merge", "-p", '{"metadata": {"finalizers": null}}']) == 0
     assert capsys.readouterr().out.endswith("configmap/old-orders patched\n")
     assert run(["create", "configmap", "more", "--from-literal=a=b"]) == 0
-    folder = tmp_path / "skiff" / "exam"
-    wait_for(lambda: folder.joinpath("log").read_text().count('"verb": "create"'))
-    os.kill(int(log_keeper(folder)), signal.SIGKILL)  # as when the machine stops
-    wait_for(lambda: not log_keeper(folder))
-    state = json.loads((folder / "exam.json").read_text())
-    (folder / "exam.json").write_text(json.dumps({**state, "server": "https://elsewhere:6443"}))
+    directory = tmp_path / "skiff" / "exam"
+    wait_for(lambda: directory.joinpath("log").read_text().count('"verb": "create"'))
+    os.kill(int(log_keeper(directory)), signal.SIGKILL)  # as when the machine stops
+    wait_for(lambda: not log_keeper(directory))
+    state = json.loads((directory / "exam.json").read_text())
+    (directory / "exam.json").write_text(json.dumps({**state, "server": "https://elsewhere:6443"}))
     assert run(["learn", "exam", "show", "1"]) == run(["learn", "exam", "end"]) == 1, "other clusters stay as they are"
-    (folder / "exam.json").write_text(json.dumps(state))
+    (directory / "exam.json").write_text(json.dumps(state))
     assert run(["learn", "exam"]) == 0
-    assert log_keeper(folder)
-    write_file(folder / "exam.json", json.dumps({**state, "end": time.time()}).encode(), 0o600)  # it is being read
-    wait_for(lambda: (folder / "report").exists())
+    assert log_keeper(directory)
+    write_file(directory / "exam.json", json.dumps({**state, "end": time.time()}).encode(), 0o600)  # it is being read
+    wait_for(lambda: (directory / "report").exists())
     capsys.readouterr()
     assert run(["learn", "exam"]) == 0
-    told = capsys.readouterr().out
-    assert f"✓ {number:>2}  Repair: deleted, but still there: 4 points" in told
-    assert "patch configmaps: rejected (422)" in told
-    assert "configmap/more: created" in told
-    assert not folder.exists()
+    reported = capsys.readouterr().out
+    assert f"✓ {number:>2}  Repair: deleted, but still there: 4 points" in reported
+    assert "patch configmaps: rejected (422)" in reported
+    assert "configmap/more: created" in reported
+    assert not directory.exists()
     assert outside(cluster) == before
 
 
-def log_keeper(folder: Path) -> str:
+def log_keeper(directory: Path) -> str:
     """The id of the process that has the log open."""
     for place in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # it has ended, or is another user's
-            if (place / "fd/0").readlink() == folder / "log":
+            if (place / "fd/0").readlink() == directory / "log":
                 return place.name
     return ""
 
@@ -133,34 +133,34 @@ def wait_for(what: Callable[[], object]) -> None:
     pytest.fail("it has not happened within half a minute")
 
 
-def strange(folder: Path, check: str) -> Path:
-    shutil.copytree(LESSONS_DIRECTORY / "quiet-shop", folder)
-    (folder / "check.py").write_text(check)
-    return folder
+def strange(directory: Path, check: str) -> Path:
+    shutil.copytree(LESSONS_DIRECTORY / "quiet-shop", directory)
+    (directory / "check.py").write_text(check)
+    return directory
 
 
-def test_a_strangers_lesson_reaches_its_namespace_only(
+def test_untrusted_lesson_is_confined_to_namespace(
     cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    folder = str(strange(tmp_path / "strange", 'goal(cluster.get("namespace/default"), "More than its own.")\n'))
-    assert run(["learn", "start", folder]) == 1, "nobody has agreed"
-    assert run(["learn", "start", folder, "--yes"]) == 0
+    directory = str(strange(tmp_path / "strange", 'goal(cluster.get("namespace/default"), "More than its own.")\n'))
+    assert run(["learn", "start", directory]) == 1, "nobody has agreed"
+    assert run(["learn", "start", directory, "--yes"]) == 0
     assert run(["learn", "check"]) == 1
     assert 'cannot get resource "namespaces"' in capsys.readouterr().out
-    assert run(["learn", "start", folder, "--whole-cluster"]) == 0
+    assert run(["learn", "start", directory, "--whole-cluster"]) == 0
     assert run(["learn", "check"]) == 0
-    shutil.rmtree(folder)
+    shutil.rmtree(directory)
     assert run(["learn", "quit"]) == 0
     assert cluster.get("namespace/learn-strange") is None
 
 
-def test_teachers_hear_what_is_wrong_with_a_lesson(cluster: Cluster, tmp_path: Path) -> None:
+def test_lesson_errors_are_reported_to_author(cluster: Cluster, tmp_path: Path) -> None:
     with pytest.raises(InvalidLessonError, match="passes before the solution is applied"):
-        stage(strange(tmp_path / "odd", 'goal(True, "Always.")\n'), cluster).rehearse(cluster)
+        stage(strange(tmp_path / "odd", 'goal(True, "Always.")\n'), cluster).self_test(cluster)
 
 
 @pytest.mark.parametrize("name", ["right-place", "reserved", "no-such-class"])
-def test_a_lesson_leaves_alone_what_the_learner_had_before(cluster: Cluster, name: str) -> None:
+def test_lesson_preserves_existing_objects(cluster: Cluster, name: str) -> None:
     (node,) = cluster.nodes(1, disk="ssd")
     assert run(["taint", "node", node, "reserved=databases:NoSchedule"]) == 0
     quick = {"metadata": {"name": "quick"}, "provisioner": "example.com/quick"}
@@ -180,7 +180,7 @@ def test_nodes_are_freed_although_the_learner_has_deleted_the_namespace(cluster:
     assert outside(cluster) == before
 
 
-def test_who_may_not_make_namespaces_stays_where_they_were(cluster: Cluster) -> None:
+def test_denied_namespace_creation_keeps_current_namespace(cluster: Cluster) -> None:
     user = ["--kubeconfig", str(kubeconfig_of_eve(cluster))]
     assert run(["learn", "start", *user]) == 1
     assert run(["get", "pods", *user]) == 0
@@ -212,12 +212,12 @@ def kubeconfig_of_eve(cluster: Cluster) -> Path:
     return path
 
 
-def test_what_a_check_cannot_read_is_a_goal_that_is_missing(cluster: Cluster) -> None:
+def test_unreadable_state_counts_as_unmet_goal(cluster: Cluster) -> None:
     """An exam has to come to its report, whatever the learner has left."""
     played = stage(LESSONS_DIRECTORY / "old-certificate", cluster)
     played.open()
-    played.own.patch("secret/shop-tls", {"stringData": {"tls.crt": "build/tls.crt"}})
-    assert played.lesson.judge(played.own)[1]
+    played.learner_client.patch("secret/shop-tls", {"stringData": {"tls.crt": "build/tls.crt"}})
+    assert played.lesson.run_check(played.learner_client)[1]
 
 
 @pytest.mark.parametrize(
@@ -233,29 +233,29 @@ def test_what_a_check_cannot_read_is_a_goal_that_is_missing(cluster: Cluster) ->
 )
 def test_other_solutions(cluster: Cluster, name: str, instead: str, other: str, is_right: bool) -> None:
     played = stage(LESSONS_DIRECTORY / name, cluster)
-    if lacking := played.lesson.lacks(cluster):
+    if lacking := played.lesson.missing_prerequisite(cluster):
         pytest.skip(f"this host has no means for it: it needs {lacking}")
     cluster.play(cpu="1m", memory="1Mi")
     played.open()
     assert instead in played.lesson.commands("Solution")
-    played.play(played.lesson.commands("Solution").replace(instead, other))
+    played.run_commands(played.lesson.commands("Solution").replace(instead, other))
     verdicts = []
     for seconds in (0, 20, 100):
         cluster.settle()
         cluster.advance(seconds=seconds)
-        verdicts.append(not played.lesson.judge(played.cluster)[1])
+        verdicts.append(not played.lesson.run_check(played.cluster)[1])
     assert any(verdicts) == is_right
 
 
 def test_a_strangers_lesson_that_tidies_up_can_begin_again(cluster: Cluster, tmp_path: Path) -> None:
-    folder = strange(tmp_path / "strange", 'goal(False, "Never.")\n')
-    with (folder / "lesson.md").open("a") as text:
+    directory = strange(tmp_path / "strange", 'goal(False, "Never.")\n')
+    with (directory / "lesson.md").open("a") as text:
         text.write("\n## Tidy up\n\n```\ntrue\n```\n")
-    assert run(["learn", "start", str(folder), "--yes"]) == 0
+    assert run(["learn", "start", str(directory), "--yes"]) == 0
     assert run(["learn", "reset"]) == 0
 
 
-def test_a_rehearsal_asks_before_it_uses_a_strange_cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_rehearsal_confirms_unknown_cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     clusters = [{"name": "work", "cluster": {"server": "https://127.0.0.2:1"}}]
     contexts = [{"name": "work", "context": {"cluster": "work", "user": "me"}}]
     users = [{"name": "me", "user": {"token": "a"}}]
@@ -266,7 +266,7 @@ def test_a_rehearsal_asks_before_it_uses_a_strange_cluster(tmp_path: Path, capsy
 
 
 def test_a_rehearsal_that_fails_leaves_nothing(cluster: Cluster, tmp_path: Path) -> None:
-    folder = strange(tmp_path / "strange", 'goal(False, "Never.")\n')
-    (folder / "scene.sh").write_text("false\n")
-    assert run(["learn", "test", str(folder), "--here", "--yes"]) == 1
+    directory = strange(tmp_path / "strange", 'goal(False, "Never.")\n')
+    (directory / "scene.sh").write_text("false\n")
+    assert run(["learn", "test", str(directory), "--here", "--yes"]) == 1
     assert cluster.get("namespace/learn-strange") is None

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from lab.hosts import SKIFF, Host
+from tools.lab.hosts import SKIFF, Host
 
 ROOT = Path(__file__).resolve().parents[3]
 SKIFFCTL = SKIFF.with_name("skiffctl")
@@ -50,13 +50,13 @@ def client(host: Host, runs_on: Host, prefix: str = "of") -> tuple[subprocess.Po
 
     Its names begin with `prefix` and the host's name.
     """
-    folder = runs_on.folder / f"client-{prefix}-{host.name}"
-    folder.mkdir()
+    directory = runs_on.directory / f"client-{prefix}-{host.name}"
+    directory.mkdir()
     for name in ("admin.conf", "apiservers"):
-        shutil.copy(host.kubeconfigs / name, folder)
-    log = folder / "log"
+        shutil.copy(host.kubeconfigs / name, directory)
+    log = directory / "log"
     command = runs_on.command(
-        sys.executable, "-m", "tests.integration.masters.writer", folder / "admin.conf", f"{prefix}-{host.name}"
+        sys.executable, "-m", "tests.integration.masters.writer", directory / "admin.conf", f"{prefix}-{host.name}"
     )
     with log.open("wb") as output:
         return subprocess.Popen(command, stdout=output, stderr=output, cwd=ROOT), log
@@ -85,7 +85,7 @@ def cluster_settings(host: Host) -> dict[str, str]:
 
 
 def get(host: Host, *words: str) -> str:
-    asked = host.command(SKIFFCTL, "get", *words, f"--kubeconfig={host.kubeconfigs / 'admin.conf'}")
-    done = subprocess.run(asked, capture_output=True, text=True, timeout=60, check=False)
+    requested = host.command(SKIFFCTL, "get", *words, f"--kubeconfig={host.kubeconfigs / 'admin.conf'}")
+    done = subprocess.run(requested, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, f"get {' '.join(words)} on {host.name}: {done.stderr}"
     return done.stdout

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.hosts import Host, Lan, connect, disconnect
 from tests.integration.masters.clients import SKIFFCTL, get
+from tools.lab.hosts import Host, Lan, connect, disconnect
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
 
@@ -22,21 +22,21 @@ def host() -> Iterator[Host]:
     if os.geteuid() != 0 or shutil.which("nft") is None:
         pytest.skip("a control-plane node needs root and nftables")
     directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    made = Host("cp", 1, directory / "cp", Lan("skiff-keys", "10.89.95"))
+    created = Host("cp", 1, directory / "cp", Lan("skiff-keys", "10.89.95"))
     try:
-        connect([made])
-        made.skiff("up", "--no-pods", "--no-kubeconfig")
-        yield made
+        connect([created])
+        created.skiff("up", "--no-pods", "--no-kubeconfig")
+        yield created
     finally:
-        made.lose_power()
-        made.skiff("delete", "--yes", check=False)
-        disconnect([made])
+        created.lose_power()
+        created.skiff("delete", "--yes", check=False)
+        disconnect([created])
         shutil.rmtree(directory, ignore_errors=True)
 
 
 def error_of(host: Host, kubeconfig: str, *words: str) -> str:
     """Runs skiffctl with the text of a kubeconfig. Returns "" if it succeeds."""
-    path = host.folder.parent / "kubeconfig"
+    path = host.directory.parent / "kubeconfig"
     path.write_text(kubeconfig)
     command = host.command(SKIFFCTL, *words, f"--kubeconfig={path}")
     done = subprocess.run(command, capture_output=True, text=True, check=False)

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from lab.hosts import Host, Lan, connect, disconnect
 from skiff.cluster.membership import versions
 from tests.integration.masters.clients import cluster_settings, eventually, stored, written_meanwhile
+from tools.lab.hosts import Host, Lan, connect, disconnect
 
 NAMES = ("m1", "m2", "m3")
 
@@ -28,9 +28,9 @@ pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
 def masters() -> Iterator[list[Host]]:
     if os.geteuid() != 0 or shutil.which("nft") is None:
         pytest.skip("masters need root and nftables")
-    folder = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
+    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
     lan = Lan("skiff-masters", "10.89.91")  # this machine is not connected to it
-    hosts = [Host(name, number, folder / name, lan) for number, name in enumerate(NAMES, 1)]
+    hosts = [Host(name, number, directory / name, lan) for number, name in enumerate(NAMES, 1)]
     try:
         connect(hosts)
         hosts[0].skiff("up", "--no-pods", "--no-kubeconfig")
@@ -43,10 +43,10 @@ def masters() -> Iterator[list[Host]]:
         for host in hosts:
             host.lose_power()  # The network disappears with the namespaces, so nothing is left to clean up.
         disconnect(hosts)
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
 
 
-def test_each_node_learns_of_all_masters(masters: list[Host]) -> None:
+def test_nodes_discover_all_control_plane_nodes(masters: list[Host]) -> None:
     known = {f"https://{host.address}:6443" for host in masters}
     for host in masters:
         file = host.kubeconfigs / "apiservers"
@@ -55,27 +55,27 @@ def test_each_node_learns_of_all_masters(masters: list[Host]) -> None:
 
 def test_each_notes_its_version_for_workers_that_are_upgraded_later(masters: list[Host]) -> None:
     noted = {key: value for key, value in cluster_settings(masters[0]).items() if key.startswith(versions.PREFIX)}
-    assert noted == {f"{versions.PREFIX}{name}": versions.own() for name in NAMES}
+    assert noted == {f"{versions.PREFIX}{name}": versions.source_hash() for name in NAMES}
 
 
-def test_backups_are_made_from_time_to_time_and_no_service_notices(masters: list[Host]) -> None:
+def test_scheduled_backups_do_not_disrupt_components(masters: list[Host]) -> None:
     """The supervisor begins anew with the schedule, as the same process."""
     second = masters[1]
-    before = (second.folder / "run" / "supervisor.pid").read_text(), second.pids()
-    files = second.folder / "backups"
+    before = (second.directory / "run" / "supervisor.pid").read_text(), second.pids()
+    files = second.directory / "backups"
     assert "the last 2 are kept" in second.skiff("backup", "--every=6h", "--keep=2", str(files)).stdout
     eventually(lambda: len(list(files.glob("skiff-m2-*.tar"))) == 1, "the first backup")
     assert f"Datastore backups: the latest in {files}" in second.skiff("status").stdout
-    assert ((second.folder / "run" / "supervisor.pid").read_text(), second.pids()) == before
+    assert ((second.directory / "run" / "supervisor.pid").read_text(), second.pids()) == before
 
 
 def test_the_first_node_never_creates_a_second_cluster_and_join_replaces_its_member(masters: list[Host]) -> None:
     first, second, _ = masters
     before = cluster_settings(second)
     first.skiff("down")
-    shutil.rmtree(first.folder / "etcd")
+    shutil.rmtree(first.directory / "etcd")
     assert "`skiff join --control-plane`" in first.skiff("up", "--no-kubeconfig", check=False).stderr
-    assert not (first.folder / "etcd").exists()
+    assert not (first.directory / "etcd").exists()
     join = second.skiff("token", "create", "--control-plane").stdout.split()[1:]
     assert "added an etcd learner" in first.skiff(*join).stdout
     assert "members: 3" in first.skiff("status").stdout
@@ -85,23 +85,23 @@ def test_the_first_node_never_creates_a_second_cluster_and_join_replaces_its_mem
     assert first.pids() == pids, "an active member is left alone"
 
 
-def test_all_return_at_other_addresses(masters: list[Host]) -> None:
+def test_cluster_recovers_after_all_ips_change(masters: list[Host]) -> None:
     """Each finds nobody where the others were."""
     before = cluster_settings(masters[0])
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda host: host.skiff("down"), masters))
         first = masters[0]
-        masters[:] = [host.move(host.number + 40) for host in masters]
-        told = masters[0].skiff("doctor", check=False).stdout
-        assert f"this host no longer has {first.address}, which the cluster uses" in told
-        assert f"`skiff up` changes it to {masters[0].address}" in told
+        masters[:] = [host.change_address(host.number + 40) for host in masters]
+        reported = masters[0].skiff("doctor", check=False).stdout
+        assert f"this host no longer has {first.address}, which the cluster uses" in reported
+        assert f"`skiff up` changes it to {masters[0].address}" in reported
         list(pool.map(lambda host: host.skiff("up", "--no-kubeconfig"), masters))
     assert cluster_settings(masters[0]) == before
     eventually(lambda: "no response" not in masters[0].skiff("status").stdout, "all members at their new addresses")
-    test_each_node_learns_of_all_masters(masters)
+    test_nodes_discover_all_control_plane_nodes(masters)
 
 
-def test_no_acknowledged_write_is_lost_with_a_master(masters: list[Host]) -> None:
+def test_control_plane_node_loss_keeps_writes(masters: list[Host]) -> None:
     first, second, third = masters
     acknowledged = written_meanwhile(first.lose_power, [first, second], second)
     for host in (second, third):
@@ -111,11 +111,11 @@ def test_no_acknowledged_write_is_lost_with_a_master(masters: list[Host]) -> Non
     assert not any(line.startswith("etcd ") and " m1 " in line.partition("members")[0] for line in shown.splitlines())
 
 
-def test_it_comes_back_with_another_address_and_masters_leave(masters: list[Host]) -> None:
+def test_control_plane_nodes_change_ip_and_leave(masters: list[Host]) -> None:
     first, second, third = masters
     refused = third.skiff("down", "--purge", "--yes", check=False)  # m1 is off.
     assert "would lose etcd quorum" in refused.stderr
-    first.move(91)
+    first.change_address(91)
     first.skiff("up", "--no-kubeconfig")
     assert "members: 3" in first.skiff("status").stdout
     assert "m3 is a running control-plane node" in second.skiff("node", "remove", "m3", check=False).stderr

@@ -9,29 +9,29 @@ from pathlib import Path
 
 import pytest
 
-from lab.cluster import Lab
-from lab.hosts import Lan
-from lab.installations import installation
 from tests.integration.masters.clients import stored, written_meanwhile
+from tools.lab.cluster import Lab
+from tools.lab.hosts import Lan
+from tools.lab.installations import get_installation
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
 
 
-def test_no_acknowledged_write_is_lost_with_a_master_and_a_member_of_its_store() -> None:
+def test_node_and_external_etcd_member_loss_keeps_writes() -> None:
     if os.geteuid() != 0 or shutil.which("nft") is None or shutil.which("haproxy") is None:
         pytest.skip("masters need root, nftables and HAProxy")
-    folder = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    lab = Lab(installation("full", workers="0"), folder, Lan("skiff-outside", "10.89.92"))
+    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
+    lab = Lab(get_installation("full", workers="0"), directory, Lan("skiff-outside", "10.89.92"))
     try:
         lab.connect()
-        lab.make()
-        first, *others = lab.masters
+        lab.create()
+        first, *others = lab.control_planes
 
         def lose_both() -> None:
-            lab.stores[0].lose_power()
+            lab.etcd_hosts[0].lose_power()
             first.lose_power()
 
-        acknowledged = written_meanwhile(lose_both, lab.masters, others[0])
+        acknowledged = written_meanwhile(lose_both, lab.control_planes, others[0])
         assert all(acknowledged <= stored(host) for host in others)
     finally:
         lab.remove()

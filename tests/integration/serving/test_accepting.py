@@ -13,20 +13,20 @@ import uvloop
 
 from component_base import server_trust
 from component_base.pki import CertificateAuthority, Usage
-from serving.http_server import HttpServer, HttpsServer, small_app
+from serving.http_server import HttpServer, HttpsServer, simple_app
 from tests.waiting import until
 
 pytestmark = pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
-APP = small_app(lambda *_: (200, b"ok", "text/plain"))
+APP = simple_app(lambda *_: (200, b"ok", "text/plain"))
 REQUEST = b"GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
 
 
 async def status(*address: Any, **more: Any) -> bytes:
     reader, writer = await asyncio.open_connection(*address, **more)
     writer.write(REQUEST)
-    answer = await reader.read()
+    response = await reader.read()
     writer.close()
-    return answer[9:12]
+    return response[9:12]
 
 
 def test_clients_that_have_given_up_cost_no_handshake(run: Callable[..., None], tmp_path: Path) -> None:
@@ -34,11 +34,11 @@ def test_clients_that_have_given_up_cost_no_handshake(run: Callable[..., None], 
     CertificateAuthority.create("test").issue("a", usages=Usage.SERVER).write(*files)
 
     class Counting(HttpsServer):
-        def _choose(self, connection: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:
+        def _on_handshake(self, connection: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:
             greeted.append(server_name)
 
     async def story() -> None:
-        server, tls = Counting(APP, "127.0.0.1", 0, *files), server_trust.unverified()
+        server, tls = Counting(APP, "127.0.0.1", 0, *files), server_trust.insecure_context()
         await server.start()
         for _ in range(20):  # the server gets no turn meanwhile
             with pytest.raises(TimeoutError):

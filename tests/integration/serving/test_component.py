@@ -9,7 +9,7 @@ import pytest
 
 from component_base.clock import SystemClock
 from component_base.flags import FlagSet
-from serving.component import add_common_flags, check_election, load_client, run_component
+from serving.component import add_common_flags, load_client, run_component, validate_leader_election
 from tests.integration.ports import free_port
 
 
@@ -19,13 +19,13 @@ class ReviewServer:
     def __init__(self) -> None:
         self.asked: list[str] = []
 
-    async def start(self, folder: Path, name: str) -> Path:
+    async def start(self, directory: Path, name: str) -> Path:
         """Returns a kubeconfig for it."""
         port = free_port()
         self.server = await asyncio.start_server(self._answer, "127.0.0.1", port)
         cluster = {"name": "c", "cluster": {"server": f"http://127.0.0.1:{port}"}}
         contexts = [{"name": "c", "context": {"cluster": "c", "user": ""}}]
-        file = folder / name
+        file = directory / name
         file.write_text(json.dumps({"clusters": [cluster], "contexts": contexts, "current-context": "c"}))
         return file
 
@@ -47,8 +47,8 @@ async def test_each_kubeconfig_is_used_for_its_purpose(tmp_path: Path) -> None:
 
     async def work() -> None:
         async with httpx.AsyncClient(verify=False, headers={"Authorization": "Bearer good"}) as client:
-            answer = await client.get(f"https://127.0.0.1:{values['secure-port']}/metrics")
-        assert answer.status_code == 200
+            response = await client.get(f"https://127.0.0.1:{values['secure-port']}/metrics")
+        assert response.status_code == 200
         stop.set()
 
     clock = SystemClock()
@@ -56,10 +56,10 @@ async def test_each_kubeconfig_is_used_for_its_purpose(tmp_path: Path) -> None:
     assert [server.asked for server in servers.values()] == [[], ["tokenreviews"], ["subjectaccessreviews"]]
 
 
-def test_times_of_a_lease_that_cannot_work_are_refused(capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_lease_durations_are_rejected(capsys: pytest.CaptureFixture[str]) -> None:
     flags = FlagSet("part", "is a test")
     add_common_flags(flags, free_port(), "part")
     for flag in ("retry-period=0s", "renew-deadline=20s"):
         with pytest.raises(SystemExit):
-            flags.parse([f"--leader-elect-{flag}"], check_election)
+            flags.parse([f"--leader-elect-{flag}"], validate_leader_election)
         assert "--leader-elect-lease-duration must be longer" in capsys.readouterr().err

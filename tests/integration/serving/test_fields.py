@@ -31,7 +31,7 @@ async def answer_to(request: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("start", [b"GET / HTTP/1.1\r\nHost: a\r\n", CHUNKED], ids=["header", "trailer"])
-async def test_one_field_that_never_ends_is_refused(start: bytes) -> None:
+async def test_endless_header_is_rejected(start: bytes) -> None:
     assert (await answer_to(start + b"X: " + b"x" * 2 * MAX_HEAD_BYTES)).startswith(b"HTTP/1.1 431")
 
 

@@ -47,16 +47,16 @@ class App:
 
 @pytest.fixture
 def authority(tmp_path: Path) -> CertificateAuthority:
-    authority = CertificateAuthority.create("test")
-    (tmp_path / "ca.crt").write_bytes(authority.certificate_pem)
-    write_server_pair(authority, tmp_path)
-    authority.issue("ann").write(tmp_path / "ann.crt", tmp_path / "ann.key")
-    return authority
+    ca = CertificateAuthority.create("test")
+    (tmp_path / "ca.crt").write_bytes(ca.certificate_pem)
+    write_server_pair(ca, tmp_path)
+    ca.issue("ann").write(tmp_path / "ann.crt", tmp_path / "ann.key")
+    return ca
 
 
-def write_server_pair(authority: CertificateAuthority, folder: Path, name: str = "localhost") -> None:
+def write_server_pair(authority: CertificateAuthority, directory: Path, name: str = "localhost") -> None:
     pair = authority.issue(name, dns=("localhost",), ips=("127.0.0.1",), usages=Usage.SERVER)
-    pair.write(folder / "server.crt", folder / "server.key")
+    pair.write(directory / "server.crt", directory / "server.key")
 
 
 @pytest.fixture
@@ -67,16 +67,16 @@ def clock() -> ManualClock:
 @pytest.fixture
 async def server(tmp_path: Path, authority: CertificateAuthority, clock: ManualClock) -> AsyncIterator[HttpsServer]:
     files = tmp_path / "server.crt", tmp_path / "server.key", [tmp_path / "ca.crt"]
-    host = HttpsServer(App(), "127.0.0.1", 0, *files, clock=clock, security="max-age=9; preload")
+    host = HttpsServer(App(), "127.0.0.1", 0, *files, clock=clock, hsts="max-age=9; preload")
     await host.start()
     yield host
     await host.stop(0.1)
 
 
-def client_context(folder: Path, name: str = "") -> ssl.SSLContext:
-    context = ssl.create_default_context(cafile=str(folder / "ca.crt"))
+def client_context(directory: Path, name: str = "") -> ssl.SSLContext:
+    context = ssl.create_default_context(cafile=str(directory / "ca.crt"))
     if name:
-        context.load_cert_chain(folder / f"{name}.crt", folder / f"{name}.key")
+        context.load_cert_chain(directory / f"{name}.crt", directory / f"{name}.key")
     return context
 
 
@@ -93,13 +93,13 @@ async def test_the_application_sees_the_verified_client_certificate(server: Http
     async with httpx.AsyncClient(verify=client_context(tmp_path, "ann")) as client:
         assert (await client.get(f"https://127.0.0.1:{server.port}/")).text.endswith(" bytes")
     async with httpx.AsyncClient(verify=client_context(tmp_path)) as client:
-        answer = await client.get(f"https://127.0.0.1:{server.port}/")
-    assert answer.text == "anonymous"
-    assert answer.headers["date"] == "Fri, 15 Jan 2027 08:00:00 GMT"
-    assert answer.headers["strict-transport-security"] == "max-age=9; preload"
+        response = await client.get(f"https://127.0.0.1:{server.port}/")
+    assert response.text == "anonymous"
+    assert response.headers["date"] == "Fri, 15 Jan 2027 08:00:00 GMT"
+    assert response.headers["strict-transport-security"] == "max-age=9; preload"
 
 
-async def test_a_small_answer_does_not_wait_for_an_acknowledgement(server: HttpsServer, tmp_path: Path) -> None:
+async def test_small_response_does_not_wait_for_ack(server: HttpsServer, tmp_path: Path) -> None:
     async with httpx.AsyncClient(verify=client_context(tmp_path)) as client:
         await client.get(f"https://localhost:{server.port}/")
         (connection,) = server.state.connections
@@ -108,7 +108,7 @@ async def test_a_small_answer_does_not_wait_for_an_acknowledgement(server: Https
         assert end.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)  # without it, the answer comes 40 ms later
 
 
-async def test_a_certificate_of_a_stranger_is_refused_in_the_handshake(server: HttpsServer, tmp_path: Path) -> None:
+async def test_untrusted_certificate_fails_handshake(server: HttpsServer, tmp_path: Path) -> None:
     CertificateAuthority.create("other").issue("eve").write(tmp_path / "eve.crt", tmp_path / "eve.key")
     async with httpx.AsyncClient(verify=client_context(tmp_path, "eve")) as client:
         with pytest.raises((ssl.SSLError, httpx.TransportError), match="UNKNOWN_CA"):
@@ -130,8 +130,8 @@ def test_clients_learn_which_authorities_are_accepted(authority: CertificateAuth
     ):
         with pytest.raises(ssl.SSLWantReadError):
             end.do_handshake()
-    said = back.read()
-    assert [one.certificate.subject.public_bytes() in said for one in others] == [True, True]
+    output = back.read()
+    assert [one.certificate.subject.public_bytes() in output for one in others] == [True, True]
 
 
 async def test_a_connection_is_handed_over_with_the_bytes_already_sent(server: HttpsServer, tmp_path: Path) -> None:
@@ -161,12 +161,12 @@ async def test_a_closed_connection_leaves_no_garbage(server: HttpsServer, tmp_pa
         gc.enable()
 
 
-async def test_an_upgrade_nobody_takes_is_answered_as_plain_http(server: HttpsServer, tmp_path: Path) -> None:
+async def test_unhandled_upgrade_gets_plain_response(server: HttpsServer, tmp_path: Path) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port, ssl=client_context(tmp_path))
     writer.write(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
-    answer = await reader.read()
-    assert answer.startswith(b"HTTP/1.1 200")
-    assert b"connection: close" in answer
+    response = await reader.read()
+    assert response.startswith(b"HTTP/1.1 200")
+    assert b"connection: close" in response
     writer.close()
 
 
@@ -188,9 +188,7 @@ async def test_a_new_certificate_is_served_within_ten_seconds(
     assert "renewed" in str(await subject()), "a broken file must not stop the service"
 
 
-async def test_clients_get_the_certificate_for_the_host_that_they_ask_for(
-    authority: CertificateAuthority, tmp_path: Path
-) -> None:
+async def test_sni_selects_certificate(authority: CertificateAuthority, tmp_path: Path) -> None:
     def pair(name: str) -> tuple[Path, Path]:
         files = tmp_path / f"{name}.crt", tmp_path / f"{name}.key"
         authority.issue(name, dns=("k8s.example.com", "any.example.com"), usages=Usage.SERVER).write(*files)
@@ -198,12 +196,14 @@ async def test_clients_get_the_certificate_for_the_host_that_they_ask_for(
 
     named = options.certificates_by_name(
         [
-            *options.named_pair("{},{}:K8s.example.com".format(*pair("own"))),
-            *options.named_pair("{},{}".format(*pair("by itself"))),
-            *options.named_pair("{},{}:*.example.com".format(*pair("wildcard"))),
+            *options.parse_sni_cert_key("{},{}:K8s.example.com".format(*pair("own"))),
+            *options.parse_sni_cert_key("{},{}".format(*pair("by itself"))),
+            *options.parse_sni_cert_key("{},{}:*.example.com".format(*pair("wildcard"))),
         ]
     )
-    server = HttpsServer(App(), "127.0.0.1", 0, tmp_path / "server.crt", tmp_path / "server.key", by_name=named)
+    server = HttpsServer(
+        App(), "127.0.0.1", 0, tmp_path / "server.crt", tmp_path / "server.key", sni_certificates=named
+    )
     await server.start()
     context = client_context(tmp_path)
     context.check_hostname = False
@@ -214,21 +214,21 @@ async def test_clients_get_the_certificate_for_the_host_that_they_ask_for(
         writer.close()
         return str(dict(certificate["subject"][-1])["commonName"])
 
-    asked = "k8s.example.com", "any.example.com", "other.example.com", "a.b.example.com", "localhost", "127.0.0.1"
-    assert [await subject(host) for host in asked] == ["own", "by itself", "wildcard", *["localhost"] * 3]
+    requested = "k8s.example.com", "any.example.com", "other.example.com", "a.b.example.com", "localhost", "127.0.0.1"
+    assert [await subject(host) for host in requested] == ["own", "by itself", "wildcard", *["localhost"] * 3]
     await server.stop(0.1)
     for wrong in ("one", "one,two:", f"{tmp_path}/server.crt,{tmp_path}/none"):
         with pytest.raises(ValueError, match=r"is not of the form|does not exist"):
-            options.named_pair(wrong)
+            options.parse_sni_cert_key(wrong)
 
 
 async def test_versions_and_suites_of_tls_as_flags_allow_them(tmp_path: Path, authority: CertificateAuthority) -> None:
     async def spoken(*flags: str, at_most: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2) -> str:
         known = FlagSet("program", "")
-        component_flags.declare(known)
-        allowed = component_flags.handshakes(known.parse_or_raise(flags))
+        component_flags.add_flags(known)
+        allowed = component_flags.tls_options(known.parse_or_raise(flags))
         pair = tmp_path / "server.crt", tmp_path / "server.key"
-        server = HttpsServer(App(), "127.0.0.1", 0, *pair, handshakes=allowed)
+        server = HttpsServer(App(), "127.0.0.1", 0, *pair, tls_options=allowed)
         await server.start()
         context = client_context(tmp_path)
         context.maximum_version = at_most
@@ -252,7 +252,7 @@ async def test_versions_and_suites_of_tls_as_flags_allow_them(tmp_path: Path, au
         await spoken("--tls-cipher-suites=TLS_NONE")
 
 
-async def test_an_endless_head_is_refused(server: HttpsServer, tmp_path: Path) -> None:
+async def test_endless_request_head_is_rejected(server: HttpsServer, tmp_path: Path) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port, ssl=client_context(tmp_path))
     writer.write(b"GET / HTTP/1.1\r\nHost: x\r\n")
     for number in range(1100):
@@ -261,7 +261,7 @@ async def test_an_endless_head_is_refused(server: HttpsServer, tmp_path: Path) -
     writer.close()
 
 
-async def test_what_is_not_http_is_refused_without_a_trace_in_the_log(
+async def test_non_http_is_rejected_without_traceback(
     server: HttpsServer, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port, ssl=client_context(tmp_path))
@@ -271,7 +271,7 @@ async def test_what_is_not_http_is_refused_without_a_trace_in_the_log(
     assert not caplog.records
 
 
-async def test_stop_cuts_what_does_not_end_by_itself(clock: ManualClock, caplog: pytest.LogCaptureFixture) -> None:
+async def test_stop_aborts_remaining_connections(clock: ManualClock, caplog: pytest.LogCaptureFixture) -> None:
     host = HttpServer(App(), "127.0.0.1", 0, clock=clock)
     await host.start()
     reader, writer = await asyncio.open_connection("127.0.0.1", host.port)
@@ -321,11 +321,11 @@ async def said_to(server: HttpServer, request: bytes) -> bytes:
     """All data until the server closes the connection or sends nothing for a moment."""
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
     writer.write(request)
-    answer = b""
+    response = b""
     try:
         while piece := await asyncio.wait_for(reader.read(65536), 5.0):
-            answer += piece
-        return answer + b"<end>"
+            response += piece
+        return response + b"<end>"
     finally:
         writer.close()
 
@@ -358,14 +358,14 @@ CHUNKED = b"Host: a\r\nTransfer-Encoding: chunked\r\n"
     ],
     ids=range(19),
 )
-async def test_what_is_no_clean_request_ends_its_connection(request_: bytes, status: bytes) -> None:
+async def test_malformed_request_closes_connection(request_: bytes, status: bytes) -> None:
     """After such a request, the server cannot know where the next one begins."""
     server = HttpServer(App(), "127.0.0.1", 0)
     await server.start()
     try:
-        answer = await said_to(server, request_)
-        assert answer.startswith(b"HTTP/1.1 " + status), answer
-        assert answer.endswith(b"<end>")
+        response = await said_to(server, request_)
+        assert response.startswith(b"HTTP/1.1 " + status), response
+        assert response.endswith(b"<end>")
     finally:
         await server.stop(grace=0)
 
@@ -378,7 +378,7 @@ async def test_what_is_no_clean_request_ends_its_connection(request_: bytes, sta
     ],
     ids=["head", "body"],
 )
-async def test_a_client_that_is_still_sending_can_read_its_answer(request_: bytes) -> None:
+async def test_client_can_read_response_during_upload(request_: bytes) -> None:
     """If the server closed at once, the connection would be reset before the client has read the answer."""
     server = HttpServer(App(), "127.0.0.1", 0)
     await server.start()
@@ -395,7 +395,7 @@ async def test_a_client_that_is_still_sending_can_read_its_answer(request_: byte
         await server.stop(grace=0)
 
 
-async def test_a_body_that_goes_on_after_its_answer_is_not_read_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_body_draining_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("serving.protocol.LINGER_SECONDS", 0.05)
     server = HttpServer(App(), "127.0.0.1", 0)
     await server.start()
@@ -406,29 +406,29 @@ async def test_a_body_that_goes_on_after_its_answer_is_not_read_for_ever(monkeyp
         await server.stop(grace=0)
 
 
-async def test_a_body_in_tiny_pieces_holds_up_nobody() -> None:
+async def test_tiny_chunks_do_not_block_others() -> None:
     async def app(scope: Any, receive: Any, _: Any) -> None:
-        answer = scope["extensions"]["skiff.answer"]
-        await answer.gathered(3_000_000)
-        answer.respond(200, [], b"%d" % len((await receive())["body"]))
+        response = scope["extensions"]["skiff.answer"]
+        await response.buffer_body(3_000_000)
+        response.respond(200, [], b"%d" % len((await receive())["body"]))
 
     server = HttpServer(app, "127.0.0.1", 0)
     await server.start()
     body = b"%x\r\n%b\r\n" % (2_500_000, b"x" * 2_500_000) + b"1\r\ny\r\n" * 100_000 + b"0\r\n\r\n"
     try:
-        answer = await said_to(server, b"POST / HTTP/1.1\r\nConnection: close\r\n" + CHUNKED + b"\r\n" + body)
-        assert answer.endswith(b"\r\n\r\n2600000<end>")
+        response = await said_to(server, b"POST / HTTP/1.1\r\nConnection: close\r\n" + CHUNKED + b"\r\n" + body)
+        assert response.endswith(b"\r\n\r\n2600000<end>")
     finally:
         await server.stop(0.1)
 
 
-async def test_pipelined_requests_are_answered_in_their_order() -> None:
+async def test_pipelined_responses_are_ordered() -> None:
     server = HttpServer(App(), "127.0.0.1", 0)
     await server.start()
     try:
         last = b"GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
-        answer = await said_to(server, b"GET / HTTP/1.1\r\nHost: a\r\n\r\n" * 20 + last)
-        assert answer.count(b"HTTP/1.1 200 OK") == 21
+        response = await said_to(server, b"GET / HTTP/1.1\r\nHost: a\r\n\r\n" * 20 + last)
+        assert response.count(b"HTTP/1.1 200 OK") == 21
     finally:
         await server.stop(grace=0)
 
@@ -445,8 +445,8 @@ class Echo:
             message = await receive()
             body, more = body + message["body"], message["more_body"]
         self.notes.append(scope["extensions"]["skiff.notes"])
-        said = b"%b %b:%b;" % (scope["method"].encode(), scope["raw_path"], body)
-        scope["extensions"]["skiff.answer"].respond(200, [(b"x", scope["headers"][1][1])], said)
+        output = b"%b %b:%b;" % (scope["method"].encode(), scope["raw_path"], body)
+        scope["extensions"]["skiff.answer"].respond(200, [(b"x", scope["headers"][1][1])], output)
 
 
 async def test_only_heads_that_come_again_are_kept() -> None:
@@ -491,10 +491,10 @@ async def test_a_head_that_comes_again_means_the_same() -> None:
     ]
     try:
         reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
-        for request, answers in writes:
+        for request, responses in writes:
             writer.write(request)
             await writer.drain()
-            for expected in answers:
+            for expected in responses:
                 head = await reader.readuntil(b"\r\n\r\n")
                 assert b"content-length: %d\r\n" % len(expected) in head
                 assert await reader.readexactly(len(expected)) == expected

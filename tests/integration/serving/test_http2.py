@@ -21,7 +21,7 @@ from h2.settings import SettingCodes
 from component_base.pki import CertificateAuthority, Usage
 from kubeclient import connection_pool
 from kubeclient.connection_pool import ConnectionPool, StreamedResponse
-from kubeclient.streams import SharedConnection, StreamReply
+from kubeclient.http2_connection import Http2ClientConnection, Http2Response
 from serving import http2, http2_cycle
 from serving.http_server import HttpsServer
 
@@ -32,10 +32,13 @@ Fields = Sequence[tuple[str, str]]
 class Site:
     """A server and its application, which does what the path says."""
 
-    def __init__(self, folder: Path, streams: int = STREAMS) -> None:
-        self._authority, pair = CertificateAuthority.create("test"), (folder / "server.crt", folder / "server.key")
+    def __init__(self, directory: Path, streams: int = STREAMS) -> None:
+        self._authority, pair = (
+            CertificateAuthority.create("test"),
+            (directory / "server.crt", directory / "server.key"),
+        )
         self._authority.issue("server", ips=["127.0.0.1"], usages=Usage.SERVER).write(*pair)
-        self.server = HttpsServer(self, "127.0.0.1", 0, *pair, streams=streams)
+        self.server = HttpsServer(self, "127.0.0.1", 0, *pair, max_http2_streams=streams)
         self.state = self.server.state
         self.scopes: list[Any] = []
         self.bodies: list[bytes] = []
@@ -49,7 +52,7 @@ class Site:
 
     def client(self) -> ConnectionPool:
         url = f"https://127.0.0.1:{self.server.port}"
-        return ConnectionPool(url, self.tls(), shared_tls=lambda: self.tls("h2", "http/1.1"))
+        return ConnectionPool(url, self.tls(), http2_tls=lambda: self.tls("h2", "http/1.1"))
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         self.scopes.append(scope | {"extensions": None})
@@ -67,7 +70,7 @@ class Site:
             return
         body, more = b"", path != "/early"
         if path == "/gathers":
-            await cycle.gathered(1 << 30)
+            await cycle.buffer_body(1 << 30)
         while more:
             message = await receive()
             if message["type"] == "http.disconnect":
@@ -78,7 +81,7 @@ class Site:
         cycle.respond(200, echoed, PIECE * 30 if path == "/large" else body or b"ok")
 
 
-class Stranger(asyncio.Protocol):
+class RawClient(asyncio.Protocol):
     """The library, which checks all that it gets. It sends what the test says, and opens no window by itself."""
 
     def __init__(self) -> None:
@@ -105,10 +108,10 @@ class Stranger(asyncio.Protocol):
         self.flush()
         return stream
 
-    async def event(self, stream: int, kind: Any) -> Any:
+    async def event(self, stream: int, event_type: Any) -> Any:
         self.flush()
-        await until(lambda: any(isinstance(one, kind) for one in self.seen[stream]))
-        return next(one for one in self.seen[stream] if isinstance(one, kind))
+        await until(lambda: any(isinstance(one, event_type) for one in self.seen[stream]))
+        return next(one for one in self.seen[stream] if isinstance(one, event_type))
 
     async def outcome(self, stream: int) -> int:
         """The status, or the code of the reset."""
@@ -124,31 +127,31 @@ async def until(condition: Callable[[], object]) -> None:
 
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
-    made = Site(tmp_path)
-    await made.server.start()
-    yield made
-    await made.server.stop(0.1)
-    assert made.state.outbox.unanswered == 0
+    created = Site(tmp_path)
+    await created.server.start()
+    yield created
+    await created.server.stop(0.1)
+    assert created.state.batcher.in_flight == 0
 
 
 @pytest.fixture
-async def stranger(site: Site) -> AsyncIterator[Stranger]:
+async def stranger(site: Site) -> AsyncIterator[RawClient]:
     loop = asyncio.get_running_loop()
-    transport, made = await loop.create_connection(Stranger, "127.0.0.1", site.server.port, ssl=site.tls("h2"))
-    await made.event(0, events.RemoteSettingsChanged)
-    yield made
+    transport, created = await loop.create_connection(RawClient, "127.0.0.1", site.server.port, ssl=site.tls("h2"))
+    await created.event(0, events.RemoteSettingsChanged)
+    yield created
     transport.abort()
 
 
 @pytest.fixture
 async def client(site: Site) -> AsyncIterator[ConnectionPool]:
-    made = site.client()
-    yield made
-    await made.close()
+    created = site.client()
+    yield created
+    await created.close()
 
 
-async def get(client: ConnectionPool, path: str = "/", patience: float | None = 20) -> StreamedResponse:
-    return await client.send("GET", path, {}, None, patience)
+async def get(client: ConnectionPool, path: str = "/", timeout: float | None = 20) -> StreamedResponse:
+    return await client.send("GET", path, {}, None, timeout)
 
 
 # -- The server
@@ -193,15 +196,15 @@ async def test_both_versions_show_the_application_the_same(site: Site) -> None:
         ("GET", "/", [("again", "a" * 100)] * 200, 431),
     ],
 )
-async def test_a_bad_head_ends_only_its_request(
-    site: Site, stranger: Stranger, method: str, path: str, fields: Fields, outcome: int
+async def test_malformed_headers_fail_only_their_request(
+    site: Site, stranger: RawClient, method: str, path: str, fields: Fields, outcome: int
 ) -> None:
     assert await stranger.outcome(stranger.ask(path, fields, method)) == outcome
     assert (await stranger.outcome(stranger.ask("/")), len(site.scopes)) == (200, 1)
 
 
 @pytest.mark.parametrize("body", [b"ab", b"abcd"])
-async def test_a_body_of_another_length_is_never_complete(site: Site, stranger: Stranger, body: bytes) -> None:
+async def test_a_body_of_another_length_is_never_complete(site: Site, stranger: RawClient, body: bytes) -> None:
     stream = stranger.ask("/", [("content-length", "3")], "POST")
     stranger.h2.send_data(stream, body, end_stream=True)
     assert await stranger.outcome(stream) == ErrorCodes.PROTOCOL_ERROR
@@ -209,7 +212,7 @@ async def test_a_body_of_another_length_is_never_complete(site: Site, stranger: 
     assert not site.bodies
 
 
-async def test_cookies_trailers_and_a_client_that_waits_to_send(site: Site, stranger: Stranger) -> None:
+async def test_cookies_trailers_and_a_client_that_waits_to_send(site: Site, stranger: RawClient) -> None:
     stranger.h2.update_settings({SettingCodes.HEADER_TABLE_SIZE: 0})
     stream = stranger.ask("/", [("cookie", "a=1"), ("expect", "100-continue"), ("cookie", "b=2")], "POST")
     await stranger.event(stream, events.InformationalResponseReceived)
@@ -220,9 +223,9 @@ async def test_cookies_trailers_and_a_client_that_waits_to_send(site: Site, stra
     assert (headers[b"cookie"], headers.get(b"late")) == (b"a=1; b=2", None)
 
 
-async def test_a_body_waits_at_the_client_until_it_is_read(site: Site, stranger: Stranger) -> None:
+async def test_a_body_waits_at_the_client_until_it_is_read(site: Site, stranger: RawClient) -> None:
     stream = stranger.ask("/waits", method="POST")
-    for _ in range(http2.MOST_BYTES // 16384):
+    for _ in range(http2.STREAM_WINDOW_BYTES // 16384):
         stranger.h2.send_data(stream, b"x" * 16384)
     assert await stranger.outcome(stranger.ask("/")) == 200
     assert stranger.h2.local_flow_control_window(stream) == 0
@@ -230,7 +233,7 @@ async def test_a_body_waits_at_the_client_until_it_is_read(site: Site, stranger:
     await stranger.event(stream, events.WindowUpdated)
 
 
-async def test_an_early_answer_frees_its_stream(stranger: Stranger) -> None:
+async def test_early_response_frees_stream(stranger: RawClient) -> None:
     for _ in range(2 * STREAMS):
         stream = stranger.ask("/early", method="POST")
         assert await stranger.outcome(stream) == 200
@@ -238,13 +241,13 @@ async def test_an_early_answer_frees_its_stream(stranger: Stranger) -> None:
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
-async def test_curl_gets_an_answer_that_comes_while_it_sends(site: Site) -> None:
-    asked = "-sk", "--noproxy", "*", "-m20", "--data-binary", "@-", f"https://127.0.0.1:{site.server.port}/early"
-    curl = await asyncio.create_subprocess_exec("curl", "--http2", *asked, stdin=PIPE, stdout=PIPE)
+async def test_curl_gets_response_during_upload(site: Site) -> None:
+    requested = "-sk", "--noproxy", "*", "-m20", "--data-binary", "@-", f"https://127.0.0.1:{site.server.port}/early"
+    curl = await asyncio.create_subprocess_exec("curl", "--http2", *requested, stdin=PIPE, stdout=PIPE)
     assert ((await curl.communicate(PIECE * 10))[0], curl.returncode) == (b"ok", 0)
 
 
-async def test_a_small_answer_passes_a_large_one(stranger: Stranger) -> None:
+async def test_small_response_overtakes_large(stranger: RawClient) -> None:
     stranger.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 1 << 24})
     await stranger.outcome(stranger.ask("/large"))
     await stranger.outcome(small := stranger.ask("/"))
@@ -253,16 +256,14 @@ async def test_a_small_answer_passes_a_large_one(stranger: Stranger) -> None:
     await stranger.event(small, events.StreamEnded)
 
 
-async def test_a_client_that_only_gets_refusals_is_sent_away(
-    stranger: Stranger, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_repeatedly_rejected_client_gets_goaway(stranger: RawClient, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("component_base.http2.connection._RESETS_PER_SECOND", 1)
     for _ in range(STREAMS):
         stranger.ask("/", method="SING")
     assert (await stranger.event(0, events.ConnectionTerminated)).error_code == ErrorCodes.ENHANCE_YOUR_CALM
 
 
-async def test_requests_that_were_given_up_count_while_they_run(site: Site, stranger: Stranger) -> None:
+async def test_requests_that_were_given_up_count_while_they_run(site: Site, stranger: RawClient) -> None:
     for _ in range(4 * STREAMS):
         stranger.h2.reset_stream(stranger.ask("/waits"))
     assert await stranger.outcome(stranger.ask("/")) == ErrorCodes.REFUSED_STREAM
@@ -271,7 +272,7 @@ async def test_requests_that_were_given_up_count_while_they_run(site: Site, stra
     assert await stranger.outcome(stranger.ask("/")) == 200
 
 
-async def test_an_answer_that_nobody_takes_is_dropped(stranger: Stranger, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unread_response_is_dropped(stranger: RawClient, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http2_cycle, "KEEP_ALIVE_SECONDS", 0.05)
     await stranger.event(stranger.ask("/large"), events.StreamReset)
 
@@ -300,7 +301,7 @@ async def test_watches_fill_one_connection_after_the_other(site: Site, client: C
     await until(lambda: not site.state.tasks)
 
 
-async def test_a_reader_that_stalls_holds_up_only_its_own_answer(site: Site, client: ConnectionPool) -> None:
+async def test_stalled_reader_blocks_only_its_stream(site: Site, client: ConnectionPool) -> None:
     stalled = await get(client, "/endless")
     for _ in range(3):
         assert await (await get(client, "/large")).body() == PIECE * 30
@@ -310,7 +311,7 @@ async def test_a_reader_that_stalls_holds_up_only_its_own_answer(site: Site, cli
     assert len(site.state.connections) == 1
 
 
-async def test_a_broken_answer_does_not_look_complete(site: Site, client: ConnectionPool) -> None:
+async def test_broken_response_looks_incomplete(site: Site, client: ConnectionPool) -> None:
     watch, broken = await get(client, "/watch"), await get(client, "/breaks")
     with pytest.raises(httpx.RemoteProtocolError, match="broke"):
         await broken.body()
@@ -320,7 +321,7 @@ async def test_a_broken_answer_does_not_look_complete(site: Site, client: Connec
         await watch.chunk()
 
 
-async def test_a_server_that_stops_lets_its_answers_leave(site: Site, client: ConnectionPool) -> None:
+async def test_shutdown_flushes_responses(site: Site, client: ConnectionPool) -> None:
     reply = await get(client, "/large")
     stopping = asyncio.ensure_future(site.server.stop(20))
     await asyncio.sleep(0.1)
@@ -329,7 +330,7 @@ async def test_a_server_that_stops_lets_its_answers_leave(site: Site, client: Co
 
 
 async def test_a_client_that_is_sent_away_keeps_its_watches(site: Site, client: ConnectionPool) -> None:
-    site.state.leaving_chance = 0.5
+    site.state.goaway_chance = 0.5
     await get(client, "/watch")
     for _ in range(9):
         assert await (await get(client)).body() == b"ok"
@@ -349,19 +350,19 @@ async def test_a_silent_connection_is_not_tried_again(
     assert await (await get(client)).body() == b"ok"
 
 
-async def test_one_requests_trouble_leaves_the_connection_to_the_others(site: Site, client: ConnectionPool) -> None:
+async def test_stream_error_keeps_connection(site: Site, client: ConnectionPool) -> None:
     await (await get(client, "/watch")).chunk()
     with pytest.raises(ValueError, match="line break"):
         await client.send("GET", "/", {"a": "two\nlines"}, None, 20)
     assert await (await get(client, "/?" + "a" * 300_000)).body() == b"ok"
     with pytest.raises(httpx.ReadTimeout):
         await get(client, "/waits", 0.05)
-    await until(lambda: client._shared[0].is_usable)
+    await until(lambda: client._http2_connections[0].is_usable)
     await get(client)
     assert site.scopes[0]["client"] == site.scopes[-1]["client"]
 
 
-async def test_a_server_without_it_is_asked_in_the_old_way(tmp_path: Path) -> None:
+async def test_falls_back_to_http1(tmp_path: Path) -> None:
     site = Site(tmp_path, streams=0)
     await site.server.start()
     client = site.client()
@@ -380,11 +381,9 @@ async def test_a_client_is_closed_while_it_connects(site: Site, client: Connecti
     await until(lambda: not site.state.connections)
 
 
-async def test_an_idle_connection_ends_and_leaves_no_garbage(
-    client: ConnectionPool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_idle_connection_closes_without_garbage(client: ConnectionPool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection_pool, "IDLE_SECONDS", 0.05)
-    kinds = (http2.Http2Protocol, http2.RequestStream, http2_cycle.Http2Cycle, SharedConnection, StreamReply)
+    kinds = (http2.Http2Protocol, http2.RequestStream, http2_cycle.Http2Cycle, Http2ClientConnection, Http2Response)
     gc.collect()
     gc.disable()
     try:

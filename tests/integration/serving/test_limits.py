@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from component_base.http2 import connection as http2
-from component_base.http2.connection import frame
-from component_base.http2.host import GrpcServer
+from component_base.http2.connection import encode_frame
 from component_base.http2.plain import PlainRequest, PlainResponse
+from component_base.http2.server import GrpcServer
 from component_base.pki import CertificateAuthority, Usage
 from component_base.rpc import RpcService
 from serving import protocol
@@ -35,7 +35,7 @@ class Rig:
 
     def __init__(self, files: tuple[Path, Path]) -> None:
         self.server = HttpsServer(
-            self.app, "127.0.0.1", 0, *files, [files[0].with_name("ca")], any_certificate=True, streams=100
+            self.app, "127.0.0.1", 0, *files, [files[0].with_name("ca")], any_certificate=True, max_http2_streams=100
         )
         self.certificate: tuple[Path, Path] | None = None
         self.stack = ExitStack()
@@ -78,13 +78,13 @@ class Rig:
 @pytest.fixture
 async def rig(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> AsyncIterator[Rig]:
     files = tmp_path / "crt", tmp_path / "key"
-    CA.pair().write(tmp_path / "ca", tmp_path / "ca.key")
+    CA.key_pair().write(tmp_path / "ca", tmp_path / "ca.key")
     CA.issue("a", usages=Usage.SERVER).write(*files)
-    made = Rig(files)
-    await made.server.start()
-    with made.stack:
-        yield made
-    await made.server.stop(0)
+    created = Rig(files)
+    await created.server.start()
+    with created.stack:
+        yield created
+    await created.server.stop(0)
     assert not [record for record in caplog.get_records("call") if record.levelname == "ERROR"]
 
 
@@ -151,25 +151,25 @@ async def test_http2_heads_have_the_same_limits(rig: Rig) -> None:
     assert rig.started == 1
 
 
-PING = frame(http2.PING, 0, 0, bytes(8))
+PING = encode_frame(http2.PING, 0, 0, bytes(8))
 FLOODS = {
     "ping": PING * 3000,
-    "settings": frame(http2.SETTINGS, 0, 0) * 3000,
-    "priority": frame(http2.PRIORITY, 0, 1, bytes(5)) * 3000,
-    "unknown": frame(0x77, 0, 0) * 3000,
-    "empty-data": frame(http2.DATA, 0, 1) * 3000,
-    "window-update": frame(http2.WINDOW_UPDATE, 0, 0, (1).to_bytes(4, "big")) * 30_000,
-    "empty-continuation": frame(http2.HEADERS, 0, 1) + frame(http2.CONTINUATION, 0, 1) * 3000,
+    "settings": encode_frame(http2.SETTINGS, 0, 0) * 3000,
+    "priority": encode_frame(http2.PRIORITY, 0, 1, bytes(5)) * 3000,
+    "unknown": encode_frame(0x77, 0, 0) * 3000,
+    "empty-data": encode_frame(http2.DATA, 0, 1) * 3000,
+    "window-update": encode_frame(http2.WINDOW_UPDATE, 0, 0, (1).to_bytes(4, "big")) * 30_000,
+    "empty-continuation": encode_frame(http2.HEADERS, 0, 1) + encode_frame(http2.CONTINUATION, 0, 1) * 3000,
 }
 
 
 @pytest.mark.parametrize("name", FLOODS)
-async def test_control_frame_floods_end_the_connection(rig: Rig, name: str) -> None:
+async def test_control_frame_flood_closes_connection(rig: Rig, name: str) -> None:
     reader, _ = await rig.send(HTTP2_START + FLOODS[name])
     assert b"too many control frames" in await reader.read()
 
 
-async def test_control_frame_floods_end_grpc_connections(rig: Rig) -> None:
+async def test_control_frame_flood_closes_grpc_connection(rig: Rig) -> None:
     host = GrpcServer([])
     port = host.add_listener("127.0.0.1:0")
     await host.start()
@@ -246,7 +246,7 @@ async def test_the_address_with_most_connections_loses_its_oldest(rig: Rig, monk
         assert await body_size(reader) == 1
 
 
-async def test_a_crowd_of_real_clients_waits_for_room(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_legitimate_clients_queue_at_connection_limit(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("component_base.listening.budget.MAX_CONNECTIONS", 2)
     monkeypatch.setattr("component_base.listening.listener.GRACE_SECONDS", SECONDS)
     crowd = await asyncio.gather(*(rig.send(http1_request("/1", TOKEN)) for _ in range(20)))
@@ -282,7 +282,7 @@ async def test_a_grpc_port_sends_huge_responses_only_after_authentication(creden
     async def huge(request: PlainRequest) -> PlainResponse:
         return PlainResponse(200, "text/plain", bytes(20 * MB))
 
-    host = GrpcServer([RpcService(rpc_pb2.DESCRIPTOR.services_by_name["KV"], object())], plain=huge)
+    host = GrpcServer([RpcService(rpc_pb2.DESCRIPTOR.services_by_name["KV"], object())], http_handler=huge)
     host.authenticates = lambda headers: headers.get("authorization") == "valid"
     port = host.add_listener("127.0.0.1:0")
     await host.start()

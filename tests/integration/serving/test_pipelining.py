@@ -35,7 +35,7 @@ async def ends() -> AsyncIterator[Ends]:
 
 
 @pytest.mark.parametrize("before", [b"", SHORT], ids=["first", "second"])
-async def test_the_request_that_runs_hears_that_its_client_has_gone(ends: Ends, before: bytes) -> None:
+async def test_running_request_sees_disconnect(ends: Ends, before: bytes) -> None:
     reader, writer, gone = ends
     writer.write(before + WATCH + SHORT)
     async with asyncio.timeout(10):
@@ -44,7 +44,7 @@ async def test_the_request_that_runs_hears_that_its_client_has_gone(ends: Ends, 
         await gone.wait()
 
 
-async def test_a_refusal_is_not_written_into_the_answer_to_an_earlier_request(ends: Ends) -> None:
+async def test_rejection_does_not_corrupt_earlier_response(ends: Ends) -> None:
     reader, writer, _ = ends
     writer.write(WATCH + SHORT)
     async with asyncio.timeout(10):

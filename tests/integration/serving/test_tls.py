@@ -29,7 +29,7 @@ UPGRADE = b"GET / HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: raw\r\n
 class Rig:
     def __init__(self, loop: asyncio.AbstractEventLoop, files: tuple[Path, Path]) -> None:
         self.loop, self.sockets, self.taken = loop, ExitStack(), list[Any]()
-        self.server = HttpsServer(self.app, "127.0.0.1", 0, *files, streams=1)
+        self.server = HttpsServer(self.app, "127.0.0.1", 0, *files, max_http2_streams=1)
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
         self.tls.options &= ~ssl.OP_IGNORE_UNEXPECTED_EOF
@@ -136,12 +136,12 @@ def test_a_client_may_update_its_keys_twice_in_a_row(rig: Rig) -> None:
 
 
 @pytest.mark.skipif(not shutil.which("openssl"), reason="Python cannot ask for new keys")
-def test_answers_to_key_updates_do_not_pile_up(rig: Rig, monkeypatch: Any) -> None:
+def test_key_update_replies_are_bounded(rig: Rig, monkeypatch: Any) -> None:
     command = ["openssl", "s_client", "-connect", f"127.0.0.1:{rig.server.port}"]
     client: Any = rig.sockets.enter_context(Popen(command, bufsize=0, stdin=PIPE, stdout=DEVNULL, stderr=PIPE))
     client.stdin.write(UPGRADE)
     _, writer = eventually(lambda: rig.taken)[0]
-    monkeypatch.setattr("component_base.listening.tls.RECORD", 20)  # less than one answer
+    monkeypatch.setattr("component_base.listening.tls.MAX_RECORD_BYTES", 20)  # less than one answer
     for _ in range(2):
         client.stdin.write(b"K\n")
         assert b"KEYUPDATE\n" in client.stderr
@@ -166,7 +166,7 @@ def test_a_client_waits_for_the_reader(rig: Rig) -> None:
 
 
 @pytest.mark.parametrize("stays", [False, True])
-def test_close_notify_ends_the_connection_and_loses_nothing(rig: Rig, stays: bool, monkeypatch: Any) -> None:
+def test_close_notify_closes_without_data_loss(rig: Rig, stays: bool, monkeypatch: Any) -> None:
     monkeypatch.setattr("component_base.listening.tls.CLOSING_SECONDS", 3600)
     client, reader, writer = rig.upgrade()
     client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -182,11 +182,11 @@ def test_a_client_that_has_half_closed_and_does_not_read_is_dropped(rig: Rig, mo
     rig.do(lambda: writer.write(MEGABYTE * 8), lambda: client.shutdown(socket.SHUT_WR), writer.wait_closed)
 
 
-def test_plain_http_is_told_what_to_do(rig: Rig) -> None:
+def test_plain_http_gets_helpful_error(rig: Rig) -> None:
     (client := rig.dial()).sendall(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
-    answer = client.makefile("rb").read()
-    assert answer.startswith(b"HTTP/1.0 400 ")
-    assert answer.endswith(b"begin the URL with https://\n")
+    response = client.makefile("rb").read()
+    assert response.startswith(b"HTTP/1.0 400 ")
+    assert response.endswith(b"begin the URL with https://\n")
 
 
 def test_a_handshake_has_a_time_limit(rig: Rig, monkeypatch: Any) -> None:

@@ -76,7 +76,7 @@ def test_a_target_that_another_version_calls_otherwise_stays_when_it_is_left_out
     assert after["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"] == 50
 
 
-def test_what_two_versions_have_applied_stays_as_long_as_one_of_them_wants_it() -> None:
+def test_field_stays_while_any_version_owns_it() -> None:
     old, new = (require(f"autoscaling/{one}", "horizontalpodautoscalers") for one in ("v1", "v2"))
     target = {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}
     specs: list[tuple[ResourceInfo, str, dict[str, Any]]] = [
@@ -102,13 +102,13 @@ def test_managers_of_an_event_are_forgotten_when_it_is_written_in_the_other_grou
     assert owners(new) == {("kubectl", "Update"): {"f:metadata": {"f:labels": {".": {}, "f:a": {}}}}}
 
 
-def test_metadata_that_is_none_is_refused() -> None:
+def test_invalid_metadata_is_rejected() -> None:
     config, _ = decode(CONFIG_MAPS, b'{"apiVersion":"v1","kind":"ConfigMap","metadata":false}')
     with pytest.raises(StatusError, match=r"\.metadata: expected map, got false"):
         apply(CONFIG_MAPS, None, config, "me", False, T1)
 
 
-def test_the_applier_owns_what_it_states() -> None:
+def test_applier_owns_specified_fields() -> None:
     container = {"name": "c", "image": "i", "ports": [{"containerPort": 80}]}
     obj = apply(DEPLOYMENTS, None, deployment(container, replicas=1), "me", False, T1)
     assert obj["metadata"]["managedFields"] == [
@@ -167,7 +167,7 @@ def test_several_conflicts_are_listed_by_manager() -> None:
     )
 
 
-def test_conflicts_are_told_level_by_level() -> None:
+def test_conflicts_are_reported_by_depth() -> None:
     container = {"name": "a", "image": "1", "args": ["x"], "env": [{"name": "E", "value": "1"}]}
     live = apply(DEPLOYMENTS, None, deployment(container), "one", False, T1)
     other = {"name": "a", "image": "2", "args": ["y"], "env": [{"name": "E", "value": "2"}]}
@@ -177,7 +177,7 @@ def test_conflicts_are_told_level_by_level() -> None:
     assert fields == [".args", ".image", '.env[name="E"].value']
 
 
-def test_who_changes_nothing_has_no_time_and_comes_first() -> None:
+def test_noop_manager_has_no_timestamp_and_sorts_first() -> None:
     live = apply(CONFIG_MAPS, None, config_map(a="1", b="1"), "one", False, T1)
     live = apply(CONFIG_MAPS, live, config_map(a="1"), "two", False, T2)
     assert [(one["manager"], one.get("time")) for one in live["metadata"]["managedFields"]] == [
@@ -192,7 +192,7 @@ def test_a_field_that_is_stated_to_be_empty_is_owned() -> None:
     assert owners(live) == {("one", "Apply"): {"f:data": {}}}
 
 
-def test_what_is_no_longer_applied_goes_unless_others_own_it() -> None:
+def test_omitted_fields_are_pruned_unless_shared() -> None:
     live = apply(CONFIG_MAPS, None, config_map(a="1", b="1", c="1"), "one", False, T1)
     live = apply(CONFIG_MAPS, live, config_map(b="1"), "two", False, T1)
     live = apply(CONFIG_MAPS, live, config_map(c="1"), "one", False, T2)
@@ -208,7 +208,7 @@ def test_null_takes_a_value_away() -> None:
     assert done["spec"] == {"template": {"spec": {"containers": [{"name": "c", "image": "i"}]}}}
     assert owners(done)["me", "Apply"]["f:spec"]["f:replicas"] == {}
     again = apply(DEPLOYMENTS, done, stated, "me", False, "2027-01-01T00:00:00Z")
-    managed_fields.keep_times(again, done)
+    managed_fields.restore_timestamps(again, done)
     assert again == done
 
 
@@ -245,7 +245,7 @@ def test_separate_items_stand_in_the_appliers_order(old: str, new: str, merged: 
     assert "".join(one["name"] for one in done["spec"]["template"]["spec"]["containers"]) == merged
 
 
-def test_null_over_somebody_elses_value_is_a_conflict() -> None:
+def test_null_conflicts_with_other_manager() -> None:
     live = apply(DEPLOYMENTS, None, deployment(replicas=3), "one", False, T1)
     with pytest.raises(StatusError) as caught:
         apply(DEPLOYMENTS, live, deployment(replicas=None), "two", False, T2)
@@ -255,7 +255,7 @@ def test_null_over_somebody_elses_value_is_a_conflict() -> None:
     assert owners(forced) == {("two", "Apply"): {"f:spec": {"f:replicas": {}}}}
 
 
-def test_null_leaves_what_others_have_in_a_map() -> None:
+def test_null_keeps_map_entries_of_other_managers() -> None:
     live = apply(CONFIG_MAPS, None, config_map(a="1"), "one", False, T1)
     assert apply(CONFIG_MAPS, live, {**config_map(), "data": None}, "two", False, T2)["data"] == {"a": "1"}
     timeless = config_map()
@@ -271,7 +271,7 @@ def test_items_of_lists_are_pruned_and_foreign_items_stay() -> None:
     assert live["spec"]["template"]["spec"]["containers"] == [{"name": "b", "image": "i"}, {"name": "injected"}]
 
 
-def test_a_struct_goes_with_its_last_field() -> None:
+def test_struct_is_pruned_with_last_field() -> None:
     first = deployment({"name": "a"}, strategy={"rollingUpdate": {"maxSurge": 1}})
     live = apply(DEPLOYMENTS, None, first, "one", False, T1)
     live = apply(DEPLOYMENTS, live, deployment({"name": "a"}), "one", False, T2)
@@ -292,7 +292,7 @@ def test_applying_again_changes_nothing() -> None:
         ("workingDir", None, ".workingDir"),
     ],
 )
-def test_what_the_object_spells_in_another_way_is_one_appliers(field: str, value: Any, said: str) -> None:
+def test_normalized_value_has_single_applier(field: str, value: Any, said: str) -> None:
     """Compares the live object as it is with the configuration as the client sent it."""
     config = deployment({"name": "a", field: value})
     live = apply(DEPLOYMENTS, None, config, "one", False, T1)
@@ -303,14 +303,14 @@ def test_what_the_object_spells_in_another_way_is_one_appliers(field: str, value
     assert [one for one, _ in owners(apply(DEPLOYMENTS, live, config, "two", True, T2))] == ["one", "two"]
 
 
-def test_an_apply_that_changes_nothing_in_the_end_leaves_no_time() -> None:
+def test_effective_noop_apply_sets_no_timestamp() -> None:
     config = deployment({"name": "a", "tty": False}, replicas=None)
     live = apply(DEPLOYMENTS, None, config, "one", False, T1)
     live["spec"]["replicas"] = 1  # by default
     again = apply(DEPLOYMENTS, live, config, "one", False, T2)
     again["spec"]["replicas"] = 1
     assert again != live
-    managed_fields.keep_times(again, live)
+    managed_fields.restore_timestamps(again, live)
     assert again == live
 
 
@@ -319,14 +319,14 @@ def test_another_order_of_managers_is_a_change() -> None:
     two = one | {"manager": "two"}
     old: dict[str, Any] = {"metadata": {"managedFields": [one, two]}}
     new: dict[str, Any] = {"metadata": {"managedFields": [two, one | {"time": T2}]}}
-    managed_fields.keep_times(new, old)
+    managed_fields.restore_timestamps(new, old)
     assert new["metadata"]["managedFields"][1]["time"] == T2
 
 
 @pytest.mark.parametrize(
     ("field", "value"), [("resourceVersion", ""), ("uid", ""), ("creationTimestamp", None), ("generation", 0)]
 )
-def test_who_sends_identity_empty_gets_a_time(field: str, value: Any) -> None:
+def test_empty_identity_fields_set_timestamp(field: str, value: Any) -> None:
     """The entry gets a new time, as after a change, although the object keeps its own value."""
     live = apply(CONFIG_MAPS, None, config_map(a="1"), "one", False, T1)
     config = config_map(a="1")
@@ -335,7 +335,7 @@ def test_who_sends_identity_empty_gets_a_time(field: str, value: Any) -> None:
     assert times == [T1, T2]
 
 
-def test_a_change_of_what_never_changes_gets_a_time_too() -> None:
+def test_immutable_field_change_sets_timestamp() -> None:
     requests = require("certificates.k8s.io/v1", "certificatesigningrequests")
     meta = {"name": "a", "labels": {"a": "b"}}
     first, second = (
@@ -365,7 +365,7 @@ def test_an_item_that_is_there_twice_is_owned_as_a_whole() -> None:
     assert of_env(once) == {".": {}, "f:name": {}, "f:value": {}}
 
 
-def test_an_object_nobody_managed_belongs_to_a_stand_in() -> None:
+def test_unmanaged_object_gets_placeholder_manager() -> None:
     live = config_map(a="1")
     live["metadata"]["uid"] = "u"
     applied = apply(CONFIG_MAPS, live, config_map(b="2"), "one", False, T1)
@@ -374,7 +374,7 @@ def test_an_object_nobody_managed_belongs_to_a_stand_in() -> None:
         apply(CONFIG_MAPS, live, config_map(a="2"), "one", False, T1)
 
 
-def test_the_stand_in_owns_what_the_same_request_could_have_written() -> None:
+def test_placeholder_manager_owns_writable_fields() -> None:
     live = deployment({"name": "a"}) | {"status": {"replicas": 1}}
     config = {**deployment(), "spec": {}, "status": {"replicas": 1}}
     applied = apply(DEPLOYMENTS, live, config, "one", False, T1, "status")
@@ -398,7 +398,7 @@ def test_status_and_spec_are_ignored_where_the_request_cannot_change_them() -> N
     assert entry["fieldsV1"] == {"f:status": {"f:replicas": {}}}
 
 
-def test_custom_resources_are_merged_by_what_they_look_like() -> None:
+def test_custom_resources_merge_by_deduced_type() -> None:
     def widget(spec: dict[str, Any]) -> dict[str, Any]:
         return {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w"}, "spec": spec}
 
@@ -440,14 +440,14 @@ def test_creating_and_updating_records_the_manager() -> None:
     assert all("f:metadata" not in fields for fields in owners(again).values())
 
 
-def test_nobody_owns_what_every_new_object_has() -> None:
+def test_initial_fields_have_no_owner() -> None:
     event = decoded("v1", "events", {"message": "m"})
     assert owners(event) == {("curl", "Update"): {"f:message": {}}}
     request = decoded("certificates.k8s.io/v1", "certificatesigningrequests", {"spec": {"signerName": "a.b/c"}})
     assert owners(request) == {}
 
 
-def test_parts_are_separate_where_a_field_says_so_of_an_atomic_type() -> None:
+def test_field_can_make_atomic_type_granular() -> None:
     volume = decoded("v1", "persistentvolumes", {"spec": {"claimRef": {"name": "x"}}})
     assert owners(volume) == {("curl", "Update"): {"f:spec": {"f:claimRef": {".": {}, "f:name": {}}}}}
 
@@ -515,7 +515,8 @@ def test_sets_of_fields() -> None:
     assert fieldset.union(b, {"f:x": {}}) == {"f:x": {".": {}, "f:y": {}}}
     assert fieldset.without_prefixes(a, {"f:x": {}}) == {"f:z": {}}
     assert [
-        fieldset.text(path) for path in fieldset.paths({"f:l": {'k:{"a":1,"b":"c"}': {}, 'v:"d"': {}, "i:3": {}}})
+        fieldset.format_path(path)
+        for path in fieldset.paths({"f:l": {'k:{"a":1,"b":"c"}': {}, 'v:"d"': {}, "i:3": {}}})
     ] == [".l[3]", '.l[a=1,b="c"]', '.l[="d"]']
     with pytest.raises(ValueError, match="invalid fieldsV1"):
         fieldset.parse({"x": {}})
@@ -543,16 +544,16 @@ def test_owned_fields_are_written_in_one_order() -> None:
         assert json.dumps(entry["fieldsV1"]) == json.dumps(entry["fieldsV1"], sort_keys=True)
 
 
-def test_what_looks_like_json_may_be_yaml() -> None:
+def test_json_like_body_may_be_yaml() -> None:
     config, _ = decode(require("v1", "configmaps"), b'{"apiVersion": "v1", "kind": "ConfigMap", "data": {"a": "b",},}')
     assert config["data"] == {"a": "b"}
 
 
-def test_who_wrote_the_status_is_named_before_who_wrote_the_object() -> None:
+def test_status_manager_sorts_before_object_manager() -> None:
     found = [managed_fields.Manager("c", "Apply", "", one) for one in ("", "status")] + [
         managed_fields.Manager("b", "Update", "v1", "")
     ]
-    assert [str(one) for one in sorted(found, key=managed_fields.order)] == [
+    assert [str(one) for one in sorted(found, key=managed_fields.manager_sort_key)] == [
         '"b" using v1',
         '"c" with subresource "status"',
         '"c"',

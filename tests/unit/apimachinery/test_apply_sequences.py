@@ -56,13 +56,11 @@ def config(info: ResourceInfo, metadata: Obj | None = None, **spec: Any) -> Obj:
         ({}, {"metrics": [{"type": "Resource", "resource": {"name": "memory", "target": {"averageValue": "1024Mi"}}}]}),
     ],
 )
-def test_empty_and_respelled_values_are_applied_to_what_another_version_wrote(
-    manager: str, metadata: Obj, spec: Obj
-) -> None:
+def test_empty_and_normalized_values_apply_across_versions(manager: str, metadata: Obj, spec: Obj) -> None:
     old, new = (require(f"autoscaling/{one}", "horizontalpodautoscalers") for one in ("v1", "v2"))
     live = apply(old, None, config(old, maxReplicas=3, minReplicas=2), "first", False, T1)
-    wanted = config(new, metadata, maxReplicas=4, **spec)
-    done = apply(new, old.convert(live, new.api_version), wanted, manager, True, T2)
+    expected = config(new, metadata, maxReplicas=4, **spec)
+    done = apply(new, old.convert(live, new.api_version), expected, manager, True, T2)
     assert done["spec"]["maxReplicas"] == 4
 
 
@@ -84,7 +82,7 @@ def test_a_webhook_for_conversions_gets_plain_objects(manager: str) -> None:
 
 
 @pytest.mark.parametrize("parts", [(SET, TEXTS), (TEXTS, SET)])
-def test_owners_are_judged_by_the_schema_of_their_own_version(parts: tuple[Obj, Obj]) -> None:
+def test_managers_use_schema_of_their_version(parts: tuple[Obj, Obj]) -> None:
     """The versions need no webhook, but only one of them has the items of a list separate."""
     old, new = things(*parts)
     live = old.convert(apply(old, None, config(old, part=["a"]), "first", False, T1), new.api_version)
@@ -97,15 +95,13 @@ def test_owners_are_judged_by_the_schema_of_their_own_version(parts: tuple[Obj, 
 
 
 @pytest.mark.parametrize(("letter", "count", "note"), [("x", 300_000, 0), ("ä", 150_000, 0), ("x", 0, 140_000)])
-def test_the_last_configuration_goes_when_the_annotations_have_no_room_for_it(
-    letter: str, count: int, note: int
-) -> None:
+def test_oversized_last_applied_is_dropped(letter: str, count: int, note: int) -> None:
     """Users move to server-side apply when an object has outgrown the annotation."""
     maps = require("v1", "configmaps")
     head, notes = {"apiVersion": "v1", "kind": "ConfigMap"}, {"note": "x" * note} if note else {}
     live = {**head, "metadata": {"name": "a", "annotations": {ANNOTATION: "{}"}}}
-    wanted = {**head, "metadata": {"name": "a", "annotations": notes}, "data": {"a": letter * count}}
-    done = apply(maps, live, wanted, "kubectl", False, T1)
+    expected = {**head, "metadata": {"name": "a", "annotations": notes}, "data": {"a": letter * count}}
+    done = apply(maps, live, expected, "kubectl", False, T1)
     assert done["metadata"].get("annotations", {}).keys() == notes.keys()
 
 
@@ -150,9 +146,9 @@ def test_a_last_configuration_of_another_shape_excuses_no_conflict(more: Obj, is
     maps, sent = require("v1", "configmaps"), {"apiVersion": "v1", "kind": "ConfigMap", "data": {"a": "1"}}
     live = {**sent, "metadata": {"name": "a", "annotations": {ANNOTATION: orjson.dumps(sent | more).decode()}}}
     managed_fields.update(maps, None, live, "kubectl-client-side-apply", T1)
-    wanted = {**sent, "metadata": {"name": "a"}, "data": {"a": "2"}}
+    expected = {**sent, "metadata": {"name": "a"}, "data": {"a": "2"}}
     with nullcontext() if is_read else pytest.raises(StatusError, match="1 conflict"):
-        apply(maps, live, wanted, "kubectl", False, T2)
+        apply(maps, live, expected, "kubectl", False, T2)
 
 
 @pytest.mark.parametrize(("subresource", "owned"), [("status", "f:certificate"), ("approval", "f:conditions")])
@@ -163,15 +159,15 @@ def test_signers_own_only_the_certificate_of_a_request_and_approvers_only_its_co
     live = config(requests, {"labels": {"a": "b"}}, signerName="example.com/a")
     managed_fields.update(requests, None, live, "author", T1)
     status = {"certificate": "YQ==", "conditions": [{"type": "Failed", "status": "True"}]}
-    wanted = config(requests, signerName="example.com/b") | {"status": status}
-    applied = apply(requests, live, wanted, "other", False, T2, subresource)
-    managed_fields.update(requests, live, wanted, "other", T2, subresource)
-    for done in applied, wanted:
+    expected = config(requests, signerName="example.com/b") | {"status": status}
+    applied = apply(requests, live, expected, "other", False, T2, subresource)
+    managed_fields.update(requests, live, expected, "other", T2, subresource)
+    for done in applied, expected:
         (entry,) = (one for one in done["metadata"]["managedFields"] if one["manager"] == "other")
         assert {name: below.keys() - {"."} for name, below in entry["fieldsV1"].items()} == {"f:status": {owned}}
 
 
-def test_versions_that_a_client_has_made_up_cost_no_comparisons(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unknown_versions_cause_no_comparisons(monkeypatch: pytest.MonkeyPatch) -> None:
     """A client can write thousands of managers into an object, and each comparison reads all of it."""
     info, _ = things(SET, TEXTS)
     live = apply(info, None, config(info, part=["a"]), "first", False, T1)

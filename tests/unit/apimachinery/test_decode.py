@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from apimachinery import timestamps
-from apimachinery.decode import decode, decode_options, parse, typed
+from apimachinery.decode import decode, decode_options, decode_typed, parse
 from apimachinery.errors import StatusError
 from apimachinery.gvk import GroupVersionKind
 from apimachinery.resources import ResourceInfo
@@ -92,7 +92,7 @@ def test_valid_objects_come_back_unchanged(obj: dict[str, Any]) -> None:
     group, _, version = obj["apiVersion"].rpartition("/")
     decoded = decode(GroupVersionKind(group, version, obj["kind"]), body(obj))
     assert decoded.obj == {**obj, **EMPTY.get(obj["kind"], {})}
-    assert decoded.findings == []
+    assert decoded.strict_errors == []
 
 
 def changed(path: str, value: object) -> bytes:
@@ -152,7 +152,7 @@ CONTAINER = "spec.template.spec.containers.0"
         ),
     ],
 )
-def test_wrong_types_are_told_in_the_decoders_words(path: str, value: object, want: str) -> None:
+def test_type_errors_match_go_decoder(path: str, value: object, want: str) -> None:
     assert complaint(DEPLOYMENTS, changed(path, value)) == (
         f'Deployment in version "v1" cannot be handled as a Deployment: json: cannot unmarshal {want}'
     )
@@ -231,12 +231,12 @@ def test_an_empty_list_of_managers_means_something_only_at_the_top() -> None:
     assert "managedFields" not in obj["spec"]["template"]["metadata"]
 
 
-def test_what_a_patch_takes_away_is_written_where_the_server_always_writes_it() -> None:
+def test_patch_restores_always_serialized_fields() -> None:
     slices = require("discovery.k8s.io/v1", "endpointslices")
     before = {"apiVersion": slices.api_version, "kind": slices.kind, "metadata": {"name": "s"}, "ports": None}
     whole = {**before, "addressType": "IPv4", "endpoints": [{"addresses": ["192.0.2.1"]}]}
     for patched in ({**before, "addressType": "IPv4"}, {**whole, "endpoints": None}):
-        assert typed(slices, patched, known=whole).obj["endpoints"] is None
+        assert decode_typed(slices, patched, known=whole).obj["endpoints"] is None
 
 
 def test_values_are_spelled_canonically() -> None:
@@ -270,9 +270,9 @@ def test_duplicate_fields_are_named() -> None:
     assert decoded.obj["spec"]["nodeName"] == "b"
 
 
-def test_unknown_fields_are_told_before_duplicates() -> None:
+def test_unknown_fields_precede_duplicates() -> None:
     data = b'{"spec":{"unknownField":1,"replicas":2,"replicas":3,"other":1},"x":{"y":1,"y":2}}'
-    assert decode(DEPLOYMENTS, data).findings == [
+    assert decode(DEPLOYMENTS, data).strict_errors == [
         'unknown field "spec.unknownField"',
         'unknown field "spec.other"',
         'unknown field "x"',
@@ -323,16 +323,14 @@ def test_kind_and_version_default_to_the_requests() -> None:
         ),
     ],
 )
-def test_what_the_server_always_writes_is_there(
-    api_version: str, plural: str, given: Any, want: dict[str, Any]
-) -> None:
+def test_always_serialized_fields_are_filled(api_version: str, plural: str, given: Any, want: dict[str, Any]) -> None:
     obj = decode(require(api_version, plural), body(given)).obj
     for path, value in want.items():
         assert reduce(lambda holder, name: holder[name], path.split("."), obj) == value
 
 
-def test_what_is_applied_is_not_completed() -> None:
-    assert typed(DEPLOYMENTS, {"spec": {"replicas": 1}}, partial=True).obj == {"spec": {"replicas": 1}}
+def test_apply_configuration_is_not_filled() -> None:
+    assert decode_typed(DEPLOYMENTS, {"spec": {"replicas": 1}}, partial=True).obj == {"spec": {"replicas": 1}}
 
 
 @pytest.mark.parametrize(
@@ -381,18 +379,18 @@ def test_what_is_applied_is_not_completed() -> None:
         (b'{"metadata":' * 5000 + b"1" + b"}" * 5000, "exceeded max depth"),
     ],
 )
-def test_what_is_no_pod_is_refused(data: bytes, want: str) -> None:
+def test_non_pod_body_is_rejected(data: bytes, want: str) -> None:
     assert want in complaint(PODS, data)
 
 
-def test_another_version_of_the_kind_is_refused() -> None:
+def test_wrong_version_is_rejected() -> None:
     assert complaint(DEPLOYMENTS, b'{"apiVersion":"apps/v1beta1","kind":"Deployment"}') == (
         'Deployment in version "v1beta1" cannot be handled as a Deployment: '
         'no kind "Deployment" is registered for version "apps/v1beta1"'
     )
 
 
-def test_deeply_nested_schemas_are_refused_not_crashed_on() -> None:
+def test_deeply_nested_schemas_are_rejected() -> None:
     nested = b'{"not":' * 900 + b"{}" + b"}" * 900
     data = b'{"spec":{"versions":[{"schema":{"openAPIV3Schema":' + nested + b"}}]}}"
     info = require("apiextensions.k8s.io/v1", "customresourcedefinitions")
@@ -440,13 +438,13 @@ kind: ignored
     assert scalars["metadata"] == {"name": "x", "generation": 1000, "labels": {"t": "12:30", "b": "yes", "m": "<<"}}
 
 
-def test_yaml_gives_only_what_json_can_hold() -> None:
+def test_yaml_yields_only_json_types() -> None:
     tagged = b"[!!timestamp 2020-01-01, !!set {a}, !!pairs [a: 1], !!omap [a: 1]]"
     assert parse(tagged, "application/yaml")[0] == ["2020-01-01", {"a": None}, [{"a": 1}], [{"a": 1}]]
     assert "exceeded max depth" in complaint(PODS, b"a: " + b"[" * 280 + b"]" * 280, "application/yaml")
 
 
-def test_yaml_bombs_and_bad_yaml_are_refused() -> None:
+def test_yaml_bombs_and_invalid_yaml_are_rejected() -> None:
     bomb = "a0: &a0 [x,x,x,x,x,x,x,x,x,x]\n" + "".join(
         f"a{n}: &a{n} [{','.join([f'*a{n - 1}'] * 10)}]\n" for n in range(1, 12)
     )
@@ -486,7 +484,7 @@ def test_a_number_that_is_no_byte(sent: Any, what: str) -> None:
     assert found.endswith(f"cannot unmarshal {what} into Go struct field Secret.data of type uint8")
 
 
-def test_an_amount_beside_a_broken_character_is_accepted() -> None:
+def test_quantity_is_accepted_alongside_invalid_utf8() -> None:
     for broken in (b"\xff", b"\\ud800"):
         data = (
             b'{"metadata": {"name": "v", "annotations": {"a": "%s"}}, "spec": {"capacity": {"storage": 1.5}}}' % broken

@@ -22,7 +22,7 @@ def test_not_found_names_resource_group_and_object() -> None:
     }
 
 
-def test_invalid_lists_every_cause_and_says_each_once() -> None:
+def test_invalid_error_deduplicates_causes() -> None:
     path = Path("spec")
     found = [
         fields.required(path.child("x")),
@@ -75,13 +75,13 @@ def test_forbidden_without_a_resource() -> None:
     assert errors.forbidden("pods", "", "a", "no").message == 'pods "a" is forbidden: no'
 
 
-def test_a_client_reads_back_what_the_server_sent() -> None:
+def test_status_round_trip() -> None:
     sent = errors.StatusError(429, "TooManyRequests", "slow down", {"retryAfterSeconds": 3})
     got = errors.from_body(429, sent.body())
     assert (got.code, got.reason, got.message, got.retry_after) == (429, "TooManyRequests", "slow down", 3)
 
 
-def test_a_client_makes_sense_of_answers_from_strangers() -> None:
+def test_client_parses_non_status_responses() -> None:
     assert errors.from_body(404, "x").reason == "NotFound"
     assert errors.from_body(502, "bad gateway").message == (
         'an error on the server ("bad gateway") has prevented the request from succeeding'

@@ -89,7 +89,7 @@ def test_accepts(rule: Callable[[str], list[str]], good: list[str]) -> None:
         (names.cidr, "10.0.0.0/08", ["must not have leading 0s in IP or prefix length"]),
     ],
 )
-def test_refuses(rule: Callable[[str], list[str]], bad: str, complaints: list[str]) -> None:
+def test_rejects_invalid_names(rule: Callable[[str], list[str]], bad: str, complaints: list[str]) -> None:
     assert rule(bad) == complaints
 
 

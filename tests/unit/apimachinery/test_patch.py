@@ -215,20 +215,22 @@ def test_malformed_strategic_patches(patch: dict[str, Any], code: int, text: str
     assert (caught.value.code, caught.value.message) == (code, text)
 
 
-def test_custom_resources_refuse_strategic_patches() -> None:
+def test_custom_resources_reject_strategic_patches() -> None:
     with pytest.raises(StatusError) as caught:
         strategic.apply({}, {}, ResourceInfo("example.com", "v1", "Widget", "widgets"))
     assert caught.value.code == 415
 
 
 def test_the_result_is_typed_again() -> None:
-    decoded = decode_patched.retyped(DEPLOYMENTS, {"spec": {"replicas": 3, "x": None}, "y": 1}, dict)
+    decoded = decode_patched.decode_patched_object(DEPLOYMENTS, {"spec": {"replicas": 3, "x": None}, "y": 1}, dict)
     assert decoded.obj["spec"]["replicas"] == 3
     assert "x" not in decoded.obj["spec"]
     assert "y" not in decoded.obj
     assert decoded.unknown == ['unknown field "spec.x"', 'unknown field "y"']
     with pytest.raises(StatusError) as caught:
-        decode_patched.retyped(DEPLOYMENTS, {"spec": {"replicas": "3"}}, lambda: {"spec": {"replicas": "3"}})
+        decode_patched.decode_patched_object(
+            DEPLOYMENTS, {"spec": {"replicas": "3"}}, lambda: {"spec": {"replicas": "3"}}
+        )
     assert caught.value.code == 422
     assert caught.value.message == (
         ' "" is invalid: patch: Invalid value: "{\\"spec\\":{\\"replicas\\":\\"3\\"}}": json: cannot unmarshal string '
@@ -236,12 +238,12 @@ def test_the_result_is_typed_again() -> None:
     )
 
 
-def test_what_a_patch_does_not_name_stays_as_it_is() -> None:
+def test_unpatched_fields_are_unchanged() -> None:
     before = {"kind": "Pod", "apiVersion": "v1", "metadata": {"name": "p"}, "spec": {"nodeName": "n"}, "status": {}}
-    made = strategic.apply(before, {"status": {"phase": "Running", "x": 1}, "metadata": None}, PODS)
-    assert made["spec"] is before["spec"]
+    created = strategic.apply(before, {"status": {"phase": "Running", "x": 1}, "metadata": None}, PODS)
+    assert created["spec"] is before["spec"]
     assert before["status"] == {}
-    decoded = decode_patched.retyped(PODS, made, dict, before)
+    decoded = decode_patched.decode_patched_object(PODS, created, dict, before)
     assert decoded.obj["spec"] is before["spec"]
     assert decoded.obj["status"] == {"phase": "Running"}
     assert decoded.unknown == ['unknown field "status.x"']
@@ -256,15 +258,15 @@ def test_what_a_patch_does_not_name_stays_as_it_is() -> None:
         ({"template": {"metadata": {"labels": []}}}, "array into Go struct field ObjectMeta.spec.template.metadata."),
     ],
 )
-def test_what_a_strategic_patch_made_names_the_wrong_field(spec: dict[str, Any], text: str) -> None:
+def test_strategic_patch_error_names_invalid_field(spec: dict[str, Any], text: str) -> None:
     with pytest.raises(StatusError, match=f": json: cannot unmarshal {re.escape(text)}"):
-        decode_patched.retyped(DEPLOYMENTS, strategic.whole_numbers({"spec": spec}), dict)
+        decode_patched.decode_patched_object(DEPLOYMENTS, strategic.normalize_integers({"spec": spec}), dict)
 
 
 @pytest.mark.parametrize(("sent", "want"), [(2.0, 2), (-0.0, 0), (2.5, 2.5), (1e30, 1e30)])
 def test_a_strategic_patch_may_write_whole_numbers_with_a_fraction(sent: float, want: float) -> None:
-    made = strategic.apply({"spec": {}}, {"spec": {"replicas": sent}}, DEPLOYMENTS)
+    created = strategic.apply({"spec": {}}, {"spec": {"replicas": sent}}, DEPLOYMENTS)
     if isinstance(want, int):
-        made = decode_patched.retyped(DEPLOYMENTS, made, dict).obj
-    found = made["spec"]["replicas"]
+        created = decode_patched.decode_patched_object(DEPLOYMENTS, created, dict).obj
+    found = created["spec"]["replicas"]
     assert (found, type(found)) == (want, type(want))

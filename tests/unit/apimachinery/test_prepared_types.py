@@ -10,11 +10,11 @@ from apimachinery.schema.nodes import ObjectNode
 
 def told(node: ObjectNode) -> tuple[object, ...]:
     fields = {name: replace(field, node=field.node.go_type) for name, field in node.fields.items()}
-    return fields, [one.name for one in node.always], node.atomic
+    return fields, [one.name for one in node.always_written_fields], node.atomic
 
 
 def test_prepared_types_are_the_same() -> None:
-    prepared = build._Builder(build.compact_schemas()).build(at_once=False)
+    prepared = build._Builder(build.compact_schemas()).build(eager=False)
     assert prepared.by_kind.keys() == types().by_kind.keys()
     for name, node in types().by_name.items():
         found = prepared.by_name[name]

@@ -143,12 +143,12 @@ def test_lists_and_watches() -> None:
 
 def test_custom_resources_have_no_protobuf_form() -> None:
     info = ResourceInfo("example.com", "v1", "Widget", "widgets")
-    assert not protobuf.knows(info.group, info.version, info.kind)
+    assert not protobuf.supports_kind(info.group, info.version, info.kind)
     with pytest.raises(protobuf.WireError, match="no kind"):
         protobuf.encode({"apiVersion": "example.com/v1", "kind": "Widget"})
 
 
-def test_damaged_bytes_are_refused_and_nothing_else() -> None:
+def test_corrupt_bytes_are_rejected() -> None:
     rng = random.Random(4)
     sound = protobuf.encode(POD)
     for _ in range(1500):
@@ -183,7 +183,7 @@ def test_senders_of_equal_specs_each_get_their_own() -> None:
         pod["spec"]["containers"][0]["name"] = "changed"
 
 
-def test_endless_nesting_is_refused() -> None:
+def test_endless_nesting_is_rejected() -> None:
     schema = b""
     for _ in range(3000):
         schema = wire.length_field(28, schema)
@@ -201,7 +201,7 @@ def test_varints_of_each_width_are_those_of_protobuf(bits: int) -> None:
 def test_varints() -> None:
     for value in (0, 1, 127, 128, 300, (1 << 63) - 1, -1, -(1 << 63)):
         encoded = varint(value)
-        assert wire.signed(wire.read_varint(encoded, 0, len(encoded))[0]) == value
+        assert wire.to_signed(wire.read_varint(encoded, 0, len(encoded))[0]) == value
     with pytest.raises(wire.WireError):
         wire.read_varint(b"\xff" * 11, 0, 11)
 
@@ -211,10 +211,10 @@ def test_every_served_kind_has_field_numbers() -> None:
     from kinds.resources import RESOURCES
 
     by_kind = types().by_kind
-    assert [info.group_resource for info in RESOURCES if not field_tags.of(by_kind[info.gvk].name)] == []
+    assert [info.group_resource for info in RESOURCES if not field_tags.for_type(by_kind[info.gvk].name)] == []
 
 
-def test_numbers_that_json_lacks_are_refused() -> None:
+def test_non_finite_numbers_are_rejected() -> None:
     version = {"schema": {"openAPIV3Schema": {"maximum": float("inf")}}}
     with pytest.raises(protobuf.WireError, match="unsupported value"):
         protobuf.decode(protobuf.encode(OTHERS[4] | {"spec": {"versions": [version]}}))

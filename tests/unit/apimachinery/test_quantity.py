@@ -7,8 +7,8 @@ import pytest
 from apimachinery.fields import Path
 from apimachinery.quantity import BINARY_SI, Quantity, canonical
 from kinds.parts import quantities
-from kinds.parts.resource_validation import amount
-from kinds.podspec.api_warnings import fractions
+from kinds.parts.resource_validation import validate_resource_quantity
+from kinds.podspec.api_warnings import fractional_byte_warnings
 
 
 @pytest.mark.parametrize(
@@ -87,12 +87,12 @@ KEPT = [
 
 @pytest.mark.parametrize(("text", "kept", "whole"), KEPT)
 def test_lists_of_resources_keep_thousandths_and_counts_are_whole(text: str, kept: str, whole: bool) -> None:
-    assert quantities.canonical(text, finest=False) == kept
-    assert [str(one) for one in amount("pods", kept, Path("x"))] == (
+    assert quantities.canonical_quantity(text, finest=False) == kept
+    assert [str(one) for one in validate_resource_quantity("pods", kept, Path("x"))] == (
         [] if whole else [f'x: Invalid value: "{kept}": must be an integer']
     )
     detail = f'x.limits[memory]: fractional byte value "{kept}" is invalid, must be an integer'
-    assert [*fractions({"limits": {"memory": kept}}, Path("x"), "memory")] == ([] if whole else [detail])
+    assert [*fractional_byte_warnings({"limits": {"memory": kept}}, Path("x"), "memory")] == ([] if whole else [detail])
 
 
 def test_arithmetic_and_order() -> None:
@@ -107,7 +107,7 @@ def test_arithmetic_and_order() -> None:
     assert not Quantity.parse("0m")
 
 
-def test_a_quantity_is_refused_if_its_stored_form_could_not_be_read() -> None:
+def test_quantity_must_round_trip() -> None:
     assert Quantity.parse(canonical("9" * 508 + ".1"))
     with pytest.raises(ValueError, match="quantities must match"):
         canonical("9" * 509 + ".1")

@@ -16,7 +16,7 @@ def test_writes_seconds_and_microseconds() -> None:
     assert timestamps.format(-1) == "1969-12-31T23:59:59Z"
 
 
-def test_what_no_year_holds_is_the_first_or_last_second() -> None:
+def test_out_of_range_times_are_clamped() -> None:
     assert timestamps.format(2**63) == timestamps.format(float("inf")) == "9999-12-31T23:59:59Z"
     assert timestamps.format(timestamps.parse("0001-01-01T00:00:00+09:00")) == "0001-01-01T00:00:00Z"
 
@@ -35,12 +35,12 @@ def test_reads_any_zone(text: str, seconds: float) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "now", "2026-01-02", "2026-13-02T03:04:05Z", "2026-01-02 03:04:05Z"])
-def test_refuses_other_texts(text: str) -> None:
+def test_rejects_invalid_timestamps(text: str) -> None:
     with pytest.raises(ValueError):
         timestamps.parse(text)
     assert timestamps.parse_or(text, 7.0) == 7.0
 
 
 @given(st.integers(min_value=0, max_value=4_000_000_000))
-def test_what_is_written_is_read_back(seconds: int) -> None:
+def test_timestamp_round_trip(seconds: int) -> None:
     assert timestamps.parse(timestamps.format(seconds)) == seconds

@@ -34,7 +34,7 @@ if SAMPLES.is_dir():  # otherwise there is nothing to skip, which CI does not al
                 }
                 decoded = [decode(one, body, media) for media, body in bodies.items()]
                 assert [each.obj for each in decoded] == [obj] * 3, path.name
-                assert not any(each.findings for each in decoded), path.name
+                assert not any(each.strict_errors for each in decoded), path.name
                 assert protobuf.encode(obj) == message, path.name
         assert known > 60
 
@@ -43,4 +43,4 @@ def test_every_type_that_a_served_one_refers_to_is_known() -> None:
     served = {"v1.A": {"properties": {"b": {"items": {"$ref": "#/$defs/x.v1alpha1.B"}}}}, "x.v1alpha1.B": {}}
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(definitions, "load", lambda: {**served, "x.v1alpha1.C": {}})
-        assert build.served() == served
+        assert build.served_schemas() == served

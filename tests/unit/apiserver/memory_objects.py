@@ -57,14 +57,16 @@ class MemoryObjects(Objects):
             if namespace in ("", where) and name not in self.hidden
         ]
 
-    def labelled(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
+    def list_by_label(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
         found = self.list(info, namespace)
         return [obj for obj in found if (obj["metadata"].get("labels") or {}).get(label) == value]
 
-    def having(self, info: ResourceInfo, namespace: str, field: str, value: str, words: Sequence[str]) -> Iterator[Obj]:
+    def list_by_field(
+        self, info: ResourceInfo, namespace: str, field: str, value: str, substrings: Sequence[str]
+    ) -> Iterator[Obj]:
         outer, inner = field.split(".")
         for obj in self.list(info, namespace):
-            if (obj.get(outer) or {}).get(inner) == value and any(json.dumps(w) in json.dumps(obj) for w in words):
+            if (obj.get(outer) or {}).get(inner) == value and any(json.dumps(w) in json.dumps(obj) for w in substrings):
                 yield obj
 
     async def get_latest(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None:
@@ -110,10 +112,10 @@ class MemoryObjects(Objects):
             callback(None, obj)
         self._callbacks.setdefault(self._key(info), []).append(callback)
 
-    async def synced(self, info: ResourceInfo) -> None:
+    async def wait_for_sync(self, info: ResourceInfo) -> None:
         return
 
-    async def prepared(self, info: ResourceInfo) -> None:
+    async def wait_until_loaded(self, info: ResourceInfo) -> None:
         return
 
     def _set(self, info: ResourceInfo, obj: Obj) -> None:

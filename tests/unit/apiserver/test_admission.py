@@ -35,8 +35,8 @@ NODE = User("system:node:n1", ("system:nodes", "system:authenticated"))
 
 def parts(objects: MemoryObjects, *arguments: str, custom: Sequence[ResourceInfo] = ()) -> PluginDependencies:
     flags = FlagSet("apiserver", "")
-    admission.declare(flags)
-    authz.declare(flags)
+    admission.add_flags(flags)
+    authz.add_flags(flags)
     values = flags.parse_or_raise(["--authorization-mode=Node,RBAC", *arguments])
     catalog = Catalog((*RESOURCES, *custom))
     webhooks = WebhookClient(ServiceResolver(objects, seeded(1)))
@@ -46,9 +46,9 @@ def parts(objects: MemoryObjects, *arguments: str, custom: Sequence[ResourceInfo
 
 
 def build(objects: MemoryObjects, *arguments: str, custom: Sequence[ResourceInfo] = ()) -> Chain:
-    made = parts(objects, *arguments, custom=custom)
-    assert isinstance(made.authorizer, authz.UnionAuthorizer)
-    return admission.build(made, made.authorizer.rbac)
+    created = parts(objects, *arguments, custom=custom)
+    assert isinstance(created.authorizer, authz.UnionAuthorizer)
+    return admission.build(created, created.authorizer.rbac)
 
 
 @pytest.fixture
@@ -97,11 +97,11 @@ async def refused(chain: Chain, asked: AdmissionRequest) -> StatusError:
 
 
 class TestNamespaceLifecycle:
-    async def test_nothing_goes_into_absent_namespaces(self, chain: Chain) -> None:
+    async def test_create_in_missing_namespace_is_denied(self, chain: Chain) -> None:
         error = await refused(chain, request("configmaps", {"metadata": {"name": "c"}}, namespace="none"))
         assert (error.code, error.message) == (404, 'namespaces "none" not found')
 
-    async def test_nor_into_ending_ones(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_create_is_denied_in_terminating_namespace(self, objects: MemoryObjects, chain: Chain) -> None:
         objects.put("namespaces", "old", status={"phase": "Terminating"})
         error = await refused(chain, request("configmaps", {"metadata": {"name": "c"}}, namespace="old"))
         assert error.code == 403
@@ -116,7 +116,7 @@ class TestNamespaceLifecycle:
             }
         ]
 
-    async def test_what_is_in_them_may_change_and_go(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_terminating_namespace_allows_update_and_delete(self, objects: MemoryObjects, chain: Chain) -> None:
         objects.put("namespaces", "old", status={"phase": "Terminating"})
         obj = {"metadata": {"name": "c"}}
         await admit(chain, request("configmaps", obj, operation=Operation.UPDATE, old=obj, namespace="old"))
@@ -142,7 +142,7 @@ class TestNamespaceLifecycle:
         await admit(chain, request("configmaps", {"metadata": {"name": "c"}}))
 
     @pytest.mark.parametrize("name", ["default", "kube-system", "kube-public"])
-    async def test_three_never_end(self, chain: Chain, name: str) -> None:
+    async def test_system_namespaces_cannot_be_deleted(self, chain: Chain, name: str) -> None:
         old = {"metadata": {"name": name}}
         error = await refused(chain, request("namespaces", None, operation=Operation.DELETE, old=old, namespace=""))
         assert error.message == f'namespaces "{name}" is forbidden: this namespace may not be deleted'
@@ -151,8 +151,8 @@ class TestNamespaceLifecycle:
 class TestServiceAccount:
     async def test_a_pod_gets_account_token_and_pull_secrets(self, objects: MemoryObjects, chain: Chain) -> None:
         objects.put("serviceaccounts", "default", "web", imagePullSecrets=[{"name": "registry"}])
-        made = await admit(chain, request("pods", pod(initContainers=[{"name": "i"}])))
-        spec = made["spec"]
+        created = await admit(chain, request("pods", pod(initContainers=[{"name": "i"}])))
+        spec = created["spec"]
         assert spec["serviceAccountName"] == spec["serviceAccount"] == "default"
         assert spec["imagePullSecrets"] == [{"name": "registry"}]
         (volume,) = spec["volumes"]
@@ -181,14 +181,14 @@ class TestServiceAccount:
         ("of_account", "of_pod", "mounted"),
         [(None, None, True), (False, None, False), (True, False, False), (False, True, True)],
     )
-    async def test_the_pods_word_counts_first(
+    async def test_pod_setting_overrides_service_account(
         self, objects: MemoryObjects, chain: Chain, of_account: bool | None, of_pod: bool | None, mounted: bool
     ) -> None:
         account: Obj = {} if of_account is None else {"automountServiceAccountToken": of_account}
         objects.put("serviceaccounts", "default", "web", **account)
         spec: Obj = {} if of_pod is None else {"automountServiceAccountToken": of_pod}
-        made = await admit(chain, request("pods", pod(**spec)))
-        assert bool(made["spec"].get("volumes")) is mounted
+        created = await admit(chain, request("pods", pod(**spec)))
+        assert bool(created["spec"].get("volumes")) is mounted
 
     async def test_an_account_must_exist(self, chain: Chain) -> None:
         error = await refused(chain, request("pods", pod(serviceAccountName="ghost")))
@@ -198,8 +198,8 @@ class TestServiceAccount:
 
     async def test_the_default_account_is_waited_for(self, objects: MemoryObjects, chain: Chain) -> None:
         await objects.delete(info("serviceaccounts"), "web", "default")
-        asked = request("pods", pod())
-        waiting = asyncio.ensure_future(chain.mutate(asked))
+        requested = request("pods", pod())
+        waiting = asyncio.ensure_future(chain.mutate(requested))
         await asyncio.sleep(0)
         assert not waiting.done()
         objects.put("serviceaccounts", "default", "web")
@@ -208,8 +208,8 @@ class TestServiceAccount:
             await asyncio.sleep(0)
             objects.clock.advance(0.2)
         await waiting
-        assert asked.obj is not None
-        assert asked.obj["spec"]["serviceAccountName"] == "default"
+        assert requested.obj is not None
+        assert requested.obj["spec"]["serviceAccountName"] == "default"
 
     async def test_secrets_may_be_limited(self, objects: MemoryObjects, chain: Chain) -> None:
         annotations = {"annotations": {"kubernetes.io/enforce-mountable-secrets": "true"}}
@@ -228,14 +228,14 @@ class TestServiceAccount:
 
     async def test_mirror_pods_reach_nothing(self, chain: Chain) -> None:
         mirror = {"annotations": {"kubernetes.io/config.mirror": "x"}}
-        made = await admit(chain, request("pods", pod(metadata=mirror)))
-        assert "volumes" not in made["spec"]
+        created = await admit(chain, request("pods", pod(metadata=mirror)))
+        assert "volumes" not in created["spec"]
         error = await refused(chain, request("pods", pod(metadata=mirror, serviceAccountName="default")))
         assert error.message.endswith("a mirror pod may not reference service accounts")
 
 
 class TestPriority:
-    async def test_numbers_come_from_classes(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_priority_comes_from_class(self, objects: MemoryObjects, chain: Chain) -> None:
         group = "scheduling.k8s.io"
         objects.put("priorityclasses", "high", group=group, value=1000, preemptionPolicy="Never")
         spec = (await admit(chain, request("pods", pod(priorityClassName="high"))))["spec"]
@@ -247,7 +247,7 @@ class TestPriority:
         spec = (await admit(chain, request("pods", pod())))["spec"]
         assert (spec["priority"], spec["priorityClassName"]) == (5, "usual")
 
-    async def test_nobody_sets_them(self, chain: Chain) -> None:
+    async def test_explicit_priority_is_denied(self, chain: Chain) -> None:
         error = await refused(chain, request("pods", pod(priority=7)))
         assert "the integer value of priority (7) must not be provided in pod spec" in error.message
         error = await refused(chain, request("pods", pod(preemptionPolicy="")))
@@ -255,7 +255,7 @@ class TestPriority:
         error = await refused(chain, request("pods", pod(priorityClassName="none")))
         assert error.message.endswith("no PriorityClass with name none was found")
 
-    async def test_one_default_is_enough(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_only_one_default_priority_class(self, objects: MemoryObjects, chain: Chain) -> None:
         group = "scheduling.k8s.io"
         objects.put("priorityclasses", "usual", group=group, value=5, globalDefault=True)
         second = {"metadata": {"name": "second"}, "value": 6, "globalDefault": True}
@@ -297,8 +297,8 @@ async def test_nodes_begin_not_ready(chain: Chain) -> None:
 def csr(common_name: str) -> str:
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
-    made = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
-    return base64.b64encode(made.public_bytes(serialization.Encoding.PEM)).decode()
+    created = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
+    return base64.b64encode(created.public_bytes(serialization.Encoding.PEM)).decode()
 
 
 class TestNodeRestriction:
@@ -310,25 +310,25 @@ class TestNodeRestriction:
         return (await refused(chain, asked)).message.partition(" is forbidden: ")[2]
 
     async def test_registers_itself(self, chain: Chain) -> None:
-        asked = request("nodes", self.node(), namespace="", user=NODE)
-        assert (await admit(chain, asked))["spec"]["taints"]
+        requested = request("nodes", self.node(), namespace="", user=NODE)
+        assert (await admit(chain, requested))["spec"]["taints"]
 
     async def test_writes_no_other_node(self, chain: Chain) -> None:
-        asked = request("nodes", self.node("n2"), namespace="")
-        assert await self.why(chain, asked) == 'node "n1" is not allowed to modify node "n2"'
+        requested = request("nodes", self.node("n2"), namespace="")
+        assert await self.why(chain, requested) == 'node "n1" is not allowed to modify node "n2"'
 
     async def test_does_not_steer_work_to_itself(self, chain: Chain) -> None:
         labels = {"node-role.kubernetes.io/control-plane": "", "node-restriction.kubernetes.io/x": "1"}
-        asked = request("nodes", self.node("n1", **labels), namespace="")
-        assert await self.why(chain, asked) == (
+        requested = request("nodes", self.node("n1", **labels), namespace="")
+        assert await self.why(chain, requested) == (
             'node "n1" is not allowed to set the following labels: '
             "node-restriction.kubernetes.io/x, node-role.kubernetes.io/control-plane"
         )
         await admit(chain, request("nodes", self.node("n1", zone="a"), namespace="", user=NODE))
         new, old = self.node(), self.node()
         old["spec"]["taints"] = [{"key": "k", "effect": "NoSchedule"}]
-        asked = request("nodes", new, old=old, operation=Operation.UPDATE, namespace="")
-        assert await self.why(chain, asked) == 'node "n1" is not allowed to modify taints'
+        requested = request("nodes", new, old=old, operation=Operation.UPDATE, namespace="")
+        assert await self.why(chain, requested) == 'node "n1" is not allowed to modify taints'
 
     async def test_cannot_change_its_owner_references(self, chain: Chain) -> None:
         new = self.node()
@@ -340,13 +340,13 @@ class TestNodeRestriction:
         mine = pod(nodeName="n1")
         await admit(chain, request("pods", mine, old=mine, operation=Operation.UPDATE, subresource="status", user=NODE))
         theirs = pod(nodeName="n2")
-        asked = request("pods", theirs, old=theirs, operation=Operation.UPDATE, subresource="status")
+        requested = request("pods", theirs, old=theirs, operation=Operation.UPDATE, subresource="status")
         assert (
-            await self.why(chain, asked)
+            await self.why(chain, requested)
             == 'node "n1" can only update pod status for pods with spec.nodeName set to itself'
         )
-        asked = request("pods", None, old=theirs, operation=Operation.DELETE)
-        assert await self.why(chain, asked) == 'node "n1" can only delete pods with spec.nodeName set to itself'
+        requested = request("pods", None, old=theirs, operation=Operation.DELETE)
+        assert await self.why(chain, requested) == 'node "n1" can only delete pods with spec.nodeName set to itself'
 
     async def test_creates_mirror_pods_only(self, objects: MemoryObjects, chain: Chain) -> None:
         objects.put("nodes", "n1")
@@ -355,12 +355,12 @@ class TestNodeRestriction:
         metadata = {"annotations": {"kubernetes.io/config.mirror": "x"}, "ownerReferences": [owner]}
         await admit(chain, request("pods", pod(metadata=metadata, nodeName="n1"), user=NODE))
         settings = [{"name": "v", "configMap": {"name": "s"}}]
-        asked = request("pods", pod(metadata=metadata, nodeName="n1", volumes=settings))
-        assert await self.why(chain, asked) == 'node "n1" can not create pods that reference configmaps'
-        asked = request("pods", pod(metadata=metadata, nodeName="n1", resourceClaims=[{"name": "gpu"}]))
-        assert await self.why(chain, asked) == 'node "n1" can not create pods that reference resourceclaims'
+        requested = request("pods", pod(metadata=metadata, nodeName="n1", volumes=settings))
+        assert await self.why(chain, requested) == 'node "n1" can not create pods that reference configmaps'
+        requested = request("pods", pod(metadata=metadata, nodeName="n1", resourceClaims=[{"name": "gpu"}]))
+        assert await self.why(chain, requested) == 'node "n1" can not create pods that reference resourceclaims'
 
-    async def test_asks_tokens_for_its_pods_only(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_requests_tokens_only_for_own_pods(self, objects: MemoryObjects, chain: Chain) -> None:
         volume = {"name": "t", "projected": {"sources": [{"serviceAccountToken": {"path": "t", "audience": "vault"}}]}}
         objects.put("pods", "p", "web", spec={"nodeName": "n1", "volumes": [volume]})
         objects.put("pods", "q", "web", spec={"nodeName": "n2"})
@@ -384,7 +384,7 @@ class TestNodeRestriction:
         unbound = request("serviceaccounts", {"spec": {}}, subresource="token")
         assert await self.why(chain, unbound) == "node requested token not bound to a pod"
 
-    async def test_asks_certificates_for_itself_only(self, chain: Chain) -> None:
+    async def test_requests_only_own_certificates(self, chain: Chain) -> None:
         def asked(name: str) -> AdmissionRequest:
             spec = {"signerName": "kubernetes.io/kubelet-serving", "request": csr(name)}
             obj = {"metadata": {"name": "x"}, "spec": spec}
@@ -398,8 +398,10 @@ class TestNodeRestriction:
         objects.put("namespaces", "kube-node-lease")
         group = "coordination.k8s.io"
         lease = {"metadata": {"name": "n2"}}
-        asked = request("leases", lease, group=group, namespace="kube-node-lease")
-        assert await self.why(chain, asked) == ("can only access node lease with the same name as the requesting node")
+        requested = request("leases", lease, group=group, namespace="kube-node-lease")
+        assert await self.why(chain, requested) == (
+            "can only access node lease with the same name as the requesting node"
+        )
 
 
 def test_unknown_plugins_are_named(objects: MemoryObjects) -> None:
@@ -413,9 +415,9 @@ def test_plugins_can_be_turned_off(objects: MemoryObjects) -> None:
     assert names[0] == "NamespaceLifecycle"
 
 
-class Asked(Plugin):
+class RecordingPlugin(Plugin):
     name: ClassVar[str] = "Asked"
-    told_by: ClassVar[tuple[str, str] | None] = ("", "limitranges")
+    configured_by: ClassVar[tuple[str, str] | None] = ("", "limitranges")
 
     def __init__(self) -> None:
         self.count = 0
@@ -424,10 +426,10 @@ class Asked(Plugin):
         self.count += 1
 
 
-async def test_who_is_told_by_objects_is_asked_while_there_are_any(objects: MemoryObjects) -> None:
-    plugin = Asked()
+async def test_object_configured_plugin_runs_only_while_objects_exist(objects: MemoryObjects) -> None:
+    plugin = RecordingPlugin()
     chain = Chain([plugin], objects.clock)
-    chain.follow(objects)
+    chain.watch_plugin_configs(objects)
     await admit(chain, request("pods", pod()))
     assert plugin.count == 0
     objects.put("limitranges", "a", "web", spec={})
@@ -462,11 +464,11 @@ async def test_a_pod_grows_only_as_far_as_its_node(
     def sized(amount: str) -> Obj:
         return pod(nodeName=node, containers=[{"name": "c", "resources": {"requests": {"cpu": amount}}}])
 
-    asked = request("pods", sized(cpu), old=sized("1"), operation=Operation.UPDATE, subresource="resize")
+    requested = request("pods", sized(cpu), old=sized("1"), operation=Operation.UPDATE, subresource="resize")
     if not said:
-        await admit(chain, asked)
+        await admit(chain, requested)
         return
-    error = await refused(chain, asked)
+    error = await refused(chain, requested)
     assert error.message == f'pods "p" is forbidden: {said}'
     assert [cause["reason"] for cause in error.causes] == ([reason] if reason else [])
 
@@ -474,16 +476,16 @@ async def test_a_pod_grows_only_as_far_as_its_node(
 class TestNodeDeclaredFeatures:
     def sized(self, cpu: str, at: str, node: str = "n1") -> Obj:
         amounts = {"requests": {"cpu": cpu}}
-        made = pod(nodeName=node, initContainers=[{"name": "i"}, {"name": "s", "restartPolicy": "Always"}])
+        created = pod(nodeName=node, initContainers=[{"name": "i"}, {"name": "s", "restartPolicy": "Always"}])
         owners = {
-            "pod": made["spec"],
-            "container": made["spec"]["containers"][0],
-            "step": made["spec"]["initContainers"][0],
-            "sidecar": made["spec"]["initContainers"][1],
+            "pod": created["spec"],
+            "container": created["spec"]["containers"][0],
+            "step": created["spec"]["initContainers"][0],
+            "sidecar": created["spec"]["initContainers"][1],
         }
         for owner in at.split():
             owners[owner]["resources"] = amounts
-        return made
+        return created
 
     def resize(self, at: str, node: str = "n1") -> AdmissionRequest:
         new, old = self.sized("2", at, node), self.sized("1", at, node)
@@ -495,7 +497,7 @@ class TestNodeDeclaredFeatures:
         return build(objects)
 
     @pytest.mark.parametrize("at", ["container", "sidecar"])
-    async def test_every_node_resizes_what_keeps_running(self, chain: Chain, at: str) -> None:
+    async def test_resizing_running_containers_needs_no_node_feature(self, chain: Chain, at: str) -> None:
         await admit(chain, self.resize(at))
 
     @pytest.mark.parametrize(
@@ -506,7 +508,7 @@ class TestNodeDeclaredFeatures:
             ("pod step", "InPlacePodLevelResourcesVerticalScaling, InPlacePodVerticalScalingInitContainers"),
         ],
     )
-    async def test_for_the_rest_a_node_must_say_that_it_can(
+    async def test_other_resizes_need_declared_node_feature(
         self, objects: MemoryObjects, chain: Chain, at: str, features: str
     ) -> None:
         error = await refused(chain, self.resize(at))
@@ -537,7 +539,7 @@ async def test_pods_bear_the_zone_and_the_region_of_their_node(objects: MemoryOb
     assert "labels" not in (await admit(chain, request("pods", elsewhere, subresource="binding")))["metadata"]
 
 
-async def test_what_needs_a_quota_is_refused_without_one(objects: MemoryObjects, tmp_path: Path) -> None:
+async def test_limited_resource_requires_quota(objects: MemoryObjects, tmp_path: Path) -> None:
     scope = {"scopeName": "PriorityClass", "operator": "In", "values": ["vital"]}
     limited = [{"resource": "pods", "matchContains": ["pods"]}, {"resource": "pods", "matchScopes": [scope]}]
     quotas = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "ResourceQuotaConfiguration"}

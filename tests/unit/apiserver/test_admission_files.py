@@ -18,10 +18,10 @@ PLACES = "PodNodeSelector"
 TOLERATIONS = "PodTolerationRestriction"
 
 
-def configured(objects: MemoryObjects, folder: Path, name: str, configuration: Obj) -> Chain:
+def configured(objects: MemoryObjects, directory: Path, name: str, configuration: Obj) -> Chain:
     """A chain of one plugin."""
     head = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration"}
-    file = folder / "admission.json"
+    file = directory / "admission.json"
     file.write_text(json.dumps({**head, "plugins": [{"name": name, "configuration": configuration}]}))
     return only(objects, name, file=file)
 
@@ -35,8 +35,8 @@ SELECTORS = {"podNodeSelectorPluginConfig": {"clusterDefaultNodeSelector": "zone
 
 class TestPodNodeSelector:
     async def placed(self, chain: Chain, **selector: str) -> Obj:
-        made = await admit(chain, request("pods", pod(nodeSelector=selector)))
-        return dict(made["spec"]["nodeSelector"])
+        created = await admit(chain, request("pods", pod(nodeSelector=selector)))
+        return dict(created["spec"]["nodeSelector"])
 
     async def test_namespaces_without_annotation_get_the_default(self, objects: MemoryObjects, tmp_path: Path) -> None:
         chain = configured(objects, tmp_path, PLACES, SELECTORS)
@@ -58,7 +58,7 @@ class TestPodNodeSelector:
 class TestPodTolerationRestriction:
     A, B = ({"key": key, "operator": "Exists"} for key in "ab")
 
-    async def test_it_holds_where_a_namespace_says_nothing(self, objects: MemoryObjects, tmp_path: Path) -> None:
+    async def test_file_default_applies_to_unannotated_namespace(self, objects: MemoryObjects, tmp_path: Path) -> None:
         chain = configured(objects, tmp_path, TOLERATIONS, typed(TOLERATIONS, default=[self.A], whitelist=[self.A]))
         assert (await admit(chain, request("pods", pod())))["spec"]["tolerations"] == [self.A]
         other = request("pods", pod(tolerations=[self.B]))
@@ -82,7 +82,7 @@ class TestPodTolerationRestriction:
         ("ImagePolicyWebhook", {"imagePolicy": {"kubeConfigFile": "/none"}}, "/none"),
     ],
 )
-def test_a_mistake_in_the_file_ends_the_start(
+def test_invalid_file_fails_startup(
     objects: MemoryObjects, tmp_path: Path, name: str, configuration: Obj, complaint: str
 ) -> None:
     with pytest.raises(ValueError, match=f"--admission-control-config-file: .*{complaint}"):

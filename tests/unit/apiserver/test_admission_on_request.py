@@ -8,7 +8,7 @@ import pytest
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apiserver.admission.chain import Chain
-from apiserver.admission.options import ORDER
+from apiserver.admission.options import ALL_ORDERED_PLUGINS
 from apiserver.interfaces import Operation
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
@@ -28,7 +28,7 @@ def objects() -> MemoryObjects:
 
 def only(objects: MemoryObjects, *names: str, file: object = "") -> Chain:
     """A chain of only these plugins, so that no other one completes or refuses the object. `file` configures them."""
-    known = (one if isinstance(one, str) else one.name for one in ORDER)
+    known = (one if isinstance(one, str) else one.name for one in ALL_ORDERED_PLUGINS)
     others = ",".join(name for name in known if name not in names)
     chosen = f"--enable-admission-plugins={','.join(names)}", f"--disable-admission-plugins={others}"
     return build(objects, *chosen, f"--admission-control-config-file={file}")
@@ -39,8 +39,8 @@ def annotate(objects: MemoryObjects, **annotations: str) -> None:
     objects.put("namespaces", "web", metadata={"annotations": found}, status={"phase": "Active"})
 
 
-def test_they_are_off_until_asked_for(objects: MemoryObjects) -> None:
-    off = {one.name: one for one in ORDER if not isinstance(one, str) and not one.is_default}
+def test_plugins_are_off_by_default(objects: MemoryObjects) -> None:
+    off = {one.name: one for one in ALL_ORDERED_PLUGINS if not isinstance(one, str) and not one.enabled_by_default}
     assert len(off) == 12
     assert not off.keys() & {plugin.name for plugin in build(objects).plugins}
     for name, plugin in off.items():
@@ -58,7 +58,7 @@ def test_some_are_known_and_do_nothing(objects: MemoryObjects, caplog: pytest.Lo
     assert f"{name} is not implemented" in caplog.text
 
 
-async def test_everything_or_nothing_may_pass(objects: MemoryObjects) -> None:
+async def test_always_admit_and_always_deny(objects: MemoryObjects) -> None:
     await admit(only(objects, "AlwaysAdmit"), request("configmaps", SETTINGS))
     deny = only(objects, "AlwaysDeny")
     for operation in Operation:
@@ -70,20 +70,20 @@ async def test_everything_or_nothing_may_pass(objects: MemoryObjects) -> None:
 
 
 class TestNamespaceAutoProvision:
-    async def test_an_absent_namespace_is_made(self, objects: MemoryObjects) -> None:
+    async def test_missing_namespace_is_created(self, objects: MemoryObjects) -> None:
         chain = build(objects, "--enable-admission-plugins=NamespaceAutoProvision")
         await admit(chain, request("configmaps", SETTINGS, namespace="new"))
         assert objects.get(info("namespaces"), "", "new") is not None
 
-    async def test_one_that_the_cache_has_not_seen_stays_as_it_is(self, objects: MemoryObjects) -> None:
+    async def test_uncached_namespace_is_unchanged(self, objects: MemoryObjects) -> None:
         objects.hidden = {"web"}
         await admit(only(objects, "NamespaceAutoProvision"), request("configmaps", SETTINGS))
         assert objects.writes == 0
 
-    async def test_trying_out_makes_nothing(self, objects: MemoryObjects) -> None:
-        asked = request("configmaps", SETTINGS, namespace="new")
-        asked.dry_run = True
-        await admit(only(objects, "NamespaceAutoProvision"), asked)
+    async def test_dry_run_creates_nothing(self, objects: MemoryObjects) -> None:
+        requested = request("configmaps", SETTINGS, namespace="new")
+        requested.dry_run = True
+        await admit(only(objects, "NamespaceAutoProvision"), requested)
         assert objects.writes == 0
 
 
@@ -102,7 +102,7 @@ class TestAlwaysPullImages:
         volumes = [{"name": "v", "image": {"reference": "data", "pullPolicy": policy}}, {"name": "e", "emptyDir": {}}]
         return pod(containers=containers, initContainers=[{"name": "i", "image": image}], volumes=volumes)
 
-    async def test_images_are_asked_for_before_each_start(self, objects: MemoryObjects) -> None:
+    async def test_pull_policy_is_set_to_always(self, objects: MemoryObjects) -> None:
         spec = (await admit(only(objects, "AlwaysPullImages"), request("pods", self.made("a", "Never"))))["spec"]
         assert [one["imagePullPolicy"] for one in (*spec["containers"], *spec["initContainers"])] == ["Always"] * 2
         assert spec["volumes"][0]["image"]["pullPolicy"] == "Always"
@@ -110,13 +110,13 @@ class TestAlwaysPullImages:
     async def test_pods_that_run_already_change_with_new_images_only(self, objects: MemoryObjects) -> None:
         chain, old = only(objects, "AlwaysPullImages"), self.made("a", "Never")
         for image, policy in (("a", "Never"), ("b", "Always")):
-            asked = request("pods", self.made(image, "Never"), old=old, operation=Operation.UPDATE)
-            assert (await admit(chain, asked))["spec"]["containers"][0]["imagePullPolicy"] == policy
+            requested = request("pods", self.made(image, "Never"), old=old, operation=Operation.UPDATE)
+            assert (await admit(chain, requested))["spec"]["containers"][0]["imagePullPolicy"] == policy
 
-    async def test_whoever_changes_it_later_is_refused(self, objects: MemoryObjects) -> None:
-        asked = request("pods", pod(containers=[{"name": "c", "imagePullPolicy": "Never"}]))
+    async def test_later_pull_policy_change_is_denied(self, objects: MemoryObjects) -> None:
+        requested = request("pods", pod(containers=[{"name": "c", "imagePullPolicy": "Never"}]))
         with pytest.raises(StatusError) as caught:
-            await only(objects, "AlwaysPullImages").validate(asked)
+            await only(objects, "AlwaysPullImages").validate(requested)
         assert caught.value.message == (
             'pods "p" is forbidden: spec.containers[0].imagePullPolicy: Unsupported value: "Never": '
             'supported values: "Always"'
@@ -124,11 +124,11 @@ class TestAlwaysPullImages:
 
 
 class TestPodNodeSelector:
-    async def test_pods_go_where_their_namespace_belongs(self, objects: MemoryObjects) -> None:
+    async def test_pods_get_namespace_node_selector(self, objects: MemoryObjects) -> None:
         annotate(objects, node_selector="disk=ssd, zone = a")
         chain = only(objects, "PodNodeSelector")
-        made = await admit(chain, request("pods", pod(nodeSelector={"zone": "a", "cpu": "x"})))
-        assert made["spec"]["nodeSelector"] == {"disk": "ssd", "zone": "a", "cpu": "x"}
+        created = await admit(chain, request("pods", pod(nodeSelector={"zone": "a", "cpu": "x"})))
+        assert created["spec"]["nodeSelector"] == {"disk": "ssd", "zone": "a", "cpu": "x"}
         error = await refused(chain, request("pods", pod(nodeSelector={"zone": "b"})))
         assert (error.code, error.message) == (
             403,
@@ -164,14 +164,14 @@ async def test_pods_keep_others_off_nodes_only(objects: MemoryObjects) -> None:
     assert (await refused(chain, request("pods", apart("zone")))).code == 403
 
 
-async def test_who_asks_for_a_device_tolerates_its_taint(objects: MemoryObjects) -> None:
+async def test_extended_resource_adds_toleration(objects: MemoryObjects) -> None:
     amounts = {"requests": {"cpu": "1", "example.com/gpu": "1", "hugepages-2Mi": "2Mi"}}
     step = {"name": "i", "resources": {"requests": {"example.com/disk": "1"}}}
-    asked = request("pods", pod(containers=[{"name": "c", "resources": amounts}], initContainers=[step]))
+    requested = request("pods", pod(containers=[{"name": "c", "resources": amounts}], initContainers=[step]))
     chain = only(objects, "ExtendedResourceToleration")
     expected = [{"key": f"example.com/{x}", "operator": "Exists", "effect": "NoSchedule"} for x in ("disk", "gpu")]
-    assert (await admit(chain, asked))["spec"]["tolerations"] == expected
-    assert (await admit(chain, asked))["spec"]["tolerations"] == expected
+    assert (await admit(chain, requested))["spec"]["tolerations"] == expected
+    assert (await admit(chain, requested))["spec"]["tolerations"] == expected
 
 
 class TestPodTolerationRestriction:
@@ -180,22 +180,22 @@ class TestPodTolerationRestriction:
         return only(objects, "PodTolerationRestriction")
 
     async def tolerated(self, chain: Chain, *own: Obj, **spec: Any) -> list[Obj]:
-        made = await admit(chain, request("pods", pod(tolerations=list(own), **spec)))
-        return list(made["spec"]["tolerations"])
+        created = await admit(chain, request("pods", pod(tolerations=list(own), **spec)))
+        return list(created["spec"]["tolerations"])
 
     async def test_a_namespace_adds_its_own(self, objects: MemoryObjects, chain: Chain) -> None:
         annotate(objects, defaultTolerations='[{"key": "a", "operator": "Exists"}]')
         mine = {"key": "b", "operator": "Equal", "value": "c"}
         assert await self.tolerated(chain, mine) == [mine, {"key": "a", "operator": "Exists"}]
 
-    async def test_the_wider_one_stays(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_broader_toleration_is_kept(self, objects: MemoryObjects, chain: Chain) -> None:
         annotate(objects, defaultTolerations='[{"key": "a", "operator": "Exists"}]')
         narrow = {"key": "a", "operator": "Equal", "value": "c", "effect": "NoSchedule"}
         assert await self.tolerated(chain, narrow) == [{"key": "a", "operator": "Exists"}]
         everything = {"operator": "Exists"}
         assert await self.tolerated(chain, everything) == [everything]
 
-    async def test_who_has_asked_for_memory_may_stay_where_it_is_short(self, chain: Chain) -> None:
+    async def test_memory_request_tolerates_memory_pressure(self, chain: Chain) -> None:
         containers = [{"name": "c", "resources": {"requests": {"memory": "1Gi"}}}]
         assert await self.tolerated(chain, containers=containers) == [MEMORY_PRESSURE]
 

@@ -18,9 +18,14 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
 from apiserver.admission.chain import Chain
-from apiserver.admission.pod_security.plugin import PREFIX, LevelVersion, PodSecurityLevels, policy_of
+from apiserver.admission.pod_security.plugin import PREFIX, LevelVersion, PodSecurityLevels, parse_policy_labels
 from apiserver.admission.policies.store import PolicyBinding
-from apiserver.admission.policies.validating import FAILURES, PolicyDecision, PolicyResult, validate
+from apiserver.admission.policies.validating import (
+    VALIDATION_FAILURE_ANNOTATION,
+    PolicyDecision,
+    PolicyResult,
+    validate,
+)
 from apiserver.interfaces import AdmissionRequest, Operation, User
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
@@ -52,7 +57,7 @@ class TestPodSecurity:
         metadata = {"labels": {f"pod-security.kubernetes.io/{k.replace('_', '-')}": v for k, v in labels.items()}}
         objects.put("namespaces", "web", metadata=metadata)
 
-    async def test_without_labels_everything_goes(self, chain: Chain) -> None:
+    async def test_unlabeled_namespace_allows_all_pods(self, chain: Chain) -> None:
         await admit(chain, request("pods", pod(hostNetwork=True)))
 
     async def test_baseline(self, objects: MemoryObjects, chain: Chain) -> None:
@@ -99,18 +104,18 @@ class TestPodSecurity:
         error = await refused(strict, request("pods", bad, user=bob))
         assert 'violates PodSecurity "baseline:latest"' in error.message
         await admit(strict, request("pods", bad))  # JANE's
-        asked = request("pods", pod(), user=bob)
-        await admit(strict, asked)
-        assert asked.warnings[0].startswith('would violate PodSecurity "restricted:latest"')
+        requested = request("pods", pod(), user=bob)
+        await admit(strict, requested)
+        assert requested.warnings[0].startswith('would violate PodSecurity "restricted:latest"')
         self.label(objects, enforce="privileged", warn="privileged")
         await admit(strict, request("pods", bad, user=bob))
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
-        asked = request("namespaces", {"metadata": {"name": "free", "labels": labels}}, user=bob, namespace="")
-        await admit(strict, asked)
+        requested = request("namespaces", {"metadata": {"name": "free", "labels": labels}}, user=bob, namespace="")
+        await admit(strict, requested)
         ignored = (
             'namespace "free" is exempt from Pod Security, and the policy (enforce=restricted:latest) will be ignored'
         )
-        assert asked.warnings == [ignored]
+        assert requested.warnings == [ignored]
         for wrong in ({"enforce": "none"}, {"audit-version": "2"}, {"deny": "baseline"}):
             with pytest.raises(ValueError, match="--admission-control-config-file: "):
                 chain(**wrong)
@@ -136,22 +141,24 @@ class TestPodSecurity:
         self, objects: MemoryObjects, chain: Chain
     ) -> None:
         modest = {"runAsNonRoot": True, "allowPrivilegeEscalation": False, "seccompProfile": {"type": "RuntimeDefault"}}
-        asked = pod(containers=[{"name": "c", "image": "i", "securityContext": modest}])
+        requested = pod(containers=[{"name": "c", "image": "i", "securityContext": modest}])
         self.label(objects, enforce="restricted", enforce_version="v1.21")
-        await admit(chain, request("pods", asked))
+        await admit(chain, request("pods", requested))
         self.label(objects, enforce="restricted", enforce_version="v1.22")
-        assert "unrestricted capabilities" in (await refused(chain, request("pods", asked))).message
+        assert "unrestricted capabilities" in (await refused(chain, request("pods", requested))).message
 
-    def test_a_wrong_version_is_the_latest_whatever_the_file_says(self) -> None:
-        levels, wrong = policy_of({f"{PREFIX}enforce-version": "x"}, PodSecurityLevels(LevelVersion("baseline", 20)))
+    def test_invalid_version_means_latest(self) -> None:
+        levels, wrong = parse_policy_labels(
+            {f"{PREFIX}enforce-version": "x"}, PodSecurityLevels(LevelVersion("baseline", 20))
+        )
         assert (levels.enforce, len(wrong)) == (LevelVersion("baseline"), 1)
 
     async def test_warns_of_templates(self, objects: MemoryObjects, chain: Chain) -> None:
         self.label(objects, enforce="baseline")
         obj = {"metadata": {"name": "d"}, "spec": {"template": {"spec": {"hostNetwork": True}}}}
-        asked = request("deployments", obj, group="apps")
-        await admit(chain, asked)
-        assert asked.warnings == ['would violate PodSecurity "baseline:latest": host namespaces (hostNetwork=true)']
+        requested = request("deployments", obj, group="apps")
+        await admit(chain, requested)
+        assert requested.warnings == ['would violate PodSecurity "baseline:latest": host namespaces (hostNetwork=true)']
 
     async def test_warns_of_pods_that_are_there(self, objects: MemoryObjects, chain: Chain) -> None:
         for name in ("a", "b", "c"):
@@ -159,14 +166,14 @@ class TestPodSecurity:
         labels = {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}
         new = {"metadata": {"name": "web", **labels}}
         old = {"metadata": {"name": "web"}}
-        asked = request("namespaces", new, old=old, operation=Operation.UPDATE, namespace="")
-        await admit(chain, asked)
-        assert asked.warnings == [
+        requested = request("namespaces", new, old=old, operation=Operation.UPDATE, namespace="")
+        await admit(chain, requested)
+        assert requested.warnings == [
             'existing pods in namespace "web" violate the new PodSecurity enforce level "baseline:latest"',
             "a (and 2 other pods): host namespaces",
         ]
 
-    async def test_others_go_on_while_many_pods_are_checked(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_checking_many_pods_yields_to_event_loop(self, objects: MemoryObjects, chain: Chain) -> None:
         for number in range(100):
             objects.put("pods", f"p{number}", "web", spec={"containers": []})
         old, other = {"metadata": {"name": "web"}}, asyncio.ensure_future(asyncio.sleep(0))
@@ -188,11 +195,11 @@ class TestLimitRanger:
     async def test_completes_containers(self, objects: MemoryObjects, chain: Chain) -> None:
         self.limits(objects, default={"cpu": "1"}, defaultRequest={"cpu": "500m", "memory": "1Gi"})
         own = {"name": "d", "resources": {"requests": {"cpu": "2"}, "limits": {"cpu": "2"}}}
-        made = await admit(chain, request("pods", pod(containers=[{"name": "c"}, own])))
-        first, second = made["spec"]["containers"]
+        created = await admit(chain, request("pods", pod(containers=[{"name": "c"}, own])))
+        first, second = created["spec"]["containers"]
         assert first["resources"] == {"requests": {"cpu": "500m", "memory": "1Gi"}, "limits": {"cpu": "1"}}
         assert second["resources"] == {"requests": {"cpu": "2", "memory": "1Gi"}, "limits": {"cpu": "2"}}
-        assert made["metadata"]["annotations"]["kubernetes.io/limit-ranger"] == (
+        assert created["metadata"]["annotations"]["kubernetes.io/limit-ranger"] == (
             "LimitRanger plugin set: cpu, memory request for container c; cpu limit for container c; "
             "memory request for container d"
         )
@@ -202,8 +209,8 @@ class TestLimitRanger:
     ) -> None:
         self.limits(objects, defaultRequest={"cpu": "100m"})
         whole = {"limits": {"memory": "512Mi"}, "requests": {"memory": "512Mi"}}
-        made = await admit(chain, request("pods", pod(containers=[{"name": "c"}, {"name": "d"}], resources=whole)))
-        assert made["spec"]["resources"]["requests"] == {"cpu": "200m", "memory": "512Mi"}
+        created = await admit(chain, request("pods", pod(containers=[{"name": "c"}, {"name": "d"}], resources=whole)))
+        assert created["spec"]["resources"]["requests"] == {"cpu": "200m", "memory": "512Mi"}
 
     @pytest.mark.parametrize(
         ("limit", "resources", "text"),
@@ -297,7 +304,7 @@ class TestCertificates:
     @pytest.mark.parametrize(
         ("subresource", "verb", "text"), [("approval", "approve", "approve"), ("status", "sign", "sign")]
     )
-    async def test_signers_name_who_may(
+    async def test_signer_permissions_are_required(
         self, objects: MemoryObjects, chain: Chain, subresource: str, verb: str, text: str
     ) -> None:
         error = await refused(chain, self.update(subresource, JANE))
@@ -314,7 +321,7 @@ class TestCertificates:
         objects.put("clusterrolebindings", "s", group=rbac, roleRef=role, subjects=[{"kind": "User", "name": "jane"}])
         await admit(chain, self.update(subresource, JANE))
 
-    async def test_no_signer_makes_masters(self, chain: Chain) -> None:
+    async def test_csr_for_system_masters_is_denied(self, chain: Chain) -> None:
         error = await refused(chain, self.asking("system:masters"))
         assert error.message.endswith(
             "use of kubernetes.io/kube-apiserver-client signer with system:masters group is not allowed"
@@ -324,8 +331,8 @@ class TestCertificates:
     def asking(self, group: str) -> AdmissionRequest:
         subject = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, group)])
         key = ec.generate_private_key(ec.SECP256R1())
-        made = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
-        text = base64.b64encode(made.public_bytes(serialization.Encoding.PEM)).decode()
+        created = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
+        text = base64.b64encode(created.public_bytes(serialization.Encoding.PEM)).decode()
         spec = {"signerName": "kubernetes.io/kube-apiserver-client", "request": text}
         obj = {"metadata": {"name": "x"}, "spec": spec}
         return request("certificatesigningrequests", obj, group=self.GROUP, namespace="")
@@ -374,8 +381,8 @@ class TestResourceQuota:
 
     async def test_two_at_once_do_not_take_the_same_piece(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"count/configmaps": "1"})
-        asked = [request("configmaps", {"metadata": {"name": name}}) for name in ("a", "b")]
-        results = await asyncio.gather(*(admit(chain, one) for one in asked), return_exceptions=True)
+        requested = [request("configmaps", {"metadata": {"name": name}}) for name in ("a", "b")]
+        results = await asyncio.gather(*(admit(chain, one) for one in requested), return_exceptions=True)
         assert sum(isinstance(result, StatusError) for result in results) == 1
         assert self.used(objects) == {"count/configmaps": "1"}
 
@@ -395,13 +402,13 @@ class TestResourceQuota:
                     return await objects.update(*about)
 
         monkeypatch.setattr(objects, "update_raw", swap)
-        asked = [admit(chain, request("configmaps", {"metadata": {"name": "m"}})) for _ in range(23)]
-        answers = await asyncio.gather(*asked, return_exceptions=True)
-        assert ["exceeded quota" in str(one) for one in answers] == [False] * 20 + [True] * 3
+        requested = [admit(chain, request("configmaps", {"metadata": {"name": "m"}})) for _ in range(23)]
+        responses = await asyncio.gather(*requested, return_exceptions=True)
+        assert ["exceeded quota" in str(one) for one in responses] == [False] * 20 + [True] * 3
         assert (self.used(objects), tries) == ({"count/configmaps": "20"}, 1)
 
     @pytest.mark.parametrize("is_lost", [False, True])
-    async def test_nobody_is_charged_twice_if_a_request_ends_or_the_stores_answer_is_lost(
+    async def test_abort_or_lost_response_does_not_double_charge(
         self, objects: MemoryObjects, chain: Chain, monkeypatch: pytest.MonkeyPatch, is_lost: bool
     ) -> None:
         self.quota(objects, {"pods": "3"})
@@ -409,18 +416,18 @@ class TestResourceQuota:
         async def troubled(*about: Any) -> None:
             await asyncio.sleep(0)
             await objects.update(*about)
-            asked[0].cancel()
+            requested[0].cancel()
             await asyncio.sleep(0)
             if is_lost:
                 raise TimeoutError
 
         monkeypatch.setattr(objects, "update_raw", troubled)
-        asked = [asyncio.ensure_future(admit(chain, request("pods", pod()))) for _ in range(3)]
-        answers = await asyncio.gather(*asked, return_exceptions=True)
-        assert [isinstance(one, BaseException) for one in answers] == [True, is_lost, is_lost]
+        requested = [asyncio.ensure_future(admit(chain, request("pods", pod()))) for _ in range(3)]
+        responses = await asyncio.gather(*requested, return_exceptions=True)
+        assert [isinstance(one, BaseException) for one in responses] == [True, is_lost, is_lost]
         assert self.used(objects) == {"pods": "3"}
 
-    async def test_what_a_second_quota_refuses_is_given_back(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_denial_by_second_quota_refunds_first(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"pods": "5"}, name="a")
         self.quota(objects, {"pods": "5"}, name="b")
         objects.put(
@@ -433,7 +440,7 @@ class TestResourceQuota:
         await refused(chain, request("pods", pod()))
         assert self.used(objects, "a") == {"pods": "0"}
 
-    async def test_containers_must_say_what_they_need(self, objects: MemoryObjects, chain: Chain) -> None:
+    async def test_quota_requires_container_resources(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"cpu": "1", "limits.memory": "1Gi"})
         error = await refused(chain, request("pods", pod()))
         assert error.message.endswith("failed quota: q: must specify cpu for: c; limits.memory for: c")
@@ -458,9 +465,7 @@ class TestResourceQuota:
         await admit(chain, request("pods", pod()))
         await refused(chain, request("pods", pod(priorityClassName="high")))
 
-    async def test_what_a_resizer_allocates_is_charged_even_beyond_the_quota(
-        self, objects: MemoryObjects, chain: Chain
-    ) -> None:
+    async def test_resizer_allocation_is_charged_beyond_quota(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"requests.storage": "2Gi"}, {"requests.storage": "1Gi"})
 
         def claim(**status: Any) -> Obj:
@@ -486,7 +491,7 @@ class TestResourceQuota:
         await refused(chain, request("services", service(3), old=service(2), operation=Operation.UPDATE))
         await admit(chain, request("services", service(3, "ClusterIP"), old=service(2), operation=Operation.UPDATE))
 
-    async def test_a_quota_that_is_deleted_while_a_request_waits_for_it_refuses_nothing(
+    async def test_quota_deleted_during_request_denies_nothing(
         self, objects: MemoryObjects, chain: Chain, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         for name in ("gone", "q"):
@@ -503,13 +508,13 @@ class TestResourceQuota:
 
     async def test_a_dry_run_takes_nothing(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"pods": "1"})
-        asked = request("pods", pod())
-        asked.dry_run = True
-        await admit(chain, asked)
+        requested = request("pods", pod())
+        requested.dry_run = True
+        await admit(chain, requested)
         assert self.used(objects) == {"pods": "0"}
 
 
-async def test_who_makes_the_collector_delete(objects: MemoryObjects) -> None:
+async def test_owner_references_require_permission(objects: MemoryObjects) -> None:
     shops = ResourceInfo("example.com", "v1", "Shop", "shops")
     chain = build(objects, "--enable-admission-plugins=OwnerReferencesPermissionEnforcement", custom=[shops])
     owner = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d", "uid": "u"}
@@ -543,7 +548,7 @@ async def test_external_addresses_can_be_forbidden(objects: MemoryObjects, chain
 
 async def test_the_audit_log_gets_all_that_policies_complain_of() -> None:
     result = PolicyResult([PolicyDecision("too small"), PolicyDecision(), PolicyDecision("too late")])
-    policy = SimpleNamespace(name="p", param_kind=None, judge=lambda _: result)
+    policy = SimpleNamespace(name="p", param_kind=None, evaluate=lambda _: result)
 
     class Policies:
         objects = None
@@ -551,11 +556,11 @@ async def test_the_audit_log_gets_all_that_policies_complain_of() -> None:
         async def invocations(self, request: AdmissionRequest) -> AsyncIterator[Any]:
             for name in [str(number) for number in range(30)]:
                 binding = PolicyBinding(name, {"validationActions": ["Audit"]})
-                yield SimpleNamespace(problem="", policy=policy, binding=binding, seen=request.info)
+                yield SimpleNamespace(config_error="", policy=policy, binding=binding, seen=request.info)
 
-    asked, unused = request("pods", pod()), SimpleNamespace()
-    asked.namespace = ""
-    await validate(Policies(), unused, asked)  # type: ignore[arg-type]
-    found = orjson.loads(asked.annotations[FAILURES])
+    requested, unused = request("pods", pod()), SimpleNamespace()
+    requested.namespace = ""
+    await validate(Policies(), unused, requested)  # type: ignore[arg-type]
+    found = orjson.loads(requested.annotations[VALIDATION_FAILURE_ANNOTATION])
     assert len(found) == 50
     assert [(one["binding"], one["expressionIndex"]) for one in found[:3]] == [("0", 0), ("0", 2), ("1", 0)]

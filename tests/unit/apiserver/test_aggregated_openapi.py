@@ -44,7 +44,7 @@ async def test_a_tag_stands_for_one_document_also_after_a_restart(path: str) -> 
     assert first == same != changed
 
 
-async def test_a_server_that_has_failed_once_is_asked_again() -> None:
+async def test_failed_server_is_retried() -> None:
     other = Other()
     other.status = 503
     assert b"/things" not in (await other.client.get(V2))[2]
@@ -58,6 +58,6 @@ async def test_a_server_that_hangs_holds_up_no_document_of_others(path: str) -> 
     other.answers.clear()
     waiting = asyncio.ensure_future(other.client.get(path))
     await other.asked.wait()
-    is_held_up = other.client._openapi._building.locked()
+    is_held_up = other.client._openapi._build_lock.locked()
     other.answers.set()
     assert ((await waiting)[0], is_held_up) == (200, False)

@@ -14,23 +14,28 @@ from msgspec.structs import replace
 
 from apimachinery import Obj, errors
 from apiserver.aggregation import backends as registration
-from apiserver.aggregation.availability import PASSED, AvailabilityController, available, unreachable
+from apiserver.aggregation.availability import (
+    PASSED,
+    AvailabilityController,
+    available_condition,
+    check_service_endpoints,
+)
 from apiserver.aggregation.backends import AggregatedServer, APIServiceIndex, backend_of
-from apiserver.aggregation.discovery_and_openapi import STALE, RemoteDiscovery, RemoteOpenApi, added
-from apiserver.aggregation.forwarding import AggregatorProxy, BackendTransport, escaped, identity
+from apiserver.aggregation.discovery_and_openapi import STALE, RemoteDiscovery, RemoteOpenApi, merge_v2_documents
+from apiserver.aggregation.forwarding import AggregatorProxy, BackendTransport, escape_header_key, identity_headers
 from apiserver.catalog import Catalog
 from apiserver.discovery.serve import from_legacy
 from apiserver.interfaces import User
-from apiserver.openapi.v2_document import mark
+from apiserver.openapi.v2_document import hash_definition
 from apiserver.proxy.target import Transport
 from apiserver.registry.metadata import with_changed_condition
 from apiserver.request.exchange import HttpExchange
 from apiserver.webhooks.service_resolver import Address
-from kinds.apiregistration.api_service import LOCAL
+from kinds.apiregistration.api_service import LOCAL_AVAILABLE_CONDITION
 from serving.client_certificates import RequestHeaderConfig
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
-from tests.unit.apiserver.test_redefinition import turns
+from tests.unit.apiserver.test_crd_updates import turns
 
 GROUP = "apiregistration.k8s.io"
 
@@ -75,19 +80,19 @@ def test_a_certificate_that_is_missing_is_named_at_the_start(make: Callable[...,
         ),
     ],
 )
-def test_why_a_server_cannot_be_asked(service: Obj | None, slices: list[Obj], reason: str, message: str) -> None:
-    assert unreachable(BACKEND, service, slices) == available("False", reason, message)
+def test_unavailability_reasons(service: Obj | None, slices: list[Obj], reason: str, message: str) -> None:
+    assert check_service_endpoints(BACKEND, service, slices) == available_condition("False", reason, message)
 
 
-def test_servers_that_can_be_asked() -> None:
-    assert unreachable(BACKEND, SERVICE, [UNREADY, SLICE]) is None
-    assert unreachable(BACKEND, {"spec": {"type": "ExternalName"}}, []) is None
+def test_available_servers() -> None:
+    assert check_service_endpoints(BACKEND, SERVICE, [UNREADY, SLICE]) is None
+    assert check_service_endpoints(BACKEND, {"spec": {"type": "ExternalName"}}, []) is None
 
 
-def test_the_condition_tells_since_when() -> None:
-    first = with_changed_condition(api_service(), available("False", "A", "a"), 0.0)
+def test_condition_has_transition_time() -> None:
+    first = with_changed_condition(api_service(), available_condition("False", "A", "a"), 0.0)
     assert first is not None
-    second = with_changed_condition(first, available("False", "B", "b"), 60.0)
+    second = with_changed_condition(first, available_condition("False", "B", "b"), 60.0)
     assert second is not None
     (condition,) = second["status"]["conditions"]
     assert (condition["reason"], condition["lastTransitionTime"]) == ("B", "1970-01-01T00:00:00Z")
@@ -101,7 +106,7 @@ def stored(objects: MemoryObjects, obj: Obj) -> None:
     objects.put("apiservices", obj["metadata"]["name"], "", GROUP, spec=obj["spec"], status=obj.get("status", {}))
 
 
-def test_whose_a_request_is() -> None:
+def test_request_routing() -> None:
     objects = MemoryObjects()
     backends = APIServiceIndex(objects)
     path = "/apis/g.example/v1"
@@ -124,36 +129,36 @@ def test_groups_and_versions_come_by_priority() -> None:
     for obj in registration.desired_api_services(Catalog()).values():
         stored(objects, obj)
     own = Catalog().groups()
-    assert backends.order(own) == own
+    assert backends.sort_groups(own) == own
     stored(objects, api_service("a.example", "v1beta1", 10, groupPriorityMinimum=17450))
     stored(objects, api_service("a.example", "v1", 5, groupPriorityMinimum=100))
-    names = [group for group, _ in backends.order(own)]
+    names = [group for group, _ in backends.sort_groups(own)]
     assert names.index("autoscaling") < names.index("a.example") < names.index("batch")
-    assert dict(backends.order(own))["a.example"] == ["v1beta1", "v1"]
+    assert dict(backends.sort_groups(own))["a.example"] == ["v1beta1", "v1"]
 
 
-def test_what_is_kept_automatically() -> None:
-    wanted = registration.desired_api_services(Catalog())
-    apps = wanted["v1.apps"]
-    assert apps["metadata"]["labels"] == {registration.LABEL: "onstart"}
+def test_automanaged_apiservices() -> None:
+    expected = registration.desired_api_services(Catalog())
+    apps = expected["v1.apps"]
+    assert apps["metadata"]["labels"] == {registration.AUTOMANAGED_LABEL: "onstart"}
     changed = {**apps, "spec": {**apps["spec"], "versionPriority": 1}}
-    assert registration.repaired(changed, apps, starting=False) is None
-    assert registration.repaired(changed, apps, starting=True) == apps
+    assert registration.reconcile_api_service(changed, apps, starting=False) is None
+    assert registration.reconcile_api_service(changed, apps, starting=True) == apps
     theirs = {**changed, "metadata": {"name": "v1.apps"}}
-    assert registration.repaired(theirs, apps, starting=True) is None
-    custom = {"metadata": {"name": "v1.gone", "labels": {registration.LABEL: "true"}}, "spec": {}}
-    assert registration.superfluous(custom, set(wanted), starting=False)
-    assert not registration.superfluous(apps, set(wanted), starting=True)
-    assert not registration.superfluous({"metadata": {"name": "x"}, "spec": {}}, set(wanted), starting=True)
+    assert registration.reconcile_api_service(theirs, apps, starting=True) is None
+    custom = {"metadata": {"name": "v1.gone", "labels": {registration.AUTOMANAGED_LABEL: "true"}}, "spec": {}}
+    assert registration.is_obsolete(custom, set(expected), starting=False)
+    assert not registration.is_obsolete(apps, set(expected), starting=True)
+    assert not registration.is_obsolete({"metadata": {"name": "x"}, "spec": {}}, set(expected), starting=True)
 
 
-async def test_an_apiservice_goes_that_the_cache_learns_of_after_its_kinds_are_gone() -> None:
+async def test_late_seen_apiservice_without_resources_is_deleted() -> None:
     """Their definition was deleted right after it was made."""
     objects = MemoryObjects()
     keeping = registration.AutoRegisterController(objects, Catalog([]), objects.clock)
     running = asyncio.ensure_future(keeping.run())
     await keeping.complete.wait()
-    late = {"labels": {registration.LABEL: registration.ALWAYS}}
+    late = {"labels": {registration.AUTOMANAGED_LABEL: registration.ALWAYS}}
     objects.put("apiservices", "v1.g.example", "", GROUP, metadata=late, spec={"group": "g.example", "version": "v1"})
     await turns()
     running.cancel()
@@ -162,14 +167,14 @@ async def test_an_apiservice_goes_that_the_cache_learns_of_after_its_kinds_are_g
 
 def test_users_in_headers() -> None:
     user = User("u", ("g", "h"), "7", {"scopes/x y": ("a",)})
-    assert identity(user) == [
+    assert identity_headers(user) == [
         (b"X-Remote-User", b"u"),
         (b"X-Remote-Uid", b"7"),
         (b"X-Remote-Group", b"g"),
         (b"X-Remote-Group", b"h"),
         (b"X-Remote-Extra-scopes%2Fx%20y", b"a"),
     ]
-    assert escaped("plain-1.a") == "plain-1.a"
+    assert escape_header_key("plain-1.a") == "plain-1.a"
 
 
 def test_legacy_discovery_as_an_entry_of_the_aggregated_form() -> None:
@@ -188,7 +193,7 @@ def test_documents_are_joined() -> None:
     def reference(name: str) -> Obj:
         return {"$ref": f"#/definitions/{name}"}
 
-    own = {"Meta": mark({"type": "object"}), "Spec": mark({"type": "string"})}
+    own = {"Meta": hash_definition({"type": "object"}), "Spec": hash_definition({"type": "string"})}
     kinds = {"type": "object", "x-kubernetes-group-version-kind": [{"kind": "Meta"}]}
     definitions = {
         "Thing": {"properties": {"meta": reference("Meta"), "spec": reference("Spec")}},
@@ -197,7 +202,7 @@ def test_documents_are_joined() -> None:
         "Unused": {},
     }
     other = {"paths": {"/apis/g/v1/things": reference("Thing"), "/apis/g/v12": {}}, "definitions": definitions}
-    found = added(own, [("/apis/g/v1", other)])
+    found = merge_v2_documents(own, [("/apis/g/v1", other)])
     assert set(found.paths) == {"/apis/g/v1/things"}
     assert set(found.definitions) == {"Thing", "Spec_v2"}
     assert found.definitions["Thing"]["properties"] == {"meta": reference("Meta"), "spec": reference("Spec_v2")}
@@ -212,12 +217,12 @@ def test_parameters_that_operations_share_come_with_them() -> None:
     }
     operation = {"parameters": [{"$ref": "#/parameters/limit-1"}, {"$ref": "#/parameters/body-2"}]}
     other = {"paths": {"/apis/g/v1/things": operation}, "parameters": shared, "definitions": {"Options": {}}}
-    found = added({}, [("/apis/g/v1", other)])
+    found = merge_v2_documents({}, [("/apis/g/v1", other)])
     assert set(found.parameters) == {"limit-1", "body-2"}
     assert set(found.definitions) == {"Options"}
 
 
-class Recorded(BackendTransport):
+class RecordingTransport(BackendTransport):
     """A server that answers 200 to every request and remembers the headers."""
 
     def __init__(self, answer: bytes = b"{}") -> None:
@@ -235,7 +240,7 @@ class Recorded(BackendTransport):
         return httpx.AsyncClient(transport=httpx.MockTransport(answer))
 
 
-class HangsForOne(Recorded):
+class HangsForOne(RecordingTransport):
     async def get(self, backend: AggregatedServer, *_: Any, **__: Any) -> httpx.Response:
         if backend.group == "hangs.example":
             await asyncio.Event().wait()
@@ -255,14 +260,14 @@ async def test_a_server_that_hangs_does_not_delay_the_check_of_another() -> None
     assert [one["spec"]["group"] for one in objects.list(registration.APISERVICES) if one["status"]] == ["g.example"]
 
 
-async def test_an_api_that_has_become_local_says_so_though_the_first_write_fails(
+async def test_local_apiservice_status_is_retried(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("apiserver.aggregation.availability.FIRST_RETRY_SECONDS", 0.0)
-    objects, down = MemoryObjects(), available("False", "ServiceNotFound", "")
+    objects, down = MemoryObjects(), available_condition("False", "ServiceNotFound", "")
     stored(objects, {**api_service(service=None), "status": {"conditions": [down]}})
     running = asyncio.ensure_future(
-        AvailabilityController(objects, APIServiceIndex(objects), Recorded(), objects.clock).run()
+        AvailabilityController(objects, APIServiceIndex(objects), RecordingTransport(), objects.clock).run()
     )
     with monkeypatch.context() as outage:
         outage.setattr(objects, "update_raw", AsyncMock(side_effect=errors.internal("the store does not answer")))
@@ -270,7 +275,7 @@ async def test_an_api_that_has_become_local_says_so_though_the_first_write_fails
     await turns()
     running.cancel()
     (found,) = objects.list(registration.APISERVICES)
-    assert found["status"]["conditions"][0].items() >= LOCAL.items()
+    assert found["status"]["conditions"][0].items() >= LOCAL_AVAILABLE_CONDITION.items()
 
 
 async def test_a_server_that_hangs_does_not_delay_the_discovery_of_another() -> None:
@@ -284,8 +289,8 @@ async def test_a_server_that_hangs_does_not_delay_the_discovery_of_another() -> 
     assert (discovery.version("g.example", "v1") or {})["freshness"] == "Current"
 
 
-async def test_a_discovery_document_that_could_not_be_read_is_soon_asked_for_again() -> None:
-    objects, transport, clock = MemoryObjects(), Recorded(b"starting"), ManualClock()
+async def test_failed_discovery_is_retried_soon() -> None:
+    objects, transport, clock = MemoryObjects(), RecordingTransport(b"starting"), ManualClock()
     stored(objects, {**api_service(), "status": {"conditions": [PASSED]}})
     discovery = RemoteDiscovery(APIServiceIndex(objects), transport, clock)
     running = asyncio.ensure_future(discovery.run())
@@ -298,16 +303,18 @@ async def test_a_discovery_document_that_could_not_be_read_is_soon_asked_for_aga
     assert (discovery.version("g.example", "v1") or {})["freshness"] == "Current"
 
 
-async def test_a_discovery_document_that_is_none_ends_nothing() -> None:
+async def test_invalid_discovery_is_not_fatal() -> None:
     objects = MemoryObjects()
-    discovery = RemoteDiscovery(APIServiceIndex(objects), Recorded(b'{"resources":[{"kind":"X"}]}'), objects.clock)
+    discovery = RemoteDiscovery(
+        APIServiceIndex(objects), RecordingTransport(b'{"resources":[{"kind":"X"}]}'), objects.clock
+    )
     await discovery._refresh(replace(BACKEND, available=True))
     assert discovery._documents[BACKEND.group, BACKEND.version]["freshness"] == STALE
 
 
 async def test_the_schemas_of_a_server_are_read_again_when_its_pods_are_replaced() -> None:
     """It stays available during a rolling update, so its APIService does not change."""
-    objects, transport = MemoryObjects(), Recorded(b'{"release":1}')
+    objects, transport = MemoryObjects(), RecordingTransport(b'{"release":1}')
     stored(objects, api_service())
     documents = RemoteOpenApi(APIServiceIndex(objects), transport)
     assert await documents.v3("g.example", "v1") == b'{"release":1}'
@@ -319,14 +326,14 @@ async def test_the_schemas_of_a_server_are_read_again_when_its_pods_are_replaced
 
 
 async def test_two_ports_of_a_service_have_their_own_schemas() -> None:
-    documents = RemoteOpenApi(APIServiceIndex(MemoryObjects()), transport := Recorded())
+    documents = RemoteOpenApi(APIServiceIndex(MemoryObjects()), transport := RecordingTransport())
     for port in (443, 8443):
         transport.answer = b'{"port":%d}' % port
         assert await documents._fetch(replace(BACKEND, port=port), "/openapi/v2") == transport.answer
 
 
-async def test_a_client_cannot_say_who_it_is_in_headers_of_the_front_proxy() -> None:
-    transport, gone = Recorded(), asyncio.Event()
+async def test_front_proxy_headers_cannot_be_spoofed() -> None:
+    transport, gone = RecordingTransport(), asyncio.Event()
     believed = RequestHeaderConfig(("x-user",), ("x-uid",), ("x-group",), ("x-more-",))
     claims = {"X-User": "root", "X-Uid": "0", "X-Group": "system:masters", "X-More-Scopes": "all", "X-Remote-User": "r"}
     sent = [(b"x-kept", b"1"), *((name.lower().encode(), value.encode()) for name, value in claims.items())]
@@ -349,7 +356,7 @@ async def test_a_client_cannot_say_who_it_is_in_headers_of_the_front_proxy() -> 
 
 @pytest.mark.parametrize(("reject_redirects", "status"), [(True, 502), (False, 302)])
 async def test_a_redirect_of_an_aggregated_server_is_rejected(reject_redirects: bool, status: int) -> None:
-    class Redirects(Recorded):
+    class Redirects(RecordingTransport):
         async def client(self, backend: Any) -> httpx.AsyncClient:
             response = httpx.Response(302, headers={"location": "https://example.com/"}, stream=httpx.ByteStream(b""))
             return httpx.AsyncClient(transport=httpx.MockTransport(lambda _: response))

@@ -16,7 +16,7 @@ import pytest
 
 from apimachinery import Obj
 from apiserver.audit.backends import BatchOptions, BufferedBackend, LogBackend, Truncation, WebhookBackend
-from apiserver.audit.flags import declare
+from apiserver.audit.flags import add_flags
 from apiserver.audit.log_file import MEGABYTE, RotatedFile, RotationPolicy, StandardOutput
 from apiserver.audit.options import build
 from component_base.flags import FlagSet, Values
@@ -31,8 +31,8 @@ def event(number: int = 0, **more: Any) -> Obj:
     return {"auditID": str(number), "stage": "ResponseComplete", "verb": "get", "user": {}, "requestURI": "/", **more}
 
 
-def names(folder: Path) -> list[str]:
-    return sorted(path.name for path in folder.iterdir())
+def names(directory: Path) -> list[str]:
+    return sorted(path.name for path in directory.iterdir())
 
 
 # -- Files
@@ -67,7 +67,7 @@ def test_two_writers_of_one_file_lose_nothing(tmp_path: Path) -> None:
         file.close()
 
 
-def test_a_file_that_somebody_moves_is_made_anew(tmp_path: Path) -> None:
+def test_moved_file_is_recreated(tmp_path: Path) -> None:
     file = RotatedFile(tmp_path / "audit.log", RotationPolicy(), ManualClock(NOW))
     file.write(b"one\n")
     (tmp_path / "audit.log").rename(tmp_path / "old")
@@ -76,16 +76,16 @@ def test_a_file_that_somebody_moves_is_made_anew(tmp_path: Path) -> None:
     file.close()
 
 
-def test_old_files_go_by_number_and_by_age(tmp_path: Path) -> None:
+def test_retention_by_count_and_age(tmp_path: Path) -> None:
     clock = ManualClock(NOW)
     for stamp in ("2026-01-02T03-00-00.000", "2026-01-01T03-00-00.000", "2025-12-01T00-00-00.000"):
         (tmp_path / f"audit-{stamp}.log").write_bytes(b"old")
     (tmp_path / "audit-notes.log").write_bytes(b"not ours")
     file = RotatedFile(tmp_path / "audit.log", RotationPolicy(max_age=7, max_backups=0), clock)
-    file.tidy()
+    file.clean_up_backups()
     assert "audit-2025-12-01T00-00-00.000.log" not in names(tmp_path)
     assert "audit-2026-01-01T03-00-00.000.log" in names(tmp_path)
-    RotatedFile(tmp_path / "audit.log", RotationPolicy(max_age=0, max_backups=1), clock).tidy()
+    RotatedFile(tmp_path / "audit.log", RotationPolicy(max_age=0, max_backups=1), clock).clean_up_backups()
     assert names(tmp_path) == ["audit-2026-01-02T03-00-00.000.log", "audit-notes.log", "audit.log"]
     file.close()
 
@@ -94,13 +94,13 @@ def test_old_files_may_be_compressed(tmp_path: Path) -> None:
     name = "audit-2026-01-02T03-00-00.000.log"
     (tmp_path / name).write_bytes(b"old\n")
     file = RotatedFile(tmp_path / "audit.log", RotationPolicy(compress=True), ManualClock(NOW))
-    file.tidy()
+    file.clean_up_backups()
     assert names(tmp_path) == [f"{name}.gz", "audit.log"]
     assert gzip.decompress((tmp_path / f"{name}.gz").read_bytes()) == b"old\n"
     file.close()
 
 
-def test_a_line_that_the_disk_had_no_room_for_spoils_only_itself(tmp_path: Path) -> None:
+def test_full_disk_corrupts_only_one_line(tmp_path: Path) -> None:
     file = RotatedFile(tmp_path / "audit.log", RotationPolicy(), ManualClock(NOW))
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (5, limits[1]))
@@ -124,8 +124,8 @@ class Unwritable(StandardOutput):
 
 
 @pytest.mark.parametrize("is_strict", [False, True])
-def test_only_a_strict_log_tells_of_what_it_could_not_write(is_strict: bool) -> None:
-    assert LogBackend(Unwritable(), None, is_strict).take(event()) is not is_strict
+def test_only_strict_mode_reports_write_failures(is_strict: bool) -> None:
+    assert LogBackend(Unwritable(), None, is_strict).process_event(event()) is not is_strict
 
 
 def test_an_event_that_is_too_large_loses_its_bodies_and_then_itself() -> None:
@@ -160,11 +160,11 @@ async def settle() -> None:
         await asyncio.sleep(0)
 
 
-async def test_a_batch_goes_when_it_is_full_or_has_waited() -> None:
+async def test_batch_flushes_when_full_or_due() -> None:
     sent, clock = Sent(), ManualClock(NOW)
-    batches = sent.batches_of(BatchOptions(buffer=10, most=2, wait=30), clock)
+    batches = sent.batches_of(BatchOptions(buffer_size=10, max_size=2, max_wait=30), clock)
     for number in range(3):
-        batches.take(event(number))
+        batches.process_event(event(number))
     await settle()
     assert sent.batches == [["0", "1"]]
     clock.advance(30)
@@ -173,17 +173,17 @@ async def test_a_batch_goes_when_it_is_full_or_has_waited() -> None:
     await batches.close()
 
 
-async def test_what_waits_is_sent_at_the_end_and_too_much_is_dropped() -> None:
+async def test_shutdown_flushes_and_overflow_drops() -> None:
     sent = Sent()
-    batches = sent.batches_of(BatchOptions(buffer=2, most=2, wait=30), ManualClock(NOW))
+    batches = sent.batches_of(BatchOptions(buffer_size=2, max_size=2, max_wait=30), ManualClock(NOW))
     for number in range(3):
-        batches.take(event(number))
+        batches.process_event(event(number))
     await batches.close()
     assert sent.batches == [["0", "1"]]
     assert sent.is_closed
 
 
-async def test_others_go_on_while_one_batch_waits_for_its_answer() -> None:
+async def test_pending_batch_does_not_block_others() -> None:
     sent, answered = Sent(), asyncio.Event()
 
     async def send(batch: Sequence[bytes]) -> None:
@@ -191,9 +191,11 @@ async def test_others_go_on_while_one_batch_waits_for_its_answer() -> None:
         await answered.wait()
         sent.batches.append([])
 
-    batches = BufferedBackend("test", send, sent.close, None, BatchOptions(buffer=2, most=1, wait=30), ManualClock(NOW))
+    batches = BufferedBackend(
+        "test", send, sent.close, None, BatchOptions(buffer_size=2, max_size=1, max_wait=30), ManualClock(NOW)
+    )
     for number in range(3):
-        batches.take(event(number))
+        batches.process_event(event(number))
         await settle()
     assert sent.batches == [["0"], ["1"], ["2"]]
     answered.set()
@@ -203,10 +205,10 @@ async def test_others_go_on_while_one_batch_waits_for_its_answer() -> None:
 
 async def test_batches_are_no_larger_than_allowed_and_no_more_often() -> None:
     sent, clock = Sent(), ManualClock(NOW)
-    options = BatchOptions(buffer=10, most=4, wait=1, per_second=1, burst=1)
+    options = BatchOptions(buffer_size=10, max_size=4, max_wait=1, per_second=1, burst=1)
     batches = sent.batches_of(options, clock, Truncation(1000, 2 * len(orjson.dumps(event()))))
     for number in range(4):
-        batches.take(event(number))
+        batches.process_event(event(number))
     await settle()
     assert sent.batches == [["0", "1"]]
     for _ in range(2):
@@ -216,7 +218,7 @@ async def test_batches_are_no_larger_than_allowed_and_no_more_often() -> None:
     await batches.close()
 
 
-async def test_a_webhook_gets_lists_and_is_asked_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_webhook_gets_lists_and_retries(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     config = {
         "clusters": [{"name": "c", "cluster": {"server": "http://audit.test/take"}}],
         "users": [{"name": "u", "user": {"token": "secret"}}],
@@ -224,19 +226,19 @@ async def test_a_webhook_gets_lists_and_is_asked_again(tmp_path: Path, monkeypat
         "current-context": "x",
     }
     (tmp_path / "kubeconfig").write_text(json.dumps(config))
-    clock, asked = ManualClock(NOW), []
+    clock, requested = ManualClock(NOW), []
 
     def answer(request: httpx.Request) -> httpx.Response:
-        asked.append((request.headers["authorization"], json.loads(request.content)))
-        return httpx.Response(500 if len(asked) == 1 else 200)
+        requested.append((request.headers["authorization"], json.loads(request.content)))
+        return httpx.Response(500 if len(requested) == 1 else 200)
 
     hook = WebhookBackend(str(tmp_path / "kubeconfig"), 0.0, clock)
     monkeypatch.setattr(hook._server, "_client", httpx.AsyncClient(transport=httpx.MockTransport(answer)))
     await hook.send([b'{"auditID":"1"}', b'{"auditID":"2"}'])
-    assert [token for token, _ in asked] == ["Bearer secret"] * 2
-    assert asked[0][1] == asked[1][1]
-    assert (asked[1][1]["kind"], asked[1][1]["apiVersion"]) == ("EventList", "audit.k8s.io/v1")
-    assert [one["auditID"] for one in asked[1][1]["items"]] == ["1", "2"]
+    assert [token for token, _ in requested] == ["Bearer secret"] * 2
+    assert requested[0][1] == requested[1][1]
+    assert (requested[1][1]["kind"], requested[1][1]["apiVersion"]) == ("EventList", "audit.k8s.io/v1")
+    assert [one["auditID"] for one in requested[1][1]["items"]] == ["1", "2"]
     await hook.close()
 
 
@@ -245,7 +247,7 @@ async def test_a_webhook_gets_lists_and_is_asked_again(tmp_path: Path, monkeypat
 
 def values(*arguments: str) -> Values:
     flags = FlagSet("test", "")
-    declare(flags)
+    add_flags(flags)
     return flags.parse_or_raise(arguments)
 
 
@@ -258,13 +260,13 @@ def test_nothing_is_audited_without_a_policy_or_without_a_place(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("name", ["audit-log-version", "audit-webhook-version"])
-def test_other_versions_are_refused(name: str) -> None:
+def test_other_versions_are_rejected(name: str) -> None:
     with pytest.raises(ValueError, match=f"--{name}"):
         build(values(f"--{name}=audit.k8s.io/v1beta1"), ManualClock(NOW))
 
 
 @pytest.mark.parametrize("flag", ["audit-log-batch-throttle-burst", "audit-webhook-batch-throttle-qps"])
-def test_batches_that_would_never_be_sent_are_refused(flag: str) -> None:
+def test_invalid_batch_options_are_rejected(flag: str) -> None:
     others = "--audit-log-mode=batch", "--audit-log-batch-throttle-enable", "--audit-log-batch-throttle-qps=1"
     with pytest.raises(ValueError, match=f"--{flag}: must be a positive number"):
         build(values(*others, "--audit-log-batch-throttle-burst=1", f"--{flag}=0"), ManualClock(NOW))

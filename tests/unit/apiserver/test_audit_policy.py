@@ -77,7 +77,7 @@ def test_paths_may_end_in_a_star(spec: str, fits: bool) -> None:
     assert level(rule, path("/healthz/etcd")) is (Level.METADATA if fits else Level.NONE)
 
 
-def test_rules_about_users_do_not_fit_where_nobody_is_known() -> None:
+def test_user_rules_skip_unauthenticated_requests() -> None:
     assert level("{level: Metadata, users: [alice]}", pods(), None) is Level.NONE
     assert level("{level: Metadata, userGroups: [writers]}", pods(), None) is Level.NONE
     assert level("{level: Metadata, verbs: [get]}", pods(), None) is Level.METADATA
@@ -120,7 +120,7 @@ def test_stages_are_left_out_by_the_policy_and_by_the_rule() -> None:
         (f"{HEAD}rules:\n- {{level: Metadata, resources: [{{resourceNames: [a]}}]}}\n", "at least one resource"),
     ],
 )
-def test_what_is_wrong_in_a_policy_is_said(text: str, said: str) -> None:
+def test_policy_errors_are_reported(text: str, said: str) -> None:
     with pytest.raises(ValueError) as refused:
         load(text)
     assert said in str(refused.value)

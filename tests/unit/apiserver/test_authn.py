@@ -31,7 +31,7 @@ from apiserver.tokens import options as tokens
 from component_base import certificate_chains, jwt
 from component_base.clock import Clock
 from component_base.flags import FlagSet, Values
-from component_base.pki import CertificateAuthority, Usage, common_name, signing_key_pair, subject_name
+from component_base.pki import CertificateAuthority, Usage, common_name, generate_signing_key_pair, subject_name
 from component_base.rng import system_rng
 from serving import client_certificates
 from tests.manual_clock import ManualClock
@@ -43,7 +43,7 @@ ISSUER = "https://kubernetes.default.svc.cluster.local"
 def values_of(*arguments: str) -> Values:
     flags = FlagSet("apiserver", "")
     for package in (authn, authz, tokens):
-        package.declare(flags)
+        package.add_flags(flags)
     return flags.parse_or_raise(arguments)
 
 
@@ -124,7 +124,7 @@ class TestCertificates:
         assert (user.name, user.groups) == ("jane", ("dev", "ops", "system:authenticated"))
         assert user.extra["authentication.kubernetes.io/credential-id"][0].startswith("X509SHA256=")
 
-    async def test_an_expired_one_is_refused_on_a_living_connection(
+    async def test_expired_certificate_is_rejected_on_open_connection(
         self, chain: RequestAuthenticator, authority: CertificateAuthority, clock: ManualClock
     ) -> None:
         credentials = Credentials({}, der(authority.issue("jane", days=1).certificate))
@@ -132,7 +132,7 @@ class TestCertificates:
         clock.advance(2 * 86400)
         assert (await refused(chain, credentials)).code == 401
 
-    async def test_a_thousand_nodes_that_ask_in_turn_have_their_signatures_checked_once(
+    async def test_certificate_verification_is_cached_for_thousand_nodes(
         self, chain: RequestAuthenticator, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         nodes = [der(authority.issue(f"system:node:n{number}", ["system:nodes"]).certificate) for number in range(1000)]
@@ -194,7 +194,7 @@ class TestCertificates:
         certificate = der(proxies.issue("somebody").certificate)
         assert (await refused(chain, Credentials({"x-remote-user": "joe"}, certificate))).code == 401
 
-    async def test_a_proxy_that_names_nobody_is_judged_all_the_same(
+    async def test_proxy_without_user_header_is_still_verified(
         self, proxies: CertificateAuthority, tmp_path: Path, objects: MemoryObjects, clock: ManualClock
     ) -> None:
         (tmp_path / "proxy.crt").write_bytes(proxies.certificate_pem)
@@ -212,7 +212,7 @@ class TestCertificates:
         assert user is not None
         assert user.name == "front-proxy-client"
 
-    async def test_an_authority_may_have_others_issue(
+    async def test_intermediate_ca(
         self, chain: RequestAuthenticator, authority: CertificateAuthority, clock: ManualClock
     ) -> None:
         team = between(authority, "team", clock)
@@ -227,7 +227,7 @@ class TestCertificates:
             "the team's is over"
         )
 
-    async def test_who_was_only_certified_himself_certifies_nobody(
+    async def test_leaf_certificate_cannot_issue(
         self, chain: RequestAuthenticator, authority: CertificateAuthority, clock: ManualClock
     ) -> None:
         joe = between(authority, "joe", clock, may_issue=False)
@@ -239,7 +239,7 @@ class TestCertificates:
         certificate = Credentials({}, leaf, client_chain=(der(stranger.certificate_pem),))
         assert (await refused(chain, certificate)).code == 401
 
-    async def test_nothing_is_anonymous(self, chain: RequestAuthenticator) -> None:
+    async def test_no_credentials_means_anonymous(self, chain: RequestAuthenticator) -> None:
         assert await chain.authenticate(Credentials({})) == ANONYMOUS
 
 
@@ -296,7 +296,7 @@ class TestBootstrapTokens:
             {"auth-extra-groups": "system:masters"},
         ],
     )
-    async def test_is_refused(self, objects: MemoryObjects, data: dict[str, str]) -> None:
+    async def test_invalid_bootstrap_token_is_rejected(self, objects: MemoryObjects, data: dict[str, str]) -> None:
         self.secret(objects, **data)
         with pytest.raises(StatusError):
             await self.ask(objects)
@@ -305,16 +305,16 @@ class TestBootstrapTokens:
 class Cluster:
     """An apiserver's keys, and a ServiceAccount with a pod on a node."""
 
-    def __init__(self, objects: MemoryObjects, folder: Path) -> None:
+    def __init__(self, objects: MemoryObjects, directory: Path) -> None:
         self.objects = objects
         self.values = values_of(
             f"--service-account-issuer={ISSUER}",
-            f"--service-account-key-file={folder / 'sa.pub'}",
-            f"--service-account-signing-key-file={folder / 'sa.key'}",
+            f"--service-account-key-file={directory / 'sa.pub'}",
+            f"--service-account-signing-key-file={directory / 'sa.key'}",
         )
         self.chain = authn.build(self.values, objects, objects.clock)
         authorizer = authz.build(self.values, objects)
-        self.key = jwt.load_private_key(folder / "sa.key")
+        self.key = jwt.load_private_key(directory / "sa.key")
         about = self.values, objects, self.chain, authorizer, objects.clock, "10.0.0.1:6443"
         self.tokens = tokens.build(*about, system_rng(), Admission())
         objects.put("serviceaccounts", "app", "web")
@@ -325,24 +325,24 @@ class Cluster:
         call = SubresourceRequest(
             info("serviceaccounts"), "token", "web", name, "create", User("admin"), query=(), headers={}
         )
-        return await self.tokens.answerers["serviceaccounts", "token"](call, {"spec": dict(spec)})
+        return await self.tokens.handlers["serviceaccounts", "token"](call, {"spec": dict(spec)})
 
     async def review(self, token: str, *audiences: str, **status: Any) -> dict[str, Any]:
         call = SubresourceRequest(
             info("tokenreviews", "authentication.k8s.io"), "", "", "", "create", User("k"), (), {}
         )
         body = {"spec": {"token": token, "audiences": list(audiences)}, "status": status}
-        answer = await self.tokens.answerers["tokenreviews", ""](call, body)
-        return dict(answer["status"])
+        response = await self.tokens.handlers["tokenreviews", ""](call, body)
+        return dict(response["status"])
 
 
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("keys")
-    pair = CertificateAuthority.create("keys").pair()  # creating and reading ECDSA keys is much faster than RSA
-    (folder / "sa.key").write_bytes(pair.key)
-    (folder / "sa.pub").write_bytes(pair.certificate)
-    return folder
+    directory = tmp_path_factory.mktemp("keys")
+    pair = CertificateAuthority.create("keys").key_pair()  # creating and reading ECDSA keys is much faster than RSA
+    (directory / "sa.key").write_bytes(pair.key)
+    (directory / "sa.pub").write_bytes(pair.certificate)
+    return directory
 
 
 @pytest.fixture
@@ -354,10 +354,10 @@ BOUND = {"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": "p", "uid
 
 
 class TestServiceAccountTokens:
-    async def test_a_bound_token_tells_everything(self, cluster: Cluster) -> None:
-        answer = await cluster.request({**BOUND, "expirationSeconds": 600})
-        assert answer["status"]["expirationTimestamp"] == timestamps.format(START + 600)
-        user = await cluster.chain.authenticate(bearer(answer["status"]["token"]))
+    async def test_bound_token_has_all_claims(self, cluster: Cluster) -> None:
+        response = await cluster.request({**BOUND, "expirationSeconds": 600})
+        assert response["status"]["expirationTimestamp"] == timestamps.format(START + 600)
+        user = await cluster.chain.authenticate(bearer(response["status"]["token"]))
         assert user is not None
         assert user.name == "system:serviceaccount:web:app"
         assert user.uid == "uid-app"
@@ -368,7 +368,7 @@ class TestServiceAccountTokens:
         assert user.extra[f"{prefix}node-uid"] == ("uid-n1",)
         assert user.extra[f"{prefix}credential-id"][0].startswith("JTI=")
 
-    async def test_ends_with_its_time_its_pod_and_its_account(self, cluster: Cluster, clock: ManualClock) -> None:
+    async def test_token_expires_with_time_pod_or_account(self, cluster: Cluster, clock: ManualClock) -> None:
         token = (await cluster.request({**BOUND, "expirationSeconds": 600}))["status"]["token"]
         clock.advance(600 + 61)
         assert (await cluster.review(token))["error"] == "[invalid bearer token, the token has expired]"
@@ -380,11 +380,11 @@ class TestServiceAccountTokens:
         assert "serviceaccounts app (uid-app) was deleted" in (await cluster.review(token))["error"]
 
     async def test_what_the_author_of_a_review_says_of_the_user_stays_without_another(self, cluster: Cluster) -> None:
-        answer = await cluster.review("x", authenticated=True, user={"username": "me"})
-        assert answer == {"user": {"username": "me"}, "error": "invalid bearer token"}
+        response = await cluster.review("x", authenticated=True, user={"username": "me"})
+        assert response == {"user": {"username": "me"}, "error": "invalid bearer token"}
         token = (await cluster.request(BOUND))["status"]["token"]
-        answer = await cluster.review(token, user={"username": "me"})
-        assert answer["user"]["username"] == "system:serviceaccount:web:app"
+        response = await cluster.review(token, user={"username": "me"})
+        assert response["user"]["username"] == "system:serviceaccount:web:app"
 
     async def test_a_pod_that_the_cache_has_not_seen_yet(self, cluster: Cluster) -> None:
         token = (await cluster.request(BOUND))["status"]["token"]
@@ -403,17 +403,17 @@ class TestServiceAccountTokens:
     async def test_tokens_that_pods_mount_live_a_year_and_warn(
         self, cluster: Cluster, clock: ManualClock, caplog: pytest.LogCaptureFixture
     ) -> None:
-        answer = await cluster.request({**BOUND, "expirationSeconds": 3607})
-        claims = jwt.parse(answer["status"]["token"])
+        response = await cluster.request({**BOUND, "expirationSeconds": 3607})
+        claims = jwt.parse(response["status"]["token"])
         assert claims is not None
         assert claims.claims["exp"] - claims.claims["iat"] == 365 * 86400
         assert claims.claims["kubernetes.io"]["warnafter"] == START + 3607
-        assert answer["status"]["expirationTimestamp"] == timestamps.format(START + 3607)
+        assert response["status"]["expirationTimestamp"] == timestamps.format(START + 3607)
         with caplog.at_level(logging.INFO):
-            await cluster.chain.authenticate(bearer(answer["status"]["token"]))
+            await cluster.chain.authenticate(bearer(response["status"]["token"]))
             assert not caplog.messages
             clock.advance(3617)
-            await cluster.chain.authenticate(bearer(answer["status"]["token"]))
+            await cluster.chain.authenticate(bearer(response["status"]["token"]))
         assert "web/app uses a stale token, past its refresh time by 10 s" in caplog.text
 
     @pytest.mark.parametrize(
@@ -437,8 +437,8 @@ class TestServiceAccountTokens:
         assert caught.value.code == code
         assert text in caught.value.message
 
-    async def test_a_token_of_another_key_is_refused(self, cluster: Cluster, tmp_path: Path) -> None:
-        (tmp_path / "other.key").write_bytes(signing_key_pair()[0])
+    async def test_token_of_other_key_is_rejected(self, cluster: Cluster, tmp_path: Path) -> None:
+        (tmp_path / "other.key").write_bytes(generate_signing_key_pair()[0])
         token = (await cluster.request({}))["status"]["token"]
         parsed = jwt.parse(token)
         assert parsed is not None
@@ -449,7 +449,7 @@ class TestServiceAccountTokens:
         assert (await cluster.review(unsigned))["error"] == "[invalid bearer token, invalid signature]"
 
     @pytest.mark.parametrize("payload", [b'{"iss":["a"]}', b'{"iss":1}', b"[]", b"{", b"[" * 100_000, b"\xff"])
-    async def test_what_is_no_token_of_ours_is_refused(self, cluster: Cluster, payload: bytes) -> None:
+    async def test_foreign_token_is_rejected(self, cluster: Cluster, payload: bytes) -> None:
         segments = [pyjwt.utils.base64url_encode(part).decode() for part in (b'{"alg":"ES256"}', payload, b"x")]
         assert (await refused(cluster.chain, bearer(".".join(segments)))).code == 401
 
@@ -491,13 +491,13 @@ class TestServiceAccountTokens:
 
 
 def test_rsa_keys_sign_too(tmp_path: Path) -> None:
-    private, public = signing_key_pair()
+    private, public = generate_signing_key_pair()
     (tmp_path / "sa.key").write_bytes(private)
     (tmp_path / "sa.pub").write_bytes(public)
     token = jwt.parse(jwt.sign({"sub": "x"}, jwt.load_private_key(tmp_path / "sa.key")))
     assert token is not None
     assert token.header["alg"] == "RS256"
-    assert jwt.verified(token, jwt.load_public_keys(tmp_path / "sa.pub"))
+    assert jwt.is_signed_by_any(token, jwt.load_public_keys(tmp_path / "sa.pub"))
 
 
 class Granting:
@@ -527,7 +527,7 @@ LISTING = Attributes(User("admin"), "list", version="v1", resource="pods", names
 
 
 class TestImpersonation:
-    async def test_each_part_needs_a_right(self) -> None:
+    async def test_each_impersonated_attribute_needs_permission(self) -> None:
         headers = {"impersonate-user": "jane", "impersonate-group": "dev\nops", "impersonate-extra-team": "a"}
         allowed = Granting(("users", "jane"), ("groups", "dev"), ("groups", "ops"), ("userextras", "a"))
         user, _ = await impersonate(LISTING, headers, allowed)
@@ -553,35 +553,35 @@ class TestImpersonation:
     async def test_without_headers_nothing_changes(self) -> None:
         assert await impersonate(LISTING, {"accept": "*/*"}, Granting()) == (LISTING.user, "")
 
-    async def test_a_right_for_one_verb_is_good_for_that_verb(self) -> None:
+    async def test_impersonation_permission_is_per_verb(self) -> None:
         headers = {"impersonate-user": "jane", "impersonate-group": "dev"}
-        rights = Verbs("impersonate:user-info", "impersonate-on:user-info:list")
+        permissions = Verbs("impersonate:user-info", "impersonate-on:user-info:list")
         user = User("jane", ("dev", "system:authenticated"))
-        assert await impersonate(LISTING, headers, rights) == (user, "impersonate:user-info")
+        assert await impersonate(LISTING, headers, permissions) == (user, "impersonate:user-info")
         for refused in (replace(LISTING, verb="delete"), headers | {"impersonate-group": "system:masters"}):
             request, sent = (refused, headers) if isinstance(refused, Attributes) else (LISTING, refused)
             with pytest.raises(StatusError):
-                await impersonate(request, sent, rights)
+                await impersonate(request, sent, permissions)
 
-    async def test_a_node_brings_its_group_unless_the_old_right_is_used(self) -> None:
+    async def test_node_group_is_added_except_with_legacy_permission(self) -> None:
         headers = {"impersonate-user": "system:node:n1"}
-        rights = Verbs("impersonate:arbitrary-node", "impersonate-on:arbitrary-node:list")
-        user, _ = await impersonate(LISTING, headers, rights)
+        permissions = Verbs("impersonate:arbitrary-node", "impersonate-on:arbitrary-node:list")
+        user, _ = await impersonate(LISTING, headers, permissions)
         assert user.groups == ("system:nodes", "system:authenticated")
         user, _ = await impersonate(LISTING, headers, Verbs("impersonate"))
         assert user.groups == ("system:authenticated",)
 
     async def test_an_agent_may_be_let_act_as_the_node_it_runs_on(self) -> None:
-        rights = Verbs("impersonate:associated-node", "impersonate-on:associated-node:list")
+        permissions = Verbs("impersonate:associated-node", "impersonate-on:associated-node:list")
         extra = {"authentication.kubernetes.io/node-name": ("n1",)}
         request = replace(LISTING, user=User("system:serviceaccount:a:agent", extra=extra))
-        user, _ = await impersonate(request, {"impersonate-user": "system:node:n1"}, rights)
+        user, _ = await impersonate(request, {"impersonate-user": "system:node:n1"}, permissions)
         assert user.name == "system:node:n1"
-        assert rights.asked[-1].name == "*"
+        assert permissions.asked[-1].name == "*"
         with pytest.raises(StatusError):
-            await impersonate(request, {"impersonate-user": "system:node:n2"}, rights)
+            await impersonate(request, {"impersonate-user": "system:node:n2"}, permissions)
 
-    async def test_a_refusal_names_the_narrowest_right_that_is_missing(self) -> None:
+    async def test_denial_names_narrowest_missing_permission(self) -> None:
         with pytest.raises(StatusError) as caught:
             await impersonate(LISTING, {"impersonate-user": "jane"}, Verbs())
         assert caught.value.message == (
@@ -590,7 +590,7 @@ class TestImpersonation:
         )
 
 
-async def test_who_is_anonymous_on_an_open_path_is_not_remembered_for_others() -> None:
+async def test_anonymous_access_is_not_cached_across_paths() -> None:
     chain = RequestAuthenticator([], TokenChain([]), anonymous_paths=frozenset({"/healthz"}))
     remembered = CachingAuthenticator(chain, ManualClock())
     headers = {"authorization": "Basic eDp5"}

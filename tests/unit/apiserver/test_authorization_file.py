@@ -15,7 +15,7 @@ from apiserver.admission.policies.cel_variables import AuthorizerCache
 from apiserver.authz import configuration, modes
 from apiserver.interfaces import AccessDecision, Attributes, AuthorizerError, User, authorize_or_deny
 from component_base.flags import Values
-from tests.integration.https_server import Answer, HttpsServer, Request
+from tests.integration.https_server import HttpsServer, Request, StubResponse
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 
@@ -26,12 +26,12 @@ NODE = {"type": "Node", "name": "node"}
 def hooks() -> Iterator[HttpsServer]:
     """Allows what is named `yes`, denies `no`, contradicts itself for `both` and fails for `broken`."""
 
-    def decide(request: Request) -> Answer:
+    def decide(request: Request) -> StubResponse:
         name = request.object["spec"]["resourceAttributes"]["name"]
         if name == "broken":
-            return Answer(400)
+            return StubResponse(400)
         status = {"allowed": name in ("yes", "both"), "denied": name in ("no", "both"), "reason": f"heard of {name}"}
-        return Answer(201, {**request.object, "status": status})
+        return StubResponse(201, {**request.object, "status": status})
 
     with HttpsServer(decide) as running:
         yield running
@@ -43,9 +43,9 @@ def webhook(tmp_path: Path, hooks: HttpsServer) -> Callable[..., dict[str, Any]]
 
     def make(**changed: Any) -> dict[str, Any]:
         path = tmp_path / "hook.conf"
-        authority = tmp_path / "ca.crt"
-        authority.write_bytes(hooks.authority)
-        cluster = {"server": changed.pop("server", hooks.url), "certificate-authority": str(authority)}
+        ca = tmp_path / "ca.crt"
+        ca.write_bytes(hooks.authority)
+        cluster = {"server": changed.pop("server", hooks.url), "certificate-authority": str(ca)}
         context = {"name": "a", "context": {"cluster": "a", "user": "a"}}
         users = [{"name": "a", "user": {}}]
         config = {"clusters": [{"name": "a", "cluster": cluster}], "users": users, "contexts": [context]}
@@ -77,7 +77,7 @@ def message(*entries: dict[str, Any]) -> str:
     return str(caught.value)
 
 
-def test_mistakes() -> None:
+def test_invalid_configuration() -> None:
     assert message().startswith("authorizers: ")
     assert message({"name": "a"}) == "authorizers[0]: Object missing required field `type`"
     assert message({"type": "Node"}) == "authorizers[0]: Object missing required field `name`"
@@ -110,11 +110,11 @@ def test_mistakes_of_webhooks(changed: dict[str, Any], expected: str, webhook: C
 
 def values(*flags: str) -> Values:
     needed = ("--etcd-servers=http://127.0.0.1:1", "--tls-cert-file=c", "--tls-private-key-file=k")
-    return options.declare().parse([*needed, *flags])
+    return options.build_flag_set().parse([*needed, *flags])
 
 
-def authorizer(folder: Path, *entries: dict[str, Any]) -> modes.UnionAuthorizer:
-    path = folder / "authorization.json"
+def authorizer(directory: Path, *entries: dict[str, Any]) -> modes.UnionAuthorizer:
+    path = directory / "authorization.json"
     path.write_bytes(content(*entries))
     return modes.build(values(f"--authorization-config={path}"), MemoryObjects(), ManualClock())
 
@@ -123,7 +123,7 @@ def read(name: str, resource: str = "configmaps") -> Attributes:
     return Attributes(User("jane"), "get", resource=resource, version="v1", namespace="a", name=name)
 
 
-async def test_the_first_who_decides(tmp_path: Path, webhook: Callable[..., dict[str, Any]]) -> None:
+async def test_first_decision_wins(tmp_path: Path, webhook: Callable[..., dict[str, Any]]) -> None:
     only = webhook(conditions=["request.resourceAttributes.resource == 'configmaps'"])
     found = authorizer(tmp_path, only, {"type": "AlwaysAllow", "name": "all"})
     assert await found.authorize(read("yes")) == (AccessDecision.ALLOW, "heard of yes")
@@ -142,17 +142,17 @@ async def test_failures(tmp_path: Path, webhook: Callable[..., dict[str, Any]]) 
     strict = authorizer(tmp_path, webhook(**deaf, failurePolicy="Deny"), everybody)
     with pytest.raises(AuthorizerError, match=refused) as caught:
         await strict.authorize(read("yes"))
-    assert caught.value.verdict is AccessDecision.DENY
+    assert caught.value.decision is AccessDecision.DENY
     alone = authorizer(tmp_path, webhook(**deaf))
     with pytest.raises(AuthorizerError, match=refused) as caught:
         await alone.authorize(read("yes"))
-    assert caught.value.verdict is AccessDecision.NO_OPINION
+    assert caught.value.decision is AccessDecision.NO_OPINION
     verdict, reason = await authorize_or_deny(alone, read("yes"))  # a right that a request needs besides its own
     assert verdict is AccessDecision.NO_OPINION
     assert "connection refused" in reason
-    answers, question = AuthorizerCache(alone), AuthorizationCheck(User("jane"), "get", resource="configmaps")
-    await answers.fetch_decision(question)
-    assert "connection refused" in answers.ask(question).error, "what expressions of policies see"
+    responses, question = AuthorizerCache(alone), AuthorizationCheck(User("jane"), "get", resource="configmaps")
+    await responses.fetch_decision(question)
+    assert "connection refused" in responses.get_decision(question).error, "what expressions of policies see"
     odd = "request.extra['a'][0] == 'b'"
     broken = authorizer(tmp_path, webhook(conditions=[odd], failurePolicy="Deny"), everybody)
     with pytest.raises(AuthorizerError, match="resulted in error: no such key: a"):
@@ -163,15 +163,15 @@ async def test_failures(tmp_path: Path, webhook: Callable[..., dict[str, Any]]) 
 
 async def test_the_file_changes(tmp_path: Path) -> None:
     found = authorizer(tmp_path, {"type": "AlwaysAllow", "name": "all"})
-    assert found.configured is not None
+    assert found.config_reloader is not None
     with pytest.raises(ValueError, match="authorizers"):
-        await found.configured.use(content())
+        await found.config_reloader.reload(content())
     assert (await found.authorize(read("a")))[0] is AccessDecision.ALLOW
-    await found.configured.use(content({"type": "RBAC", "name": "rbac"}))
+    await found.config_reloader.reload(content({"type": "RBAC", "name": "rbac"}))
     assert (await found.authorize(read("a")))[0] is AccessDecision.NO_OPINION
 
 
-def test_other_flags_of_authorization_are_refused(tmp_path: Path) -> None:
+def test_conflicting_flags_are_rejected(tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.write_bytes(content(NODE))
     with pytest.raises(ValueError, match="can not be specified when --authorization-mode"):

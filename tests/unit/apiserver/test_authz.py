@@ -10,7 +10,7 @@ from apiserver.authz import modes as authz
 from apiserver.authz.denial import forbidden
 from apiserver.authz.modes import UnionAuthorizer
 from apiserver.authz.rbac import aggregated_rules
-from apiserver.authz.webhook import spec_of
+from apiserver.authz.webhook import access_review_spec
 from apiserver.interfaces import (
     ANONYMOUS,
     AccessDecision,
@@ -20,7 +20,7 @@ from apiserver.interfaces import (
     SubresourceRequest,
     User,
 )
-from apiserver.tokens.reviews import LOCAL, OWN, access, check_spec, self_subject_rules_review
+from apiserver.tokens.reviews import LOCAL, SELF, access_review, check_spec, self_subject_rules_review
 from component_base.flags import FlagSet
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
@@ -31,7 +31,7 @@ NODE = User("system:node:n1", ("system:nodes", "system:authenticated"))
 
 def build(objects: MemoryObjects, modes: str = "Node,RBAC") -> UnionAuthorizer:
     flags = FlagSet("apiserver", "")
-    authz.declare(flags)
+    authz.add_flags(flags)
     return authz.build(flags.parse_or_raise([f"--authorization-mode={modes}"]), objects)
 
 
@@ -72,7 +72,7 @@ class TestRbac:
     async def test_nothing_is_allowed_by_itself(self, authorizer: UnionAuthorizer) -> None:
         assert not await allowed(authorizer, JANE, "get", namespace="web")
 
-    async def test_masters_are_never_asked(self, authorizer: UnionAuthorizer) -> None:
+    async def test_system_masters_bypass_authorizers(self, authorizer: UnionAuthorizer) -> None:
         assert await allowed(authorizer, User("root", ("system:masters",)), "delete", "secrets", namespace="web")
 
     async def test_a_role_counts_in_its_namespace(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
@@ -102,7 +102,9 @@ class TestRbac:
             verdict, _ = await authorizer.authorize(Attributes(JANE, "get", path=path))
             assert (verdict is AccessDecision.ALLOW) is expected, path
 
-    async def test_rights_end_with_role_and_binding(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
+    async def test_deleting_role_or_binding_revokes_access(
+        self, objects: MemoryObjects, authorizer: UnionAuthorizer
+    ) -> None:
         grant(objects, "reader", user("jane"), rule("get", "pods"))
         assert await allowed(authorizer, JANE, "get")
         objects.put("clusterroles", "reader", group=RBAC, rules=[])
@@ -144,7 +146,7 @@ class TestRbac:
         (Attributes(ANONYMOUS, "get", path="/<b>"), 'forbidden: User "system:anonymous" cannot get path "/&lt;b&gt;"'),
     ],
 )
-def test_refusals_read_as_clients_know_them(attributes: Attributes, message: str) -> None:
+def test_denial_messages_match_upstream(attributes: Attributes, message: str) -> None:
     error = forbidden(attributes)
     assert (error.code, error.reason, error.message) == (403, "Forbidden", message)
 
@@ -177,7 +179,7 @@ class TestNodes:
             ("delete", "pods", "theirs", True),
         ],
     )
-    async def test_reads_what_its_pods_need(
+    async def test_node_reads_objects_its_pods_reference(
         self, authorizer: UnionAuthorizer, verb: str, resource: str, name: str, expected: bool
     ) -> None:
         assert await allowed(authorizer, NODE, verb, resource, namespace="web", name=name) is expected
@@ -188,7 +190,7 @@ class TestNodes:
         other = User("system:node:n2", NODE.groups)
         assert not await allowed(authorizer, other, "get", "persistentvolumes", name="pv1")
 
-    async def test_rights_end_with_the_pod(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
+    async def test_pod_deletion_revokes_access(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         assert await allowed(authorizer, NODE, "get", "secrets", namespace="web", name="tls")
         await objects.delete(info("pods"), "web", "mine")
         verdict, reason = await authorizer.authorize(
@@ -204,10 +206,10 @@ class TestNodes:
 
     async def test_tokens_only_of_accounts_of_its_pods(self, authorizer: UnionAuthorizer) -> None:
         for name, expected in (("a", True), ("b", False)):
-            answer = await allowed(
+            response = await allowed(
                 authorizer, NODE, "create", "serviceaccounts", subresource="token", namespace="web", name=name
             )
-            assert answer is expected
+            assert response is expected
 
     @pytest.mark.parametrize(
         ("verb", "resource", "more", "expected"),
@@ -275,7 +277,7 @@ class TestEscalation:
             return error.message
         return ""
 
-    async def test_gives_away_what_it_holds(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
+    async def test_user_can_grant_held_permissions(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "r", user("jane"), rule("get list", "pods pods/log"), namespace="web")
         assert not await self.check(authorizer, self.request("roles", {"rules": [rule("get", "pods")]}))
         message = await self.check(authorizer, self.request("roles", {"rules": [rule("get list delete", "pods")]}))
@@ -293,7 +295,7 @@ class TestEscalation:
         grant(objects, "binder", user("jane"), bind)
         assert not await self.check(authorizer, self.request("rolebindings", reference))
 
-    async def test_who_may_escalate_or_is_master(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
+    async def test_escalate_verb_and_system_masters(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         request = self.request("roles", {"rules": [rule("*", "*", "*")]})
         assert await self.check(authorizer, request)
         request.user = User("root", ("system:masters",))
@@ -303,7 +305,7 @@ class TestEscalation:
         assert not await self.check(authorizer, request)
 
     @pytest.mark.parametrize(("verb", "is_allowed"), [("patch", True), ("update", True), ("create", False)])
-    async def test_the_right_to_escalate_one_role_counts_if_the_path_names_it(
+    async def test_named_escalate_permission_needs_name_in_path(
         self, objects: MemoryObjects, authorizer: UnionAuthorizer, verb: str, is_allowed: bool
     ) -> None:
         request = self.request("roles", {"rules": [rule("get", "pods")]})
@@ -324,15 +326,15 @@ class TestReviews:
     def call(self, plural: str, namespace: str = "", who: User = JANE) -> SubresourceRequest:
         return SubresourceRequest(info(plural, "authorization.k8s.io"), "", namespace, "", "create", who, (), {})
 
-    async def test_about_somebody(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
+    async def test_subject_access_review(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "reader", user("jane"), rule("get", "pods"))
         spec = {"user": "jane", "resourceAttributes": {"verb": "get", "resource": "pods"}}
         call = self.call("subjectaccessreviews")
-        answer = await access(authorizer, "SubjectAccessReview", call, {"spec": spec})
-        assert answer["status"]["allowed"]
+        response = await access_review(authorizer, "SubjectAccessReview", call, {"spec": spec})
+        assert response["status"]["allowed"]
         spec["user"] = "joe"
-        answer = await access(authorizer, "SubjectAccessReview", call, {"spec": spec})
-        assert answer["status"] == {"allowed": False}
+        response = await access_review(authorizer, "SubjectAccessReview", call, {"spec": spec})
+        assert response["status"] == {"allowed": False}
 
     async def test_a_question_without_a_resource_is_none_about_a_path(
         self, objects: MemoryObjects, authorizer: UnionAuthorizer
@@ -342,26 +344,28 @@ class TestReviews:
         call = self.call("selfsubjectaccessreviews")
         for about, only in (("resourceAttributes", "list"), ("nonResourceAttributes", "get")):
             for verb in ("get", "list", "watch"):
-                answer = await access(authorizer, OWN, call, {"spec": {about: {"verb": verb}}})
-                assert answer["status"]["allowed"] is (verb == only)
+                response = await access_review(authorizer, SELF, call, {"spec": {about: {"verb": verb}}})
+                assert response["status"]["allowed"] is (verb == only)
 
     async def test_the_value_of_a_requirement_is_one_value(self, authorizer: UnionAuthorizer) -> None:
         async def may_list(*fields: tuple[str, str]) -> bool:
             selector = {"requirements": [{"key": key, "operator": "In", "values": [value]} for key, value in fields]}
             spec = {"resourceAttributes": {"verb": "list", "resource": "pods", "fieldSelector": selector}}
-            answer = await access(authorizer, OWN, self.call("selfsubjectaccessreviews", who=NODE), {"spec": spec})
-            return bool(answer["status"]["allowed"])
+            response = await access_review(
+                authorizer, SELF, self.call("selfsubjectaccessreviews", who=NODE), {"spec": spec}
+            )
+            return bool(response["status"]["allowed"])
 
         assert await may_list(("spec.nodeName", "n1"), ("note", "a=b"), ("odd,key", "c"))
         assert not await may_list(("spec.nodeName", "n1,a=b"))
         assert not await may_list(("a=b,spec.nodeName", "n1"))
 
-    async def test_a_webhook_gets_the_question_as_it_was_asked(self) -> None:
-        asked = []
+    async def test_webhook_gets_unmodified_review(self) -> None:
+        requested = []
 
         class Noting:
             async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
-                asked.append(spec_of(attributes))
+                requested.append(access_review_spec(attributes))
                 return AccessDecision.NO_OPINION, ""
 
         labels = [{"key": "a", "operator": "In", "values": ["x", "y"]}, {"key": "b", "operator": "DoesNotExist"}]
@@ -370,12 +374,14 @@ class TestReviews:
         spec = {"user": "jane", "extra": {"example.org/Team": ["a"]}}
         for known in (labels, [*labels, {"key": "d", "operator": "OfALaterRelease"}]):
             body = {"spec": {**spec, "resourceAttributes": {**about, "labelSelector": {"requirements": known}}}}
-            await access(UnionAuthorizer([Noting()]), "SubjectAccessReview", self.call("subjectaccessreviews"), body)
-        assert asked == [{**spec, "resourceAttributes": {**about, "labelSelector": {"requirements": labels}}}] * 2
+            await access_review(
+                UnionAuthorizer([Noting()]), "SubjectAccessReview", self.call("subjectaccessreviews"), body
+            )
+        assert requested == [{**spec, "resourceAttributes": {**about, "labelSelector": {"requirements": labels}}}] * 2
 
     async def test_needs_a_subject_and_a_question(self, authorizer: UnionAuthorizer) -> None:
         with pytest.raises(StatusError) as caught:
-            await access(authorizer, "SubjectAccessReview", self.call("subjectaccessreviews"), {"spec": {}})
+            await access_review(authorizer, "SubjectAccessReview", self.call("subjectaccessreviews"), {"spec": {}})
         assert caught.value.code == 422
         assert [cause["field"] for cause in caught.value.causes] == ["spec.resourceAttributes", "spec.user"]
 
@@ -383,15 +389,15 @@ class TestReviews:
         spec = {"user": "jane", "resourceAttributes": {"verb": "get", "resource": "pods", "namespace": "b"}}
         call = self.call("localsubjectaccessreviews", "a")
         with pytest.raises(StatusError, match=r"must match metadata\.namespace"):
-            await access(authorizer, LOCAL, call, {"spec": spec})
+            await access_review(authorizer, LOCAL, call, {"spec": spec})
 
-    async def test_lists_what_one_may_do(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
+    async def test_rules_review_lists_permissions(self, objects: MemoryObjects, authorizer: UnionAuthorizer) -> None:
         grant(objects, "r", user("jane"), rule("get", "pods"), namespace="web")
         grant(objects, "c", user("jane"), {"verbs": ["get"], "nonResourceURLs": ["/version"]})
-        answer = await self_subject_rules_review(
+        response = await self_subject_rules_review(
             authorizer, self.call("selfsubjectrulesreviews"), {"spec": {"namespace": "web"}}
         )
-        assert answer["status"] == {
+        assert response["status"] == {
             "resourceRules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}],
             "nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/version"]}],
             "incomplete": False,
@@ -415,7 +421,7 @@ async def test_always_allow(objects: MemoryObjects) -> None:
     assert await allowed(build(objects, "AlwaysAllow"), ANONYMOUS, "delete", "nodes")
 
 
-def test_questions_with_selectors_are_judged() -> None:
+def test_review_selectors_are_validated() -> None:
     def complaints(**selectors: Any) -> list[str]:
         return [str(one) for one in check_spec({"resourceAttributes": selectors})]
 

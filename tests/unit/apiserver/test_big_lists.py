@@ -54,7 +54,7 @@ def plain_list(page: ListPage) -> dict[str, Any]:
     return {**head, "items": items}
 
 
-class Asked:
+class RecordedExchange:
     """A request by a client that accepts `accept`, and its answer."""
 
     def __init__(self, method: str = "GET", **headers: str) -> None:
@@ -74,7 +74,7 @@ class Asked:
             self.pieces.append(bytes(message["body"]))
 
     async def list(self, page: ListPage) -> bytes:
-        self.exchange.choose()
+        self.exchange.negotiate()
         info = info_of("", "v1", "ConfigMap")
         await send_page(_Core(), self.exchange, info, page)  # type: ignore[arg-type]
         return b"".join(self.pieces)
@@ -87,32 +87,32 @@ class _Core:
 
 @pytest.mark.parametrize("count", [0, 1, MANY])
 async def test_plain_and_pretty(count: int) -> None:
-    page, asked = page_of(count), Asked()
-    body = await asked.list(page)
+    page, requested = page_of(count), RecordedExchange()
+    body = await requested.list(page)
     assert orjson.loads(body) == plain_list(page)
-    pretty = await Asked(user_agent="curl/8").list(page)
+    pretty = await RecordedExchange(user_agent="curl/8").list(page)
     assert pretty == orjson.dumps(plain_list(page), option=orjson.OPT_INDENT_2)
     if count == MANY:
-        assert len(asked.pieces) > 3
-        assert max(map(len, asked.pieces)) < 2 * STORED_BATCH_BYTES
-        assert asked.head[b"content-length"] == b"%d" % len(body)
+        assert len(requested.pieces) > 3
+        assert max(map(len, requested.pieces)) < 2 * STORED_BATCH_BYTES
+        assert requested.head[b"content-length"] == b"%d" % len(body)
 
 
 async def test_packed_pieces_are_one_stream() -> None:
-    page, asked = page_of(MANY), Asked(accept_encoding="gzip")
-    assert orjson.loads(gzip.decompress(await asked.list(page))) == plain_list(page)
-    assert asked.head[b"content-encoding"] == b"gzip"
-    assert b"content-length" not in asked.head
+    page, requested = page_of(MANY), RecordedExchange(accept_encoding="gzip")
+    assert orjson.loads(gzip.decompress(await requested.list(page))) == plain_list(page)
+    assert requested.head[b"content-encoding"] == b"gzip"
+    assert b"content-length" not in requested.head
 
 
 @pytest.mark.parametrize("transform", ["Table", "PartialObjectMetadataList"])
 def test_rows_and_bare_metadata(transform: str) -> None:
     page, info = page_of(MANY), info_of("", "v1", "ConfigMap")
     pieces, size = Renderer(info, Representation(JSON, transform), "", ManualClock()).list_parts(page)
-    made = list(pieces)
+    created = list(pieces)
     assert size is None
-    assert len(made) > 3
-    body = orjson.loads(b"".join(made))
+    assert len(created) > 3
+    body = orjson.loads(b"".join(created))
     items = body["rows"] if transform == "Table" else body["items"]
     names = [(item["object"] if transform == "Table" else item)["metadata"]["name"] for item in items]
     assert names == [entry.name for entry in page.entries]
@@ -125,15 +125,15 @@ def test_texts_in_yaml_stay_texts_for_go() -> None:
 
 async def test_yaml_and_protobuf() -> None:
     page = page_of(7)
-    body = await Asked(accept=YAML).list(page)
+    body = await RecordedExchange(accept=YAML).list(page)
     assert body == as_yaml(orjson.dumps(plain_list(page)))
     page = page_of(MANY)
-    decoded = protobuf.decode(await Asked(accept=PROTOBUF).list(page))
+    decoded = protobuf.decode(await RecordedExchange(accept=PROTOBUF).list(page))
     assert [item["metadata"]["name"] for item in decoded["items"]] == [entry.name for entry in page.entries]
     assert decoded["metadata"]["resourceVersion"] == str(page.revision)
 
 
-async def test_head_says_the_length_and_no_more() -> None:
-    page, asked = page_of(MANY), Asked("HEAD")
-    assert await asked.list(page) == b""
-    assert int(asked.head[b"content-length"]) > STORED_BATCH_BYTES
+async def test_head_returns_length_without_body() -> None:
+    page, requested = page_of(MANY), RecordedExchange("HEAD")
+    assert await requested.list(page) == b""
+    assert int(requested.head[b"content-length"]) > STORED_BATCH_BYTES

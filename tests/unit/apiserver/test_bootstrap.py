@@ -23,8 +23,8 @@ RBAC = "rbac.authorization.k8s.io"
 
 def values_of(*arguments: str) -> Values:
     flags = FlagSet("apiserver", "")
-    authn.declare(flags)
-    authz.declare(flags)
+    authn.add_flags(flags)
+    authz.add_flags(flags)
     return flags.parse_or_raise(arguments)
 
 
@@ -83,7 +83,7 @@ async def test_a_second_start_writes_nothing(objects: MemoryObjects) -> None:
     assert objects.writes == before
 
 
-async def test_what_is_missing_comes_back_and_additions_stay(objects: MemoryObjects) -> None:
+async def test_reconcile_restores_defaults_and_keeps_additions(objects: MemoryObjects) -> None:
     roles = info("clusterroles", RBAC)
     node = objects.get(roles, "", "system:basic-user")
     assert node is not None
@@ -101,15 +101,15 @@ async def test_what_is_missing_comes_back_and_additions_stay(objects: MemoryObje
     assert left["rules"] == []
 
 
-async def test_a_binding_to_another_role_is_made_anew(objects: MemoryObjects) -> None:
+async def test_binding_with_changed_role_is_recreated(objects: MemoryObjects) -> None:
     bindings = info("clusterrolebindings", RBAC)
     wrong = {"apiGroup": RBAC, "kind": "ClusterRole", "name": "view"}
     objects.put("clusterrolebindings", "cluster-admin", group=RBAC, roleRef=wrong)
     await bootstrap.run(values_of(), objects)
-    made = objects.get(bindings, "", "cluster-admin")
-    assert made is not None
-    assert made["roleRef"]["name"] == "cluster-admin"
-    assert made["subjects"] == [{"kind": "Group", "apiGroup": RBAC, "name": "system:masters"}]
+    created = objects.get(bindings, "", "cluster-admin")
+    assert created is not None
+    assert created["roleRef"]["name"] == "cluster-admin"
+    assert created["subjects"] == [{"kind": "Group", "apiGroup": RBAC, "name": "system:masters"}]
 
 
 @pytest.mark.parametrize(
@@ -137,9 +137,9 @@ async def test_the_roles_do_their_work(
     assert (verdict is AccessDecision.ALLOW) is expected
 
 
-async def test_tells_extension_servers_whom_to_believe(tmp_path: Path) -> None:
-    authority = CertificateAuthority.create("ca").certificate_pem
-    (tmp_path / "ca.crt").write_bytes(authority)
+async def test_publishes_extension_authentication_config(tmp_path: Path) -> None:
+    ca = CertificateAuthority.create("ca").certificate_pem
+    (tmp_path / "ca.crt").write_bytes(ca)
     values = values_of(
         f"--client-ca-file={tmp_path / 'ca.crt'}",
         f"--requestheader-client-ca-file={tmp_path / 'ca.crt'}",
@@ -147,17 +147,17 @@ async def test_tells_extension_servers_whom_to_believe(tmp_path: Path) -> None:
     )
     objects = MemoryObjects()
     await bootstrap.run(values, objects)
-    made = objects.get(info("configmaps"), "kube-system", "extension-apiserver-authentication")
-    assert made is not None
-    assert made["data"]["client-ca-file"] == authority.decode()
-    assert made["data"]["requestheader-allowed-names"] == '["front-proxy-client"]'
+    created = objects.get(info("configmaps"), "kube-system", "extension-apiserver-authentication")
+    assert created is not None
+    assert created["data"]["client-ca-file"] == ca.decode()
+    assert created["data"]["requestheader-allowed-names"] == '["front-proxy-client"]'
     before = objects.writes
     await bootstrap.run(values, objects)
     assert objects.writes == before
 
 
 async def test_aggregated_roles_gather_rules(objects: MemoryObjects) -> None:
-    await ClusterRoleAggregationController(objects, objects.clock).gather()
+    await ClusterRoleAggregationController(objects, objects.clock).sync()
     view = objects.get(info("clusterroles", RBAC), "", "view")
     admin = objects.get(info("clusterroles", RBAC), "", "admin")
     assert view is not None
@@ -167,17 +167,17 @@ async def test_aggregated_roles_gather_rules(objects: MemoryObjects) -> None:
     extra = {"verbs": ["get"], "apiGroups": ["example.com"], "resources": ["widgets"]}
     labels = {"labels": {f"{RBAC}/aggregate-to-view": "true"}}
     objects.put("clusterroles", "widgets", group=RBAC, metadata=labels, rules=[extra])
-    await ClusterRoleAggregationController(objects, objects.clock).gather()
+    await ClusterRoleAggregationController(objects, objects.clock).sync()
     for name in ("view", "edit", "admin"):
         role = objects.get(info("clusterroles", RBAC), "", name)
         assert role is not None
         assert extra in role["rules"]
     before = objects.writes
-    await ClusterRoleAggregationController(objects, objects.clock).gather()
+    await ClusterRoleAggregationController(objects, objects.clock).sync()
     assert objects.writes == before
 
 
-async def test_roles_that_aggregate_each_other_come_to_rest_and_lose_what_is_taken_away() -> None:
+async def test_cyclic_aggregation_converges_and_drops_removed_rules() -> None:
     objects, roles = MemoryObjects(), info("clusterroles", RBAC)
     for name, selected in (("a", ["b"]), ("b", ["c"]), ("c", ["a", "plain"])):
         aggregation = {"clusterRoleSelectors": [{"matchLabels": {"is": one}} for one in selected]}
@@ -186,9 +186,9 @@ async def test_roles_that_aggregate_each_other_come_to_rest_and_lose_what_is_tak
     aggregator = ClusterRoleAggregationController(objects, objects.clock)
     for rules in ([{"verbs": ["get"]}, {"verbs": ["list"]}], [{"verbs": ["get"]}]):
         objects.put("clusterroles", "plain", group=RBAC, metadata={"labels": {"is": "plain"}}, rules=rules)
-        await aggregator.gather()
+        await aggregator.sync()
         before = objects.writes
-        await aggregator.gather()
+        await aggregator.sync()
         assert objects.writes == before
         assert [role["rules"] for role in objects.list(roles)] == [rules] * 4
 
@@ -198,7 +198,7 @@ async def test_requests_are_served_while_many_roles_are_aggregated() -> None:
     for name in range(10):
         labels = {"labels": {"a": "b"}}
         objects.put("clusterroles", f"r{name}", group=RBAC, metadata=labels, aggregationRule=aggregation)
-    task, turns = asyncio.ensure_future(ClusterRoleAggregationController(objects, objects.clock).gather()), 0
+    task, turns = asyncio.ensure_future(ClusterRoleAggregationController(objects, objects.clock).sync()), 0
     while not task.done():
         turns += 1
         await asyncio.sleep(0)
@@ -219,7 +219,7 @@ async def test_only_roles_that_take_part_have_all_gathered_again(
     objects: MemoryObjects, name: str, role: dict[str, Any], matters: bool
 ) -> None:
     aggregator = ClusterRoleAggregationController(objects, objects.clock)
-    await aggregator.gather()
+    await aggregator.sync()
     aggregator._changed.clear()
     objects.put("clusterroles", name, group=RBAC, **role)
     assert aggregator._changed.is_set() is matters

@@ -7,19 +7,19 @@ from typing import Any
 import httpx
 import pytest
 
-from apiserver.proxy.forward import relay, request_to
+from apiserver.proxy.forward import build_request, relay_response
 from apiserver.proxy.target import ProxyTarget
 from serving.http_server import HttpServer
 
 
 @pytest.mark.parametrize("headers", [{}, {"content-length": "10"}])
-async def test_an_answer(headers: dict[str, str], caplog: pytest.LogCaptureFixture) -> None:
+async def test_broken_response(headers: dict[str, str], caplog: pytest.LogCaptureFixture) -> None:
     async def half() -> AsyncIterator[bytes]:
         yield b"half"
         raise httpx.ReadError("the pod is gone")
 
     async def app(scope: Any, receive: Any, send: Any) -> None:
-        await relay(httpx.Response(200, headers=headers, content=half()), send)
+        await relay_response(httpx.Response(200, headers=headers, content=half()), send)
 
     server = HttpServer(app, "127.0.0.1", 0)
     await server.start()
@@ -36,7 +36,7 @@ async def test_an_upload() -> None:
     messages.put_nowait({"type": "http.disconnect"})
     scope = {"method": "PUT", "headers": [(b"transfer-encoding", b"chunked")]}
     async with httpx.AsyncClient(trust_env=False) as client:
-        request = request_to(client, ProxyTarget("pod", 80), scope, messages.get, [])
+        request = build_request(client, ProxyTarget("pod", 80), scope, messages.get, [])
     assert isinstance(request.stream, httpx.AsyncByteStream)
     body = aiter(request.stream)
     assert await anext(body) == b"half"

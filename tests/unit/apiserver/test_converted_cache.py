@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import orjson
 import pytest
 
-from apiserver.storage.conversion_cache import BATCH, ConvertedCache
+from apiserver.storage.conversion_cache import BATCH_SIZE, ConvertedCache
 from apiserver.storage.encoding import Indexer
 from apiserver.storage.watch_cache import Change, ResourceCache
 
@@ -49,16 +49,16 @@ class Given:
 
 
 async def settle(cache: ConvertedCache, revision: int) -> None:
-    while cache.at(revision) < revision:
-        await cache.progress()
+    while cache.applied_revision(revision) < revision:
+        await cache.wait_for_progress()
 
 
-async def test_what_waits_for_the_webhook_is_not_claimed_to_be_there() -> None:
+async def test_unconverted_objects_are_not_visible() -> None:
     given = Given()
     cache = given.cache
     cache.load([("a", value("a"), 3, 0)], 5, 0.0)
     cache.apply("b", value("b"), 6, 0, 0.0)
-    assert (cache.loaded, cache.at(6)) == (False, 0)
+    assert (cache.loaded, cache.applied_revision(6)) == (False, 0)
     given.webhook.free.set()
     await settle(cache, 6)
     assert [entry.data for entry in cache.entries.values()] == [
@@ -67,7 +67,7 @@ async def test_what_waits_for_the_webhook_is_not_claimed_to_be_there() -> None:
     ]
     given.webhook.free.clear()
     cache.apply("c", value("c"), 9, 0, 0.0)
-    assert (cache.at(9), cache.at(20), cache.at(4)) == (8, 8, 4)
+    assert (cache.applied_revision(9), cache.applied_revision(20), cache.applied_revision(4)) == (8, 8, 4)
 
 
 async def test_events_are_converted_together_and_applied_in_order() -> None:
@@ -75,19 +75,19 @@ async def test_events_are_converted_together_and_applied_in_order() -> None:
     cache = given.cache
     cache.load([], 1, 0.0)
     await asyncio.sleep(0)
-    for number in range(BATCH + 10):
+    for number in range(BATCH_SIZE + 10):
         cache.apply("a", value("a"), 2 + number, 0, 0.0)
     cache.apply("a", None, 300, 0, 0.0)
     given.webhook.free.set()
     await settle(cache, 300)
-    assert given.webhook.calls == [BATCH, 10]
-    assert (given.heard[0], given.heard[-1], len(given.heard)) == (("ADDED", "a"), ("DELETED", "a"), BATCH + 11)
+    assert given.webhook.calls == [BATCH_SIZE, 10]
+    assert (given.heard[0], given.heard[-1], len(given.heard)) == (("ADDED", "a"), ("DELETED", "a"), BATCH_SIZE + 11)
 
 
-async def test_whoever_waits_hears_why_it_failed() -> None:
+async def test_waiters_receive_conversion_error() -> None:
     given = Given()
     closed: list[bool] = []
-    given.cache.resets.append(lambda: closed.append(True))
+    given.cache.reset_callbacks.append(lambda: closed.append(True))
     given.cache.load([("a", value("a"), 3, 0)], 5, 0.0)
     given.webhook.failure = ValueError("no way")
     waiting = asyncio.ensure_future(settle(given.cache, 5))
@@ -96,7 +96,7 @@ async def test_whoever_waits_hears_why_it_failed() -> None:
         await waiting
     assert (given.given_up, closed) == (1, [True])
     with pytest.raises(ValueError, match="no way"):
-        await given.cache.progress()
+        await given.cache.wait_for_progress()
 
 
 async def test_a_change_during_the_first_read_does_not_undo_a_later_one() -> None:

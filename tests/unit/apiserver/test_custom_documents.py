@@ -31,7 +31,7 @@ def described(schema: Obj | None, dialect: int) -> Obj:
     return crd_schemas.definitions(definition(schema).resources["v1"], dialect)["com.example.a.v1.Thing"]
 
 
-def test_models_are_named_after_the_reversed_group_and_say_their_kind() -> None:
+def test_models_have_reversed_group_name_and_kind() -> None:
     found = crd_schemas.definitions(definition({"type": "object"}).resources["v1"], V3)
     assert set(found) == {"com.example.a.v1.Thing", "com.example.a.v1.ThingList"}
     assert found["com.example.a.v1.ThingList"]["properties"]["items"]["items"] == {
@@ -42,7 +42,7 @@ def test_models_are_named_after_the_reversed_group_and_say_their_kind() -> None:
     ]
 
 
-def test_version_2_leaves_out_what_its_readers_stumble_over() -> None:
+def test_openapi_v2_omits_unsupported_constructs() -> None:
     spec = {
         "type": "object",
         "required": ["maybe", "must"],
@@ -75,20 +75,20 @@ def test_kinds_that_take_anything_are_described_as_such() -> None:
 def test_no_operation_has_an_empty_list_of_parameters() -> None:
     catalog = Catalog()
     catalog.add(definition({"type": "object"}).resources["v1"])
-    document = documents.v3(catalog.of("a.example.com", "v1"), "a.example.com", "v1", "v1.37.0")
+    document = documents.v3(catalog.resources_in("a.example.com", "v1"), "a.example.com", "v1", "v1.37.0")
     operations = [one for item in document["paths"].values() for one in item.values() if isinstance(one, dict)]
     assert operations
     assert all(one.get("parameters", True) for one in operations)
 
 
-def test_the_catalog_forgets_what_is_removed() -> None:
+def test_catalog_drops_removed_crds() -> None:
     catalog = Catalog()
     before, generation = catalog.groups(), catalog.generation
     info = definition(None, subresources={"status": {}}).resources["v1"]
     catalog.add(info)
     assert catalog.groups()[-1] == ("a.example.com", ["v1"])
     assert catalog.find_kind("a.example.com", "v1", "Thing") is info
-    assert catalog.of("a.example.com", "v1") == [info]
+    assert catalog.resources_in("a.example.com", "v1") == [info]
     catalog.remove(info)
     assert (catalog.groups(), catalog.has_group_version("a.example.com", "v1")) == (before, False)
     assert catalog.find_kind("a.example.com", "v1", "Thing") is None
@@ -96,23 +96,23 @@ def test_the_catalog_forgets_what_is_removed() -> None:
 
 
 def test_deprecation_points_to_a_better_version() -> None:
-    made = definition(None)
+    created = definition(None)
     versions = [
         {"name": "v1alpha1", "served": True, "storage": False, "deprecated": True},
         {"name": "v1beta1", "served": True, "storage": True, "deprecated": True, "deprecationWarning": "go away"},
         {"name": "v1beta2", "served": True, "storage": False},
         {"name": "v1", "served": False, "storage": False},
     ]
-    obj = orjson.loads(made.data)
+    obj = orjson.loads(created.data)
     obj["spec"]["versions"] = versions
-    made = ServedCRD(obj, orjson.dumps(obj))
-    assert {name: one.deprecation for name, one in made.versions.items()} == {
+    created = ServedCRD(obj, orjson.dumps(obj))
+    assert {name: one.deprecation for name, one in created.versions.items()} == {
         "v1alpha1": "a.example.com/v1alpha1 Thing is deprecated; use a.example.com/v1beta2 Thing",
         "v1beta1": "go away",
         "v1beta2": "",
         "v1": "",
     }
-    assert set(made.resources) == {"v1alpha1", "v1beta1", "v1beta2"}
+    assert set(created.resources) == {"v1alpha1", "v1beta1", "v1beta2"}
 
 
 def test_new_objects_have_the_default_status_and_never_the_one_that_was_sent() -> None:

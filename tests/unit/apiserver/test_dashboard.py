@@ -62,7 +62,7 @@ async def log_in(front: DashboardMiddleware) -> dict[str, str]:
     return {"cookie": f"other=1; {cookie.partition(';')[0]}", "skiff-dashboard-key": orjson.loads(body)["key"]}
 
 
-async def test_a_session_asks_with_the_token_and_nothing_else_that_says_who() -> None:
+async def test_session_forwards_only_token_credentials() -> None:
     front = DashboardMiddleware(cluster := Cluster())
     headers = await log_in(front)
     assert TOKEN not in str(headers)
@@ -111,14 +111,14 @@ async def test_sockets_bring_the_key_as_a_protocol() -> None:
         ({"content-type": "application/json"}, b" " * 20_000, "longer than"),
     ],
 )
-async def test_what_is_no_log_in_is_refused(headers: dict[str, str], body: bytes, why: str) -> None:
+async def test_invalid_login_is_rejected(headers: dict[str, str], body: bytes, why: str) -> None:
     status, answered, sent = await ask(DashboardMiddleware(Cluster()), "POST", "/ui/session", headers, body)
     assert (status, "set-cookie" in answered) == (400, False)
     assert why in orjson.loads(sent)["message"]
 
 
-async def test_a_log_in_that_never_ends_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(front, "BODY_SECONDS", 0.05)
+async def test_endless_login_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(front, "BODY_TIMEOUT_SECONDS", 0.05)
     sent: list[Any] = []
 
     async def receive() -> Any:
@@ -161,11 +161,11 @@ async def test_only_the_files_of_the_page_are_served() -> None:
     assert len(cluster.scopes) == 1, "what only begins like the dashboard is the apiserver's"
 
 
-def test_tokens_are_sealed_anew_each_time() -> None:
+def test_token_sealing_is_randomized() -> None:
     assert len({front.create_session(TOKEN) for _ in range(3)}) == 3
 
 
-def test_the_modules_of_the_page_export_what_others_import() -> None:
+def test_page_module_imports_resolve() -> None:
     exported: dict[str, set[str]] = {}
     for path in front.STATIC_DIRECTORY.rglob("*.js"):
         text = path.read_text()
@@ -174,8 +174,8 @@ def test_the_modules_of_the_page_export_what_others_import() -> None:
             names |= {one.split(" as ")[-1].strip() for one in several.split(",")}
         exported[path.relative_to(front.STATIC_DIRECTORY).as_posix()] = names
     for path in front.STATIC_DIRECTORY.glob("*.js"):
-        for wanted, module in re.findall(r"import\s*\{([^}]*)\}\s*from\s*\"\./([^\"]+)\"", path.read_text()):
-            names = {one.split(" as ")[0].strip() for one in wanted.split(",")} - {""}
+        for expected, module in re.findall(r"import\s*\{([^}]*)\}\s*from\s*\"\./([^\"]+)\"", path.read_text()):
+            names = {one.split(" as ")[0].strip() for one in expected.split(",")} - {""}
             assert names <= exported[module], f"{path.name}: {module} lacks {names - exported[module]}"
 
 

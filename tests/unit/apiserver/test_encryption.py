@@ -17,9 +17,9 @@ from apiserver.config_reload import ReloadableFile
 from apiserver.encryption import configuration, providers
 from apiserver.encryption.ciphers import DekNotCachedError, TransformError
 from apiserver.encryption.key_manager import (
+    DEK_VALIDITY_SECONDS,
     HEALTHY_POLL_SECONDS,
     UNHEALTHY_POLL_SECONDS,
-    WRITE_SECONDS,
     EncryptionManager,
     KmsPlugin,
 )
@@ -92,9 +92,9 @@ def upstreams_file(socket: str) -> bytes:
 @pytest.fixture
 async def plugin(tmp_path: Path) -> AsyncIterator[kms_plugin.Plugin]:
     """A plugin that listens on `kms.sock` in `tmp_path`."""
-    made = kms_plugin.Plugin()
-    host = await kms_plugin.serve(made, tmp_path / "kms.sock")
-    yield made
+    created = kms_plugin.Plugin()
+    host = await kms_plugin.serve(created, tmp_path / "kms.sock")
+    yield created
     await host.stop()
 
 
@@ -105,17 +105,17 @@ def encryption(path: Path, content: bytes, reloads: bool = False, clock: QuickCl
 
 
 async def read(chosen: EncryptionManager, key: str, value: bytes) -> tuple[bytes, bool]:
-    found = chosen.rules.of(*resource_of(key))
+    found = chosen.rules.for_resource(*resource_of(key))
     assert found is not None
     try:
         return found.open(value, key.encode())
     except DekNotCachedError as locked:
-        await chosen.unlock(locked)
+        await chosen.fetch_dek(locked)
         return found.open(value, key.encode())
 
 
 @pytest.mark.parametrize("key", WRITTEN_BY_UPSTREAM)
-async def test_what_upstream_has_written_is_read(key: str, tmp_path: Path, plugin: kms_plugin.Plugin) -> None:
+async def test_decrypts_upstream_values(key: str, tmp_path: Path, plugin: kms_plugin.Plugin) -> None:
     chosen = encryption(tmp_path / "file", upstreams_file(f"{tmp_path}/kms.sock"))
     await chosen.check()
     plain, is_old = await read(chosen, key, base64.b64decode(WRITTEN_BY_UPSTREAM[key]))
@@ -130,7 +130,7 @@ async def test_own_values_have_the_same_form(key: str, tmp_path: Path, plugin: k
     await chosen.check()
     theirs = base64.b64decode(WRITTEN_BY_UPSTREAM[key])
     plain, _ = await read(chosen, key, theirs)
-    found = chosen.rules.of(*resource_of(key))
+    found = chosen.rules.for_resource(*resource_of(key))
     assert found is not None
     ours = found.seal(plain, key.encode())
     assert len(ours) == len(theirs)
@@ -181,8 +181,8 @@ def rules(**entries: list[dict[str, Any]]) -> providers.ProvidersByResource:
 
 def test_the_first_key_encrypts_and_all_decrypt() -> None:
     place = b"/registry/secrets/a/b"
-    old = rules(secrets=[{"aesgcm": keys("one")}, {"identity": {}}]).of("", "secrets")
-    new = rules(secrets=[{"secretbox": keys("two")}, {"aesgcm": keys("three", "one")}]).of("", "secrets")
+    old = rules(secrets=[{"aesgcm": keys("one")}, {"identity": {}}]).for_resource("", "secrets")
+    new = rules(secrets=[{"secretbox": keys("two")}, {"aesgcm": keys("three", "one")}]).for_resource("", "secrets")
     assert old is not None
     assert new is not None
     value = old.seal(b"{}", place)
@@ -196,7 +196,7 @@ def test_the_first_key_encrypts_and_all_decrypt() -> None:
 
 
 def test_a_value_belongs_to_its_key() -> None:
-    found = rules(secrets=[{"aesgcm": keys("one")}]).of("", "secrets")
+    found = rules(secrets=[{"aesgcm": keys("one")}]).for_resource("", "secrets")
     assert found is not None
     value = found.seal(b"{}", b"/registry/secrets/a/b")
     with pytest.raises(TransformError, match="message authentication failed"):
@@ -204,8 +204,8 @@ def test_a_value_belongs_to_its_key() -> None:
 
 
 def test_turning_encryption_off() -> None:
-    found = rules(secrets=[{"identity": {}}, {"aescbc": keys("one")}]).of("", "secrets")
-    before = rules(secrets=[{"aescbc": keys("one")}]).of("", "secrets")
+    found = rules(secrets=[{"identity": {}}, {"aescbc": keys("one")}]).for_resource("", "secrets")
+    before = rules(secrets=[{"aescbc": keys("one")}]).for_resource("", "secrets")
     assert found is not None
     assert before is not None
     assert found.seal(b"{}", b"") == b"{}"
@@ -216,10 +216,14 @@ def test_wildcards() -> None:
     identity: list[dict[str, Any]] = [{"identity": {}}]
     chosen = [{"aesgcm": keys("one")}]
     found = rules(**{"events": identity, "*.apps": chosen})
-    assert found.of("apps", "deployments") is not None
-    assert found.of("", "secrets") is None
+    assert found.for_resource("apps", "deployments") is not None
+    assert found.for_resource("", "secrets") is None
     everything = rules(**{"events": identity, "*.*": chosen})
-    assert everything.of("example.com", "toys") is everything.of("", "secrets") is not everything.of("", "events")
+    assert (
+        everything.for_resource("example.com", "toys")
+        is everything.for_resource("", "secrets")
+        is not everything.for_resource("", "events")
+    )
 
 
 @pytest.mark.parametrize(
@@ -239,9 +243,7 @@ def test_resources_of_keys(key: str, resource: tuple[str, str]) -> None:
     assert resource_of(key) == resource
 
 
-async def test_a_value_whose_key_was_taken_away_is_written_anew(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_value_with_removed_key_is_rewritten(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     key = b"/registry/secrets/a/b"
     stored = [b""]
 
@@ -251,24 +253,22 @@ async def test_a_value_whose_key_was_taken_away_is_written_anew(
     monkeypatch.setattr(EtcdClient, "get", get)
     chosen = encryption(tmp_path / "file", file(secrets=[{"aesgcm": keys("one")}]), reloads=True)
     store = EncryptedStore(["127.0.0.1:1"], None, QuickClock(), chosen)
-    found = chosen.rules.of("", "secrets")
+    found = chosen.rules.for_resource("", "secrets")
     assert found is not None
     stored[0] = found.seal(b'{"kind":"Secret","apiVersion":"v1","metadata":{}}', key)
-    assert not await store.is_outdated(key)
+    assert not await store.is_stale(key)
     read = await store.get(key)
     assert read is not None
     assert read.value == b'{"kind":"Secret","apiVersion":"v1","metadata":{}}'
-    await chosen.use(file(secrets=[{"aesgcm": keys("two")}]))
-    assert await store.is_outdated(key)
+    await chosen.reload(file(secrets=[{"aesgcm": keys("two")}]))
+    assert await store.is_stale(key)
     with pytest.raises(RpcError, match="no matching key was found"):
         await store.get(key)
     await store.close()
 
 
 @pytest.mark.parametrize("key", [compactor.KEY, b"/another-program/\xff"])
-async def test_keys_beside_the_objects_are_read_as_they_are(
-    key: bytes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_non_object_keys_are_read_unchanged(key: bytes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """GET /revisions reads the first one, and the feed gets all keys of the store."""
 
     async def get(_: EtcdClient, key: bytes) -> KeyValue:
@@ -282,15 +282,15 @@ async def test_keys_beside_the_objects_are_read_as_they_are(
 
 async def test_changed_keys_are_used(tmp_path: Path) -> None:
     chosen = encryption(tmp_path / "file", file(secrets=[{"aesgcm": keys("one")}]), reloads=True)
-    told: list[bool] = []
-    chosen.on_keys = lambda: told.append(True)
+    reported: list[bool] = []
+    chosen.on_keys_changed = lambda: reported.append(True)
     before = chosen.rules
     with pytest.raises(ValueError):
-        await chosen.use(b"resources: [")
+        await chosen.reload(b"resources: [")
     assert chosen.rules is before
-    await chosen.use(file(secrets=[{"aesgcm": keys("two")}]))
+    await chosen.reload(file(secrets=[{"aesgcm": keys("two")}]))
     assert chosen.rules is not before
-    assert told == [True]
+    assert reported == [True]
     assert await chosen.check() == ""
 
 
@@ -307,7 +307,7 @@ async def test_a_followed_file(tmp_path: Path, caplog: pytest.LogCaptureFixture)
 
     for text in ("one", "wrong", "two", "two"):
         path.write_text(text)
-        await followed.look(use)
+        await followed.reload_if_changed(use)
     assert used == [b"two"]
     assert f"--some-config: {path}: it is wrong; keeping the previous configuration" in caplog.text
 
@@ -315,12 +315,12 @@ async def test_a_followed_file(tmp_path: Path, caplog: pytest.LogCaptureFixture)
 async def test_the_plugins_key_changes(tmp_path: Path, plugin: kms_plugin.Plugin) -> None:
     clock = QuickClock()
     chosen = KmsPlugin(configuration.Kms("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock"), clock, lambda: None)
-    assert await chosen.problem() == ""
+    assert await chosen.check_health() == ""
     value = chosen.envelopes.seal(b"{}", b"")
     assert chosen.envelopes.open(value, b"") == (b"{}", False)
     plugin.key_id = "second"
     clock.advance(HEALTHY_POLL_SECONDS)
-    assert await chosen.problem() == ""
+    assert await chosen.check_health() == ""
     assert chosen.envelopes.open(value, b"") == (b"{}", True)
     assert plugin.calls == ["status", "encrypt", "status", "encrypt"]
     await chosen.close()
@@ -328,11 +328,11 @@ async def test_the_plugins_key_changes(tmp_path: Path, plugin: kms_plugin.Plugin
 
 async def test_a_plugin_that_fails_stops_writes_after_a_while(tmp_path: Path, plugin: kms_plugin.Plugin) -> None:
     clock = ManualClock()
-    told: list[bool] = []
+    reported: list[bool] = []
     chosen = KmsPlugin(
-        configuration.Kms("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock"), clock, lambda: told.append(True)
+        configuration.Kms("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock"), clock, lambda: reported.append(True)
     )
-    assert await chosen.problem() == ""
+    assert await chosen.check_health() == ""
     value = chosen.envelopes.seal(b"{}", b"")
     plugin.health = "sealed"
     running = asyncio.ensure_future(chosen.run())
@@ -342,7 +342,7 @@ async def test_a_plugin_that_fails_stops_writes_after_a_while(tmp_path: Path, pl
     while not chosen.envelopes.is_expired:
         clock.advance(UNHEALTHY_POLL_SECONDS)
         await asyncio.sleep(0.001)
-    assert clock.monotonic() > WRITE_SECONDS
+    assert clock.monotonic() > DEK_VALIDITY_SECONDS
     with pytest.raises(TransformError, match="expired"):
         chosen.envelopes.seal(b"{}", b"")
     assert chosen.envelopes.open(value, b"") == (b"{}", False)
@@ -350,34 +350,32 @@ async def test_a_plugin_that_fails_stops_writes_after_a_while(tmp_path: Path, pl
     clock.advance(UNHEALTHY_POLL_SECONDS)
     await chosen_is(chosen, "", clock)
     chosen.envelopes.seal(b"{}", b"")
-    assert told == [True, True]
+    assert reported == [True, True]
     running.cancel()
     await chosen.close()
 
 
-async def test_a_plugin_that_refuses_a_key_is_not_asked_for_each_value(
-    tmp_path: Path, plugin: kms_plugin.Plugin
-) -> None:
+async def test_kms_key_failure_is_not_retried_per_value(tmp_path: Path, plugin: kms_plugin.Plugin) -> None:
     clock = ManualClock()
     kms = configuration.Kms("v2", "plug", endpoint=f"unix://{tmp_path}/kms.sock")
     before, now = KmsPlugin(kms, clock, lambda: None), KmsPlugin(kms, clock, lambda: None)
-    assert await before.problem() == ""
+    assert await before.check_health() == ""
     value = before.envelopes.seal(b"{}", b"")
     plugin.fails = True
     with pytest.raises(DekNotCachedError) as caught:
         now.envelopes.open(value, b"")
     for _ in range(3):
         with pytest.raises(TransformError, match="failed to decrypt DEK"):
-            await now.unwrap(caught.value.wrapped)
+            await now.unwrap(caught.value.encrypted_dek)
     assert plugin.calls.count("decrypt") == 1
     plugin.fails = False
-    assert await now.problem() == ""
-    await now.unwrap(caught.value.wrapped)
+    assert await now.check_health() == ""
+    await now.unwrap(caught.value.encrypted_dek)
     assert now.envelopes.open(value, b"") == (b"{}", False)
     await before.close()
     await now.close()
 
 
 async def chosen_is(chosen: KmsPlugin, problem: str, clock: ManualClock) -> None:
-    while await chosen.problem() != problem:
+    while await chosen.check_health() != problem:
         clock.advance(UNHEALTHY_POLL_SECONDS)

@@ -11,7 +11,7 @@ import pytest
 from apimachinery.errors import StatusError
 from apiserver.registry.deletion import Options
 from apiserver.registry.writer import WriteContext
-from apiserver.verbs.eviction import decrement_budget, remove
+from apiserver.verbs.eviction import decrement_budget, evict_pod
 from apiserver.verbs.handler_context import HandlerContext
 from kinds.resources import require
 from tests.manual_clock import ManualClock
@@ -33,7 +33,7 @@ class Pods:
         self.read, self.present = read, present
         self.removed: Options | None = None
 
-    async def fresh(self) -> None:
+    async def wait_until_fresh(self) -> None:
         pass
 
     def cache(self, info: Any) -> Any:
@@ -56,19 +56,19 @@ class Pods:
         (pod("1", "Failed"), pod("2", "Running", "other"), Options(uid="u"), None),
     ],
 )
-async def test_a_pod_that_has_changed_is_judged_again(
+async def test_changed_pod_is_reevaluated(
     read: dict[str, Any], present: dict[str, Any], asked: Options, removed: Options | None
 ) -> None:
     pods = Pods(read, present)
-    core = cast(HandlerContext, SimpleNamespace(feed=pods, writer=pods, clock=ManualClock()))
+    core = cast(HandlerContext, SimpleNamespace(reflector=pods, writer=pods, clock=ManualClock()))
     with nullcontext() if removed else pytest.raises(StatusError, match="in precondition"):
-        await remove(core, require("v1", "pods"), "n", "p", asked, WriteContext())
+        await evict_pod(core, require("v1", "pods"), "n", "p", asked, WriteContext())
     assert pods.removed == removed
     assert ("conditions" in present["status"]) is bool(removed), "another pod must not be marked"
 
 
 @pytest.mark.parametrize(("allowed", "ready", "code"), [(0, "True", 429), (2, "True", 409), (2, "False", 429)])
-async def test_the_budget_is_asked_before_the_pods_identity_is_checked(allowed: int, ready: str, code: int) -> None:
+async def test_pdb_is_checked_before_preconditions(allowed: int, ready: str, code: int) -> None:
     """As upstream. Only a pod that counts uses up a disruption, and only one."""
     running = pod("1", "Running")
     running["status"]["conditions"] = [{"type": "Ready", "status": ready}]
@@ -81,15 +81,15 @@ async def test_the_budget_is_asked_before_the_pods_identity_is_checked(allowed: 
     class Guarded(Pods):
         def cache(self, info: Any) -> Any:
             entry = SimpleNamespace(shared=lambda: running if info.kind == "Pod" else budget)
-            return SimpleNamespace(get=lambda *_: entry, within=lambda _: [entry])
+            return SimpleNamespace(get=lambda *_: entry, iter_entries=lambda _: [entry])
 
         async def update(self, info: Any, namespace: str, name: str, change: Any, *rest: Any) -> Any:
             return await change(running if info.kind == "Pod" else budget)
 
     pods = Guarded(running, running)
-    core = cast(HandlerContext, SimpleNamespace(feed=pods, writer=pods, clock=ManualClock()))
+    core = cast(HandlerContext, SimpleNamespace(reflector=pods, writer=pods, clock=ManualClock()))
     with pytest.raises(StatusError) as refused:
-        await remove(core, require("v1", "pods"), "n", "p", Options(uid="another"), WriteContext())
+        await evict_pod(core, require("v1", "pods"), "n", "p", Options(uid="another"), WriteContext())
     assert refused.value.code == code
     assert budget["status"]["disruptionsAllowed"] == allowed - (code == 409)
     assert pods.removed is None
@@ -109,5 +109,5 @@ def test_a_broken_budget_is_named_as_the_cause(status: dict[str, Any], cause: st
     with pytest.raises(StatusError) as refused:
         decrement_budget({"metadata": {"name": "b"}, "status": status}, "p", "")
     assert refused.value.code == 403
-    told = f"The disruption budget b does not allow evicting pods currently: {cause}"
-    assert (refused.value.details or {})["causes"] == [{"reason": "DisruptionBudget", "message": told}]
+    reported = f"The disruption budget b does not allow evicting pods currently: {cause}"
+    assert (refused.value.details or {})["causes"] == [{"reason": "DisruptionBudget", "message": reported}]

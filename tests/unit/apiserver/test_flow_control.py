@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from apiserver.flowcontrol import allocation
 from apiserver.flowcontrol.configuration import Configuration, FlowSchema, matches
-from apiserver.flowcontrol.controller import with_condition
+from apiserver.flowcontrol.controller import with_dangling_condition
 from apiserver.flowcontrol.limiter import ApfLimiter, InFlightRequests, TooManyRequestsError
 from apiserver.flowcontrol.queues import (
     CONCURRENCY_LIMIT,
@@ -23,7 +23,7 @@ from apiserver.flowcontrol.queues import (
     QueuesFullError,
     QueuingConfig,
     Ticket,
-    hand_of,
+    deal_hand,
 )
 from apiserver.interfaces import User
 from apiserver.request.exchange import HttpExchange
@@ -33,7 +33,7 @@ from skiff.cluster.addons import manifests
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 
-SHAPE = QueuingConfig(queues=8, hand=2, length=4)
+SHAPE = QueuingConfig(queues=8, hand_size=2, length_limit=4)
 LEVELS = tuple(built_in("PriorityLevelConfiguration").values())
 SCHEMAS = sorted(map(FlowSchema, built_in("FlowSchema").values()), key=lambda one: (one.precedence, one.name))
 AUTHENTICATED = ("system:authenticated",)
@@ -69,7 +69,7 @@ def asked(
 )
 def test_the_first_schema_that_matches_decides(request_: tuple[User, RequestInfo], name: str) -> None:
     user, target = request_
-    assert next(one for one in SCHEMAS for rule in one.rules_about(user) if matches(rule, target)).name == name
+    assert next(one for one in SCHEMAS for rule in one.rules_for_user(user) if matches(rule, target)).name == name
 
 
 def test_scopes_of_rules() -> None:
@@ -82,7 +82,7 @@ def test_scopes_of_rules() -> None:
     spec = {"priorityLevelConfiguration": {"name": "l"}, "matchingPrecedence": 1, "rules": [rule]}
     schema = FlowSchema({"metadata": {"name": "s"}, "spec": spec})
     user, target = asked(User("u"), "get", "", "", "pods", "", "a")
-    assert schema.rules_about(user) == [rule]
+    assert schema.rules_for_user(user) == [rule]
     assert matches(rule, target)
     assert not matches(rule, replace(target, namespace="b"))
     assert not matches(rule, replace(target, namespace=""))
@@ -92,16 +92,16 @@ def test_scopes_of_rules() -> None:
 
 def test_hands_are_dealt_without_repetition_and_always_alike() -> None:
     shape = QueuingConfig(64, 8, 50)
-    hands = [hand_of("s", f"user-{number}", shape) for number in range(200)]
+    hands = [deal_hand("s", f"user-{number}", shape) for number in range(200)]
     assert all(len(set(hand)) == 8 and max(hand) < 64 for hand in hands)
-    assert hands[0] == hand_of("s", "user-0", shape) != hand_of("t", "user-0", shape)
+    assert hands[0] == deal_hand("s", "user-0", shape) != deal_hand("t", "user-0", shape)
     assert len(set(hands)) == 200
     assert set(Counter(index for hand in hands for index in hand)) == set(range(64))
 
 
-def test_what_does_not_fit_waits_for_its_turn() -> None:
+def test_excess_requests_are_queued() -> None:
     level = PriorityLevel("l", "", 2, SHAPE)
-    hand = hand_of("s", "u", SHAPE)
+    hand = deal_hand("s", "u", SHAPE)
     first, second, third = (level.arrive(hand, 1, 0.0) for _ in range(3))
     assert [one.state for one in (first, second, third)] == [Ticket.EXECUTING, Ticket.EXECUTING, Ticket.WAITING]
     begun: list[str] = []
@@ -113,7 +113,7 @@ def test_what_does_not_fit_waits_for_its_turn() -> None:
     assert (level.executing, level.seats_executing, level.waiting) == (2, 2, 0)
 
 
-def test_refusals() -> None:
+def test_rejections() -> None:
     level = PriorityLevel("l", "", 1, QueuingConfig(1, 1, 2))
     for _ in range(3):
         level.arrive((0,), 1, 0.0)
@@ -139,7 +139,7 @@ def test_a_request_wider_than_the_level_runs_alone() -> None:
     assert all(exempt.arrive((), 1, 0.0).state == Ticket.EXECUTING for _ in range(100))
 
 
-def test_who_gives_up_leaves_no_trace() -> None:
+def test_cancelled_request_leaves_no_state() -> None:
     level = PriorityLevel("l", "", 1, SHAPE)
     running = level.arrive((0,), 1, 0.0)
     waiting = level.arrive((0,), 1, 0.0)
@@ -191,7 +191,7 @@ def test_shares_are_of_time_not_of_requests() -> None:
 
 @settings(max_examples=60, deadline=None)
 @given(st.data())
-def test_seats_are_never_exceeded_and_nobody_waits_beside_a_free_one(data: st.DataObject) -> None:
+def test_seats_are_neither_exceeded_nor_wasted(data: st.DataObject) -> None:
     limit = data.draw(st.integers(1, 5))
     level = PriorityLevel("l", "", limit, QueuingConfig(4, 2, 6))
     present: list[Ticket] = []
@@ -202,7 +202,7 @@ def test_seats_are_never_exceeded_and_nobody_waits_beside_a_free_one(data: st.Da
         if present and leaving:
             level.leave(present.pop(data.draw(st.integers(0, len(present) - 1))), now)
         else:
-            hand = hand_of("s", data.draw(st.sampled_from("abcdef")), level.shape)
+            hand = deal_hand("s", data.draw(st.sampled_from("abcdef")), level.queuing)
             try:
                 present.append(level.arrive(hand, data.draw(st.integers(1, limit)), now))
             except QueuesFullError:
@@ -219,7 +219,7 @@ def test_seats_are_never_exceeded_and_nobody_waits_beside_a_free_one(data: st.Da
 
 def test_seats_by_configuration_are_upstreams() -> None:
     levels = [allocation.LevelSettings(obj) for obj in LEVELS]
-    seats = allocation.nominal(600, levels)
+    seats = allocation.compute_nominal_limits(600, levels)
     assert {name: one.nominal for name, one in seats.items()} == {
         "exempt": 0,
         "catch-all": 13,
@@ -230,7 +230,7 @@ def test_seats_by_configuration_are_upstreams() -> None:
         "workload-low": 245,
         "global-default": 49,
     }
-    assert {name: one.least for name, one in seats.items()} == {
+    assert {name: one.minimum for name, one in seats.items()} == {
         "exempt": 0,
         "catch-all": 13,
         "system": 50,
@@ -240,39 +240,39 @@ def test_seats_by_configuration_are_upstreams() -> None:
         "workload-low": 24,
         "global-default": 24,
     }
-    assert seats["workload-low"].most == 845
+    assert seats["workload-low"].maximum == 845
 
 
 def test_idle_levels_lend_to_busy_ones() -> None:
     levels = [allocation.LevelSettings(obj) for obj in LEVELS]
-    seats = allocation.nominal(600, levels)
+    seats = allocation.compute_nominal_limits(600, levels)
     wishes = {one.name: allocation.SeatDemand() for one in levels}
-    idle = allocation.current(600, levels, seats, wishes)
-    assert all(idle[name] >= seats[name].least for name in idle)
+    idle = allocation.compute_current_limits(600, levels, seats, wishes)
+    assert all(idle[name] >= seats[name].minimum for name in idle)
     wishes["global-default"] = allocation.SeatDemand(500, 500.0)
-    busy = allocation.current(600, levels, seats, wishes)
+    busy = allocation.compute_current_limits(600, levels, seats, wishes)
     assert busy["global-default"] > 4 * seats["global-default"].nominal
     assert sum(busy.values()) == pytest.approx(600, abs=len(busy))
-    assert all(seats[name].least <= busy[name] <= seats[name].most for name in busy)
+    assert all(seats[name].minimum <= busy[name] <= seats[name].maximum for name in busy)
     # Exempt requests never wait; the seats that they use are missing to the other levels.
     wishes["exempt"] = allocation.SeatDemand(500, 500.0)
-    pressed = allocation.current(600, levels, seats, wishes)
-    assert pressed == {name: seats[name].least for name in pressed}
+    pressed = allocation.compute_current_limits(600, levels, seats, wishes)
+    assert pressed == {name: seats[name].minimum for name in pressed}
 
 
 def test_without_priorities_reads_and_writes_are_counted() -> None:
     limits = InFlightRequests(1, 1)
     limits.enter(False, 0.0)
     with pytest.raises(TooManyRequestsError):
-        limits.admit(False, is_master=False)
-    limits.admit(True, is_master=False)
-    limits.admit(False, is_master=True)
+        limits.admit(False, is_privileged=False)
+    limits.admit(True, is_privileged=False)
+    limits.admit(False, is_privileged=True)
     limits.leave(False)
-    limits.admit(False, is_master=False)
+    limits.admit(False, is_privileged=False)
     unlimited = InFlightRequests(0, 0)
     for _ in range(1000):
         unlimited.enter(True, 0.0)
-        unlimited.admit(True, is_master=False)
+        unlimited.admit(True, is_privileged=False)
 
 
 def gate_and_objects() -> tuple[ApfLimiter, ManualClock]:
@@ -286,9 +286,9 @@ def exchange_of(path: str, query: bytes = b"") -> HttpExchange:
         return {"type": "http.disconnect"}
 
     scope = {"type": "http", "method": "GET", "path": path, "headers": [], "query_string": query}
-    made = HttpExchange(scope, nothing, nothing)
-    made.user = User("u", AUTHENTICATED)
-    return made
+    created = HttpExchange(scope, nothing, nothing)
+    created.user = User("u", AUTHENTICATED)
+    return created
 
 
 @pytest.mark.parametrize(
@@ -310,7 +310,7 @@ def test_long_lists_take_more_seats(path: str, query: bytes, seats: int) -> None
     assert ticket.seats == seats
 
 
-async def test_who_waits_too_long_is_refused_and_who_is_called_goes_on() -> None:
+async def test_queue_timeout_and_dispatch() -> None:
     gate, clock = gate_and_objects()
     exchange = exchange_of("/api/v1/namespaces/a/pods/p")
     flow = gate.flow(exchange)
@@ -348,13 +348,13 @@ def test_the_configuration_follows_its_objects() -> None:
     objects = MemoryObjects()
     configuration = Configuration(objects, 600, lambda: 0.0)
     user = User("u", AUTHENTICATED)
-    asked = parse("GET", "/api/v1/namespaces/a/pods/p", {})
-    assert configuration.flow(user, asked).schema.name == "catch-all"  # nothing is stored yet
+    requested = parse("GET", "/api/v1/namespaces/a/pods/p", {})
+    assert configuration.flow(user, requested).schema.name == "catch-all"  # nothing is stored yet
     stored(objects)
-    flow = configuration.flow(user, asked)
+    flow = configuration.flow(user, requested)
     assert (flow.schema.name, flow.level.name) == ("global-default", "global-default")
-    assert flow.marks[0] == (b"x-kubernetes-pf-flowschema-uid", b"uid-global-default")
-    assert configuration.flow(user, asked) is flow
+    assert flow.response_headers[0] == (b"x-kubernetes-pf-flowschema-uid", b"uid-global-default")
+    assert configuration.flow(user, requested) is flow
     rules = [
         {
             "subjects": [{"kind": "User", "user": {"name": "u"}}],
@@ -365,18 +365,18 @@ def test_the_configuration_follows_its_objects() -> None:
     ]
     spec: dict[str, Any] = {"priorityLevelConfiguration": {"name": "mine"}, "matchingPrecedence": 5, "rules": rules}
     objects.put("flowschemas", "mine", "", "flowcontrol.apiserver.k8s.io", "v1", spec=spec)
-    assert configuration.flow(user, asked).schema.name == "global-default"
+    assert configuration.flow(user, requested).schema.name == "global-default"
     assert configuration.dangling()["mine"]
     limited = {"type": "Limited", "limited": {"nominalConcurrencyShares": 10, "limitResponse": {"type": "Reject"}}}
     objects.put("prioritylevelconfigurations", "mine", "", "flowcontrol.apiserver.k8s.io", "v1", spec=limited)
-    flow = configuration.flow(user, asked)
+    flow = configuration.flow(user, requested)
     assert (flow.schema.name, flow.level.limit, flow.hand) == ("mine", configuration.levels["mine"].limit, ())
     assert not configuration.dangling()["mine"]
 
 
 def test_the_condition_of_schemas() -> None:
     obj = {"metadata": {"name": "s"}, "spec": {"priorityLevelConfiguration": {"name": "l"}}}
-    marked = with_condition(obj, True, 0.0)
+    marked = with_dangling_condition(obj, True, 0.0)
     assert marked is not None
     assert marked["status"]["conditions"][0] == {
         "type": "Dangling",
@@ -386,13 +386,13 @@ def test_the_condition_of_schemas() -> None:
         "message": 'This FlowSchema references the PriorityLevelConfiguration object named "l" '
         "but there is no such object",
     }
-    assert with_condition(marked, True, 9.0) is None
-    found = with_condition(marked, False, 9.0)
+    assert with_dangling_condition(marked, True, 9.0) is None
+    found = with_dangling_condition(marked, False, 9.0)
     assert found is not None
     assert (found["status"]["conditions"][0]["reason"], len(found["status"]["conditions"])) == ("Found", 1)
 
 
-async def test_the_turn_of_a_client_that_has_left_goes_to_the_next() -> None:
+async def test_disconnected_client_yields_seat() -> None:
     gate, _ = gate_and_objects()
     there, gone = (exchange_of("/api/v1/namespaces/a/pods/p") for _ in range(2))
     gone.sink, flow = SimpleNamespace(disconnected=True), gate.flow(there)
@@ -409,8 +409,8 @@ async def test_the_turn_of_a_client_that_has_left_goes_to_the_next() -> None:
 def test_the_lists_of_all_proxies_are_one_flow_apart_from_users() -> None:
     objects = MemoryObjects()
     stored(objects)
-    (schema,) = (body for _, body in manifests.part("nodes") if body["kind"] == "FlowSchema")
+    (schema,) = (body for _, body in manifests.load_section("nodes") if body["kind"] == "FlowSchema")
     objects.put("flowschemas", schema["metadata"]["name"], group="flowcontrol.apiserver.k8s.io", spec=schema["spec"])
-    configuration, asked = Configuration(objects, 600, lambda: 0.0), parse("GET", "/api/v1/nodes", {})
-    one, other = (configuration.flow(User(name, (manifests.NODE_AGENTS, *AUTHENTICATED)), asked) for name in "ab")
+    configuration, requested = Configuration(objects, 600, lambda: 0.0), parse("GET", "/api/v1/nodes", {})
+    one, other = (configuration.flow(User(name, (manifests.NODE_AGENTS, *AUTHENTICATED)), requested) for name in "ab")
     assert (one.level.name, one.hand) == ("workload-low", other.hand)

@@ -35,7 +35,9 @@ def spec(policy: str = "", families: str = "", *addresses: str, **more: Any) -> 
         (spec(SINGLE, "", "None", selector=None), ONE, SINGLE, ["IPv4"]),
     ],
 )
-def test_a_new_service_gets(asked: dict[str, Any], served: tuple[str, ...], policy: str, families: list[str]) -> None:
+def test_ip_families_of_new_service(
+    asked: dict[str, Any], served: tuple[str, ...], policy: str, families: list[str]
+) -> None:
     assert init_ip_families(asked, None, served) == []
     assert (asked["ipFamilyPolicy"], asked["ipFamilies"]) == (policy, families)
 
@@ -59,11 +61,11 @@ def test_a_new_service_gets(asked: dict[str, Any], served: tuple[str, ...], poli
           'clusterIPs[1]: Invalid value: ["10.96.1.2","fd00::1"]: IPv6 is not configured on this cluster']),
     ],
 )  # fmt: skip
-def test_a_cluster_of_one_family_refuses(asked: dict[str, Any], complaints: list[str]) -> None:
+def test_single_stack_rejects_other_family(asked: dict[str, Any], complaints: list[str]) -> None:
     assert [str(one) for one in init_ip_families(asked, None, ONE)] == [f"spec.{text}" for text in complaints]
 
 
-def test_the_second_family_is_given_back_to_those_who_say_so() -> None:
+def test_second_family_is_released_on_request() -> None:
     before = spec(REQUIRE, "46", "10.96.1.2", "fd00::1")
     single = {**before, "ipFamilyPolicy": SINGLE}
     assert init_ip_families(single, before, BOTH) == []
@@ -73,7 +75,7 @@ def test_the_second_family_is_given_back_to_those_who_say_so() -> None:
     assert refused.detail == "must be 'SingleStack' to release the secondary cluster IP"
 
 
-def test_a_preference_is_not_judged_again_when_the_cluster_changes() -> None:
+def test_family_preference_is_not_reevaluated() -> None:
     before = spec(PREFER, "4", "10.96.1.2")
     new = dict(before)
     assert init_ip_families(new, before, BOTH) == []

@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from apiserver.encryption.store import UNREADABLE
 from apiserver.storage.encoding import Indexer
-from apiserver.storage.listing import EXACT, Lister, ListQuery, page
+from apiserver.storage.listing import EXACT, Lister, ListQuery, page_from_cache
 from apiserver.storage.reflector import Reflector
 from apiserver.storage.watch_cache import ResourceCache
-from apiserver.verbs.handler_context import selection
+from apiserver.verbs.handler_context import compile_selectors
 from kinds.resources import require
 from tests.manual_clock import ManualClock
 from tests.steps import lines_run
@@ -22,10 +22,10 @@ from tests.unit.apiserver.test_storage import BusyStore, value
 
 def filled(**counts: int) -> ResourceCache:
     """So many objects in each namespace; every second one has the label `odd=1`."""
-    made = ResourceCache("/registry/configmaps/", Indexer())
+    created = ResourceCache("/registry/configmaps/", Indexer())
     places = [(namespace, number) for namespace, count in counts.items() for number in range(count)]
-    made.load([(f"{space}/{n:04}", value(f"{n:04}", space, odd=str(n % 2)), 1, 0) for space, n in places], 1, 0.0)
-    return made
+    created.load([(f"{space}/{n:04}", value(f"{n:04}", space, odd=str(n % 2)), 1, 0) for space, n in places], 1, 0.0)
+    return created
 
 
 def odd(namespace: str, limit: int) -> ListQuery:
@@ -43,16 +43,16 @@ def odd(namespace: str, limit: int) -> ListQuery:
 )
 def test_a_short_page_looks_at_few_objects(query: ListQuery, keys: list[str]) -> None:
     cache = filled(a=4, b=2000)
-    assert [one.key for one in page(cache, query, "", 1).entries] == keys
-    assert lines_run(lambda: page(cache, query, "", 1)) < 300
+    assert [one.key for one in page_from_cache(cache, query, "", 1).entries] == keys
+    assert lines_run(lambda: page_from_cache(cache, query, "", 1)) < 300
 
 
 @pytest.mark.parametrize(
     ("namespace", "after", "left"), [("", "", 18), ("b", "", 3), ("b", "b/0001", 1), ("", "b/9", 6)]
 )
-def test_a_page_says_how_many_are_left(namespace: str, after: str, left: int) -> None:
+def test_page_reports_remaining_item_count(namespace: str, after: str, left: int) -> None:
     cache = filled(**{"a": 3, "b-c": 4, "b": 5, "b0": 8})
-    assert page(cache, ListQuery(namespace, 2), after, 1).remaining == left
+    assert page_from_cache(cache, ListQuery(namespace, 2), after, 1).remaining == left
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -70,9 +70,9 @@ async def test_pages_of_a_busy_resource_show_its_past_without_the_stores_objects
             feed.revision, space, name = feed.revision + 1, chance.choice("abc"), f"{chance.randrange(12):04}"
             new = chance.choice([None, value(name, space, odd="0"), value(name, space, odd="1")])
             busy.apply(f"{space}/{name}", new, feed.revision, 0, 0.0)
-        wanted, found = [await Lister(store, feed).list(cache, query) for cache in (quiet, busy)]
-        assert [one.data for one in found.entries] == [one.data for one in wanted.entries]
-        assert (found.token, found.remaining, found.size) == (wanted.token, wanted.remaining, wanted.size)
+        expected, found = [await Lister(store, feed).list(cache, query) for cache in (quiet, busy)]
+        assert [one.data for one in found.entries] == [one.data for one in expected.entries]
+        assert (found.token, found.remaining, found.size) == (expected.token, expected.remaining, expected.size)
         if found.token is None:
             break
         query = replace(query, token=found.token)
@@ -80,11 +80,11 @@ async def test_pages_of_a_busy_resource_show_its_past_without_the_stores_objects
 
 def test_running_pods_are_found_by_their_label() -> None:
     pods = require("v1", "pods")
-    asked = exchange_of("/api/v1/pods", b"labelSelector=app%3Dweb&fieldSelector=status.phase%3DRunning")
-    assert selection(asked, pods, Indexer(pods.strategy.selectable)).hint == ("label", "app", "web")
+    requested = exchange_of("/api/v1/pods", b"labelSelector=app%3Dweb&fieldSelector=status.phase%3DRunning")
+    assert compile_selectors(requested, pods, Indexer(pods.strategy.selectable)).hint == ("label", "app", "web")
 
 
-async def test_the_store_is_asked_for_a_past_in_which_an_object_was_unreadable() -> None:
+async def test_past_with_undecodable_object_is_read_from_datastore() -> None:
     cache = ResourceCache("/registry/configmaps/", Indexer())
     store: Any = BusyStore(cache)
     cache.load([("a/y", UNREADABLE + b"no key", 2, 0)], 9, 0.0)
@@ -98,16 +98,16 @@ def test_a_list_by_several_values_of_a_label_only_looks_at_their_objects() -> No
     def cost(count: int) -> int:
         cache = ResourceCache("/registry/configmaps/", Indexer())
         cache.load([(f"n{n}/x", value("x", f"n{n}", app=str(n)), 1, 0) for n in range(count)], 1, 0.0)
-        asked = exchange_of("/api/v1/configmaps", b"labelSelector=app+in+(3,1,3,none)")
-        chosen = selection(asked, require("v1", "configmaps"), cache.indexer)
+        requested = exchange_of("/api/v1/configmaps", b"labelSelector=app+in+(3,1,3,none)")
+        chosen = compile_selectors(requested, require("v1", "configmaps"), cache.indexer)
         query = ListQuery(matches=chosen.matches, hint=chosen.hint)
-        assert [one.key for one in page(cache, query, "", 1).entries] == ["n1/x", "n3/x"]
-        assert [one.key for one in page(cache, query, "n1/x", 1).entries] == ["n3/x"]
-        return lines_run(lambda: page(cache, query, "", 1))
+        assert [one.key for one in page_from_cache(cache, query, "", 1).entries] == ["n1/x", "n3/x"]
+        assert [one.key for one in page_from_cache(cache, query, "n1/x", 1).entries] == ["n3/x"]
+        return lines_run(lambda: page_from_cache(cache, query, "", 1))
 
     assert cost(2000) < cost(4) + 100
 
 
 def test_a_selector_with_very_many_values_takes_no_place_for_each() -> None:
-    asked = exchange_of("/api/v1/configmaps", f"labelSelector=app+in+({','.join(map(str, range(101)))})".encode())
-    assert selection(asked, require("v1", "configmaps"), Indexer()).hint is None
+    requested = exchange_of("/api/v1/configmaps", f"labelSelector=app+in+({','.join(map(str, range(101)))})".encode())
+    assert compile_selectors(requested, require("v1", "configmaps"), Indexer()).hint is None

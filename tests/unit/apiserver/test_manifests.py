@@ -10,7 +10,7 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apiserver.admission.manifests import configure, read
+from apiserver.admission.manifests import configure, parse_manifests
 from apiserver.admission.policies.plugins import ValidatingPolicies
 from apiserver.catalog import Catalog
 from apiserver.interfaces import Operation
@@ -51,7 +51,7 @@ def binding(to: str = "p.static.k8s.io", **more: Any) -> Obj:
 
 def found(*objects: Obj, plurals: tuple[str, ...] = (WEBHOOKS,)) -> list[str]:
     documents = "\n---\n".join(map(json.dumps, objects))
-    return [name for _, name in read({"a.yaml": documents}, plurals)]
+    return [name for _, name in parse_manifests({"a.yaml": documents}, plurals)]
 
 
 def test_lists_are_read_too() -> None:
@@ -59,7 +59,7 @@ def test_lists_are_read_too() -> None:
     bare = {"metadata": {"name": "c.static.k8s.io"}}
     typed = {"apiVersion": f"{GROUP}/v1", "kind": "ValidatingWebhookConfigurationList", "items": [bare]}
     assert found(whole, typed) == ["a.static.k8s.io", "b.static.k8s.io", "c.static.k8s.io"]
-    assert read({}, (WEBHOOKS,)) == read({"a.yaml": "\n---\n"}, (WEBHOOKS,)) == {}
+    assert parse_manifests({}, (WEBHOOKS,)) == parse_manifests({"a.yaml": "\n---\n"}, (WEBHOOKS,)) == {}
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,7 @@ def test_lists_are_read_too() -> None:
         ({**HEAD, "kind": "List", "items": "a"}, "a document has no apiVersion and kind"),
     ],
 )
-def test_what_is_refused(obj: Obj, complaint: str) -> None:
+def test_invalid_manifests_are_rejected(obj: Obj, complaint: str) -> None:
     with pytest.raises(ValueError) as caught:
         found(obj)
     assert str(caught.value).startswith("a.yaml: ")
@@ -94,7 +94,7 @@ def test_what_is_refused(obj: Obj, complaint: str) -> None:
         ((policy(), policy()), 'ValidatingAdmissionPolicy "p.static.k8s.io" is also in a.yaml'),
     ],
 )
-def test_what_is_refused_of_policies(objects: tuple[Obj, ...], complaint: str) -> None:
+def test_invalid_policies_are_rejected(objects: tuple[Obj, ...], complaint: str) -> None:
     with pytest.raises(ValueError) as caught:
         found(*objects, plurals=(POLICIES, BINDINGS))
     assert complaint in str(caught.value)
@@ -104,9 +104,9 @@ def policies() -> ValidatingPolicies:
     return ValidatingPolicies(parts(MemoryObjects()))
 
 
-def test_the_configuration_names_the_folders(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    def chosen(kind: str, folder: object) -> dict[str, str]:
-        (tmp_path / "part.json").write_text(json.dumps({**HEAD, "kind": kind, "staticManifestsDir": str(folder)}))
+def test_configuration_names_directories(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    def chosen(kind: str, directory: object) -> dict[str, str]:
+        (tmp_path / "part.json").write_text(json.dumps({**HEAD, "kind": kind, "staticManifestsDir": str(directory)}))
         named = [{"name": "Priority", "configuration": {}}, {"name": "PodSecurity"}]
         plugins = [{"name": ValidatingPolicies.name, "path": "part.json"}, *named]
         whole = {**HEAD, "kind": "AdmissionConfiguration", "plugins": plugins}
@@ -117,21 +117,21 @@ def test_the_configuration_names_the_folders(tmp_path: Path, caplog: pytest.LogC
     assert chosen(own, tmp_path) == {"ValidatingAdmissionPolicy": str(tmp_path)}
     assert "ignoring the configuration of plugin Priority" in caplog.text
     assert chosen(own, "") == {}
-    for kind, folder, complaint in (
+    for kind, directory, complaint in (
         (own, "here", "staticManifestsDir must be an absolute path to a directory"),
         (own, tmp_path / "part.json", "absolute path to a directory, got"),
         ("WebhookAdmissionConfiguration", tmp_path, f"it must be {CONFIGURATION}/v1, Kind={own}"),
     ):
         with pytest.raises(ValueError, match=complaint):
-            chosen(kind, folder)
+            chosen(kind, directory)
 
 
-def test_webhooks_of_files_come_first_and_judge_what_configures_admission() -> None:
+def test_static_webhooks_run_first_and_cover_admission_config() -> None:
     objects = MemoryObjects()
     hooks = WebhookIndex(objects, WEBHOOKS, Catalog())
     for name, listed in (("a", webhooks()["webhooks"]), ("b.static.k8s.io", webhooks()["webhooks"])):
         objects.put(WEBHOOKS, name, "", GROUP, webhooks=listed)
-    for obj in read({"x": json.dumps(webhooks("b"))}, hooks.listeners).values():
+    for obj in parse_manifests({"x": json.dumps(webhooks("b"))}, hooks.listeners).values():
         hooks.listeners[WEBHOOKS](None, obj)
 
     def asked(plural: str, group: str) -> list[str]:
@@ -144,17 +144,17 @@ def test_webhooks_of_files_come_first_and_judge_what_configures_admission() -> N
     assert asked(WEBHOOKS, GROUP) == []
 
 
-async def test_policies_of_files_judge_policies_and_know_no_others() -> None:
+async def test_static_policies_validate_policies_and_are_isolated() -> None:
     objects = MemoryObjects()
     plugin = ValidatingPolicies(parts(objects))
     objects.put(BINDINGS, "b", "", GROUP, spec=binding()["spec"])
     objects.put(POLICIES, "api", "", GROUP, spec=policy()["spec"])
     objects.put(BINDINGS, "api", "", GROUP, spec=binding("api")["spec"])
-    wanted = request(POLICIES, policy("x"), group=GROUP, namespace="")
-    (alone,) = read({"x": json.dumps(policy())}, plugin.listeners).values()
+    expected = request(POLICIES, policy("x"), group=GROUP, namespace="")
+    (alone,) = parse_manifests({"x": json.dumps(policy())}, plugin.listeners).values()
     plugin.listeners[POLICIES](None, alone)
-    await plugin.validate(wanted)
-    both = read({"x": f"{json.dumps(policy())}\n---\n{json.dumps(binding())}"}, plugin.listeners)
+    await plugin.validate(expected)
+    both = parse_manifests({"x": f"{json.dumps(policy())}\n---\n{json.dumps(binding())}"}, plugin.listeners)
     plugin.listeners[BINDINGS](None, both[BINDINGS, "b.static.k8s.io"])
     with pytest.raises(StatusError, match=r"with binding 'b.static.k8s.io' denied request: failed"):
-        await plugin.validate(wanted)
+        await plugin.validate(expected)

@@ -28,7 +28,7 @@ class Cluster:
     def __init__(self) -> None:
         unused: Any = None
         self.feed, self._revisions = Reflector(unused, ManualClock()), count(2)
-        self.related = NodeGraph(StoredObjects(self.feed, unused, unused)).related
+        self.related = NodeGraph(StoredObjects(self.feed, unused, unused)).is_related
 
     def put(self, plural: str, key: str, spec: Obj | bytes | None, version: str = "v1") -> None:
         info, (namespace, _, name) = require(version, plural), key.rpartition("/")
@@ -43,17 +43,17 @@ class Cluster:
 
 @pytest.fixture
 def cluster() -> Cluster:
-    made = Cluster()
-    made.put("pods", "a/web", {"nodeName": "n1", "volumes": VOLUMES})
-    made.put(
+    created = Cluster()
+    created.put("pods", "a/web", {"nodeName": "n1", "volumes": VOLUMES})
+    created.put(
         "pods", "b/job", {"nodeName": "n1", "volumes": [{"name": "tmp", "ephemeral": {"volumeClaimTemplate": {}}}]}
     )
-    made.put("pods", "a/other", {"nodeName": "n2", "serviceAccountName": "robot"})
+    created.put("pods", "a/other", {"nodeName": "n2", "serviceAccountName": "robot"})
     for volume, namespace, claim in ("pv1", "a", "kept"), ("pv2", "b", "job-tmp"):
         secret = {"nodeStageSecretRef": {"namespace": "storage", "name": f"of-{volume}"}}
-        made.put("persistentvolumes", volume, {"claimRef": {"namespace": namespace, "name": claim}, "csi": secret})
-    made.put("volumeattachments", "attached", {"nodeName": "n1"}, "storage.k8s.io/v1")
-    return made
+        created.put("persistentvolumes", volume, {"claimRef": {"namespace": namespace, "name": claim}, "csi": secret})
+    created.put("volumeattachments", "attached", {"nodeName": "n1"}, "storage.k8s.io/v1")
+    return created
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ def test_which_nodes_need_an_object(cluster: Cluster, kind: str, namespace: str,
     assert [node for node in ("n1", "n2", "n3") if cluster.related(node, kind, namespace, name)] == nodes
 
 
-def test_the_right_comes_with_the_binding_and_goes_with_the_last_pod(cluster: Cluster) -> None:
+def test_node_access_lasts_from_binding_to_last_pod(cluster: Cluster) -> None:
     cluster.put("pods", "a/second", {"volumes": VOLUMES})
     cluster.put("pods", "a/web", None)
     assert not cluster.related("n1", "secrets", "a", "key")
@@ -103,7 +103,7 @@ def test_pods_are_decoded_only_for_a_question_about_them(cluster: Cluster, monke
 
 @pytest.mark.odd_objects
 @pytest.mark.parametrize("odd", [{"nodeName": "n1", "volumes": ["key", "absent"]}, UNREADABLE + b"no key"])
-def test_a_pod_that_cannot_be_read_takes_no_rights_from_its_node(cluster: Cluster, odd: Obj | bytes) -> None:
+def test_undecodable_pod_keeps_node_permissions(cluster: Cluster, odd: Obj | bytes) -> None:
     cluster.put("pods", "a/odd", odd)
     assert cluster.related("n1", "secrets", "a", "key")
     assert not cluster.related("n1", "secrets", "a", "absent")
@@ -112,5 +112,5 @@ def test_a_pod_that_cannot_be_read_takes_no_rights_from_its_node(cluster: Cluste
 def test_indexes_of_labels_do_not_crowd_out_that_of_nodes(cluster: Cluster) -> None:
     cache = cluster.feed.cache(PODS)
     for number in range(MAX_INDEXES):
-        cache.hinted("", "", ("label", f"label-{number}", "x"))
-    assert [one.name for one in cache.hinted("", "", ("field", "spec.nodeName", "n2"))] == ["other"]
+        cache.iter_indexed("", "", ("label", f"label-{number}", "x"))
+    assert [one.name for one in cache.iter_indexed("", "", ("field", "spec.nodeName", "n2"))] == ["other"]

@@ -15,7 +15,7 @@ from apiserver.authn.chain import InvalidTokenError
 from apiserver.authn.oidc.claims import ClaimMapper
 from apiserver.authn.oidc.configuration import parse
 from apiserver.authn.oidc.options import OidcAuthenticator
-from apiserver.authn.options import build, issuers
+from apiserver.authn.options import build, build_oidc
 from apiserver.interfaces import ANONYMOUS, Credentials, User
 from component_base.flags import Values
 from tests.manual_clock import ManualClock
@@ -85,11 +85,11 @@ def content(*entries: dict[str, Any], **more: Any) -> bytes:
 
 def values(*flags: str) -> Values:
     needed = ("--etcd-servers=http://127.0.0.1:1", "--tls-cert-file=c", "--tls-private-key-file=k")
-    return options.declare().parse([*needed, "--service-account-issuer=https://own", *flags])
+    return options.build_flag_set().parse([*needed, "--service-account-issuer=https://own", *flags])
 
 
-def configured(folder: Path, data: bytes) -> OidcAuthenticator:
-    path = folder / "authentication.json"
+def configured(directory: Path, data: bytes) -> OidcAuthenticator:
+    path = directory / "authentication.json"
     path.write_bytes(data)
     return OidcAuthenticator(values(f"--authentication-config={path}"), ManualClock(NOW))
 
@@ -177,20 +177,20 @@ async def test_new_keys_are_fetched_when_a_token_needs_them(issuer: Issuer, tmp_
 
 async def test_distributed_groups(issuer: Issuer, tmp_path: Path) -> None:
     found = configured(tmp_path, content(entry(issuer, "plain")))
-    told = issuer.token({"iss": issuer.add("/groups"), "exp": NOW + 9, "groups": ["far"]})
-    issuer.texts["/told"] = told
+    reported = issuer.token({"iss": issuer.add("/groups"), "exp": NOW + 9, "groups": ["far"]})
+    issuer.texts["/told"] = reported
     claims = {"iss": f"{issuer.url}/plain", "exp": NOW + 9, "id": "7", "_claim_names": {"groups": "there"}}
     sources = {"there": {"endpoint": f"{issuer.url}/told", "access_token": "secret"}}
     user = await user_of(found, issuer.token({**claims, "_claim_sources": sources}))
     assert user.groups == ("g:far", "system:authenticated")
-    (asked,) = [one for one in issuer.requests if one.path == "/told"]
-    assert asked.headers["authorization"] == "Bearer secret"
+    (requested,) = [one for one in issuer.requests if one.path == "/told"]
+    assert requested.headers["authorization"] == "Bearer secret"
     with pytest.raises(InvalidTokenError, match="no claim sources"):
         await user_of(found, issuer.token(claims))
     await found.close()
 
 
-async def test_an_issuer_that_does_not_answer(tmp_path: Path) -> None:
+async def test_unresponsive_issuer(tmp_path: Path) -> None:
     one = {"issuer": {"url": "https://127.0.0.1:1", "audiences": ["skiff"]}, "claimMappings": SUB}
     found = configured(tmp_path, content(one))
     with Issuer() as elsewhere:
@@ -206,10 +206,10 @@ async def test_the_file_changes(issuer: Issuer, tmp_path: Path) -> None:
     token = issuer.token({"iss": f"{issuer.url}/two", "aud": "a", "exp": NOW + 9})
     assert await found.authenticate_token(token, ()) is None
     with pytest.raises(ValueError, match=r"jwt\[0\]: .*`issuer`"):
-        await found.use(content({"claimMappings": SUB}))
+        await found.reload(content({"claimMappings": SUB}))
     with pytest.raises(ValueError, match="requires an apiserver restart"):
-        await found.use(content(anonymous={"enabled": False}))
-    await found.use(content(entry(issuer, "two")))
+        await found.reload(content(anonymous={"enabled": False}))
+    await found.reload(content(entry(issuer, "two")))
     assert (await user_of(found, token)).name == "x:jane"
     await found.close()
 
@@ -248,13 +248,13 @@ async def test_flags(issuer: Issuer, tmp_path: Path) -> None:
         ),
         (("--oidc-username-prefix=-", "--oidc-required-claim=hd=here"), User("jane", ("system:authenticated",))),
     ):
-        found = issuers(values(*flags, *more), ManualClock(NOW))
+        found = build_oidc(values(*flags, *more), ManualClock(NOW))
         assert found is not None
         assert await user_of(found, token) == expected
         with pytest.raises(InvalidTokenError, match="unsupported algorithm"):
             await user_of(found, issuer.token({"exp": NOW + 9}, algorithm="RS512"))
         await found.close()
-    assert issuers(values(), ManualClock(NOW)) is None
+    assert build_oidc(values(), ManualClock(NOW)) is None
 
 
 @pytest.mark.parametrize(
@@ -268,8 +268,8 @@ async def test_flags(issuer: Issuer, tmp_path: Path) -> None:
         (["--authentication-config=FILE", "--anonymous-auth=false"], "--anonymous-auth must not be set as well"),
     ],
 )
-def test_flags_that_do_not_go_together(flags: list[str], message: str, tmp_path: Path) -> None:
+def test_conflicting_flags(flags: list[str], message: str, tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.write_bytes(content(anonymous={"enabled": True}))
     with pytest.raises(ValueError, match=message):
-        issuers(values(*(flag.replace("FILE", str(path)) for flag in flags)), ManualClock(NOW))
+        build_oidc(values(*(flag.replace("FILE", str(path)) for flag in flags)), ManualClock(NOW))

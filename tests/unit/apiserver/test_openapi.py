@@ -13,7 +13,7 @@ from apimachinery.schema.definitions import enums
 from apiserver.catalog import Catalog
 from apiserver.openapi import documents
 from apiserver.openapi.documents import V2Fragment
-from apiserver.openapi.schemas import V2, V3, load, meanings
+from apiserver.openapi.schemas import V2, V3, enum_descriptions, load
 from apiserver.openapi.v2_document import BINARY, TEXT, DocumentEncoding, V2Document
 
 POD = "/api/v1/namespaces/{namespace}/pods/{name}"
@@ -31,9 +31,9 @@ def types() -> dict[str, Obj]:
 
 
 def document(form: DocumentEncoding, catalog: Catalog, more: V2Fragment | None = None) -> bytes:
-    made = V2Document(form, "v1.37.0")
-    made.update(tuple(catalog))
-    return made.document(more)
+    created = V2Document(form, "v1.37.0")
+    created.update(tuple(catalog))
+    return created.document(more)
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ def test_discovery_and_the_version_are_described_too() -> None:
     assert list(documents.root_v3("apis/apps", "v1.37.0")["paths"]) == ["/apis/apps/"]
 
 
-def test_what_all_operations_of_a_path_take_is_said_once() -> None:
+def test_shared_parameters_appear_once_per_path() -> None:
     item = whole()["paths"][POD]
     common = _names(item["parameters"])
     assert common == ["name", "namespace", "pretty"]
@@ -99,7 +99,7 @@ def test_old_clients_find_dry_run_and_field_validation_without_following_referen
     assert {"dryRun", "fieldValidation"} <= {one.get("name") for one in patch["parameters"]}
 
 
-def test_the_binary_form_says_each_shared_parameter_once() -> None:
+def test_protobuf_openapi_deduplicates_parameters() -> None:
     data = gzip.decompress(document(BINARY, Catalog()))
     name = next(name for name in whole()["parameters"] if name.startswith("labelSelector-"))
     described = whole()["parameters"][name]["description"].encode()
@@ -107,7 +107,7 @@ def test_the_binary_form_says_each_shared_parameter_once() -> None:
     assert data.count(f"#/parameters/{name}".encode()) > 100
 
 
-def test_what_another_server_leaves_out_does_not_keep_clients_from_the_binary_form() -> None:
+def test_incomplete_aggregated_spec_still_yields_protobuf() -> None:
     parameters = [{"name": "watch", "in": "query"}, {"name": "body", "in": "body"}, {}]
     terse = {"get": {}, "post": {"responses": {"200": {}}}, "parameters": parameters}
     more = V2Fragment({"/apis/metrics.example.com/v1/": terse}, {}, {})
@@ -116,7 +116,7 @@ def test_what_another_server_leaves_out_does_not_keep_clients_from_the_binary_fo
 
 
 def test_a_group_names_only_its_own_options_and_the_core_ones() -> None:
-    schemas = documents.v3(Catalog().of("apps", "v1"), "apps", "v1", "v1.37.0")["components"]["schemas"]
+    schemas = documents.v3(Catalog().resources_in("apps", "v1"), "apps", "v1", "v1.37.0")["components"]["schemas"]
     options = schemas["io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions"]["x-kubernetes-group-version-kind"]
     assert [(one["group"], one["version"]) for one in options] == [("", "v1"), ("apps", "v1")]
 
@@ -126,8 +126,8 @@ def test_types_that_are_written_in_several_ways_are_explained(name: str) -> None
     assert all("description" in load(one)[f"io.k8s.apimachinery.pkg.{name}"] for one in (V2, V3))
 
 
-def test_version_3_says_what_is_there_if_nobody_sets_it() -> None:
-    schemas = documents.v3(Catalog().of("apps", "v1"), "apps", "v1", "v1.37.0")["components"]["schemas"]
+def test_openapi_v3_has_defaults() -> None:
+    schemas = documents.v3(Catalog().resources_in("apps", "v1"), "apps", "v1", "v1.37.0")["components"]["schemas"]
     deployment = schemas["io.k8s.api.apps.v1.Deployment"]["properties"]
     assert deployment["spec"]["default"] == {}
     container = schemas["io.k8s.api.core.v1.Container"]["properties"]
@@ -168,7 +168,7 @@ def test_values_are_explained_and_no_meaning_is_left_over() -> None:
     }
     assert ' - `"Always"` containers are started again whenever they end' in lines
     assert [line for line in lines if line.endswith("`") and "SIG" not in line] == []
-    assert meanings().keys() <= {tuple(values) for known in enums().values() for values in known.values()}
+    assert enum_descriptions().keys() <= {tuple(values) for known in enums().values() for values in known.values()}
 
 
 def test_elements_have_their_values_too() -> None:
@@ -177,7 +177,7 @@ def test_elements_have_their_values_too() -> None:
     assert "ReadWriteOnce" in status["accessModes"]["items"]["enum"]
 
 
-def test_only_what_is_served_is_described() -> None:
+def test_only_served_resources_are_described() -> None:
     names = whole()["definitions"]
     assert "io.k8s.api.apps.v1.Deployment" in names
     assert not [name for name in names if ".v1alpha1." in name or ".v1beta1." in name]

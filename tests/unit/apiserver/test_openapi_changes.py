@@ -20,9 +20,9 @@ from apimachinery.resources import ResourceInfo
 from apiserver.catalog import Catalog
 from apiserver.openapi import documents
 from apiserver.openapi.serve import ExtensionOpenApi, OpenApi
-from apiserver.openapi.v2_document import BINARY, TEXT, V2Document, joined, pack
+from apiserver.openapi.v2_document import BINARY, TEXT, V2Document, deflate_chunk, join_as_gzip
 from apiserver.request.exchange import HttpExchange
-from component_base.free_memory import empty_caches
+from component_base.free_memory import clear_caches
 from tests.unit.apiserver.test_custom_documents import definition
 
 THING = "com.example.a.v1.Thing"
@@ -67,7 +67,7 @@ async def test_documents_of_groups_that_are_gone_are_dropped() -> None:
     await client.get("/openapi/v3/apis/apps/v1")
     catalog.remove(info)
     await client.get("/openapi/v3/version")
-    assert client._openapi._kept.keys() == {"apis/apps/v1", "version"}
+    assert client._openapi._cache.keys() == {"apis/apps/v1", "version"}
 
 
 async def test_at_rest_nothing_remains_of_kinds_that_are_gone() -> None:
@@ -77,7 +77,7 @@ async def test_at_rest_nothing_remains_of_kinds_that_are_gone() -> None:
     await client.schemas()
     catalog.remove(info)
     del info
-    empty_caches()
+    clear_caches()
     gc.collect()
     assert gone() is None
 
@@ -97,8 +97,8 @@ async def test_a_document_follows_the_kinds_that_are_served() -> None:
 
 
 def test_kinds_that_have_not_changed_are_not_described_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    described = Mock(side_effect=documents.custom_kind)
-    monkeypatch.setattr(documents, "custom_kind", described)
+    described = Mock(side_effect=documents.custom_resource_fragment)
+    monkeypatch.setattr(documents, "custom_resource_fragment", described)
     one, other, whole = thing(), thing(), V2Document(TEXT, "v1")
     for resources in ((one,), (one,), (other,), ()):
         whole.update(resources)
@@ -123,15 +123,15 @@ async def test_a_tag_changes_with_its_document_and_only_then() -> None:
     assert (await client.get(whole, if_none_match=tags[whole]))[0] == 200
 
 
-async def test_requests_that_come_while_a_document_is_made_share_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    made = Mock(return_value=gzip.compress(b'{"definitions":{}}'))
-    monkeypatch.setattr(V2Document, "document", made)
+async def test_concurrent_requests_share_document_build(monkeypatch: pytest.MonkeyPatch) -> None:
+    created = Mock(return_value=gzip.compress(b'{"definitions":{}}'))
+    monkeypatch.setattr(V2Document, "document", created)
     client = Client(Catalog())
-    answers = await asyncio.gather(*(client.schemas() for _ in range(5)))
-    assert (made.call_count, len(answers)) == (1, 5)
+    responses = await asyncio.gather(*(client.schemas() for _ in range(5)))
+    assert (created.call_count, len(responses)) == (1, 5)
 
 
-async def test_clients_may_keep_what_lies_under_its_own_hash() -> None:
+async def test_hashed_urls_are_cacheable() -> None:
     catalog = Catalog()
     catalog.add(thing())
     client = Client(catalog)
@@ -148,7 +148,7 @@ async def test_clients_may_keep_what_lies_under_its_own_hash() -> None:
 def test_pieces_that_were_compressed_alone_make_one_file() -> None:
     rng = random.Random(1)
     pieces = [b"", b"{", rng.randbytes(70_000), b"a" * 5_000, b",", b"a" * 5_000, b"}"]
-    data = joined(map(pack, pieces))
+    data = join_as_gzip(map(deflate_chunk, pieces))
     assert gzip.decompress(data) == b"".join(pieces)
     reader = zlib.decompressobj(31)  # reads only one member, as some clients do
     assert reader.decompress(data) == b"".join(pieces)

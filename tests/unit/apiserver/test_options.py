@@ -60,7 +60,7 @@ SETTINGS = ClusterSettings(node_name="n1", node_ip="192.0.2.1")
 def test_the_plan_is_understood(tmp_path: Path) -> None:
     layout = Layout(tmp_path, tmp_path, tmp_path)
     process = plan.apiserver(SETTINGS, layout)
-    values = options.declare().parse_or_raise(process.argv[3:])
+    values = options.build_flag_set().parse_or_raise(process.argv[3:])
     assert values["authorization-mode"] == ("Node", "RBAC")
     assert values["service-cluster-ip-range"] == SETTINGS.service_cidr
 
@@ -87,17 +87,17 @@ def files(tmp_path: Path) -> list[str]:
         (["--etcd-servers=http://x:1", "--tls-private-key-file="], "--tls-private-key-file is required"),
     ],
 )
-def test_bad_flags_end_in_one_sentence(
+def test_invalid_flags_give_short_error(
     flags: list[str], sentence: str, files: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit):
         options.parse([*files, *flags])
-    said = capsys.readouterr().err
-    assert sentence in said
-    assert said.count("\n") == 1
+    output = capsys.readouterr().err
+    assert sentence in output
+    assert output.count("\n") == 1
 
 
-def test_what_is_derived(files: list[str]) -> None:
+def test_derived_options(files: list[str]) -> None:
     flags = ["--etcd-servers=http://x:1", "--service-node-port-range=30000-30010", "--advertise-address=192.0.2.7"]
     chosen = options.parse([*files, *flags, "--runtime-config=api/v1,api/alpha=false"])
     assert chosen.values["runtime-config"] == {"api/v1": True, "api/alpha": False}
@@ -107,13 +107,11 @@ def test_what_is_derived(files: list[str]) -> None:
 
 
 def test_every_flag_of_upstream_is_known() -> None:
-    flags = options.declare().usage()
+    flags = options.build_flag_set().usage()
     assert [name for name in UPSTREAMS.split() if f"--{name} " not in flags] == []
 
 
-def test_flags_without_effect_are_accepted_and_those_that_users_rely_on_are_told(
-    files: list[str], capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_noop_flags_are_accepted_and_important_ones_warn(files: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     more = "--delete-collection-workers=5 --min-request-timeout=600 --goaway-chance 0.1 --profiling"
     more += " --feature-gates=GenericWorkload=false"
     kinds = "--runtime-config=api/all=true,apps/v1=true,v1=true,batch/v1/jobs=true,batch/v1beta1=true"
@@ -123,10 +121,10 @@ def test_flags_without_effect_are_accepted_and_those_that_users_rely_on_are_told
     assert capsys.readouterr().err == "apiserver: --admission-control has no effect: use --enable-admission-plugins\n"
 
 
-def test_the_certificate_may_be_in_cert_dir_and_is_made_there_if_it_is_missing(tmp_path: Path) -> None:
+def test_certificate_is_read_or_generated_in_cert_dir(tmp_path: Path) -> None:
     flags = ["--etcd-servers=http://x:1", f"--cert-dir={tmp_path / 'new'}"]
     values = options.parse(flags).values
-    made = Path(values["tls-cert-file"]).read_bytes()
+    created = Path(values["tls-cert-file"]).read_bytes()
     ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(values["tls-cert-file"], values["tls-private-key-file"])
     assert options.parse(flags).values["tls-cert-file"] == str(tmp_path / "new/apiserver.crt")
-    assert Path(values["tls-cert-file"]).read_bytes() == made
+    assert Path(values["tls-cert-file"]).read_bytes() == created

@@ -8,7 +8,7 @@ import pytest
 
 from apiserver.request.request_info import Representation
 from apiserver.storage.encoding import CompressedObject, Indexer
-from apiserver.storage.listing import ListQuery, page
+from apiserver.storage.listing import ListQuery, page_from_cache
 from apiserver.storage.reflector import CLEANUP_SECONDS, Reflector
 from apiserver.storage.watch_cache import Change, Item, ResourceCache
 from apiserver.verbs.render import Renderer
@@ -25,22 +25,22 @@ ITEMS: list[Item] = [(f"a/{n:03}", value(f"{n:03}", "a", app="web" * 20), n + 1,
 @pytest.fixture
 def cache(monkeypatch: pytest.MonkeyPatch) -> ResourceCache:
     monkeypatch.setattr("apiserver.storage.watch_cache.COMPRESS_ABOVE", 90)
-    made = ResourceCache("/registry/configmaps/", Indexer())
-    made.load(ITEMS, 100, 0.0)
-    return made
+    created = ResourceCache("/registry/configmaps/", Indexer())
+    created.load(ITEMS, 100, 0.0)
+    return created
 
 
 def plain_after_packing(cache: ResourceCache) -> list[str]:
-    list(cache.pack())
-    return [one.name for one in cache.within("") if not isinstance(one.kept, CompressedObject)]
+    list(cache.compress_idle())
+    return [one.name for one in cache.iter_entries("") if not isinstance(one.payload, CompressedObject)]
 
 
-def test_only_models_and_what_has_just_changed_stay_plain(cache: ResourceCache) -> None:
+def test_only_models_and_recent_changes_stay_uncompressed(cache: ResourceCache) -> None:
     for revision, (key, data, *_) in enumerate(ITEMS[-2:], 101):
         cache.apply(key, data, revision, 0, 0.0)
     assert plain_after_packing(cache) == ["000", "032", "064", "094", "095"]
     assert plain_after_packing(cache) == ["000", "032", "064", "094"]
-    assert lines_run(lambda: list(cache.pack())) < 20, "at rest it looks at no entry"
+    assert lines_run(lambda: list(cache.compress_idle())) < 20, "at rest it looks at no entry"
 
 
 def test_a_resource_is_packed_only_when_it_has_grown_large(cache: ResourceCache) -> None:
@@ -61,7 +61,7 @@ def test_lists_and_their_lengths_stay_the_same(cache: ResourceCache, transform: 
     def listed() -> tuple[bytes, int | None]:
         cache.memo.clear()
         renderer = Renderer(MAPS, Representation(transform=transform), "Object", ManualClock())
-        parts, size = renderer.list_parts(page(cache, ListQuery(), "", 100))
+        parts, size = renderer.list_parts(page_from_cache(cache, ListQuery(), "", 100))
         return b"".join(parts), size
 
     before = listed()
@@ -70,26 +70,26 @@ def test_lists_and_their_lengths_stay_the_same(cache: ResourceCache, transform: 
 
 
 def test_objects_may_change_meanwhile_and_outlive_their_model(cache: ResourceCache) -> None:
-    told: list[Change] = []
-    cache.listen(told.append)
-    next(packing := cache.pack())
+    reported: list[Change] = []
+    cache.listen(reported.append)
+    next(packing := cache.compress_idle())
     for revision, key in enumerate(("a/000", "a/001", "a/032"), 101):
         cache.apply(key, None, revision, 0, 0.0)
     cache.apply("a/040", value("040", "a", app="new"), 104, 0, 0.0)
     list(packing)
-    assert [one.entry.peek()["metadata"]["resourceVersion"] for one in told] == ["101", "102", "103", "104"]
-    assert all(one.peek()["metadata"]["labels"] == one.labels for one in cache.within(""))
-    told.clear()
+    assert [one.entry.peek()["metadata"]["resourceVersion"] for one in reported] == ["101", "102", "103", "104"]
+    assert all(one.peek()["metadata"]["labels"] == one.labels for one in cache.iter_entries(""))
+    reported.clear()
     cache.load(cache.read(ITEMS), 100, 0.0)
-    assert [one.entry.name for one in told] == ["000", "001", "032", "040"]
+    assert [one.entry.name for one in reported] == ["000", "001", "032", "040"]
 
 
 async def test_the_feed_packs_from_time_to_time(cache: ResourceCache) -> None:
     unused: Any = None
     feed = Reflector(unused, clock := ManualClock())
     feed._caches["maps"] = cache
-    tidying = asyncio.create_task(feed.tidy())
+    tidying = asyncio.create_task(feed.run_cleanup())
     await asyncio.sleep(0)
     clock.advance(CLEANUP_SECONDS)
-    await until(lambda: isinstance(cache.entries["a/095"].kept, CompressedObject))
+    await until(lambda: isinstance(cache.entries["a/095"].payload, CompressedObject))
     tidying.cancel()

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from apiserver import bootstrap
-from apiserver.health import OBJECTS, STEPS, ApiserverHealth, PostStartHooks, logs_are_written, ping
+from apiserver.health import OBJECTS, STEPS, ApiserverHealth, PostStartHooks, check_log, ping
 from component_base.flags import Values
 from component_base.tasks import spawn
 from tests.manual_clock import ManualClock
@@ -35,7 +35,7 @@ class FullDisk(io.RawIOBase):
         return len(data)
 
 
-async def test_what_is_not_done_yet_is_not_well() -> None:
+async def test_unfinished_hook_is_unhealthy() -> None:
     hooks = PostStartHooks(asyncio.Event(), ping)
     health = ApiserverHealth(hooks.checks([], is_first=True))
     well, text = await health.report("readyz", set())
@@ -48,7 +48,7 @@ async def test_what_is_not_done_yet_is_not_well() -> None:
     assert f"[+]{ROLES} ok" in text
 
 
-async def test_a_task_that_ended_though_it_runs_for_ever_is_not_well(caplog: pytest.LogCaptureFixture) -> None:
+async def test_exited_background_task_is_unhealthy(caplog: pytest.LogCaptureFixture) -> None:
     async def fail() -> None:
         raise RuntimeError("a mistake of ours")
 
@@ -63,7 +63,7 @@ async def test_a_task_that_ended_though_it_runs_for_ever_is_not_well(caplog: pyt
     assert "a mistake of ours" in caplog.text
 
 
-def test_workers_say_nothing_about_what_the_first_does_for_them() -> None:
+def test_secondary_workers_omit_hooks_of_first_worker() -> None:
     checks = PostStartHooks(asyncio.Event(), ping).checks([], is_first=False)
     assert ROLES in checks
     assert not {KINDS, "autoregister-completion", "poststarthook/bootstrap-controller"} & set(checks)
@@ -71,23 +71,23 @@ def test_workers_say_nothing_about_what_the_first_does_for_them() -> None:
 
 
 async def test_a_log_that_cannot_be_written_is_not_well() -> None:
-    assert await logs_are_written() == ""
+    assert await check_log() == ""
     handler = logging.StreamHandler(io.TextIOWrapper(io.BufferedWriter(FullDisk())))
     handler.stream.write("something to say")
     logging.getLogger().addHandler(handler)
     try:
-        assert "No space left on device" in await logs_are_written()
+        assert "No space left on device" in await check_log()
     finally:
         logging.getLogger().removeHandler(handler)
         FullDisk.is_full = False
 
 
-async def test_what_extension_servers_and_clients_rely_on_comes_back(tmp_path: Path) -> None:
-    clock, authority = ManualClock(), tmp_path / "ca.crt"
+async def test_bootstrap_objects_are_restored(tmp_path: Path) -> None:
+    clock, ca = ManualClock(), tmp_path / "ca.crt"
     objects = MemoryObjects(clock)
     lists = dict.fromkeys(map("requestheader-{}".format, ("username-headers", "uid-headers", "group-headers")), ())
     more = {"requestheader-extra-headers-prefix": (), "requestheader-allowed-names": ("ours",)}
-    files = dict.fromkeys(("client-ca-file", "requestheader-client-ca-file"), str(authority))
+    files = dict.fromkeys(("client-ca-file", "requestheader-client-ca-file"), str(ca))
     keeping = asyncio.ensure_future(
         bootstrap.resync_forever(Values({**files, **lists, **more}, frozenset()), objects, clock)
     )
@@ -101,10 +101,10 @@ async def test_what_extension_servers_and_clients_rely_on_comes_back(tmp_path: P
         return found["data"]
 
     await asyncio.sleep(0)
-    authority.write_text("first\n")
+    ca.write_text("first\n")
     assert (await published())["client-ca-file"] == "first\n"
     assert objects.get(info("namespaces"), "", "kube-node-lease") is not None
-    authority.write_text("second\n")
+    ca.write_text("second\n")
     assert (await published())["client-ca-file"] == "first\nsecond\n"
     other = {"requestheader-allowed-names": '["theirs"]', "requestheader-group-headers": "nonsense"}
     await objects.update(

@@ -19,8 +19,8 @@ from apimachinery.errors import StatusError
 from apiserver.interfaces import AccessDecision, Admission, Attributes, SubresourceRequest, User
 from apiserver.proxy import options as proxy
 from apiserver.proxy import target as proxy_target
-from apiserver.proxy.connections import relay
-from apiserver.proxy.forward import forwarded
+from apiserver.proxy.connections import proxy_subresource
+from apiserver.proxy.forward import forwardable_headers
 from apiserver.proxy.logs import kubelet_query
 from apiserver.proxy.options import Proxies
 from apiserver.proxy.target import ProxyTarget, ProxyTargetResolver, Transport, choose_container
@@ -68,20 +68,22 @@ class Kubelet:
 class Cluster:
     """An apiserver's front end with one request at a time, and a node whose kubelet it connects to."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.objects = MemoryObjects()
         self.kubelet = Kubelet()
         self.authority = CertificateAuthority.create("ca")
 
     async def start(self) -> None:
-        folder = self.folder
+        directory = self.directory
         self.authority.issue("kubelet", ips=["127.0.0.1"], usages=Usage.SERVER).write(
-            folder / "k.crt", folder / "k.key"
+            directory / "k.crt", directory / "k.key"
         )
-        self.authority.issue("apiserver").write(folder / "c.crt", folder / "c.key")
-        (folder / "ca.crt").write_bytes(self.authority.certificate_pem)
-        self.node = HttpsServer(self.kubelet, "127.0.0.1", 0, folder / "k.crt", folder / "k.key", [folder / "ca.crt"])
+        self.authority.issue("apiserver").write(directory / "c.crt", directory / "c.key")
+        (directory / "ca.crt").write_bytes(self.authority.certificate_pem)
+        self.node = HttpsServer(
+            self.kubelet, "127.0.0.1", 0, directory / "k.crt", directory / "k.key", [directory / "ca.crt"]
+        )
         await self.node.start()
         self.front = HttpServer(self.answer, "127.0.0.1", 0)
         await self.front.start()
@@ -98,12 +100,12 @@ class Cluster:
 
     def build(self, *arguments: str) -> Proxies:
         flags = FlagSet("apiserver", "")
-        proxy.declare(flags)
+        proxy.add_flags(flags)
         values = flags.parse_or_raise(
             [
-                f"--kubelet-certificate-authority={self.folder / 'ca.crt'}",
-                f"--kubelet-client-certificate={self.folder / 'c.crt'}",
-                f"--kubelet-client-key={self.folder / 'c.key'}",
+                f"--kubelet-certificate-authority={self.directory / 'ca.crt'}",
+                f"--kubelet-client-certificate={self.directory / 'c.crt'}",
+                f"--kubelet-client-key={self.directory / 'c.key'}",
                 "--kubelet-preferred-address-types=InternalIP,Hostname",
                 *arguments,
             ]
@@ -155,40 +157,44 @@ async def cluster(tmp_path: Path) -> AsyncIterator[Cluster]:
 
 class TestLogs:
     async def test_stream_from_the_kubelet(self, cluster: Cluster) -> None:
-        answer = await cluster.get("pods/p/log?follow=true&tailLines=5", headers={"authorization": "Bearer secret"})
-        assert (answer.status_code, answer.text, answer.headers["content-type"]) == (200, "one\ntwo\n", "text/plain")
-        (asked,) = cluster.kubelet.asked
-        assert asked["path"] == "/containerLogs/web/p/c?follow=true&tailLines=5"
-        assert "authorization" not in asked["headers"]
-        assert asked["certificate"]
+        response = await cluster.get("pods/p/log?follow=true&tailLines=5", headers={"authorization": "Bearer secret"})
+        assert (response.status_code, response.text, response.headers["content-type"]) == (
+            200,
+            "one\ntwo\n",
+            "text/plain",
+        )
+        (requested,) = cluster.kubelet.asked
+        assert requested["path"] == "/containerLogs/web/p/c?follow=true&tailLines=5"
+        assert "authorization" not in requested["headers"]
+        assert requested["certificate"]
 
-    async def test_a_kubelets_refusal_is_a_status(self, cluster: Cluster) -> None:
+    async def test_kubelet_error_becomes_status(self, cluster: Cluster) -> None:
         cluster.objects.put("pods", "waiting", "web", spec={"nodeName": "n1", "containers": [{"name": "c"}]})
-        answer = await cluster.get("pods/waiting/log")
-        body = answer.json()
-        assert (answer.status_code, body["reason"]) == (400, "BadRequest")
+        response = await cluster.get("pods/waiting/log")
+        body = response.json()
+        assert (response.status_code, body["reason"]) == (400, "BadRequest")
         assert body["message"] == 'container "c" is waiting to start'
 
     async def test_a_pod_without_a_node_has_none_yet(self, cluster: Cluster) -> None:
         cluster.objects.put("pods", "new", "web", spec={"containers": [{"name": "c"}]})
-        answer = await cluster.get("pods/new/log")
-        assert (answer.status_code, answer.text) == (204, "")
+        response = await cluster.get("pods/new/log")
+        assert (response.status_code, response.text) == (204, "")
 
     async def test_an_absent_pod(self, cluster: Cluster) -> None:
-        answer = await cluster.get("pods/ghost/log")
-        assert (answer.status_code, answer.json()["message"]) == (404, 'pods "ghost" not found')
+        response = await cluster.get("pods/ghost/log")
+        assert (response.status_code, response.json()["message"]) == (404, 'pods "ghost" not found')
 
-    async def test_a_kubelet_of_another_authority_is_not_believed(self, cluster: Cluster) -> None:
+    async def test_kubelet_with_other_ca_is_untrusted(self, cluster: Cluster) -> None:
         other = CertificateAuthority.create("other")
-        (cluster.folder / "other.crt").write_bytes(other.certificate_pem)
-        cluster.proxies = cluster.build(f"--kubelet-certificate-authority={cluster.folder / 'other.crt'}")
-        answer = await cluster.get("pods/p/log")
-        assert answer.status_code == 500
-        assert answer.json()["message"].endswith(
+        (cluster.directory / "other.crt").write_bytes(other.certificate_pem)
+        cluster.proxies = cluster.build(f"--kubelet-certificate-authority={cluster.directory / 'other.crt'}")
+        response = await cluster.get("pods/p/log")
+        assert response.status_code == 500
+        assert response.json()["message"].endswith(
             ": tls: failed to verify certificate: x509: certificate signed by unknown authority"
         )
-        answer = await cluster.get("pods/p/log?insecureSkipTLSVerifyBackend=true")
-        assert answer.status_code == 200
+        response = await cluster.get("pods/p/log?insecureSkipTLSVerifyBackend=true")
+        assert response.status_code == 200
 
     @pytest.mark.parametrize("hangs", [False, True])
     async def test_a_kubelet_that_is_down_or_hangs(
@@ -197,16 +203,16 @@ class TestLogs:
         port, where = cluster.node.port, f"127.0.0.1:{cluster.node.port}"
         await cluster.node.stop(0.1)
         if hangs:
-            monkeypatch.setattr(proxy_target, "DIAL_SECONDS", 0.1)
+            monkeypatch.setattr(proxy_target, "DIAL_TIMEOUT_SECONDS", 0.1)
             kept: list[object] = []  # Python closes the connection of streams that nobody has
             await asyncio.start_server(lambda *streams: kept.append(streams), "127.0.0.1", port)
-        answer = await cluster.get("pods/p/log")
+        response = await cluster.get("pods/p/log")
         why = "net/http: TLS handshake timeout" if hangs else f"dial tcp {where}: connect: connection refused"
-        assert answer.json()["message"] == f'Get "https://{where}/containerLogs/web/p/c": {why}'
-        assert "reason" not in answer.json()
-        answer = await cluster.get("pods/p/exec?command=x", headers={"connection": "Upgrade", "upgrade": "SPDY/3.1"})
+        assert response.json()["message"] == f'Get "https://{where}/containerLogs/web/p/c": {why}'
+        assert "reason" not in response.json()
+        response = await cluster.get("pods/p/exec?command=x", headers={"connection": "Upgrade", "upgrade": "SPDY/3.1"})
         why = "i/o timeout" if hangs else "connect: connection refused"
-        assert answer.json()["message"] == f"error dialing backend: dial tcp {where}: {why}"
+        assert response.json()["message"] == f"error dialing backend: dial tcp {where}: {why}"
 
     @pytest.mark.parametrize(
         ("query", "code", "text"),
@@ -223,7 +229,7 @@ class TestLogs:
         assert caught.value.code == code
         assert text in caught.value.message
 
-    def test_a_switch_is_on_unless_it_is_said_to_be_off(self) -> None:
+    def test_boolean_option_is_true_unless_explicitly_false(self) -> None:
         query = [("follow", ""), ("previous", "False"), ("timestamps", "yes")]
         assert kubelet_query("p", query) == [("follow", "true"), ("timestamps", "true")]
 
@@ -242,14 +248,14 @@ class TestStreams:
         writer.write(b"ping")
         assert await reader.readexactly(4) == b"PING"
         writer.close()
-        (asked,) = cluster.kubelet.asked
-        assert asked["method"] == "POST"
-        assert asked["path"] == "/exec/web/p/c?input=1&output=1&command=sh&command=-c&command=echo+hi"
-        assert asked["headers"]["x-stream-protocol-version"] == "v4.channel.k8s.io"
-        assert asked["headers"]["upgrade"] == "SPDY/3.1"
-        assert "authorization" not in asked["headers"]
+        (requested,) = cluster.kubelet.asked
+        assert requested["method"] == "POST"
+        assert requested["path"] == "/exec/web/p/c?input=1&output=1&command=sh&command=-c&command=echo+hi"
+        assert requested["headers"]["x-stream-protocol-version"] == "v4.channel.k8s.io"
+        assert requested["headers"]["upgrade"] == "SPDY/3.1"
+        assert "authorization" not in requested["headers"]
 
-    async def test_much_data_goes_both_ways(self, cluster: Cluster) -> None:
+    async def test_large_bidirectional_stream(self, cluster: Cluster) -> None:
         reader, writer = await cluster.upgrade("pods/p/attach?stdin=true")
         await reader.readuntil(b"\r\n\r\n")
         sent = b"abcdefgh" * 100_000
@@ -269,7 +275,7 @@ class TestStreams:
         assert cluster.kubelet.asked[0]["path"] == "/portForward/web/p?port=80%2C81"
         writer.close()
 
-    async def test_ends_when_the_kubelet_ends(self, cluster: Cluster) -> None:
+    async def test_stream_closes_with_kubelet(self, cluster: Cluster) -> None:
         reader, writer = await cluster.upgrade("pods/p/exec?command=x")
         await reader.readuntil(b"\r\n\r\n")
         await cluster.node.stop(0.0)
@@ -277,22 +283,22 @@ class TestStreams:
         writer.close()
 
     async def test_without_an_upgrade(self, cluster: Cluster) -> None:
-        answer = await cluster.get("pods/p/exec?command=x", "POST")
-        assert (answer.status_code, answer.json()["message"]) == (400, "Upgrade request required")
+        response = await cluster.get("pods/p/exec?command=x", "POST")
+        assert (response.status_code, response.json()["message"]) == (400, "Upgrade request required")
 
     async def test_a_pod_without_a_node(self, cluster: Cluster) -> None:
         cluster.objects.put("pods", "new", "web", spec={"containers": [{"name": "c"}]})
-        answer = await cluster.get("pods/new/exec?command=x", "POST")
-        assert answer.json()["message"] == "pod new does not have a host assigned"
+        response = await cluster.get("pods/new/exec?command=x", "POST")
+        assert response.json()["message"] == "pod new does not have a host assigned"
 
 
 @pytest.mark.parametrize("subresource", ["exec", "attach", "portforward"])
 async def test_reading_alone_runs_no_commands(subresource: str) -> None:
-    rights, reached = {"get"}, []
+    permissions, reached = {"get"}, []
 
     async def authorize(asked: Attributes) -> tuple[AccessDecision, str]:
         assert (asked.resource, asked.subresource, asked.namespace, asked.name) == ("pods", subresource, "web", "p")
-        return (AccessDecision.ALLOW if asked.verb in rights else AccessDecision.NO_OPINION), ""
+        return (AccessDecision.ALLOW if asked.verb in permissions else AccessDecision.NO_OPINION), ""
 
     async def connector(*_: Any) -> None:
         reached.append(subresource)
@@ -307,14 +313,14 @@ async def test_reading_alone_runs_no_commands(subresource: str) -> None:
     with pytest.raises(StatusError) as refused:
         await connect(core, HttpExchange(scope, unused, unused), info("pods"))
     assert (refused.value.code, reached) == (403, [])
-    rights.add("create")
+    permissions.add("create")
     await connect(core, HttpExchange(scope, unused, unused), info("pods"))
     assert reached == [subresource]
 
 
 def test_a_token_in_a_websocket_protocol_stays_here() -> None:
     headers = [(b"Sec-WebSocket-Protocol", b"v5.channel.k8s.io, base64url.bearer.authorization.k8s.io.c2VjcmV0")]
-    assert forwarded(headers) == [(b"Sec-WebSocket-Protocol", b"v5.channel.k8s.io")]
+    assert forwardable_headers(headers) == [(b"Sec-WebSocket-Protocol", b"v5.channel.k8s.io")]
 
 
 class TestContainers:
@@ -381,7 +387,7 @@ class TestRelays:
             ("s:other", 503, 'no endpoints available for service "s:other"'),
         ],
     )
-    async def test_what_a_service_lacks(
+    async def test_service_resolution_errors(
         self, locator: ProxyTargetResolver, identifier: str, code: int, message: str
     ) -> None:
         with pytest.raises(StatusError) as caught:
@@ -420,8 +426,8 @@ class TestRelays:
             await send({"type": "http.response.body", "body": b"short and stout"})
 
         async with application(cluster, pod):
-            answer = await cluster.get("pods/p/proxy/a%20b/c%0Ad?x=1", "POST", content=b"tea")
-        assert (answer.status_code, answer.headers["x-pod"], answer.text) == (418, "yes", "short and stout")
+            response = await cluster.get("pods/p/proxy/a%20b/c%0Ad?x=1", "POST", content=b"tea")
+        assert (response.status_code, response.headers["x-pod"], response.text) == (418, "yes", "short and stout")
         assert reached == [{"raw": b"/a%20b/c%0Ad", "query": b"x=1", "body": b"tea"}]
 
     async def test_each_user_has_the_cookies_of_his_own_browser(self, cluster: Cluster) -> None:
@@ -433,11 +439,11 @@ class TestRelays:
             await send({"type": "http.response.body", "body": b""})
 
         async with application(cluster, pod):
-            answer = await cluster.get("pods/p/proxy/", headers={"cookie": "theme=dark"})
+            response = await cluster.get("pods/p/proxy/", headers={"cookie": "theme=dark"})
             await cluster.get("pods/p/proxy/")
-        assert (seen, answer.headers["set-cookie"]) == ([b"theme=dark", b""], "login=jane")
+        assert (seen, response.headers["set-cookie"]) == ([b"theme=dark", b""], "login=jane")
 
-    async def test_an_application_sees_only_what_its_user_has_sent(self, cluster: Cluster) -> None:
+    async def test_backend_sees_only_data_sent_by_user(self, cluster: Cluster) -> None:
         seen: set[bytes] = set()
 
         async def pod(scope: Any, receive: Any, send: Any) -> None:
@@ -455,10 +461,10 @@ class TestRelays:
     async def test_a_pod_that_does_not_listen(self, cluster: Cluster) -> None:
         async with application(cluster, None):
             pass
-        answer = await cluster.get("pods/p/proxy/")
-        assert answer.json()["reason"] == "ServiceUnavailable"
-        said = r"error trying to reach service: dial tcp 127\.0\.0\.1:\d+: connect: connection refused"
-        assert re.fullmatch(said, answer.json()["message"])
+        response = await cluster.get("pods/p/proxy/")
+        assert response.json()["reason"] == "ServiceUnavailable"
+        output = r"error trying to reach service: dial tcp 127\.0\.0\.1:\d+: connect: connection refused"
+        assert re.fullmatch(output, response.json()["message"])
 
     async def test_links_and_redirects_of_a_page_stay_behind_the_proxy(self, cluster: Cluster) -> None:
         async def pod(scope: Any, receive: Any, send: Any) -> None:
@@ -478,8 +484,11 @@ class TestRelays:
             await send({"type": "http.response.body", "body": scope["path"].encode()})
 
         async with application(cluster, pod):
-            answer = await cluster.get("pods/p/proxy?a=b")
-            assert (answer.status_code, answer.headers["location"]) == (301, "/api/v1/namespaces/web/pods/p/proxy/?a=b")
+            response = await cluster.get("pods/p/proxy?a=b")
+            assert (response.status_code, response.headers["location"]) == (
+                301,
+                "/api/v1/namespaces/web/pods/p/proxy/?a=b",
+            )
             assert (await cluster.get("pods/p/proxy", "POST")).text == "/", "what writes is passed on as it is"
 
 
@@ -494,15 +503,15 @@ async def application(cluster: Cluster, pod: Any) -> AsyncIterator[None]:
     async def find(call: SubresourceRequest) -> Any:
         return target
 
-    cluster.proxies.connectors["pods", "proxy"] = partial(relay, cluster.proxies.transport, find)
+    cluster.proxies.connectors["pods", "proxy"] = partial(proxy_subresource, cluster.proxies.transport, find)
     yield
     await server.stop(0.1)
 
 
 def test_contexts_check_kubelets_by_default(tmp_path: Path) -> None:
-    authority = CertificateAuthority.create("ca")
-    (tmp_path / "ca.crt").write_bytes(authority.certificate_pem)
-    transport = Transport(authority=str(tmp_path / "ca.crt"))
+    ca = CertificateAuthority.create("ca")
+    (tmp_path / "ca.crt").write_bytes(ca.certificate_pem)
+    transport = Transport(ca_file=str(tmp_path / "ca.crt"))
     context = transport._context(is_kubelet=True, verify=True)
     assert isinstance(context, VerifyingContext)
-    assert context.authorities == [authority.certificate]
+    assert context.trusted_cas == [ca.certificate]

@@ -9,7 +9,7 @@ import pytest
 from apimachinery.errors import StatusError
 from apiserver.request import query_parameters
 from apiserver.request.exchange import HttpExchange
-from apiserver.verbs.handler_context import write_of
+from apiserver.verbs.handler_context import write_context
 
 LISTS = 'ListOptions.meta.k8s.io "" is invalid: '
 MATCH = "resourceVersionMatch: "
@@ -93,7 +93,7 @@ def test_watches(query: str, message: str) -> None:
         ("continue=x&resourceVersion=5", "specifying resource version is not allowed when using continue"),
     ],
 )
-def test_what_cannot_be_read(query: str, message: str) -> None:
+def test_unparsable_queries(query: str, message: str) -> None:
     with pytest.raises(StatusError) as caught:
         query_parameters.list_options(asking(query), nothing)
     assert (caught.value.code, caught.value.message) == (400, message)
@@ -132,7 +132,7 @@ def test_what_cannot_be_read(query: str, message: str) -> None:
 )
 def test_writes(method: str, query: str, message: str) -> None:
     with pytest.raises(StatusError) as caught:
-        write_of(asking(query, method, "/api/v1/namespaces/n/pods/p"))
+        write_context(asking(query, method, "/api/v1/namespaces/n/pods/p"))
     assert (caught.value.code, caught.value.message) == (422, message)
 
 
@@ -141,6 +141,6 @@ def test_good_options_come_through() -> None:
         asking("limit=5&resourceVersion=7&resourceVersionMatch=Exact&timeoutSeconds=3"), nothing
     )
     assert (options.limit, options.revision, options.match, options.timeout) == (5, 7, "Exact", 3)
-    write = write_of(asking("dryRun=All&fieldManager=me me", "POST"))
+    write = write_context(asking("dryRun=All&fieldManager=me me", "POST"))
     assert write.dry_run
     assert write.options == {"fieldManager": "me me", "dryRun": ["All"]}

@@ -29,9 +29,9 @@ def put_service(objects: MemoryObjects, name: str = "web", *addresses: str, **sp
 
 
 def put_address(objects: MemoryObjects, name: str = IP, service: str = "web", **spec: Any) -> None:
-    made = ip_address(name, "n", service)
-    made["spec"] |= spec
-    objects.put("ipaddresses", name, group="networking.k8s.io", **made)
+    created = ip_address(name, "n", service)
+    created["spec"] |= spec
+    objects.put("ipaddresses", name, group="networking.k8s.io", **created)
 
 
 def owners(objects: MemoryObjects) -> dict[str, str]:
@@ -58,7 +58,7 @@ async def after(clock: ManualClock, seconds: float) -> None:
             await asyncio.sleep(0)
 
 
-async def test_what_fits_together_is_neither_read_nor_written() -> None:
+async def test_consistent_state_causes_no_io() -> None:
     clock = ManualClock(START)
     objects = MemoryObjects(clock)
     put_service(objects, "web", IP)
@@ -68,7 +68,7 @@ async def test_what_fits_together_is_neither_read_nor_written() -> None:
         assert (objects.writes, told(objects)) == (0, [])
 
 
-async def test_a_deleted_address_of_a_service_is_made_again() -> None:
+async def test_deleted_ip_address_is_recreated() -> None:
     clock = ManualClock(START)
     objects = MemoryObjects(clock)
     put_service(objects, "web", IP)
@@ -106,7 +106,7 @@ async def test_an_address_that_refers_to_something_else_is_replaced(parent: Obj,
         assert (reason, note) in told(objects)
 
 
-async def test_of_two_services_with_one_address_the_second_is_told() -> None:
+async def test_duplicate_cluster_ip_is_reported() -> None:
     clock = ManualClock(START)
     objects = MemoryObjects(clock)
     put_service(objects, "web", IP)
@@ -137,7 +137,7 @@ async def test_the_second_of_them_has_the_address_when_the_first_is_gone(monkeyp
         assert owners(objects) == {IP: "db"}
 
 
-async def test_a_service_outside_of_all_ranges_is_told_and_counted() -> None:
+async def test_ip_outside_service_cidrs_is_reported() -> None:
     clock = ManualClock(START)
     objects = MemoryObjects(clock)
     put_service(objects, "web", "10.1.0.1")
@@ -175,7 +175,7 @@ async def test_an_address_that_a_deleted_service_has_left_is_free_again() -> Non
         assert owners(objects) == {}
 
 
-async def test_users_are_told_about_addresses_with_colons() -> None:
+async def test_ipv6_addresses_are_reported() -> None:
     clock = ManualClock(START)
     objects = MemoryObjects(clock)
     put_address(objects, "fd00::7")
@@ -184,7 +184,7 @@ async def test_users_are_told_about_addresses_with_colons() -> None:
         assert [names.dns1123_subdomain(event["metadata"]["name"]) for event in objects.list(EVENTS)] == [[]]
 
 
-async def test_an_unreadable_address_of_one_service_does_not_end_the_care_for_others() -> None:
+async def test_unparsable_ip_does_not_block_other_repairs() -> None:
     """Upstream has accepted leading zeros."""
     clock = ManualClock(START)
     objects = MemoryObjects(clock)
@@ -241,7 +241,7 @@ def test_node_ports_are_those_of_the_services(
     services: list[Obj], written: set[int] | None, reasons: list[str], taken: set[int]
 ) -> None:
     found = allocation_checks.check_node_ports(written, services, range(30000, 32768), {})
-    assert ([one.reason for one in found.findings], set(found.taken)) == (reasons, taken)
+    assert ([one.reason for one in found.findings], set(found.allocated)) == (reasons, taken)
 
 
 def test_a_port_without_a_service_is_free_at_the_third_pass() -> None:
@@ -250,6 +250,6 @@ def test_a_port_without_a_service_is_free_at_the_third_pass() -> None:
     leaks: dict[int, int] = {}
     for _ in range(3):
         found = allocation_checks.check_node_ports(written, [], range(30000, 32768), leaks)
-        written, leaks = set(found.taken), dict(found.leaks)
+        written, leaks = set(found.allocated), dict(found.leaks)
         seen.append(written)
     assert seen == [{30000}, {30000}, set()]

@@ -20,7 +20,7 @@ from apiserver.request.metrics import Series, key_of
 from apiserver.request.request_info import RequestHead
 from apiserver.storage.store import EtcdMetrics
 from component_base.distribution import Distribution
-from component_base.metrics_text import Family
+from component_base.metrics_text import MetricFamily
 from tests.manual_clock import ManualClock
 
 
@@ -54,13 +54,13 @@ def test_labels_are_those_that_upstream_gives(request_line: str, media_type: str
 def test_waiting_for_others_does_not_count_for_service_levels() -> None:
     series = Series()
     for seconds, waited in ((0.01, 0.0), (0.3, 0.0), (7.0, 6.96)):
-        series.seconds.observe(seconds)
+        series.latency.observe(seconds)
         if waited:
-            series.exclude(seconds, waited)
-    bounds, counts, total = series.level()
+            series.exclude_wait_time(seconds, waited)
+    bounds, counts, total = series.sli_latency()
     assert (bounds[0], counts[0], sum(counts)) == (0.05, 2, 3)
     assert total == pytest.approx(0.35)
-    assert series.seconds.sum == pytest.approx(7.31)
+    assert series.latency.sum == pytest.approx(7.31)
 
 
 def exchange_of(request: str, status: int) -> HttpExchange:
@@ -70,10 +70,10 @@ def exchange_of(request: str, status: int) -> HttpExchange:
     return exchange
 
 
-def test_made_up_names_make_no_metrics() -> None:
+def test_unknown_names_create_no_metrics() -> None:
     for status in (401, 403, 404):
         metrics.record(exchange_of("GET /apis/made.up/v1/things", status), 0.1)
-    assert "made.up" not in "".join(family.text() for family in metrics.families())
+    assert "made.up" not in "".join(family.text() for family in metrics.collect_metrics())
 
 
 def test_later_requests_with_the_same_head_find_their_counter_there() -> None:
@@ -85,32 +85,32 @@ def test_later_requests_with_the_same_head_find_their_counter_there() -> None:
     assert counter.codes == {200: 2}
 
 
-def text_of(families: Iterable[Family]) -> str:
+def text_of(families: Iterable[MetricFamily]) -> str:
     return "".join(family.text() for family in families)
 
 
-def test_bodies_of_writes_are_counted_by_what_is_written() -> None:
+def test_write_body_metrics_by_resource() -> None:
     for request, size in (("POST /api/v1/namespaces/a/secrets?dryRun=All", 10), ("POST /api/v1/secrets", 200_000)):
         exchange = exchange_of(request, 201)
         exchange.body_size = size
         metrics.record(exchange, 0.001)
-    text = text_of(metrics.families())
+    text = text_of(metrics.collect_metrics())
     labels = 'group="",resource="secrets",verb="create"'
     assert f'apiserver_request_body_size_bytes_bucket{{{labels},le="50000"}} 1\n' in text
     assert f"apiserver_request_body_size_bytes_sum{{{labels}}} 200010.0\n" in text
 
 
-async def test_calls_to_the_store_are_counted_by_what_their_keys_belong_to() -> None:
+async def test_datastore_call_metrics_by_resource() -> None:
     clock = ManualClock()
     times = EtcdMetrics(clock)
-    with times.of("create", "/registry/services/specs/a/b"):
+    with times.timer("create", "/registry/services/specs/a/b"):
         clock.advance(0.3)
-    with suppress(ValueError), times.of("get", "/registry/a.example.com/things/a/b"):
+    with suppress(ValueError), times.timer("get", "/registry/a.example.com/things/a/b"):
         raise ValueError
-    with suppress(CancelledError), times.of("list", "/registry/pods/"):
+    with suppress(CancelledError), times.timer("list", "/registry/pods/"):
         raise CancelledError
     times.received["/registry/pods/"] = 3
-    text = text_of(times.told(Catalog().stored)())
+    text = text_of(times.collector(Catalog().stored)())
     assert 'etcd_request_duration_seconds_sum{operation="create",group="",resource="services"} 0.3\n' in text
     assert 'etcd_request_errors_total{operation="get",group="",resource="a.example.com/things"} 1\n' in text
     # A client has disconnected, which tells nothing about the store.
@@ -127,7 +127,7 @@ async def test_credentials_are_counted_whether_they_are_remembered_or_not(monkey
     authn_metrics._durations["success"].observe(0.5)
     for name in ("admin", "admin", "a@example.com", "somebody"):
         authn_metrics.count_authenticated(name)
-    text = text_of([*authn_metrics.families(), *authn_metrics._users._families()])
+    text = text_of([*authn_metrics.collect_metrics(), *authn_metrics._users._collect()])
     assert {
         name: _sample(text, name)
         for name in (
@@ -148,15 +148,15 @@ def _sample(text: str, name: str) -> float:
     return next((float(line.rpartition(" ")[2]) for line in text.splitlines() if line.startswith(f"{name} ")), 0.0)
 
 
-def test_the_most_requests_of_the_last_second_are_told() -> None:
+def test_peak_inflight_requests_are_reported() -> None:
     in_flight = InFlightRequests()
     for _ in range(3):
         in_flight.enter(False, 10.0)
     in_flight.enter(True, 10.2)
     for _ in range(3):
         in_flight.leave(False)
-    assert in_flight.most(10.9) == [3, 1]
-    assert in_flight.most(11.5) == [3, 1]
-    assert in_flight.most(20.0) == [0, 1]  # the write continues
+    assert in_flight.recent_peak(10.9) == [3, 1]
+    assert in_flight.recent_peak(11.5) == [3, 1]
+    assert in_flight.recent_peak(20.0) == [0, 1]  # the write continues
     in_flight.leave(True)
-    assert in_flight.most(30.0) == [0, 0]
+    assert in_flight.recent_peak(30.0) == [0, 0]

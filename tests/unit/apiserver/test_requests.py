@@ -26,7 +26,7 @@ from apiserver.request.request_info import (
     takes_gzip,
     websocket_token,
 )
-from apiserver.verbs.binding import bound
+from apiserver.verbs.binding import assign_pod
 from apiserver.verbs.scale import scale_of
 from kinds.resources import require
 
@@ -76,7 +76,7 @@ def test_plain_paths_are_no_resources() -> None:
         ("metadata.name=a/b", ""),
     ],
 )
-def test_who_selects_one_name_asks_for_that_object(selector: str, name: str) -> None:
+def test_name_selector_sets_request_name(selector: str, name: str) -> None:
     assert parse("GET", "/api/v1/nodes", {"fieldSelector": selector}).name == name
 
 
@@ -109,11 +109,11 @@ def test_accept_headers() -> None:
     ("encodings", "taken"),
     [("gzip", True), ("br, GZIP;q=0.5", True), ("", False), ("identity", False), ("gzip;q=0, *", False)],
 )
-def test_answers_are_compressed_for_who_takes_them_so(encodings: str, taken: bool) -> None:
+def test_compression_follows_accept_encoding(encodings: str, taken: bool) -> None:
     assert takes_gzip(encodings) is taken
 
 
-def test_what_has_no_columns_is_not_shown_as_a_table() -> None:
+def test_no_table_without_columns() -> None:
     table = "application/json;as=Table;v=v1;g=meta.k8s.io"
     assert negotiate(f"{table},application/json", tables=False) == PLAIN
     with pytest.raises(StatusError) as refused:
@@ -122,7 +122,7 @@ def test_what_has_no_columns_is_not_shown_as_a_table() -> None:
 
 
 @pytest.mark.parametrize(("agent", "indented"), [("curl/8.5", True), ("kubectl/v1.33.0 (linux/amd64)", False)])
-async def test_refusals_are_indented_for_people(agent: str, indented: bool) -> None:
+async def test_errors_are_pretty_printed(agent: str, indented: bool) -> None:
     sent: list[Any] = []
 
     async def send(message: Any) -> None:
@@ -132,7 +132,7 @@ async def test_refusals_are_indented_for_people(agent: str, indented: bool) -> N
         raise AssertionError("a refusal reads no body")
 
     scope = {"method": "GET", "path": "/api", "query_string": b"", "headers": [(b"user-agent", agent.encode())]}
-    await HttpExchange(scope, receive, send).refuse(errors.unauthorized())
+    await HttpExchange(scope, receive, send).respond_error(errors.unauthorized())
     assert sent[0]["status"] == 401
     assert (b'\n  "code": 401' in sent[1]["body"]) is indented
 
@@ -145,7 +145,7 @@ def test_discovery_forms() -> None:
     assert aggregated_version(both) == "v2"
     assert aggregated_version("application/json") == ""
     catalog = Catalog()
-    groups = serve.aggregated(catalog, catalog.groups(), None, False, "v2")["items"]
+    groups = serve.aggregated_document(catalog, catalog.groups(), None, False, "v2")["items"]
     assert groups[0]["metadata"]["name"] == "apiregistration.k8s.io"
     assert all(version["resources"] for group in groups for version in group["versions"])
     core = serve.resource_list(catalog, "", "v1")
@@ -175,7 +175,7 @@ def test_pods_wait_for_their_kubelet() -> None:
     assert decide(pod(), grace=0).remove
 
 
-def test_who_deletes_a_pod_at_once_hears_of_its_grace() -> None:
+def test_immediate_pod_deletion_returns_grace_period() -> None:
     """Also with a changed generation, since pods have one, too."""
     for decision in (decide(pod("", generation=1)), decide(pod(generation=1), grace=0)):
         assert decision.changed is not None
@@ -214,7 +214,7 @@ def test_any_number_is_a_grace_period(grace: int, end: str) -> None:
 
 
 @pytest.mark.parametrize("policy", ["Background", "Foreground"])
-def test_a_pod_keeps_the_policy_of_its_deletion_while_it_ends(policy: str) -> None:
+def test_terminating_pod_keeps_deletion_policy(policy: str) -> None:
     orphaning = decide(pod(), policy="Orphan").changed
     assert orphaning is not None
     assert decide(orphaning, policy=policy) == deletion.DeletionDecision(False)
@@ -230,17 +230,17 @@ def test_finalizers_hold_objects() -> None:
     assert marked.changed["metadata"]["deletionGracePeriodSeconds"] == 0
     assert deletion.decide(CONFIG_MAPS, marked.changed, deletion.Options(), 6.0) == deletion.DeletionDecision(False)
     marked.changed["metadata"].pop("finalizers")
-    assert deletion.finished(CONFIG_MAPS, marked.changed)
-    assert not deletion.finished(CONFIG_MAPS, {"metadata": {"name": "c"}})
+    assert deletion.should_delete_during_update(CONFIG_MAPS, marked.changed)
+    assert not deletion.should_delete_during_update(CONFIG_MAPS, {"metadata": {"name": "c"}})
 
 
-def test_namespaces_end_with_their_content() -> None:
+def test_namespace_deletion_waits_for_content() -> None:
     obj = {"metadata": {"name": "n"}, "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"}}
     marked = deletion.decide(NAMESPACES, obj, deletion.Options(), 5.0).changed
     assert marked is not None
     assert marked["status"]["phase"] == "Terminating"
-    assert not deletion.finished(NAMESPACES, marked)
-    assert deletion.finished(NAMESPACES, {**marked, "spec": {"finalizers": []}})
+    assert not deletion.should_delete_during_update(NAMESPACES, marked)
+    assert deletion.should_delete_during_update(NAMESPACES, {**marked, "spec": {"finalizers": []}})
 
 
 def test_policies_become_finalizers() -> None:
@@ -260,7 +260,7 @@ def test_policies_become_finalizers() -> None:
         deletion.parse_options({"propagationPolicy": "Orphan", "orphanDependents": True})
 
 
-def test_a_second_deletion_that_asks_for_nothing_new_is_no_write() -> None:
+def test_repeated_delete_is_noop() -> None:
     """A controller that removes its finalizer by position, or with the revision that it has read, would fail."""
     marked = decide(pod("", finalizers=["foregroundDeletion", "x/y"])).changed
     assert marked is not None
@@ -276,7 +276,7 @@ def test_the_policy_holds_while_a_grace_period_runs() -> None:
     assert decide(marked, policy="Background", grace=0).remove
 
 
-def test_a_namespace_begins_to_end_even_if_nothing_holds_it() -> None:
+def test_empty_namespace_enters_terminating() -> None:
     empty = {"metadata": {"name": "n"}, "spec": {}, "status": {"phase": "Active"}}
     first = deletion.decide(NAMESPACES, empty, deletion.Options(), 5.0)
     assert first.changed is not None
@@ -289,7 +289,7 @@ def test_a_binding_is_checked_against_the_pod() -> None:
     waiting = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "observedGeneration": 1}
     others = [waiting, {"type": "Ready", "status": "False"}]
     status = {"nominatedNodeName": "n3", "conditions": others}
-    done = bound({**pod("", generation=1), "status": status}, binding, "now")
+    done = assign_pod({**pod("", generation=1), "status": status}, binding, "now")
     scheduled = {"type": "PodScheduled", "status": "True", "lastProbeTime": None, "lastTransitionTime": "now"}
     assert done["status"] == {"conditions": [scheduled, others[1]]}
     assert done["spec"]["nodeName"] == "n2"
@@ -297,7 +297,7 @@ def test_a_binding_is_checked_against_the_pod() -> None:
     assert done["metadata"]["generation"] == 1  # as upstream: the scheduler does not count as an author
     for impossible in (pod("n1"), pod("", deletionTimestamp="x")):
         with pytest.raises(StatusError) as refused:
-            bound(impossible, binding, "now")
+            assign_pod(impossible, binding, "now")
         assert refused.value.code == 409
 
 
@@ -309,9 +309,9 @@ def test_scale_of_old_and_new_selectors() -> None:
     assert scale_of(require("apps/v1", "deployments"), new)["spec"] == {}
 
 
-def test_openapi_documents_hold_what_clients_look_for() -> None:
+def test_openapi_has_fields_clients_need() -> None:
     catalog = Catalog()
-    apps = openapi.v3(catalog.of("apps", "v1"), "apps", "v1", "v1")
+    apps = openapi.v3(catalog.resources_in("apps", "v1"), "apps", "v1", "v1")
     patch = apps["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"]
     assert "fieldValidation" in {one["name"] for one in patch["parameters"]}
     assert patch["x-kubernetes-group-version-kind"] == {"group": "apps", "kind": "Deployment", "version": "v1"}
@@ -320,9 +320,9 @@ def test_openapi_documents_hold_what_clients_look_for() -> None:
     references = {ref for ref in _references(apps) if ref.startswith("#/components/schemas/")}
     assert {ref.rpartition("/")[2] for ref in references} <= set(schemas)
     group = ("apiextensions.k8s.io", "v1")
-    crds = openapi.v3(catalog.of(*group), *group, "v1")  # one of its properties is called $ref
+    crds = openapi.v3(catalog.resources_in(*group), *group, "v1")  # one of its properties is called $ref
     assert any(name.endswith(".JSONSchemaProps") for name in crds["components"]["schemas"])
-    definitions = openapi.builtin(catalog).definitions
+    definitions = openapi.builtin_fragment(catalog).definitions
     assert "null" not in str(definitions["io.k8s.api.core.v1.PodSpec"].get("type"))
 
 

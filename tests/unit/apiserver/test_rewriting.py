@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apiserver.proxy.link_rewriting import MAX_TAG, MAX_UNPACKED, Decompressor, HtmlRewriter, UrlRewriter
+from apiserver.proxy.link_rewriting import MAX_DECOMPRESSED_BYTES, MAX_TAG, Decompressor, HtmlRewriter, UrlRewriter
 
 LINKS = UrlRewriter("/api/v1/namespaces/x/pods/p/proxy", frozenset(("10.0.0.1:80", "api:6443")))
 PREFIX = b"/api/v1/namespaces/x/pods/p/proxy"
@@ -40,7 +40,7 @@ WANTED = (
         ("https://elsewhere/a", "https://elsewhere/a"),
     ],
 )
-def test_one_link(url: str, rewritten: str) -> None:
+def test_rewrites_single_link(url: str, rewritten: str) -> None:
     assert LINKS.rewrite(url) == rewritten
 
 
@@ -56,12 +56,12 @@ def test_a_page_comes_out_the_same_however_it_was_cut(cuts: list[int]) -> None:
 
 
 @given(st.binary(max_size=300))
-def test_what_holds_no_link_is_not_changed(data: bytes) -> None:
+def test_content_without_links_is_unchanged(data: bytes) -> None:
     data = data.replace(b"=", b"")
     assert rewritten(HtmlRewriter(LINKS), [data[:7], data[7:]]) == data
 
 
-def test_a_tag_without_end_is_passed_on() -> None:
+def test_unterminated_tag_is_passed_through() -> None:
     page = HtmlRewriter(LINKS)
     endless = b"<a href='" + b"x" * (MAX_TAG + 10)
     assert page.feed(endless) == endless
@@ -78,4 +78,4 @@ def test_packed_pages_are_unpacked() -> None:
 def test_a_page_that_unpacks_to_very_much_comes_in_pieces() -> None:
     pieces = [len(piece) for piece in Decompressor("gzip").feed(gzip.compress(bytes(8 << 20)))]
     assert sum(pieces) == 8 << 20
-    assert max(pieces) <= MAX_UNPACKED
+    assert max(pieces) <= MAX_DECOMPRESSED_BYTES

@@ -34,7 +34,7 @@ class Somebody:
         return AccessDecision.ALLOW, ""
 
 
-class Asking:
+class RequestSender:
     """Sends one request and returns its answer."""
 
     def __init__(self, path: str, method: str = "GET", query: bytes = b"") -> None:
@@ -54,12 +54,12 @@ async def for_ever(exchange: HttpExchange) -> None:
 
 
 def server(seconds: float) -> ApiServer:
-    core: Any = SimpleNamespace(clock=SystemClock(), traffic=SimpleNamespace(is_on=False))
+    core: Any = SimpleNamespace(clock=SystemClock(), traffic=SimpleNamespace(is_recording=False))
     authorizer: Any = None
-    return ApiServer(core, Everybody(), authorizer, for_ever, RequestLimits(seconds=seconds))
+    return ApiServer(core, Everybody(), authorizer, for_ever, RequestLimits(timeout=seconds))
 
 
-async def test_open_watches_keep_nobody_from_writing() -> None:
+async def test_open_watches_do_not_block_writes() -> None:
     """A server without priorities, which runs only this many writes at a time."""
     begun = asyncio.Event()
 
@@ -67,11 +67,11 @@ async def test_open_watches_keep_nobody_from_writing() -> None:
         if exchange.target.verb == "watch":
             begun.set()
             await asyncio.Event().wait()
-        await exchange.answer(201, b"{}")
+        await exchange.respond(201, b"{}")
 
-    core: Any = SimpleNamespace(clock=SystemClock(), traffic=SimpleNamespace(is_on=False))
+    core: Any = SimpleNamespace(clock=SystemClock(), traffic=SimpleNamespace(is_recording=False))
     limited = ApiServer(core, Somebody(), Somebody(), for_ever, RequestLimits(writes=1), lambda exchange: answered)
-    watching, writing = Asking("/api/v1/pods", query=b"watch=1"), Asking("/api/v1/namespaces", "POST")
+    watching, writing = RequestSender("/api/v1/pods", query=b"watch=1"), RequestSender("/api/v1/namespaces", "POST")
     watch = asyncio.ensure_future(limited(watching.scope, watching.receive, watching.send))
     async with asyncio.timeout(30):
         await begun.wait()
@@ -80,8 +80,8 @@ async def test_open_watches_keep_nobody_from_writing() -> None:
     assert writing.sent[0]["status"] == 201
 
 
-async def test_who_takes_too_long_is_told_so() -> None:
-    asking = Asking("/slow")
+async def test_slow_request_times_out() -> None:
+    asking = RequestSender("/slow")
     async with asyncio.timeout(30):
         await server(0.001)(asking.scope, asking.receive, asking.send)
     assert asking.sent[0]["status"] == 504
@@ -93,32 +93,32 @@ async def test_a_flood_of_slow_requests_is_none_of_the_log(
 ) -> None:
     monkeypatch.setattr("apiserver.server.SLOW_SECONDS", 0)
     caplog.set_level(logging.INFO)
-    core: Any = SimpleNamespace(clock=ManualClock(), traffic=SimpleNamespace(is_on=False))
-    app, asking = ApiServer(core, Somebody(), Somebody(), AsyncMock(), RequestLimits()), Asking("/slow")
+    core: Any = SimpleNamespace(clock=ManualClock(), traffic=SimpleNamespace(is_recording=False))
+    app, asking = ApiServer(core, Somebody(), Somebody(), AsyncMock(), RequestLimits()), RequestSender("/slow")
     for seconds in (0, 0, 0, 1, 0):
         core.clock.advance(seconds)
         await app(asking.scope, asking.receive, asking.send)
     assert len(caplog.messages) == 2
 
 
-async def test_clients_may_want_an_answer_sooner() -> None:
-    asking = Asking("/slow", query=b"timeout=1ms")
+async def test_client_can_shorten_timeout() -> None:
+    asking = RequestSender("/slow", query=b"timeout=1ms")
     async with asyncio.timeout(30):
         await server(60)(asking.scope, asking.receive, asking.send)
     assert asking.sent[0]["status"] == 504
 
 
-async def test_a_time_limit_that_is_none_is_refused() -> None:
-    asking = Asking("/slow", query=b"timeout=5")
+async def test_invalid_timeout_is_rejected() -> None:
+    asking = RequestSender("/slow", query=b"timeout=5")
     async with asyncio.timeout(30):
         await server(60)(asking.scope, asking.receive, asking.send)
     assert asking.sent[0]["status"] == 400
-    said = "invalid timeout specified in the request URL - '5' is not a duration such as 10s or 1m30s"
-    assert orjson.loads(asking.sent[1]["body"])["message"] == said
+    output = "invalid timeout specified in the request URL - '5' is not a duration such as 10s or 1m30s"
+    assert orjson.loads(asking.sent[1]["body"])["message"] == output
 
 
-async def test_a_request_that_is_given_up_is_not_answered() -> None:
-    asking = Asking("/slow")
+async def test_cancelled_request_gets_no_response() -> None:
+    asking = RequestSender("/slow")
     task = asyncio.ensure_future(server(60)(asking.scope, asking.receive, asking.send))
     await asyncio.sleep(0)
     task.cancel()
@@ -134,10 +134,10 @@ async def test_paths_with_empty_segments_lead_nowhere() -> None:
     def elsewhere(exchange: HttpExchange) -> None:
         reached.append(exchange.path)
 
-    core: Any = SimpleNamespace(clock=SystemClock(), traffic=SimpleNamespace(is_on=False))
-    app = ApiServer(core, Somebody(), Somebody(), for_ever, RequestLimits(seconds=5), elsewhere)
+    core: Any = SimpleNamespace(clock=SystemClock(), traffic=SimpleNamespace(is_recording=False))
+    app = ApiServer(core, Somebody(), Somebody(), for_ever, RequestLimits(timeout=5), elsewhere)
     for path in ("/apis/metrics.k8s.io/v1beta1//pods", "/apis/metrics.k8s.io/v1beta1/namespaces/web//pods"):
-        asking = Asking(path)
+        asking = RequestSender(path)
         await app(asking.scope, asking.receive, asking.send)
         assert asking.sent[0]["status"] == 404
     assert not reached
@@ -147,10 +147,10 @@ async def test_a_start_that_is_going_on_is_no_reason_to_warn_but_a_failed_check_
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     health, starting = ApiserverHealth(PostStartHooks(asyncio.Event(), ping).checks([], is_first=True)), server(60)
-    starting.shell = AsyncMock(side_effect=health.__call__)
+    starting.non_resource_handler = AsyncMock(side_effect=health.__call__)
 
     async def warnings() -> list[str]:
-        asking = Asking("/readyz")
+        asking = RequestSender("/readyz")
         await starting(asking.scope, asking.receive, asking.send)
         assert asking.sent[0]["status"] == 500
         return [record.message for record in caplog.records if record.levelno >= logging.WARNING]

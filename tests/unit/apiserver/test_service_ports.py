@@ -41,10 +41,10 @@ def service(*ports: dict[str, Any], **spec: Any) -> dict[str, Any]:
 async def settled(new: dict[str, Any], old: dict[str, Any] | None = None) -> tuple[list[int], int]:
     """The Service's node ports and its port for health checks, or StatusError. 31000 is taken."""
     ports = NodePortAllocator(cast(ObjectStore, OneKey()), range(30000, 32768), seeded(1))
-    await ports.take([31000], 0)
+    await ports.allocate([31000], 0)
     if old is not None:
-        await node_ports.take(ports, old, None, [], dry_run=False)
-    await node_ports.take(ports, new, old, [], dry_run=False)
+        await node_ports.allocate_for_service(ports, old, None, [], dry_run=False)
+    await node_ports.allocate_for_service(ports, new, old, [], dry_run=False)
     return [port.get("nodePort", 0) for port in new["spec"]["ports"]], new["spec"].get("healthCheckNodePort", 0)
 
 
@@ -61,9 +61,7 @@ TCP, UDP = {"port": 53, "protocol": "TCP"}, {"port": 53, "protocol": "UDP"}
         (service(TCP, UDP | {"nodePort": 31000}), "spec.ports[0].nodePort", TAKEN),
     ],
 )
-async def test_a_new_service_is_refused_for_the_first_port_that_it_cannot_have(
-    new: dict[str, Any], field: str, message: str
-) -> None:
+async def test_first_unavailable_port_is_reported(new: dict[str, Any], field: str, message: str) -> None:
     with pytest.raises(StatusError) as caught:
         await settled(new)
     (cause,) = (caught.value.details or {})["causes"]

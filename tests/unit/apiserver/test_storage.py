@@ -20,7 +20,7 @@ from apiserver.registry.writer import WriteContext, Writer
 from apiserver.storage import encoding
 from apiserver.storage import watch_cache as caching
 from apiserver.storage.encoding import Indexer
-from apiserver.storage.listing import EXACT, ContinueToken, Lister, ListQuery, page, parse_token
+from apiserver.storage.listing import EXACT, ContinueToken, Lister, ListQuery, page_from_cache, parse_token
 from apiserver.storage.reflector import Reflector
 from apiserver.storage.watch_cache import ADDED, DELETED, MODIFIED, CacheEntry, Change, ResourceCache
 from apiserver.storage.watchers import Watcher, WatchGroup, WatchHub
@@ -37,9 +37,9 @@ def value(name: str, namespace: str = "a", **labels: str) -> bytes:
 
 
 def loaded(*names: str) -> ResourceCache:
-    made = ResourceCache("/registry/configmaps/", Indexer())
-    made.load([(f"a/{name}", value(name), number, 0) for number, name in enumerate(names, 1)], 10, 0.0)
-    return made
+    created = ResourceCache("/registry/configmaps/", Indexer())
+    created.load([(f"a/{name}", value(name), number, 0) for number, name in enumerate(names, 1)], 10, 0.0)
+    return created
 
 
 def render(kind: str, entry: CacheEntry, first: bool) -> bytes:
@@ -70,62 +70,62 @@ def test_values_of_other_writers_are_understood(stored: bytes) -> None:
     assert seen | {"metadata": 0} == orjson.loads(stored) | {"metadata": 0}
 
 
-def test_the_order_of_members_tells_no_values_apart() -> None:
+def test_key_order_does_not_affect_equality() -> None:
     assert encoding.equal(b'{"a":{"b":1,"c":[1,2]},"d":1}', b'{"d":1,"a":{"c":[1,2],"b":1}}')
     assert not encoding.equal(b'{"a":[1,2]}', b'{"a":[2,1]}')
     assert not encoding.equal(b'{"a":true,"b":1}', b'{"a":1,"b":true}')
 
 
 def test_an_object_that_cannot_be_decrypted_is_not_a_deleted_one() -> None:
-    made = loaded("x", "y")
+    created = loaded("x", "y")
     heard: list[str] = []
     ended: list[bool] = []
-    made.listen(lambda change: heard.append(f"{change.type} {change.entry.name}"))
-    made.resets.append(lambda: ended.append(True))
-    made.apply("a/x", UNREADABLE + b"no key", 11, 0, 0.0)
+    created.listen(lambda change: heard.append(f"{change.type} {change.entry.name}"))
+    created.reset_callbacks.append(lambda: ended.append(True))
+    created.apply("a/x", UNREADABLE + b"no key", 11, 0, 0.0)
     assert (heard, ended) == ([], [True])
     with pytest.raises(errors.StatusError, match="no key"):
-        made.get("a", "x")
-    made.load([("a/x", UNREADABLE + b"no key", 11, 0), ("a/y", value("y"), 2, 0)], 12, 0.0)
+        created.get("a", "x")
+    created.load([("a/x", UNREADABLE + b"no key", 11, 0), ("a/y", value("y"), 2, 0)], 12, 0.0)
     assert heard == []
-    made.apply("a/x", value("x", l="1"), 13, 0, 0.0)
+    created.apply("a/x", value("x", l="1"), 13, 0, 0.0)
     assert heard == ["MODIFIED x"]
-    assert [entry.name for entry in made.within("")] == ["x", "y"]
+    assert [entry.name for entry in created.iter_entries("")] == ["x", "y"]
 
 
 def test_changes_while_a_collection_is_read_again_are_kept() -> None:
-    made = loaded("x", "y")
-    made.begin_relist()
-    made.apply("a/x", value("x", l="1"), 12, 0, 0.0)
-    made.apply("a/y", None, 13, 0, 0.0)
-    made.load([("a/x", value("x"), 1, 0), ("a/y", value("y"), 2, 0)], 11, 0.0)
-    assert [(entry.name, entry.revision) for entry in made.within("")] == [("x", 12)]
+    created = loaded("x", "y")
+    created.begin_relist()
+    created.apply("a/x", value("x", l="1"), 12, 0, 0.0)
+    created.apply("a/y", None, 13, 0, 0.0)
+    created.load([("a/x", value("x"), 1, 0), ("a/y", value("y"), 2, 0)], 11, 0.0)
+    assert [(entry.name, entry.revision) for entry in created.iter_entries("")] == [("x", 12)]
 
 
 def test_a_cache_follows_events() -> None:
-    made = loaded("x")
+    created = loaded("x")
     heard: list[Change] = []
-    made.listen(heard.append)
-    made.apply("a/y", value("y"), 11, 0, 0.0)
-    made.apply("a/y", value("y", l="1"), 12, 0, 0.0)
-    made.apply("a/y", None, 13, 0, 0.0)
-    made.apply("a/none", None, 14, 0, 0.0)
+    created.listen(heard.append)
+    created.apply("a/y", value("y"), 11, 0, 0.0)
+    created.apply("a/y", value("y", l="1"), 12, 0, 0.0)
+    created.apply("a/y", None, 13, 0, 0.0)
+    created.apply("a/none", None, 14, 0, 0.0)
     assert [change.type for change in heard] == [ADDED, MODIFIED, DELETED]
     assert orjson.loads(heard[2].entry.data)["metadata"]["resourceVersion"] == "13"
     assert heard[2].entry.labels == {"l": "1"}
-    assert list(made.entries) == ["a/x"]
-    assert made.revision == 13
+    assert list(created.entries) == ["a/x"]
+    assert created.revision == 13
 
 
-def test_what_was_written_here_is_not_read_again() -> None:
+def test_own_writes_are_not_reread() -> None:
     cache = loaded("x")
-    written = cache.written("a/y", value("y"), 12)
+    written = cache.entry_for_write("a/y", value("y"), 12)
     cache.apply("a/y", value("y"), 12, 0, 1.0)
     assert cache.entries["a/y"] is written
-    cache.written("a/y", value("y"), 13)
+    cache.entry_for_write("a/y", value("y"), 13)
     cache.apply("a/y", value("y", by="another"), 14, 0, 2.0)
     assert cache.entries["a/y"].labels == {"by": "another"}, "another revision is another object"
-    assert cache.written("a/y", value("y"), 14) is cache.entries["a/y"], "its event had been before"
+    assert cache.entry_for_write("a/y", value("y"), 14) is cache.entries["a/y"], "its event had been before"
     cache.load([("a/y", value("y"), 14, 0)], 14, 3.0)
     assert cache.entries["a/y"].data == encoding.with_revision(value("y"), 14), "its event had been before"
 
@@ -163,7 +163,7 @@ async def test_a_past_revision_is_not_shown_with_later_changes(query: ListQuery)
     [ListQuery("a", revision=10, match=EXACT), ListQuery("a", token=ContinueToken(10, "a/"))],
     ids=["exact", "page"],
 )
-async def test_a_past_revision_has_what_was_deleted_before_the_cache_was_filled(query: ListQuery, began: int) -> None:
+async def test_past_revision_includes_objects_deleted_before_load(query: ListQuery, began: int) -> None:
     """So it is after a restart of the apiserver: no object that is left tells of the deletion."""
     unused: Any = None
     cache, feed = ResourceCache("/registry/configmaps/", Indexer()), Reflector(unused, ManualClock())
@@ -175,68 +175,68 @@ async def test_a_past_revision_has_what_was_deleted_before_the_cache_was_filled(
 
 
 def test_events_before_the_load_wait_for_it() -> None:
-    made = ResourceCache("/registry/configmaps/", Indexer())
-    made.apply("a/old", value("old"), 3, 0, 0.0)
-    made.apply("a/new", value("new"), 6, 0, 0.0)
-    made.load([("a/old", value("old"), 3, 0)], 5, 0.0)
-    assert {key: entry.revision for key, entry in made.entries.items()} == {"a/old": 3, "a/new": 6}
+    created = ResourceCache("/registry/configmaps/", Indexer())
+    created.apply("a/old", value("old"), 3, 0, 0.0)
+    created.apply("a/new", value("new"), 6, 0, 0.0)
+    created.load([("a/old", value("old"), 3, 0)], 5, 0.0)
+    assert {key: entry.revision for key, entry in created.entries.items()} == {"a/old": 3, "a/new": 6}
 
 
-def test_loading_again_tells_the_differences_and_ends_watches() -> None:
-    made = loaded("x", "y")
-    hub, watcher = WatchHub(made), Watcher()
+def test_reload_emits_differences_and_closes_watches() -> None:
+    created = loaded("x", "y")
+    hub, watcher = WatchHub(created), Watcher()
     hub.join("all", lambda: WatchGroup(lambda entry: True, render), watcher)
     heard: list[Change] = []
-    made.listen(heard.append)
-    made.load([("a/x", value("x"), 1, 0), ("a/z", value("z"), 20, 0)], 21, 0.0)
+    created.listen(heard.append)
+    created.load([("a/x", value("x"), 1, 0), ("a/z", value("z"), 20, 0)], 21, 0.0)
     assert [(change.type, change.entry.name) for change in heard] == [(ADDED, "z"), (DELETED, "y")]
     assert watcher.closed
-    assert made.since(20) is None
+    assert created.changes_since(20) is None
 
 
-def test_the_window_forgets_what_is_old(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_window_drops_old_events(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(caching, "WINDOW_MINIMUM", 2)
-    made = loaded("x")
+    created = loaded("x")
     for number in range(5):
-        made.apply("a/x", value("x", n=str(number)), 11 + number, 0, number * 30.0)
-    assert made.since(9) is None
-    assert made.floor == 12
-    assert [change.revision for change in made.since(13) or ()] == [14, 15]
-    assert made.since(15) == []
+        created.apply("a/x", value("x", n=str(number)), 11 + number, 0, number * 30.0)
+    assert created.changes_since(9) is None
+    assert created.oldest_revision == 12
+    assert [change.revision for change in created.changes_since(13) or ()] == [14, 15]
+    assert created.changes_since(15) == []
 
 
-def test_namespaces_are_told_apart() -> None:
-    made = ResourceCache("/registry/configmaps/", Indexer())
-    made.load([(f"{ns}/x", value("x", ns), 1, 0) for ns in ("a", "a-b", "aa", "b")], 5, 0.0)
-    assert [entry.namespace for entry in made.within("a")] == ["a"]
+def test_namespaces_are_separate() -> None:
+    created = ResourceCache("/registry/configmaps/", Indexer())
+    created.load([(f"{ns}/x", value("x", ns), 1, 0) for ns in ("a", "a-b", "aa", "b")], 5, 0.0)
+    assert [entry.namespace for entry in created.iter_entries("a")] == ["a"]
     # In the order of the keys in the store.
-    assert [entry.namespace for entry in made.within("")] == ["a-b", "a", "aa", "b"]
+    assert [entry.namespace for entry in created.iter_entries("")] == ["a-b", "a", "aa", "b"]
 
 
 def test_pages_continue_behind_the_last_key() -> None:
-    made = loaded(*"vwxyz")
-    first = page(made, ListQuery("a", limit=2), "", 10)
+    created = loaded(*"vwxyz")
+    first = page_from_cache(created, ListQuery("a", limit=2), "", 10)
     assert [entry.name for entry in first.entries] == ["v", "w"]
     assert first.remaining == 3
     assert first.token is not None
     assert parse_token(first.token.text()) == ContinueToken(10, "w\0")
-    second = page(made, ListQuery("a", limit=9), "a/w", 10)
+    second = page_from_cache(created, ListQuery("a", limit=9), "a/w", 10)
     assert [entry.name for entry in second.entries] == ["x", "y", "z"]
     assert second.token is None
-    picked = page(made, ListQuery("a", limit=1, matches=lambda entry: entry.name == "z"), "", 10)
+    picked = page_from_cache(created, ListQuery("a", limit=1, matches=lambda entry: entry.name == "z"), "", 10)
     assert (picked.token, picked.remaining) == (None, None)
 
 
 @pytest.mark.parametrize("text", ["", "!", "e30", ContinueToken(5, "../x\0").text(), ContinueToken(0, "x").text()])
-def test_bad_tokens_are_refused(text: str) -> None:
+def test_invalid_continue_tokens_are_rejected(text: str) -> None:
     with pytest.raises(errors.StatusError) as refused:
         parse_token(text)
     assert refused.value.code == 400
 
 
 def test_a_view_is_rendered_once_for_all_its_watchers() -> None:
-    made = loaded()
-    hub = WatchHub(made)
+    created = loaded()
+    hub = WatchHub(created)
     calls: list[str] = []
 
     def counting(kind: str, entry: CacheEntry, first: bool) -> bytes:
@@ -247,37 +247,37 @@ def test_a_view_is_rendered_once_for_all_its_watchers() -> None:
     for watcher in watchers:
         watcher.first = False
         hub.join("view", lambda: WatchGroup(lambda entry: True, counting), watcher)
-    made.apply("a/x", value("x"), 11, 0, 0.0)
+    created.apply("a/x", value("x"), 11, 0, 0.0)
     assert calls == [ADDED]
-    pieces = {watcher.take() for watcher in watchers}
+    pieces = {watcher.drain() for watcher in watchers}
     assert pieces == {b"ADDED:x@11 "}
     for watcher in watchers:
         hub.leave("view", watcher)
     assert hub.watchers == 0
-    made.apply("a/x", None, 12, 0, 0.0)
+    created.apply("a/x", None, 12, 0, 0.0)
     assert calls == [ADDED]
 
 
-def test_selections_see_objects_come_and_go() -> None:
-    made = loaded()
-    hub, watcher = WatchHub(made), Watcher()
+def test_objects_enter_and_leave_selection() -> None:
+    created = loaded()
+    hub, watcher = WatchHub(created), Watcher()
     hub.join("l", lambda: WatchGroup(lambda entry: entry.labels.get("l") == "1", render), watcher)
     steps: list[dict[str, Any]] = [{}, {"l": "1"}, {"l": "1", "m": "2"}, {"l": "2"}]
     for number, labels in enumerate(steps):
-        made.apply("a/x", value("x", **labels), 11 + number, 0, 0.0)
-    made.apply("a/x", None, 20, 0, 0.0)
-    assert watcher.take() == b"ADDED:x@12! MODIFIED:x@13 DELETED:x@14 "
+        created.apply("a/x", value("x", **labels), 11 + number, 0, 0.0)
+    created.apply("a/x", None, 20, 0, 0.0)
+    assert watcher.drain() == b"ADDED:x@12! MODIFIED:x@13 DELETED:x@14 "
 
 
 def test_slow_watchers_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("apiserver.storage.watchers.MAXIMUM_BACKLOG_EVENTS", 3)
-    made = loaded()
-    hub, watcher = WatchHub(made), Watcher()
+    created = loaded()
+    hub, watcher = WatchHub(created), Watcher()
     hub.join("all", lambda: WatchGroup(lambda entry: True, render), watcher)
     for number in range(5):
-        made.apply("a/x", value("x", n=str(number)), 11 + number, 0, 0.0)
+        created.apply("a/x", value("x", n=str(number)), 11 + number, 0, 0.0)
     assert watcher.closed
-    assert watcher.take() == b""
+    assert watcher.drain() == b""
 
 
 async def test_a_watcher_wakes_for_events_and_for_time() -> None:
@@ -285,7 +285,7 @@ async def test_a_watcher_wakes_for_events_and_for_time() -> None:
     assert not await watcher.wait(0.01)
     asyncio.get_running_loop().call_later(0.01, watcher.push, b"x")
     assert await watcher.wait(5)
-    assert watcher.take() == b"x"
+    assert watcher.drain() == b"x"
     asyncio.get_running_loop().call_later(0.01, watcher.close)
     assert await watcher.wait(5)
 
@@ -303,7 +303,7 @@ def test_equal_labels_and_fields_lie_in_memory_once() -> None:
     assert (first.name, second.name) == ("p", "q")
     for number in range(2000):
         assert indexer.summary(pod("p", f"a-{number}")).labels == {"app": f"a-{number}"}
-    assert len(indexer._tables) <= 1000
+    assert len(indexer._interned_dicts) <= 1000
 
 
 def test_fields_by_kind() -> None:
@@ -327,100 +327,100 @@ def test_fields_by_kind() -> None:
     assert custom.summary(b'{"metadata":{"name":"t"},"spec":{"size":3}}').fields["spec.size"] == "3"
 
 
-def test_fields_of_events_are_read_when_asked_for() -> None:
-    made = ResourceCache("/registry/events/", Indexer(require("v1", "events").strategy.selectable))
-    made.load([], 10, 0.0)
+def test_event_fields_are_read_lazily() -> None:
+    created = ResourceCache("/registry/events/", Indexer(require("v1", "events").strategy.selectable))
+    created.load([], 10, 0.0)
     for number in range(3):
         about = {"involvedObject": {"kind": "Pod", "name": f"p{number}"}, "type": "Normal"}
         data = orjson.dumps({"kind": "Event", "apiVersion": "v1", "metadata": {"name": f"e{number}"}, **about})
-        made.apply(f"a/e{number}", data, 11 + number, 0, 0.0)
-    found = made.entries["a/e1"]
+        created.apply(f"a/e{number}", data, 11 + number, 0, 0.0)
+    found = created.entries["a/e1"]
     assert (found.field("involvedObject.name"), found.field("type"), found.field("reason")) == ("p1", "Normal", "")
     assert found.summary.fields == {}, "thousands of them would take more memory than the events"
-    assert [one.name for one in made.hinted("a", "", ("field", "involvedObject.name", "p2"))] == ["e2"]
+    assert [one.name for one in created.iter_indexed("a", "", ("field", "involvedObject.name", "p2"))] == ["e2"]
 
 
 def test_exact_demands_are_looked_up() -> None:
-    made = loaded()
+    created = loaded()
     for number in range(6):
-        made.apply(f"a/x{number}", value(f"x{number}", l=str(number % 2)), 11 + number, 0, 0.0)
+        created.apply(f"a/x{number}", value(f"x{number}", l=str(number % 2)), 11 + number, 0, 0.0)
     hint = ("label", "l", "1")
-    assert [entry.name for entry in made.hinted("a", "", hint)] == ["x1", "x3", "x5"]
-    made.apply("a/x3", value("x3", l="0"), 20, 0, 0.0)
-    made.apply("a/x5", None, 21, 0, 0.0)
-    made.apply("a/x6", value("x6", l="1"), 22, 0, 0.0)
-    assert [entry.name for entry in made.hinted("a", "", hint)] == ["x1", "x6"]
-    assert [entry.name for entry in made.hinted("", "a/x1", hint)] == ["x6"]
-    assert list(made.hinted("b", "", hint)) == []
+    assert [entry.name for entry in created.iter_indexed("a", "", hint)] == ["x1", "x3", "x5"]
+    created.apply("a/x3", value("x3", l="0"), 20, 0, 0.0)
+    created.apply("a/x5", None, 21, 0, 0.0)
+    created.apply("a/x6", value("x6", l="1"), 22, 0, 0.0)
+    assert [entry.name for entry in created.iter_indexed("a", "", hint)] == ["x1", "x6"]
+    assert [entry.name for entry in created.iter_indexed("", "a/x1", hint)] == ["x6"]
+    assert list(created.iter_indexed("b", "", hint)) == []
     for namespace in ("a", ""):
-        assert [entry.name for entry in made.hinted(namespace, "", ("field", "metadata.name", "x1"))] == ["x1"]
+        assert [entry.name for entry in created.iter_indexed(namespace, "", ("field", "metadata.name", "x1"))] == ["x1"]
 
 
-def test_what_is_derived_goes_with_a_change() -> None:
-    made = loaded("x")
-    before = made.whole("a")
-    assert made.whole("a") is before
+def test_change_invalidates_derived_data() -> None:
+    created = loaded("x")
+    before = created.list_entries("a")
+    assert created.list_entries("a") is before
     heads = len('"kind":"ConfigMap","apiVersion":"v1",')
-    assert made.size("a") == (len(before[0].data), heads)
-    made.apply("a/y", value("y"), 11, 0, 0.0)
-    assert len(made.whole("a")) == 2
-    assert made.size("a") == (sum(len(entry.data) for entry in made.whole("a")), 2 * heads)
+    assert created.size("a") == (len(before[0].data), heads)
+    created.apply("a/y", value("y"), 11, 0, 0.0)
+    assert len(created.list_entries("a")) == 2
+    assert created.size("a") == (sum(len(entry.data) for entry in created.list_entries("a")), 2 * heads)
 
 
 def test_questions_about_namespaces_that_are_gone_leave_nothing() -> None:
-    made = loaded("x")
+    created = loaded("x")
     for number in range(100):
-        assert (made.whole(f"gone-{number}"), made.size(f"gone-{number}")) == ([], (0, 0))
-    assert not made.memo
+        assert (created.list_entries(f"gone-{number}"), created.size(f"gone-{number}")) == ([], (0, 0))
+    assert not created.memo
 
 
 def test_clients_of_quiet_resources_can_continue_after_hours() -> None:
-    made = loaded("x")
-    made.apply("a/y", value("y"), 11, 0, 5.0)
-    made.forget(90_000.0)
-    assert [change.revision for change in made.since(10) or ()] == [11]
+    created = loaded("x")
+    created.apply("a/y", value("y"), 11, 0, 5.0)
+    created.trim_history(90_000.0)
+    assert [change.revision for change in created.changes_since(10) or ()] == [11]
 
 
 def test_old_changes_without_new_ones_take_little_memory() -> None:
-    made = loaded("x")
+    created = loaded("x")
     large = "x" * (caching.OLD_BYTES // 3)
     for revision in range(11, 15):
-        made.apply("a/y", value("y", word=large), revision, 0, 5.0)
-    made.forget(5.0 + caching.OLD_SECONDS)
-    assert made.since(10) is not None
-    made.forget(6.0 + caching.OLD_SECONDS)
-    assert made.since(10) is None
-    assert made.since(12) is not None
+        created.apply("a/y", value("y", word=large), revision, 0, 5.0)
+    created.trim_history(5.0 + caching.OLD_SECONDS)
+    assert created.changes_since(10) is not None
+    created.trim_history(6.0 + caching.OLD_SECONDS)
+    assert created.changes_since(10) is None
+    assert created.changes_since(12) is not None
 
 
-def test_a_page_read_again_keeps_what_has_not_changed() -> None:
-    made = loaded("x", "y")
-    kept = made.get("a", "x")
+def test_reloaded_page_reuses_unchanged_objects() -> None:
+    created = loaded("x", "y")
+    kept = created.get("a", "x")
     page = [("a/x", value("x"), 1, 0), ("a/y", value("y", l="new"), 12, 0)]
     heard: list[str] = []
-    made.listen(lambda change: heard.append(f"{change.type} {change.entry.name}"))
-    made.load(made.read(page), 12, 0.0)
-    assert made.get("a", "x") is kept
+    created.listen(lambda change: heard.append(f"{change.type} {change.entry.name}"))
+    created.load(created.read(page), 12, 0.0)
+    assert created.get("a", "x") is kept
     assert heard == ["MODIFIED y"]
-    assert [entry.name for entry in made.within("", "a/x")] == ["y"]
+    assert [entry.name for entry in created.iter_entries("", "a/x")] == ["y"]
 
 
-def test_a_store_that_was_set_back_may_have_another_object_at_the_same_revision() -> None:
-    made = loaded("x")
+def test_rollback_may_change_object_at_same_revision() -> None:
+    created = loaded("x")
     heard: list[Change] = []
-    made.listen(heard.append)
-    made.load(made.read([("a/x", value("x", l="other"), 1, 0)]), 12, 0.0)
-    assert made.entries["a/x"].labels == {"l": "other"}
+    created.listen(heard.append)
+    created.load(created.read([("a/x", value("x", l="other"), 1, 0)]), 12, 0.0)
+    assert created.entries["a/x"].labels == {"l": "other"}
     assert [change.type for change in heard] == [MODIFIED]
 
 
 def test_the_collector_has_nothing_to_look_at() -> None:
-    made = loaded("x")
-    made.apply("a/y", value("y", l="1"), 11, 0, 0.0)
-    entry = made.get("a", "y")
+    created = loaded("x")
+    created.apply("a/y", value("y", l="1"), 11, 0, 0.0)
+    entry = created.get("a", "y")
     assert entry is not None
     assert entry.shared()["metadata"]["name"] == "y"
-    tracked = [one for one in (entry, entry.summary, made.changes[0]) if gc.is_tracked(one)]
+    tracked = [one for one in (entry, entry.summary, created.changes[0]) if gc.is_tracked(one)]
     assert tracked == []
 
 
@@ -438,23 +438,23 @@ def test_an_object_that_a_part_of_the_server_cannot_take_stops_no_other() -> Non
 
 @pytest.mark.parametrize("written", [b"garbage", b"k8s\0\n\x0f", b"{}", b"[]", b""])
 def test_a_malformed_value_fails_lists_but_is_never_reported_as_deleted(written: bytes) -> None:
-    made = ResourceCache("/registry/configmaps/", Indexer())
-    made.load(made.read([("a/x", value("x"), 1, 0), ("a/bad", written, 2, 0)]), 10, 0.0)
-    made.apply("a/worse", written, 11, 0, 0.0)
-    made.apply("a/x", written, 12, 0, 0.0)
-    assert DELETED not in [change.type for change in made.changes]
-    made.apply("a/y", value("y"), 13, 0, 0.0)
-    assert "a/y" in made.entries
-    assert set(made.unreadable) == {"a/bad", "a/worse", "a/x"}
-    assert not made.is_locked
+    created = ResourceCache("/registry/configmaps/", Indexer())
+    created.load(created.read([("a/x", value("x"), 1, 0), ("a/bad", written, 2, 0)]), 10, 0.0)
+    created.apply("a/worse", written, 11, 0, 0.0)
+    created.apply("a/x", written, 12, 0, 0.0)
+    assert DELETED not in [change.type for change in created.changes]
+    created.apply("a/y", value("y"), 13, 0, 0.0)
+    assert "a/y" in created.entries
+    assert set(created.unreadable) == {"a/bad", "a/worse", "a/x"}
+    assert not created.has_undecryptable
     with pytest.raises(errors.StatusError, match="cannot decode the stored object"):
-        made.check_readable()
+        created.check_readable()
     again = ResourceCache("/registry/configmaps/", Indexer())
     again.load([("a/bad", written, 2, 0), ("a/x", value("x"), 1, 0)], 10, 0.0)
     assert list(again.entries) == ["a/x"]
 
 
-async def test_parts_of_the_server_hear_of_a_dead_store_as_of_any_refusal() -> None:
+async def test_datastore_outage_raises_api_error() -> None:
     """The tasks retry after a StatusError; any other error would end a task that must run for ever."""
 
     class Silent:
@@ -478,34 +478,34 @@ async def test_parts_of_the_server_hear_of_a_dead_store_as_of_any_refusal() -> N
             await asking
 
 
-def test_old_changes_go_though_nothing_new_happens(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_old_changes_expire_while_idle(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(caching, "WINDOW_MINIMUM", 2)
-    made = loaded("x")
+    created = loaded("x")
     for number in range(5):
-        made.apply("a/x", value("x", n=str(number)), 11 + number, 0, 0.0)
-    made.forget(caching.WINDOW_SECONDS)
-    assert len(made.changes) == 5
-    made.forget(caching.WINDOW_SECONDS + 1)
-    assert [change.revision for change in made.changes] == [14, 15]
-    assert made.floor == 13
+        created.apply("a/x", value("x", n=str(number)), 11 + number, 0, 0.0)
+    created.trim_history(caching.WINDOW_SECONDS)
+    assert len(created.changes) == 5
+    created.trim_history(caching.WINDOW_SECONDS + 1)
+    assert [change.revision for change in created.changes] == [14, 15]
+    assert created.oldest_revision == 13
     monkeypatch.setattr(caching, "WINDOW_BYTES", 10)
-    made.forget(caching.WINDOW_SECONDS + 1)
-    assert (list(made.changes), made.floor) == ([], 15), "few but large ones go too"
-    assert made.since(15) == []
+    created.trim_history(caching.WINDOW_SECONDS + 1)
+    assert (list(created.changes), created.oldest_revision) == ([], 15), "few but large ones go too"
+    assert created.changes_since(15) == []
 
 
 def test_a_state_that_is_over_keeps_no_decoded_object() -> None:
-    made = loaded("x")
-    old = made.entries["a/x"]
+    created = loaded("x")
+    old = created.entries["a/x"]
     assert old.shared()["metadata"]["name"] == "x"
-    made.apply("a/x", value("x", n="1"), 11, 0, 0.0)
+    created.apply("a/x", value("x", n="1"), 11, 0, 0.0)
     assert old._object is None
-    assert made.entries["a/x"]._object is None
+    assert created.entries["a/x"]._object is None
 
 
 def test_objects_do_not_stay_decoded() -> None:
-    made = loaded("x", "y")
-    one, other = made.entries["a/x"], made.entries["a/y"]
+    created = loaded("x", "y")
+    one, other = created.entries["a/x"], created.entries["a/y"]
     assert one.shared() is one.shared(), "decoded once"
     caching.forget_decoded()
     assert one._object is None
@@ -533,7 +533,7 @@ async def test_a_taken_name_is_that_of_the_stored_object(dry_run: bool) -> None:
         await writer.create(require("v1", "configmaps"), body, WriteContext(dry_run=dry_run))
 
 
-async def test_a_refused_update_leaves_nothing_for_the_garbage_collector() -> None:
+async def test_rejected_update_leaves_no_garbage() -> None:
     """It runs seldom, and each such request would keep copies of its object until then."""
 
     async def latest(key: str) -> KeyValue:
@@ -552,7 +552,7 @@ async def test_a_refused_update_leaves_nothing_for_the_garbage_collector() -> No
     assert gc.collect() == 0
 
 
-async def test_who_changes_nothing_gets_the_newest_state() -> None:
+async def test_noop_update_returns_latest_state() -> None:
     """The cache may not know yet that another request has shortened the pod's end."""
     info = require("v1", "pods")
 
@@ -572,13 +572,13 @@ async def test_who_changes_nothing_gets_the_newest_state() -> None:
         cache.apply("a/p", leaving(5), 2, 0, 0.0)
 
     store: Any = SimpleNamespace(latest=latest)
-    feed: Any = SimpleNamespace(cache=lambda _: cache, fresh=fresh, has_all=lambda _: True)
+    feed: Any = SimpleNamespace(cache=lambda _: cache, wait_until_fresh=fresh, is_current=lambda _: True)
     writer = Writer(feed, store, ManualClock(), seeded(1))
     written = await writer.delete(info, "a", "p", Options(grace=50), WriteContext())
     assert written.entry.shared()["metadata"]["deletionGracePeriodSeconds"] == 5
 
 
-async def test_admission_judges_the_object_that_is_deleted_not_an_earlier_one() -> None:
+async def test_admission_sees_latest_object_on_delete() -> None:
     """The cache does not know yet of the label by which a webhook or a policy protects it."""
 
     class Guard(Admission):

@@ -35,7 +35,7 @@ class Store:
 
 async def test_a_long_history_is_thinned_out_evenly_up_to_now() -> None:
     found = await compactor.revision_timeline(cast(EtcdClient, Store()), 10.0 * WRITES + 1)
-    assert len(found) <= compactor.MAXIMUM_MARKS + 1
+    assert len(found) <= compactor.MAX_TIMELINE_POINTS + 1
     assert found[-1] == (10.0 * WRITES + 1, WRITES + 5)
     gaps = {later - earlier for (_, earlier), (_, later) in itertools.pairwise(found[:-1])}
     assert len(gaps) == 1

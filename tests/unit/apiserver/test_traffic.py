@@ -21,20 +21,20 @@ async def _nothing(*_: Any) -> Any: ...
 def exchange(method: str, path: str, user: str = "bob", query: bytes = b"") -> HttpExchange:
     headers = [(b"user-agent", b"kubectl/v1.36.0 (linux/amd64)")]
     scope = {"type": "http", "method": method, "path": path, "query_string": query, "headers": headers}
-    made = HttpExchange(scope, _nothing, _nothing)
-    made.user, made.status = User(user), 200
-    return made
+    created = HttpExchange(scope, _nothing, _nothing)
+    created.user, created.status = User(user), 200
+    return created
 
 
 PODS = "/api/v1/namespaces/bank/pods"
 
 
-def test_notes_say_who_did_what_without_names() -> None:
+def test_traffic_records_omit_object_names() -> None:
     clock = ManualClock()
     traffic = TrafficRecorder(clock, EtcdMetrics(clock))
     assert traffic.report("0")["notes"] == []
-    traffic.asked(exchange("DELETE", f"{PODS}/vault"), 0.002)
-    traffic.asked(exchange("PATCH", "/apis/apps/v1/namespaces/bank/deployments/vault/scale"), 0.001)
+    traffic.record_request(exchange("DELETE", f"{PODS}/vault"), 0.002)
+    traffic.record_request(exchange("PATCH", "/apis/apps/v1/namespaces/bank/deployments/vault/scale"), 0.001)
     first, second = traffic.report("0")["notes"]
     assert first[2:] == ("bob", "kubectl", "delete", "pods", 200, 2.0)
     assert second[4:6] == ("patch", "deployments.apps/scale")
@@ -42,11 +42,11 @@ def test_notes_say_who_did_what_without_names() -> None:
     assert "vault" not in str(traffic.report("0"))
 
 
-def test_events_of_watches_are_noted_only_while_somebody_looks() -> None:
+def test_watch_events_are_recorded_only_while_observed() -> None:
     clock = ManualClock()
     traffic = TrafficRecorder(clock, EtcdMetrics(clock))
     watcher = Watcher()
-    traffic.opened(watcher, exchange("GET", PODS, "system:kube-scheduler", b"watch=1"))
+    traffic.watch_opened(watcher, exchange("GET", PODS, "system:kube-scheduler", b"watch=1"))
     watcher.push(b"unseen")
     report = traffic.report("0")
     assert report["watches"] == [["system:kube-scheduler", "kubectl", "pods", 1]]
@@ -55,17 +55,17 @@ def test_events_of_watches_are_noted_only_while_somebody_looks() -> None:
     assert [note[4] for note in traffic.report("0")["notes"]] == ["event"]
     clock.advance(RECORDING_SECONDS + 1)
     watcher.push(b"nobody looks any more")
-    assert not traffic.is_on
+    assert not traffic.is_recording
     assert watcher.on_event is None
-    traffic.closed(watcher)
+    traffic.watch_closed(watcher)
     assert traffic.report("0")["watches"] == []
 
 
-def test_an_answer_is_bounded_and_says_what_is_left_out() -> None:
+def test_response_is_bounded_and_reports_omissions() -> None:
     clock = ManualClock()
     traffic = TrafficRecorder(clock, EtcdMetrics(clock))
     for number in range(MAXIMUM_CLIENTS + 5):
-        traffic.opened(Watcher(), exchange("GET", PODS, f"system:node:{number}", b"watch=1"))
+        traffic.watch_opened(Watcher(), exchange("GET", PODS, f"system:node:{number}", b"watch=1"))
     report = traffic.report("0")
     assert (len(report["watches"]), report["others"]) == (MAXIMUM_CLIENTS, 5)
 

@@ -20,7 +20,7 @@ def render(kind: str, entry: CacheEntry, first: bool) -> bytes:
     return f"{kind} {entry.name}; ".encode()
 
 
-class Bed:
+class WatchHarness:
     def __init__(self) -> None:
         self.cache = ResourceCache("/registry/configmaps/", Indexer())
         self.cache.load([], 1, 0.0)
@@ -31,7 +31,7 @@ class Bed:
     def watch(self, hint: IndexHint | None, namespace: str = "") -> Watcher:
         def matches(entry: CacheEntry) -> bool:
             self.tried += 1
-            return hint is None or entry.hinted(hint[0], hint[1]) in hint[2:]
+            return hint is None or entry.index_value(hint[0], hint[1]) in hint[2:]
 
         watcher = Watcher()
         self.hub.join(namespace or hint, lambda: WatchGroup(matches, render), watcher, hint, namespace)
@@ -47,25 +47,25 @@ class Bed:
 
 
 def test_a_thousand_selectors_cost_as_little_as_one() -> None:
-    bed = Bed()
+    bed = WatchHarness()
     watchers = [bed.watch(("label", "app", str(number))) for number in range(MANY)]
     bed.write("x", app="7")
     bed.write("y")
     bed.write("x", app="8")
     assert bed.tried < 10
-    assert [number for number, one in enumerate(watchers) if one.take()] == [7, 8]
+    assert [number for number, one in enumerate(watchers) if one.drain()] == [7, 8]
 
 
-def test_who_begins_later_hears_of_later_changes_as_they_are() -> None:
-    bed, watcher = Bed(), Watcher()
+def test_late_watcher_gets_later_changes_unmodified() -> None:
+    bed, watcher = WatchHarness(), Watcher()
     bed.hub.join("later", lambda: WatchGroup(lambda entry: True, render, after=3), watcher)
     for _ in range(3):
         bed.write("x")  # revisions 2, 3, 4
-    assert watcher.take() == b"MODIFIED x; "
+    assert watcher.drain() == b"MODIFIED x; "
 
 
 def test_a_selection_is_entered_changed_and_left() -> None:
-    bed = Bed()
+    bed = WatchHarness()
     red, blue, everything = bed.watch(("label", "c", "red")), bed.watch(("label", "c", "blue")), bed.watch(None)
     here = bed.watch(("field", "metadata.namespace", "a"))
     bed.write("x", c="red")
@@ -75,14 +75,14 @@ def test_a_selection_is_entered_changed_and_left() -> None:
     bed.write("x", c="blue")
     bed.remove("x")
     bed.write("z", "b", c="red")
-    assert red.take() == b"ADDED x; MODIFIED x; DELETED x; ADDED z; "
-    assert blue.take() == b"ADDED x; DELETED x; ADDED x; DELETED x; "
-    assert here.take() == b"ADDED x; " + b"MODIFIED x; " * 4 + b"DELETED x; "
-    assert everything.take() == b"ADDED x; " + b"MODIFIED x; " * 4 + b"DELETED x; ADDED z; "
+    assert red.drain() == b"ADDED x; MODIFIED x; DELETED x; ADDED z; "
+    assert blue.drain() == b"ADDED x; DELETED x; ADDED x; DELETED x; "
+    assert here.drain() == b"ADDED x; " + b"MODIFIED x; " * 4 + b"DELETED x; "
+    assert everything.drain() == b"ADDED x; " + b"MODIFIED x; " * 4 + b"DELETED x; ADDED z; "
 
 
-def test_nothing_is_left_of_who_leaves() -> None:
-    bed = Bed()
+def test_closed_watcher_leaves_no_state() -> None:
+    bed = WatchHarness()
     hints: list[IndexHint | None] = [
         ("label", "c", "red"),
         ("label", "c", "blue"),
@@ -100,39 +100,39 @@ def test_nothing_is_left_of_who_leaves() -> None:
     bed.write("y", c="red")
     bed.hub.close()
     assert again.closed
-    assert again.take() == b"ADDED y; "
+    assert again.drain() == b"ADDED y; "
     bed.hub.leave(hints[0], again)
     assert bed.hub.watchers == 0
 
 
-def test_a_change_that_one_view_cannot_show_ends_only_its_watches() -> None:
+def test_render_failure_closes_only_watches_of_that_view() -> None:
     """Changes are rendered while the feed applies them: an error there would stop all caches."""
 
     def unable(kind: str, entry: CacheEntry, first: bool) -> bytes:
         raise TypeError("no such cell")
 
-    bed, odd = Bed(), Watcher()
+    bed, odd = WatchHarness(), Watcher()
     bed.hub.join("odd", lambda: WatchGroup(lambda entry: True, unable), odd)
     usual = bed.watch(None)
     bed.write("x")
-    assert (odd.closed, usual.closed, usual.take()) == (True, False, b"ADDED x; ")
+    assert (odd.closed, usual.closed, usual.drain()) == (True, False, b"ADDED x; ")
 
 
 def test_the_same_selector_in_a_thousand_namespaces_costs_as_little_as_in_one() -> None:
-    bed, hint = Bed(), ("label", "app", "web")
+    bed, hint = WatchHarness(), ("label", "app", "web")
     watchers, everywhere = [bed.watch(hint, f"n{number}") for number in range(MANY)], bed.watch(hint)
     bed.hub.leave("n8", watchers[8])
     bed.write("x", "n7", app="web")
     bed.write("x", "n7", app="other")
     assert bed.tried < 10
-    assert watchers[7].take() == everywhere.take() == b"ADDED x; DELETED x; "
+    assert watchers[7].drain() == everywhere.drain() == b"ADDED x; DELETED x; "
 
 
-async def test_a_watch_of_several_values_hears_each_change_once() -> None:
-    bed, hint = Bed(), ("label", "c", "red", "blue")
+async def test_multi_value_watch_gets_each_change_once() -> None:
+    bed, hint = WatchHarness(), ("label", "c", "red", "blue")
     watcher = bed.watch(hint)
     for colour in ("green", "blue", "red", "green"):
         bed.write("x", c=colour)
-    assert watcher.take() == b"ADDED x; MODIFIED x; DELETED x; "
+    assert watcher.drain() == b"ADDED x; MODIFIED x; DELETED x; "
     bed.hub.leave(hint, watcher)
-    assert not bed.hub._hinted
+    assert not bed.hub._indexed

@@ -39,13 +39,13 @@ class QuietWatcher:
         self._clock.advance(max(0.0, seconds - self._early))
         return False
 
-    def take(self) -> bytes:
+    def drain(self) -> bytes:
         return b""
 
 
 @pytest.mark.parametrize("early", [0.0, 0.0009])
 @pytest.mark.parametrize(("timeout", "bookmarks"), [(1.0, 0), (3.0, 1), (30.0, 1), (100.0, 2)])
-async def test_a_quiet_watch_has_few_bookmarks_and_ends_in_time(early: float, timeout: float, bookmarks: int) -> None:
+async def test_idle_watch_has_few_bookmarks_and_times_out(early: float, timeout: float, bookmarks: int) -> None:
     clock = ManualClock()
     sent: list[float] = []
 
@@ -59,7 +59,7 @@ async def test_a_quiet_watch_has_few_bookmarks_and_ends_in_time(early: float, ti
     cache: Any = SimpleNamespace(at=lambda revision: revision)
     began = clock.monotonic()
     watcher: Any = QuietWatcher(clock, early)
-    await WatchStream(core, exchange, cache, watcher, renderer, timeout, True)._follow()
+    await WatchStream(core, exchange, cache, watcher, renderer, timeout, True)._stream_events()
     assert len(sent) == bookmarks
     assert not sent or sent[-1] - began == pytest.approx(timeout - BEFORE_END_SECONDS, abs=0.01)
     assert clock.monotonic() - began == pytest.approx(timeout, abs=0.01)
@@ -71,9 +71,9 @@ async def test_a_bookmark_overtakes_no_event_of_a_slow_client() -> None:
     sent: list[bytes] = []
 
     class Waited(Watcher):
-        async def wait(self, seconds: float) -> bool:
+        async def wait(self, timeout: float) -> bool:
             if not self._pending:
-                clock.advance(seconds)
+                clock.advance(timeout)
             return bool(self._pending)
 
     async def send(message: Any) -> None:
@@ -88,31 +88,31 @@ async def test_a_bookmark_overtakes_no_event_of_a_slow_client() -> None:
     exchange: Any = SimpleNamespace(is_paused=True, check_single=lambda: None, push=lambda data: False, send=send)
     renderer: Any = SimpleNamespace(bookmark=lambda revision, initial, first: b"bookmark-%d " % revision)
     cache: Any = SimpleNamespace(at=lambda revision: revision)
-    await WatchStream(core, exchange, cache, watcher, renderer, 30.0, True)._follow()
+    await WatchStream(core, exchange, cache, watcher, renderer, 30.0, True)._stream_events()
     assert sent == [b"event-8", b"event-9", b"bookmark-9"]
 
 
 @pytest.mark.parametrize("initial", [False, True])
 async def test_changes_can_be_waited_for_and_a_state_to_come_cannot(initial: bool) -> None:
-    info, cache = RESOURCES[0], SimpleNamespace(since=lambda revision: [])
+    info, cache = RESOURCES[0], SimpleNamespace(changes_since=lambda revision: [])
 
     async def reached(revision: int, _: Any) -> None:
         raise too_large(revision, 7)
 
-    core: Any = SimpleNamespace(feed=SimpleNamespace(revision=7, reached=reached, cache=lambda _: cache))
-    asked = changes_since(core, info, cache, 1000, initial)  # type: ignore[arg-type]
+    core: Any = SimpleNamespace(feed=SimpleNamespace(revision=7, wait_for_revision=reached, cache=lambda _: cache))
+    requested = changes_since(core, info, cache, 1000, initial)  # type: ignore[arg-type]
     if initial:
         with pytest.raises(StatusError, match="Too large resource version"):
-            await asked
+            await requested
     else:
-        assert await asked == []
+        assert await requested == []
 
 
 async def test_a_read_that_has_given_up_leaves_nothing_behind(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("apiserver.storage.reflector.FRESHNESS_TIMEOUT_SECONDS", 0.001)
     feed = Reflector(SimpleNamespace(), ManualClock())  # type: ignore[arg-type]
     with pytest.raises(StatusError, match="Too large resource version"):
-        await feed.reached(1 << 60)
+        await feed.wait_for_revision(1 << 60)
     assert feed._waiting == []
 
 
@@ -127,9 +127,9 @@ async def test_a_watch_whose_first_object_cannot_be_shown_leaves_nothing_behind(
     def event(*_: Any) -> bytes:
         raise ValueError("no form")
 
-    renderer = SimpleNamespace(shown=None, view=(), event=event)
+    renderer = SimpleNamespace(projection=None, view=(), event=event)
     core: Any = SimpleNamespace(
-        feed=feed, clock=clock, traffic=TrafficRecorder(clock, feed.times), renderer=lambda *_: renderer
+        feed=feed, clock=clock, traffic=TrafficRecorder(clock, feed.metrics), renderer=lambda *_: renderer
     )
     query = b"watch=1&resourceVersion=0&timeoutSeconds=60"
     scope = {"type": "http", "method": "GET", "path": info.path(), "query_string": query, "headers": []}
@@ -150,14 +150,14 @@ async def test_an_open_watch_keeps_nothing_that_it_has_sent(since: int) -> None:
 
     def references() -> list[int]:
         """None of these can have weak references."""
-        return [sys.getrefcount(one) for one in (event, *cache.whole(""), *(cache.since(1) or ()))]
+        return [sys.getrefcount(one) for one in (event, *cache.list_entries(""), *(cache.changes_since(1) or ()))]
 
     async def send(message: Any) -> None:
         sent.extend(message.get("body", b""))
 
-    renderer = SimpleNamespace(shown=None, view=(), event=lambda *_: event)
+    renderer = SimpleNamespace(projection=None, view=(), event=lambda *_: event)
     core: Any = SimpleNamespace(
-        feed=feed, clock=clock, traffic=TrafficRecorder(clock, feed.times), renderer=lambda *_: renderer
+        feed=feed, clock=clock, traffic=TrafficRecorder(clock, feed.metrics), renderer=lambda *_: renderer
     )
     query = b"watch=1&resourceVersion=%d&timeoutSeconds=600" % since
     scope = {"type": "http", "method": "GET", "path": info.path(), "query_string": query, "headers": []}

@@ -93,7 +93,7 @@ def test_whose_credentials_a_webhook_gets(tmp_path: Path) -> None:
     }
     (tmp_path / "file").write_text(json.dumps(whole))
     callers = WebhookCredentials(str(tmp_path / "file"), ManualClock())
-    wanted = {
+    expected = {
         ("a.example.org", 443): "a.example.org",
         ("a.example.org", 444): "a.example.org:444",
         ("b.c.example.org", 443): "*.example.org",
@@ -101,7 +101,7 @@ def test_whose_credentials_a_webhook_gets(tmp_path: Path) -> None:
         ("hook.web.svc", 8443): "*.web.svc:8443",
         ("127.0.0.1", 443): "me",
     }
-    assert {place: callers.find(*place)[1] for place in wanted} == wanted
+    assert {place: callers.find(*place)[1] for place in expected} == expected
     (tmp_path / "file").write_text("{}")
     for file, complaint in ((tmp_path / "file", "no kubeconfig with users"), ("users", "must be an absolute path")):
         with pytest.raises(ValueError, match=complaint):
@@ -120,10 +120,10 @@ def question(version: str = "v1") -> admission_review.Review:
     pods = info("pods")
     user = User("u", ("g",), extra={"k": ("v",)})
     request = AdmissionRequest(Operation.DELETE, pods, "", "ns", "p", None, {"a": 1}, user)
-    return admission_review.review_of(request, Invocation(hook, pods), None, {"a": 1})
+    return admission_review.build_review(request, Invocation(hook, pods), None, {"a": 1})
 
 
-def test_what_is_asked_of_a_deletion() -> None:
+def test_admission_review_of_delete() -> None:
     body = question().body["request"]
     assert (body["object"], body["oldObject"], body["operation"]) == (None, {"a": 1}, "DELETE")
     assert body["userInfo"] == {"username": "u", "groups": ["g"], "extra": {"k": ["v"]}}
@@ -147,13 +147,13 @@ PATCH = base64.b64encode(b"[]").decode()
         ({"patch": "%"}, True, "response.patch is not base64"),
     ],
 )
-def test_answers_that_are_none(response: Obj | None, mutating: bool, complaint: str) -> None:
-    asked = question()
+def test_malformed_responses(response: Obj | None, mutating: bool, complaint: str) -> None:
+    requested = question()
     body: Obj = {"kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1"}
     if response is not None:
-        body["response"] = {"uid": asked.uid, "allowed": True, **response}
+        body["response"] = {"uid": requested.uid, "allowed": True, **response}
     with pytest.raises(admission_review.InvalidReviewError) as caught:
-        admission_review.read(asked, body, mutating)
+        admission_review.parse_response(requested, body, mutating)
     assert str(caught.value).startswith(complaint)
 
 
@@ -163,19 +163,19 @@ LONG_PATCH = json.dumps([{"op": "add", "path": "/metadata/labels", "value": {"te
 @pytest.mark.parametrize("sent", [list(LONG_PATCH), base64.encodebytes(LONG_PATCH).decode()], ids=["numbers", "lines"])
 def test_a_patch_may_have_every_form_of_bytes(sent: Any) -> None:
     """Webhooks in Rust (kube-rs) send a list of numbers; the base64 of Ruby and of shells has line breaks."""
-    asked = question()
-    response = {"uid": asked.uid, "allowed": True, "patchType": "JSONPatch", "patch": sent}
+    requested = question()
+    response = {"uid": requested.uid, "allowed": True, "patchType": "JSONPatch", "patch": sent}
     body = {"kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "response": response}
-    assert admission_review.read(asked, body, True).patch == LONG_PATCH
+    assert admission_review.parse_response(requested, body, True).patch == LONG_PATCH
 
 
 def test_the_older_version_is_read_leniently() -> None:
-    asked = question("v1beta1")
-    answer = admission_review.read(asked, {"response": {"allowed": True, "patch": PATCH}}, True)
-    assert (answer.allowed, answer.patch, answer.patch_type) == (True, b"[]", "JSONPatch")
+    requested = question("v1beta1")
+    response = admission_review.parse_response(requested, {"response": {"allowed": True, "patch": PATCH}}, True)
+    assert (response.allowed, response.patch, response.patch_type) == (True, b"[]", "JSONPatch")
     strict = question()
     with pytest.raises(admission_review.InvalidReviewError, match="expected webhook response of admission"):
-        admission_review.read(strict, {"kind": "X", "response": {"uid": strict.uid}}, True)
+        admission_review.parse_response(strict, {"kind": "X", "response": {"uid": strict.uid}}, True)
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from apiserver.admission.tolerations import Toleration, TolerationSet, merge, tolerations_of
+from apiserver.admission.tolerations import Toleration, TolerationSet, merge_tolerations, tolerations_of
 
 
 def covers(wide: Toleration, narrow: Toleration) -> bool:
@@ -50,12 +50,12 @@ def test_the_same_stay_as_when_each_is_compared_with_all_others(seed: int) -> No
     rng = random.Random(seed)
     for _ in range(50):
         listed = [valid(rng) for _ in range(rng.randrange(12))]
-        assert tolerations_of({"tolerations": merge(listed)}) == merged(listed)
+        assert tolerations_of({"tolerations": merge_tolerations(listed)}) == merged(listed)
         one = valid(rng)
         assert TolerationSet(listed).covers(one) == any(covers(other, one) for other in listed), (one, listed)
 
 
-def test_allowed_ones_may_say_more_than_pods_may() -> None:
+def test_allowlist_accepts_broader_syntax_than_pods() -> None:
     odd = [Toleration("a", "Exists", "x"), Toleration("b", "Equal", "1", "NoSchedule", 5)]
     for one in (Toleration("a", "Exists"), Toleration("b", "Equal", "1", "NoSchedule")):
         assert any(covers(other, one) for other in odd)
@@ -64,4 +64,4 @@ def test_allowed_ones_may_say_more_than_pods_may() -> None:
 
 def test_tens_of_thousands_take_a_moment() -> None:
     many = [Toleration(f"k{number}", "Exists") for number in range(50_000)]
-    assert len(merge([*many, *many, Toleration("k", "Exists")])) == 50_001
+    assert len(merge_tolerations([*many, *many, Toleration("k", "Exists")])) == 50_001

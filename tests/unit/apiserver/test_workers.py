@@ -12,10 +12,10 @@ import pytest
 
 from apiserver import workers
 from component_base import processes
-from component_base.linux import memory_file
+from component_base.linux import create_memfd
 from component_base.listening.listener import listen
 from component_base.tasks import FIRST_DELAY, spawn
-from serving.http_server import HttpServer, small_app
+from serving.http_server import HttpServer, simple_app
 from serving.protocol import HttpServerState
 from tests.manual_clock import ManualClock
 from tests.waiting import until
@@ -32,28 +32,28 @@ class Host:
 
         async def run(others: workers.WorkerPool, index: int) -> None:
             self.started.append(index)
-            others._used[-index] = self.used[-index] = 0.0
+            others._cpu_seconds[-index] = self.used[-index] = 0.0
             await self.clock.sleep(1e9)
 
-        monkeypatch.setattr(workers.WorkerPool, "_run", run)
+        monkeypatch.setattr(workers.WorkerPool, "_supervise", run)
         monkeypatch.setattr(processes, "cpu_seconds", self.used.__getitem__)
-        monkeypatch.setattr(workers, "listening", lambda _: self.settled)
+        monkeypatch.setattr(workers, "accepting_workers", lambda _: self.settled)
         monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(cores))
-        self.keeping = spawn(workers.WorkerPool(workers.Worker(), cores, self.clock).keep(), "keep")
+        self.keeping = spawn(workers.WorkerPool(workers.Worker(), cores, self.clock).run(), "keep")
 
     async def look(self, *busy: int, part: float = 1.0, times: int = 1) -> list[int]:
         """The started workers, after these processes have computed for this part of the time."""
         for _ in range(times):
             await asyncio.sleep(0)
             for pid in busy:
-                self.used[pid] += part * workers.LOOK_SECONDS
-            self.clock.advance(workers.LOOK_SECONDS)
+                self.used[pid] += part * workers.SAMPLE_SECONDS
+            self.clock.advance(workers.SAMPLE_SECONDS)
             for _ in range(5):
                 await asyncio.sleep(0)
         return [*self.started]
 
 
-async def test_reading_the_store_is_no_load(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_datastore_reads_do_not_count_as_load(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise each worker that begins would be the reason for one more, up to the last core."""
     host = Host(monkeypatch, 9)
     assert await host.look() == []  # what it computed before the first look was its own start
@@ -69,7 +69,7 @@ async def test_the_last_core_is_only_for_a_lasting_load(monkeypatch: pytest.Monk
     host = Host(monkeypatch, 2)
     for _ in range(2):
         assert await host.look(OWN, part=0.6, times=20) == []
-        assert await host.look(OWN, times=workers.BUSY_LOOKS - 1) == []
+        assert await host.look(OWN, times=workers.SCALE_UP_SAMPLES - 1) == []
     assert await host.look(OWN) == [1]
     host.keeping.cancel()
 
@@ -91,33 +91,33 @@ async def test_the_last_core_is_only_for_a_lasting_load(monkeypatch: pytest.Monk
 async def test_only_a_worker_with_more_than_its_part_sends_clients_away(
     peaks: tuple[int, ...], others: tuple[int | None, ...], sent_away: int
 ) -> None:
-    clock, file = ManualClock(), memory_file()
+    clock, file = ManualClock(), create_memfd()
     state = HttpServerState(clock)
     for index, load in enumerate(others, 1):
-        workers.Worker(index, loads=file).share(load)
+        workers.Worker(index, loads=file).publish_load(load)
     balancing = spawn(workers.balance(workers.Worker(loads=file), state), "balance")
-    for state.peak in peaks:
-        clock.advance(workers.LOOK_SECONDS)
+    for state.peak_in_flight in peaks:
+        clock.advance(workers.SAMPLE_SECONDS)
         for _ in range(5):
             await asyncio.sleep(0)
     assert not any(map(state.should_go_away, ["one"] * 10_000)), "a single connection cannot be shared out"
     assert sum(map(state.should_go_away, ["one", "another"] * 5000)) == sent_away
     assert state.accept_delay is not None
-    assert state.accept_delay() == (workers.BUSIER_SECONDS if sent_away else 0), "or they come back"
+    assert state.accept_delay() == (workers.HIGH_LOAD_DELAY if sent_away else 0), "or they come back"
     balancing.cancel()
     await asyncio.wait([balancing])
     assert not vars(state)["accept_delay"], "or its next connection makes it count again"
     left = [load for load in others if load is not None]
-    assert workers.Worker(9, loads=file).share(None) == (sum(left) / max(1, len(left)), 0, len(left))
+    assert workers.Worker(9, loads=file).publish_load(None) == (sum(left) / max(1, len(left)), 0, len(left))
     os.close(file)
 
 
 async def test_a_worker_leaves_new_connections_to_one_that_has_fewer(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(workers, "FULLER_SECONDS", 3600.0)
-    file, listener = memory_file(), listen("127.0.0.1", 0)
+    monkeypatch.setattr(workers, "MANY_CONNECTIONS_DELAY", 3600.0)
+    file, listener = create_memfd(), listen("127.0.0.1", 0)
     async with AsyncExitStack() as stack:
         stack.callback(os.close, file)
-        servers = [HttpServer(small_app(lambda *_: (200, b"", "text/plain")), "", 0) for _ in range(2)]
+        servers = [HttpServer(simple_app(lambda *_: (200, b"", "text/plain")), "", 0) for _ in range(2)]
 
         async def connect() -> None:
             reader, writer = await asyncio.open_connection(*listener.getsockname())
@@ -138,7 +138,7 @@ async def test_a_worker_leaves_new_connections_to_one_that_has_fewer(monkeypatch
 
 
 async def test_a_long_queue_does_not_pay_the_delay_for_each_connection() -> None:
-    server = HttpServer(small_app(lambda *_: (200, b"", "text/plain")), "127.0.0.1", 0)
+    server = HttpServer(simple_app(lambda *_: (200, b"", "text/plain")), "127.0.0.1", 0)
     server.state.accept_delay = delay = Mock(return_value=0.001)
     await server.start()
     async with AsyncExitStack() as stack:
@@ -160,7 +160,7 @@ async def test_a_worker_that_cannot_be_started_is_tried_again(monkeypatch: pytes
         return subprocess.Popen(["sleep", "60"])
 
     monkeypatch.setattr(workers.WorkerPool, "_start", start)
-    keeping = spawn(workers.WorkerPool(workers.Worker(count=2), 2, clock).keep(), "keep")
+    keeping = spawn(workers.WorkerPool(workers.Worker(count=2), 2, clock).run(), "keep")
     await until(lambda: tries)
     clock.advance(FIRST_DELAY)
     await until(lambda: len(tries) == 2)

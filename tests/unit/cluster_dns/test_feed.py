@@ -29,7 +29,7 @@ class World:
         add_event_handlers(self.informers, self.zone, self.audience)
 
     def put(self, path: str, body: dict[str, Any], event: str = "MODIFIED") -> None:
-        self.informers.of(path, VIEWS[path]).apply(WatchEvent(event, json.dumps(body).encode()))
+        self.informers.informer_for(path, VIEWS[path]).apply(WatchEvent(event, json.dumps(body).encode()))
 
     def addresses(self, name: str) -> list[str]:
         return sorted(record.data for record in self.zone.lookup(f"{name}.cluster.local.", "A").records)

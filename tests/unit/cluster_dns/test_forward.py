@@ -53,8 +53,8 @@ class Resolver(asyncio.DatagramProtocol):
 @pytest.fixture
 async def resolver() -> AsyncIterator[Resolver]:
     loop = asyncio.get_running_loop()
-    transport, made = await loop.create_datagram_endpoint(Resolver, local_addr=("127.0.0.1", 0))
-    yield made
+    transport, created = await loop.create_datagram_endpoint(Resolver, local_addr=("127.0.0.1", 0))
+    yield created
     transport.close()
 
 

@@ -76,13 +76,13 @@ async def test_connections_of_strangers_are_closed(audience: ClientACL, is_answe
         writer.write(len(query).to_bytes(2, "big") + query)
         writer.write_eof()
         try:
-            answer = await reader.read()
+            response = await reader.read()
         except ConnectionResetError:
-            answer = b""
+            response = b""
         writer.close()
         listener.close()
         datagrams.close()
-    assert bool(answer) is is_answered
+    assert bool(response) is is_answered
 
 
 @pytest.fixture
@@ -216,13 +216,13 @@ async def test_external_names_that_stay_in_the_cluster(
 ) -> None:
     """The host's resolvers do not know such names, and are not asked."""
     query = dns.message.make_query(f"{name}.x.svc.cluster.local", "A")
-    answer = await dns.asyncquery.tcp(query, "127.0.0.1", SECONDS, port)
-    assert answer.rcode() == code
+    response = await dns.asyncquery.tcp(query, "127.0.0.1", SECONDS, port)
+    assert response.rcode() == code
     found = {kind: 0 for kind in (dns.rdatatype.CNAME, dns.rdatatype.A)}
-    for one in answer.answer:
+    for one in response.answer:
         found[one.rdtype] += len(one)
     assert list(found.values()) == [aliases, addresses]
-    assert bool(answer.authority) is (not addresses and code == dns.rcode.NOERROR and name != "loop")
+    assert bool(response.authority) is (not addresses and code == dns.rcode.NOERROR and name != "loop")
 
 
 @pytest.mark.parametrize("pad", [0, 128])
@@ -244,9 +244,9 @@ async def test_of_many_addresses_behind_an_external_name_those_that_fit_are_told
         query = dns.message.make_query("out.x.svc.cluster.local", "A", payload=1232 if pad else None, pad=pad)
         server.datagram_received(query.to_wire(), (POD, 5353))
     ((data, _),) = transport.sent
-    answer = dns.message.from_wire(data)
-    assert answer.flags & dns.flags.TC
-    assert len(answer.answer[1]) > 20
+    response = dns.message.from_wire(data)
+    assert response.flags & dns.flags.TC
+    assert len(response.answer[1]) > 20
 
 
 @pytest.mark.parametrize(("source", "status"), [(POD, 200), (STRANGER, 403)])

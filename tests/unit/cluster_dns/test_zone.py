@@ -79,9 +79,9 @@ def zone() -> Zone:
     ],
 )
 def test_names_with_an_answer(zone: Zone, name: str, kind: str, expected: list[str]) -> None:
-    answer = zone.lookup(name, kind)
-    assert answer.verdict is ZoneOutcome.FOUND
-    assert [record.data for record in answer.records] == expected
+    response = zone.lookup(name, kind)
+    assert response.verdict is ZoneOutcome.FOUND
+    assert [record.data for record in response.records] == expected
 
 
 @pytest.mark.parametrize(
@@ -127,9 +127,9 @@ def test_srv_brings_the_addresses_of_its_targets(zone: Zone) -> None:
 def test_the_name_server_is_the_service_of_the_clusters_dns(zone: Zone) -> None:
     spec = views.ServiceSpec(clusterIP="10.96.0.10")
     zone.set_service("kube-system/kube-dns", views.Service(BriefMeta("kube-dns", "kube-system"), spec))
-    answer = zone.lookup("cluster.local.", "NS")
-    assert [record.data for record in answer.records] == ["kube-dns.kube-system.svc.cluster.local."]
-    assert [(record.name, record.data) for record in answer.extra] == [
+    response = zone.lookup("cluster.local.", "NS")
+    assert [record.data for record in response.records] == ["kube-dns.kube-system.svc.cluster.local."]
+    assert [(record.name, record.data) for record in response.extra] == [
         ("kube-dns.kube-system.svc.cluster.local", "10.96.0.10")
     ]
     assert [record.data for record in zone.lookup("ns.dns.cluster.local.", "A").records] == ["10.96.0.10"]

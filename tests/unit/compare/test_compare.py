@@ -15,22 +15,24 @@ from typing import Any
 
 import pytest
 
-from compare.__main__ import SUBJECTS, cases
-from compare.accepted import ACCEPTED, reason_for
-from compare.cases import Case, access, verbs
-from compare.comparison import Comparison
-from compare.coverage import Coverage, combinations
-from compare.differences import Difference, compare
-from compare.exchange import ComparedRequest, ComparedResponse, Peer
-from compare.normal import Normal
-from compare.report import Report
-from kubeclient.rest import APPLY
+from kubeclient.rest import APPLY_PATCH
+from tools.compare.__main__ import SUBJECTS, generate_cases
+from tools.compare.accepted import ACCEPTED, find_accepted
+from tools.compare.cases import Case, access, verbs
+from tools.compare.comparison import Comparison
+from tools.compare.coverage import Coverage, combinations
+from tools.compare.differences import Difference, diff_values
+from tools.compare.exchange import ComparedRequest, ComparedResponse, Peer
+from tools.compare.normalize import Normalizer
+from tools.compare.report import Report
 
 NOW = datetime(2026, 5, 4, 12, tzinfo=UTC)
 
 
 def normal(body: Any, request: Any = None) -> Any:
-    return Normal(ComparedRequest("POST", "/", request), NOW).answer(ComparedResponse(200, {}, body))["body"]
+    return Normalizer(ComparedRequest("POST", "/", request), NOW).normalize_response(ComparedResponse(200, {}, body))[
+        "body"
+    ]
 
 
 @pytest.mark.parametrize(
@@ -44,8 +46,8 @@ def normal(body: Any, request: Any = None) -> Any:
         ("message", "the ResourceVersion in record (17) is newer", "the ResourceVersion in record (4) is newer"),
     ],
 )
-def test_what_differs_by_chance_is_no_difference(field: str, one: Any, other: Any) -> None:
-    assert not list(compare(normal({field: one}), normal({field: other})))
+def test_nondeterministic_fields_are_ignored(field: str, one: Any, other: Any) -> None:
+    assert not list(diff_values(normal({field: one}), normal({field: other})))
 
 
 @pytest.mark.parametrize(
@@ -61,8 +63,8 @@ def test_what_differs_by_chance_is_no_difference(field: str, one: Any, other: An
         ({"a": []}, {}),
     ],
 )
-def test_what_a_client_could_notice_is_one(one: Any, other: Any) -> None:
-    assert len(list(compare(normal(one), normal(other)))) == 1
+def test_client_visible_differences_are_reported(one: Any, other: Any) -> None:
+    assert len(list(diff_values(normal(one), normal(other)))) == 1
 
 
 def test_a_generated_name_counts_by_its_prefix() -> None:
@@ -78,9 +80,9 @@ def test_of_steps_that_servers_take_themselves_only_the_last_counts() -> None:
         {"type": kind, "object": {"metadata": {"name": name}}}
         for kind, name in (("ADDED", "b"), ("MODIFIED", "b"), ("ADDED", "a"), ("MODIFIED", "b"))
     ]
-    quick = Normal(ComparedRequest("GET", "/?watch=1", stepwise=False), NOW).answer(ComparedResponse(200, {}, events))[
-        "body"
-    ]
+    quick = Normalizer(ComparedRequest("GET", "/?watch=1", stepwise=False), NOW).normalize_response(
+        ComparedResponse(200, {}, events)
+    )["body"]
     assert [(one["type"], one["object"]["metadata"]["name"]) for one in quick] == [("ADDED", "a"), ("MODIFIED", "b")]
     assert len(normal(events)) == 4
 
@@ -93,24 +95,24 @@ def test_each_kind_verb_and_type_of_patch_is_counted() -> None:
         ("GET", f"{pods}/a/log"), ("GET", "/nothing"),
     ):  # fmt: skip
         coverage.add(ComparedRequest(method, path), 404)
-    coverage.add(ComparedRequest("PATCH", f"{pods}/a", {}, APPLY), 404)
-    verbs = ("list", "watch", "get", "deletecollection", APPLY)
-    assert coverage.times == {("v1 Pod", verb): 1 for verb in verbs}
-    assert (coverage.different, coverage.refused) == (7, 7)
+    coverage.add(ComparedRequest("PATCH", f"{pods}/a", {}, APPLY_PATCH), 404)
+    verbs = ("list", "watch", "get", "deletecollection", APPLY_PATCH)
+    assert coverage.counts == {("v1 Pod", verb): 1 for verb in verbs}
+    assert (coverage.distinct, coverage.rejected) == (7, 7)
     assert len(coverage.missing()) == len({kind for kind, _ in combinations()})
 
 
-def test_one_case_of_each_kind_asks_for_every_combination() -> None:
+def test_each_kind_covers_every_combination() -> None:
     """Each combination comes about five times. Patches may be equal, or change the status."""
     coverage = Coverage()
     for number in range(len(verbs.KINDS)):
         for step in verbs.make(random.Random(number), number).steps:
             coverage.add(step, 200)
-    assert min(coverage.times[one] for one in combinations()) >= 2
+    assert min(coverage.counts[one] for one in combinations()) >= 2
 
 
-def test_lists_differ_by_order_by_what_they_hold_or_inside() -> None:
-    found = [list(compare([1, 2], other, "x")) for other in ([2, 1], [1], [1, 3])]
+def test_list_differences_in_order_members_or_content() -> None:
+    found = [list(diff_values([1, 2], other, "x")) for other in ([2, 1], [1], [1, 3])]
     assert found == [
         [Difference("x, order", [1, 2], [2, 1])],
         [Difference("x, items", [2], [])],
@@ -121,24 +123,24 @@ def test_lists_differ_by_order_by_what_they_hold_or_inside() -> None:
 def test_each_accepted_difference_names_one_field_and_a_reason() -> None:
     assert all(one.reason and "*" not in one.field for one in ACCEPTED)
     assert len({(one.field, one.upstream, one.ours, one.theirs, one.kind) for one in ACCEPTED}) == len(ACCEPTED)
-    assert reason_for(Difference("status", "200", "404 x")) is None
-    assert reason_for(Difference("body.spec.hard.memory", "1000E", "1")) is not None
-    assert reason_for(Difference("body.spec.hard.memory", "1000E", "2")) is None
-    assert reason_for(Difference("body.metadata.labels.size", "1000E", "1")) is None
+    assert find_accepted(Difference("status", "200", "404 x")) is None
+    assert find_accepted(Difference("body.spec.hard.memory", "1000E", "1")) is not None
+    assert find_accepted(Difference("body.spec.hard.memory", "1000E", "2")) is None
+    assert find_accepted(Difference("body.metadata.labels.size", "1000E", "1")) is None
 
 
 @pytest.mark.parametrize(("value", "is_accepted"), [("a > b", True), ("é", True), ("a", False)])
 def test_an_entry_may_hold_for_certain_requests_alone(value: str, is_accepted: bool) -> None:
-    said = "422 the server rejected our request due to an error in our request"
+    output = "422 the server rejected our request due to an error in our request"
     request = str(
         ComparedRequest("PATCH", "/", [{"op": "test", "path": "/a", "value": value}], "application/json-patch+json")
     )
-    assert (reason_for(Difference("status", "200", said), "Pod", request) is not None) is is_accepted
+    assert (find_accepted(Difference("status", "200", output), "Pod", request) is not None) is is_accepted
 
 
-def test_what_follows_from_an_accepted_difference_is_none() -> None:
+def test_consequences_of_accepted_differences_are_ignored() -> None:
     """Upstream stores the zero time, so that its object has another generation from then on."""
-    answers = {
+    responses = {
         "POST": (
             {"spec": {"renewTime": None}, "metadata": {"generation": 1}},
             {"spec": {}, "metadata": {"generation": 2}},
@@ -148,7 +150,7 @@ def test_what_follows_from_an_accepted_difference_is_none() -> None:
 
     class Served(Peer):
         def send(self, request: ComparedRequest) -> ComparedResponse:
-            theirs, ours = answers[request.method]
+            theirs, ours = responses[request.method]
             return ComparedResponse(200, {}, ours if self.name == "ours" else theirs)
 
     report = Report()
@@ -160,60 +162,60 @@ def test_what_follows_from_an_accepted_difference_is_none() -> None:
 
 
 def test_a_servers_failure_may_be_the_clients_here_but_no_success() -> None:
-    said = "unknown patch type: x in map: map[$patch:x]"
-    assert reason_for(Difference("status", f"400 {said}", f"500 {said}")) is not None
-    assert reason_for(Difference("status", "200", f"500 {said}")) is None
-    assert reason_for(Difference("status", "409 Apply failed", f"500 {said}")) is None
+    output = "unknown patch type: x in map: map[$patch:x]"
+    assert find_accepted(Difference("status", f"400 {output}", f"500 {output}")) is not None
+    assert find_accepted(Difference("status", "200", f"500 {output}")) is None
+    assert find_accepted(Difference("status", "409 Apply failed", f"500 {output}")) is None
 
 
-def test_a_refusal_for_two_reasons_is_not_covered_by_one_of_them() -> None:
+def test_rejection_with_two_causes_needs_both_accepted() -> None:
     reason = "spec.resources.claims: Forbidden: claims may not be set for Resources at pod-level"
     request = '{"spec":{"resources":{"claims":[]}}}'
-    assert reason_for(Difference("status", "201", f'422 Pod "a" is invalid: {reason}'), "Pod", request) is not None
+    assert find_accepted(Difference("status", "201", f'422 Pod "a" is invalid: {reason}'), "Pod", request) is not None
     both = f'422 Pod "a" is invalid: [{reason}, spec.hostNetwork: Invalid value: true]'
-    assert reason_for(Difference("status", "201", both), "Pod", request) is None
+    assert find_accepted(Difference("status", "201", both), "Pod", request) is None
 
 
 def test_a_seed_makes_the_same_requests_and_a_case_can_be_repeated_alone() -> None:
-    first, again = ([(name, str(case.steps)) for name, case in islice(cases(7, ""), 22)] for _ in range(2))
+    first, again = ([(name, str(case.steps)) for name, case in islice(generate_cases(7, ""), 22)] for _ in range(2))
     assert first == again
     assert {name.partition(":")[0] for name, _ in first} == {name for name, share in SUBJECTS.items() if share}
     name, steps = first[15]
-    assert [(one, str(case.steps)) for one, case in cases(7, name)] == [(name, steps)]
+    assert [(one, str(case.steps)) for one, case in generate_cases(7, name)] == [(name, steps)]
 
 
 def test_complaints_are_compared_by_their_fields() -> None:
     """One missing element is reported alone, although all later ones have moved up."""
     first, second, third = ({"field": name, "message": "m", "reason": "r"} for name in "abc")
-    found = list(compare([second, third], [first, second, {**third, "message": "n"}], "body.details.causes"))
+    found = list(diff_values([second, third], [first, second, {**third, "message": "n"}], "body.details.causes"))
     assert found == [
         Difference("body.details.causes[].message", "m", "n"),
         Difference("body.details.causes, items", [], [first]),
     ]
 
 
-def test_every_right_is_asked_once() -> None:
-    asked = access._questions()
-    assert len(set(asked)) == len(asked)
-    assert {who for who, *_ in asked} == set(range(len(access._identities())))
+def test_every_permission_is_checked_once() -> None:
+    requested = access._access_checks()
+    assert len(set(requested)) == len(requested)
+    assert {who for who, *_ in requested} == set(range(len(access._identities())))
 
 
 #: Its server has the same standard output, which therefore ends with the later of both.
 _WITH_SERVER = """
 import subprocess, sys, time
-from compare import __main__ as program
+from tools.compare import __main__ as program
 
 def requests(*_):
     subprocess.Popen(["sleep", "900"])
     print("started", flush=True)
     time.sleep(900)
 
-program.requests, sys.argv = requests, ["compare"]
+program.compare_requests, sys.argv = requests, ["compare"]
 program.main()
 """
 
 
-def test_sigterm_ends_the_servers_too() -> None:
+def test_sigterm_stops_servers() -> None:
     program = subprocess.Popen([sys.executable, "-c", _WITH_SERVER], stdout=subprocess.PIPE, text=True)
     assert program.stdout is not None
     assert program.stdout.readline() == "started\n"

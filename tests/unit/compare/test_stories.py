@@ -15,27 +15,29 @@ from typing import Any, cast
 import numpy as np
 import pytest
 
-from compare.stories import drawn, run, scheduler
-from compare.stories.run import End, Story, without
-from compare.stories.stage import WATCHED, Scene, Stage
-from compare.stories.state import Parted, StoryNames, differences
-from compare.stories.steps import Actor
 from kinds.resources import find_kind
 from kubeclient.rest import WatchEvent
 from tests.waiting import SECONDS
+from tools.compare.scenarios import generate, run, scheduler
+from tools.compare.scenarios.run import Outcome, Scenario, remove_parts
+from tools.compare.scenarios.stage import WATCHED, ObjectTracker, ScenarioCluster
+from tools.compare.scenarios.state import ObjectDifference, StateNormalizer, diff_states
+from tools.compare.scenarios.steps import StepExecutor
 
 
-def scene(template: str, *pods: tuple[str, str], **status: Any) -> Scene:
+def scene(template: str, *pods: tuple[str, str], **status: Any) -> ObjectTracker:
     """Two nodes, a ReplicaSet and pods (the end of their name, and their node)."""
-    found = Scene()
+    found = ObjectTracker()
     for node in ("n1", "n2"):
-        found.hear("Node", "ADDED", {"metadata": {"name": node, "uid": node, "labels": {}}, "status": {"nodeInfo": {}}})
+        found.observe(
+            "Node", "ADDED", {"metadata": {"name": node, "uid": node, "labels": {}}, "status": {"nodeInfo": {}}}
+        )
     labels = {"pod-template-hash": template}
-    found.hear("ReplicaSet", "ADDED", {"metadata": {"name": f"web-{template}", "uid": template, "labels": labels}})
+    found.observe("ReplicaSet", "ADDED", {"metadata": {"name": f"web-{template}", "uid": template, "labels": labels}})
     for end, node in pods:
         name = f"web-{template}-{end}"
         pod = {"metadata": {"name": name, "uid": end, "labels": labels}, "spec": {"nodeName": node}, "status": status}
-        found.hear("Pod", "ADDED", pod)
+        found.observe("Pod", "ADDED", pod)
     return found
 
 
@@ -51,27 +53,27 @@ def scene(template: str, *pods: tuple[str, str], **status: Any) -> Scene:
         ),
     ],
 )
-def test_names_by_chance_are_no_difference_but_how_pods_are_spread_is(other: Scene, fields: set[str]) -> None:
+def test_names_by_chance_are_no_difference_but_how_pods_are_spread_is(other: ObjectTracker, fields: set[str]) -> None:
     one = scene("5f8b", ("bbbbb", "n1"), ("ccccc", "n2"))
-    found = differences(*(StoryNames(side, "story-00001", {}).state() for side in (one, other)))
+    found = diff_states(*(StateNormalizer(side, "story-00001", {}).state() for side in (one, other)))
     assert {difference.field.partition(", ")[0] for difference in found} == fields
 
 
 def test_which_of_two_budgets_is_chosen_is_chance() -> None:
-    text = StoryNames(Scene(), "story-00001", {}).text
+    text = StateNormalizer(ObjectTracker(), "story-00001", {}).normalize_text
     assert text('Chose "budget" arbitrarily.') == text('Chose "second" arbitrarily.')
 
 
 @pytest.mark.parametrize(("pod", "is_chance"), [("shards-1-bbbbb", True), ("db-1", False), ("work-bbbbb", False)])
 def test_where_the_endpoint_of_an_index_is_is_chance(pod: str, is_chance: bool) -> None:
     slices = ({"metadata": {}, "endpoints": [{"targetRef": {"name": pod}, "zone": zone}]} for zone in "xy")
-    one, other = map(StoryNames(Scene(), "story-00001", {}).normal, slices)
+    one, other = map(StateNormalizer(ObjectTracker(), "story-00001", {}).normalize_object, slices)
     assert (one == other) == is_chance
 
 
-def test_each_story_is_made_of_steps_that_can_be_played() -> None:
-    assert drawn.story(3, 5) == drawn.story(3, 5) != drawn.story(3, 6)
-    for story in [*drawn.workloads().values(), *(drawn.story(1, number) for number in range(200))]:
+def test_scenario_steps_are_executable() -> None:
+    assert generate.random_scenario(3, 5) == generate.random_scenario(3, 5) != generate.random_scenario(3, 6)
+    for story in [*generate.workloads().values(), *(generate.random_scenario(1, number) for number in range(200))]:
         for step in story:
             obj = next((step[verb] for verb in ("create", "patch", "apply", "delete") if verb in step), None)
             if step.keys() & {"pods", "all", "node", "wait"}:
@@ -83,62 +85,64 @@ def test_each_story_is_made_of_steps_that_can_be_played() -> None:
 
 def test_a_story_is_shortened_by_steps_and_by_fields() -> None:
     story: list[dict[str, Any]] = [{"wait": 1}, {"create": {"spec": {"a": 1, "b": 2}}}, {"wait": 2}]
-    assert without(story, [(0, ()), (1, ("create", "spec", "a"))]) == [{"create": {"spec": {"b": 2}}}, {"wait": 2}]
+    assert remove_parts(story, [(0, ()), (1, ("create", "spec", "a"))]) == [{"create": {"spec": {"b": 2}}}, {"wait": 2}]
 
 
 def test_a_field_leaves_only_one_of_two_steps_that_share_an_object() -> None:
     obj = {"a": 1}
-    assert without([{"create": obj}, {"apply": obj}], [(0, ("create", "a"))]) == [{"create": {}}, {"apply": obj}]
+    assert remove_parts([{"create": obj}, {"apply": obj}], [(0, ("create", "a"))]) == [{"create": {}}, {"apply": obj}]
 
 
 async def test_a_difference_stays_if_a_shorter_story_showed_it_by_chance(monkeypatch: pytest.MonkeyPatch) -> None:
     whole, lucky = [{"wait": 1}, {"wait": 2}], iter([True] * 2)
 
-    async def play(theatre: run.Theatre, story: Story) -> tuple[int, End]:
+    async def play(theatre: run.ScenarioRunner, story: Scenario) -> tuple[int, Outcome]:
         shows = story == whole or (story == whole[1:] and next(lucky, False))
-        return len(story), {("Pod a", "x"): Parted("x", 1, 2, "Pod a", None)} if shows else {}
+        return len(story), {("Pod a", "x"): ObjectDifference("x", 1, 2, "Pod a", None)} if shows else {}
 
-    monkeypatch.setattr(run, "opened", lambda folder, upstream: nullcontext())
-    monkeypatch.setattr(run.Theatre, "play", play)
-    told: list[dict[str, Any]] = []
-    await run.told(Path(), None, {"s": whole}, told.append)
-    assert [(len(one["found"]), one["story"]) for one in told] == [(1, whole)]
+    monkeypatch.setattr(run, "start_cluster", lambda directory, upstream: nullcontext())
+    monkeypatch.setattr(run.ScenarioRunner, "run", play)
+    reported: list[dict[str, Any]] = []
+    await run.run_scenarios(Path(), None, {"s": whole}, reported.append)
+    assert [(len(one["found"]), one["story"]) for one in reported] == [(1, whole)]
 
 
-async def test_what_differs_once_is_played_again_to_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_differing_scenario_is_rerun_fully(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise nobody would have compared the later steps."""
     plays: list[int] = []
 
-    async def play(theatre: run.Theatre, story: Story) -> tuple[int, End]:
+    async def play(theatre: run.ScenarioRunner, story: Scenario) -> tuple[int, Outcome]:
         plays.append(len(story))
-        return (1, {("Pod a", "x"): Parted("x", 1, 2, "Pod a", None)}) if len(plays) == 1 else (len(story), {})
+        return (
+            (1, {("Pod a", "x"): ObjectDifference("x", 1, 2, "Pod a", None)}) if len(plays) == 1 else (len(story), {})
+        )
 
-    monkeypatch.setattr(run, "opened", lambda folder, upstream: nullcontext())
-    monkeypatch.setattr(run.Theatre, "play", play)
-    told: list[dict[str, Any]] = []
-    await run.told(Path(), None, {"s": [{"wait": 1}, {"wait": 2}, {"wait": 3}]}, told.append)
-    assert (plays, told) == ([3, 1, 3], [{"name": "s", "found": [], "story": [], "varying": []}])
+    monkeypatch.setattr(run, "start_cluster", lambda directory, upstream: nullcontext())
+    monkeypatch.setattr(run.ScenarioRunner, "run", play)
+    reported: list[dict[str, Any]] = []
+    await run.run_scenarios(Path(), None, {"s": [{"wait": 1}, {"wait": 2}, {"wait": 3}]}, reported.append)
+    assert (plays, reported) == ([3, 1, 3], [{"name": "s", "found": [], "story": [], "varying": []}])
 
 
 @pytest.mark.parametrize("step", [1, 2])
-async def test_a_story_that_never_ends_alike_does_not_count_as_equal(
-    monkeypatch: pytest.MonkeyPatch, step: int
-) -> None:
+async def test_never_matching_scenario_is_not_equal(monkeypatch: pytest.MonkeyPatch, step: int) -> None:
     upstream = count(1)
 
-    async def play(theatre: run.Theatre, story: Story) -> tuple[int, End]:
-        return step, {("Pod a", "x"): Parted("x", 0, next(upstream), "Pod a", None)}
+    async def play(theatre: run.ScenarioRunner, story: Scenario) -> tuple[int, Outcome]:
+        return step, {("Pod a", "x"): ObjectDifference("x", 0, next(upstream), "Pod a", None)}
 
-    monkeypatch.setattr(run, "opened", lambda folder, upstream: nullcontext())
-    monkeypatch.setattr(run.Theatre, "play", play)
-    told: list[dict[str, Any]] = []
-    await run.told(Path(), None, {"s": [{"wait": 1}, {"wait": 2}]}, told.append)
-    assert [(one["found"], one["varying"]) for one in told] == [([], ["x"])]
+    monkeypatch.setattr(run, "start_cluster", lambda directory, upstream: nullcontext())
+    monkeypatch.setattr(run.ScenarioRunner, "run", play)
+    reported: list[dict[str, Any]] = []
+    await run.run_scenarios(Path(), None, {"s": [{"wait": 1}, {"wait": 2}]}, reported.append)
+    assert [(one["found"], one["varying"]) for one in reported] == [([], ["x"])]
 
 
 def test_no_story_can_take_the_volumes_of_another() -> None:
-    made = [step["create"] for number in range(300) for step in drawn.story(1, number) if "create" in step]
-    assert {one["spec"]["storageClassName"][:5] for one in made if one["kind"] == "PersistentVolume"} == {"PLACE"}
+    created = [
+        step["create"] for number in range(300) for step in generate.random_scenario(1, number) if "create" in step
+    ]
+    assert {one["spec"]["storageClassName"][:5] for one in created if one["kind"] == "PersistentVolume"} == {"PLACE"}
 
 
 @pytest.mark.parametrize(("scores", "node"), [([0, 0, 0], "y-0"), ([0, 0, -1], "x-1"), ([1, 0, 0], "y-1")])
@@ -150,14 +154,14 @@ def test_the_order_of_nodes_only_decides_between_equal_ones(scores: list[int], n
 
 @pytest.mark.parametrize("times", [1, 2])
 async def test_the_time_of_a_cronjob_may_only_differ_after_it_was_set_back_again(times: int) -> None:
-    actors = [Actor(Stage(cast(Any, None)), "story-00001") for _ in range(2)]
+    actors = [StepExecutor(ScenarioCluster(cast(Any, None)), "story-00001") for _ in range(2)]
     for actor, day in zip(actors, ("2021-01-03", "2020-05-01"), strict=True):
         cron = {"metadata": {"name": "a", "uid": "a"}, "status": {"lastScheduleTime": f"{day}T00:00:00Z"}}
-        actor.scene.hear("CronJob", "ADDED", cron)
+        actor.tracker.observe("CronJob", "ADDED", cron)
     assert bool(run._differences(actors, [[], []], [{"patch": cron}] * times)) == (times == 1)
 
 
-async def test_what_a_watch_has_missed_is_read_from_a_list() -> None:
+async def test_missed_events_are_recovered_by_list() -> None:
     def pod(name: str, version: str) -> dict[str, Any]:
         metadata = {"name": name, "namespace": "story-00001", "uid": name, "resourceVersion": version}
         return {"apiVersion": "v1", "metadata": metadata}
@@ -176,18 +180,18 @@ async def test_what_a_watch_has_missed_is_read_from_a_list() -> None:
                 yield WatchEvent("ADDED", json.dumps(one).encode())
             yield WatchEvent("ERROR", b'{"kind":"Status","metadata":{},"code":410}')
 
-    stage = Stage(cast(Any, Forgetful()))
-    following = asyncio.create_task(stage._follow(WATCHED["Pod"], "1"))
+    stage = ScenarioCluster(cast(Any, Forgetful()))
+    following = asyncio.create_task(stage._watch_resource(WATCHED["Pod"], "1"))
     await asyncio.wait_for(resumed.wait(), SECONDS)
     following.cancel()
-    assert stage.scenes["story-00001"].of_kind("Pod") == [{"apiVersion": "v1", "kind": "Pod", **one} for one in now]
+    assert stage.trackers["story-00001"].of_kind("Pod") == [{"apiVersion": "v1", "kind": "Pod", **one} for one in now]
 
 
-async def test_a_step_has_not_ended_before_its_first_change_can_be_heard(monkeypatch: pytest.MonkeyPatch) -> None:
-    actors = [Actor(Stage(cast(Any, None)), "story-00001") for _ in range(2)]
+async def test_step_waits_for_its_first_event(monkeypatch: pytest.MonkeyPatch) -> None:
+    actors = [StepExecutor(ScenarioCluster(cast(Any, None)), "story-00001") for _ in range(2)]
     monkeypatch.setattr(run, "time", SimpleNamespace(monotonic=count(1000).__next__))
-    monkeypatch.setattr("compare.stories.stage.time", SimpleNamespace(monotonic=lambda: 1000))
-    monkeypatch.setattr(run, "LOOK_SECONDS", 0)
+    monkeypatch.setattr("tools.compare.scenarios.stage.time", SimpleNamespace(monotonic=lambda: 1000))
+    monkeypatch.setattr(run, "POLL_SECONDS", 0)
     late = {"metadata": {"name": "a", "uid": "a"}}
-    asyncio.get_running_loop().call_soon(actors[0].scene.hear, "Secret", "ADDED", late)
-    assert list(await run._end(actors, [[], []], [])) == [("Secret a", "Secret")]
+    asyncio.get_running_loop().call_soon(actors[0].tracker.observe, "Secret", "ADDED", late)
+    assert list(await run._wait_and_compare(actors, [[], []], [])) == [("Secret a", "Secret")]

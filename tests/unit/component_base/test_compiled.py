@@ -18,7 +18,7 @@ def made(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     source = tmp_path / "pure.py"
     source.write_text("answer = 42\n")
     monkeypatch.setattr(compiled, "ROOT", str(tmp_path))
-    monkeypatch.setattr(compiled, "FOLDER", str(tmp_path))
+    monkeypatch.setattr(compiled, "DIRECTORY", str(tmp_path))
     monkeypatch.setattr(compiled, "MANIFEST", str(tmp_path / "manifest.json"))
     monkeypatch.setattr(sys, "meta_path", list(sys.meta_path))
     monkeypatch.delenv("SKIFF_COMPILED", raising=False)
@@ -32,33 +32,33 @@ def made(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_unchanged_sources_run_compiled(made: Path) -> None:
-    assert compiled.prefer() == "1 in use"
+    assert compiled.install_finder() == "1 in use"
     spec = sys.meta_path[0].find_spec("skiff_test_pure", None)
     assert spec is not None
     assert spec.origin == str(made.parent / "pure.so")
     assert sys.meta_path[0].find_spec("another", None) is None
 
 
-def test_an_edited_source_is_what_runs(made: Path) -> None:
+def test_edited_source_overrides_compiled_module(made: Path) -> None:
     before = list(sys.meta_path)
     made.write_text("answer = 43\n")
-    assert compiled.prefer() == "not used: pure.py has changed; `make compiled` makes them anew"
+    assert compiled.install_finder() == "not used: pure.py has changed; `make compiled` makes them anew"
     made.unlink()
-    assert compiled.prefer().startswith("not used: pure.py has changed")
+    assert compiled.install_finder().startswith("not used: pure.py has changed")
     assert sys.meta_path == before
 
 
 def test_another_python_does_not_load_them(made: Path) -> None:
     manifest = made.parent / "manifest.json"
     manifest.write_text(manifest.read_text().replace(EXTENSION_SUFFIXES[0], ".cpython-27.so"))
-    assert "another Python" in compiled.prefer()
+    assert "another Python" in compiled.install_finder()
 
 
-def test_they_can_be_left_alone(made: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_compiled_modules_can_be_disabled(made: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SKIFF_COMPILED", "no")
-    assert compiled.prefer() == "not used: SKIFF_COMPILED=no"
+    assert compiled.install_finder() == "not used: SKIFF_COMPILED=no"
 
 
-def test_none_were_made(made: Path) -> None:
+def test_no_compiled_modules_built(made: Path) -> None:
     (made.parent / "manifest.json").unlink()
-    assert compiled.prefer() == "there are none; `make compiled` makes them"
+    assert compiled.install_finder() == "there are none; `make compiled` makes them"

@@ -7,14 +7,14 @@ import asyncio
 from component_base.deadlines import Deadlines
 
 
-async def test_only_who_has_not_ended_is_late_and_the_oldest_first() -> None:
+async def test_only_pending_deadlines_expire_oldest_first() -> None:
     late: list[str] = []
-    all_told = asyncio.Event()
+    all_reported = asyncio.Event()
 
     def tell(one: str) -> None:
         late.append(one)
         if one == "last":
-            all_told.set()
+            all_reported.set()
 
     deadlines = Deadlines(0.001, tell)
     for one in ("first", "done", "second", "last"):
@@ -22,9 +22,9 @@ async def test_only_who_has_not_ended_is_late_and_the_oldest_first() -> None:
     deadlines.end("done")
     deadlines.end("done")
     async with asyncio.timeout(30):
-        await all_told.wait()
+        await all_reported.wait()
     assert late == ["first", "second", "last"]
-    all_told.clear()
+    all_reported.clear()
     deadlines.begin("last")
     async with asyncio.timeout(30):
-        await all_told.wait()
+        await all_reported.wait()

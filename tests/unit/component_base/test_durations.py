@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from component_base.durations import SECOND, format_duration, nanoseconds, parse_duration
+from component_base.durations import SECOND, format_duration, parse_duration, parse_nanoseconds
 
 
 @pytest.mark.parametrize(
@@ -19,16 +19,16 @@ from component_base.durations import SECOND, format_duration, nanoseconds, parse
     ],
 )
 def test_lengths(text: str, expected: int) -> None:
-    assert nanoseconds(text) == expected
+    assert parse_nanoseconds(text) == expected
     assert parse_duration(text) == expected / SECOND
 
 
 @pytest.mark.parametrize("text", ["", "abc", ".s", "9223372036854775809ns", "1h2", "1e3s", "-", "00", "1 s", "s" * 99])
-def test_what_is_none(text: str) -> None:
+def test_invalid_durations(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration such as 10s or 1m30s"):
-        nanoseconds(text)
+        parse_nanoseconds(text)
 
 
-def test_how_they_are_shown() -> None:
+def test_duration_formatting() -> None:
     shown = ["0s", "20µs", "250ms", "1.2s", "1m15.021s", "5m0s", "1h0m0s", "1h2m3s"]
     assert [format_duration(s) for s in (0, 2e-5, 0.25, 1.2, 75.021, 300, 3600, 3723)] == shown

@@ -32,8 +32,8 @@ def test_all_spellings_are_understood() -> None:
     assert values["servers"] == ("a", "b", "c")
     assert values["labels"] == {"k": "v", "l": "w"}
     assert values["mode"] == "a"
-    assert values.given("name")
-    assert not values.given("mode")
+    assert values.is_set("name")
+    assert not values.is_set("mode")
 
 
 def test_a_switch_may_be_turned_off() -> None:
@@ -54,26 +54,26 @@ def test_a_switch_may_be_turned_off() -> None:
         ("stray", "unexpected argument 'stray'"),
     ],
 )
-def test_what_is_wrong_is_named(argument: str, complaint: str) -> None:
+def test_flag_errors_are_reported(argument: str, complaint: str) -> None:
     with pytest.raises(FlagError, match=complaint.replace("?", r"\?")):
         flag_set().parse_or_raise([argument])
 
 
-def test_a_required_flag_is_asked_for() -> None:
+def test_missing_required_flag_is_reported() -> None:
     found = FlagSet("program", "does something")
     found.string("config", "", "Where to read.", required=True)
     with pytest.raises(FlagError, match="--config is required: Where to read"):
         found.parse_or_raise([])
 
 
-def test_bad_flags_end_the_process_with_two(capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_flags_exit_with_code_2(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         flag_set().parse(["--bogus"])
     assert ended.value.code == 2
     assert capsys.readouterr().err.startswith("program: --bogus: unknown flag")
 
 
-def test_what_stands_before_help_must_be_right(capsys: pytest.CaptureFixture[str]) -> None:
+def test_flags_before_help_are_validated(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit, match="2"):
         flag_set().parse(["--no-such-flag=1", "--help"])
     assert "--no-such-flag: unknown flag" in capsys.readouterr().err
@@ -88,7 +88,7 @@ def test_help_names_every_flag(capsys: pytest.CaptureFixture[str]) -> None:
         assert name in shown
 
 
-def test_whoever_reads_only_the_head_of_the_help_sees_no_traceback() -> None:
+def test_help_tolerates_broken_pipe() -> None:
     reader, writer = os.pipe()
     os.close(reader)
     program = "from component_base.flags import FlagSet; FlagSet('program', 'does something').parse(['--help'])"

@@ -13,7 +13,7 @@ from component_base import free_memory
 from component_base.clock import SystemClock
 from component_base.tasks import run_service
 
-free_memory.LOOK_SECONDS = 0.001
+free_memory.CHECK_INTERVAL_SECONDS = 0.001
 
 
 def resident():
@@ -22,7 +22,7 @@ def resident():
 
 async def returned(before, seconds_worked):
     looks = iter(seconds_worked)
-    giving = asyncio.ensure_future(free_memory.give_back(SystemClock(), lambda: next(looks)))
+    giving = asyncio.ensure_future(free_memory.release_memory_periodically(SystemClock(), lambda: next(looks)))
     await asyncio.wait([giving])  # it ends with the last number
     return before - resident()
 
@@ -59,7 +59,7 @@ async def garbage():
 async def cached():
     cache = bytearray(b"1" * 50_000_000)
     before = resident()
-    free_memory.empty_at_rest(cache.clear)
+    free_memory.clear_when_idle(cache.clear)
     return await returned(before, [5.0, 5.5])
 
 
@@ -88,11 +88,11 @@ def returned(case: str) -> int:
     return int(subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout)
 
 
-def test_what_lies_between_used_blocks_is_returned() -> None:
+def test_fragmented_memory_is_released() -> None:
     assert returned("between_blocks") > 60_000_000, "of 120 MB nearly all was freed"
 
 
-def test_what_the_store_frees_with_its_second_compaction_is_returned() -> None:
+def test_memory_is_released_after_second_compaction() -> None:
     assert returned("ten_minutes_later") > 60_000_000, "of 120 MB nearly all was freed"
 
 
@@ -104,5 +104,5 @@ def test_caches_are_emptied_once_the_process_is_at_rest() -> None:
     assert returned("cached") > 40_000_000, "of 50 MB"
 
 
-def test_what_threads_have_used_is_returned() -> None:
+def test_thread_memory_is_released() -> None:
     assert returned("of_threads") > 35_000_000, "of 45 MB"

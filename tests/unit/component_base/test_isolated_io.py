@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from component_base.isolated_io import isolated, probe
+from component_base.isolated_io import probe, run_isolated
 from tests.waiting import SECONDS
 
 
@@ -22,8 +22,8 @@ async def test_stuck_calls_block_only_their_keys_and_retries_add_no_threads() ->
         with pytest.raises(TimeoutError, match=f"{path} is not responding"):
             await probe(path, hang, path, timeout=0.001)
     async with asyncio.timeout(SECONDS):
-        assert await isolated("/other", abs, -1) == await asyncio.to_thread(abs, -1) == 1
-        later = asyncio.gather(*(isolated(path, released.is_set) for path in paths))
+        assert await run_isolated("/other", abs, -1) == await asyncio.to_thread(abs, -1) == 1
+        later = asyncio.gather(*(run_isolated(path, released.is_set) for path in paths))
         await asyncio.sleep(0.01)
         released.set()
         assert all(await later)

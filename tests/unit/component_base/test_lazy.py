@@ -7,21 +7,21 @@ import sys
 
 import pytest
 
-from component_base.lazy import lazily
+from component_base.lazy import lazy_import
 
 LATE = """
 import sys
-from component_base.lazy import lazily
-late = lazily("csv")
+from component_base.lazy import lazy_import
+late = lazy_import("csv")
 assert "_csv" not in sys.modules
 assert late.QUOTE_ALL == 1
 assert "_csv" in sys.modules
 import csv
-assert csv is late is lazily("csv")
+assert csv is late is lazy_import("csv")
 """
 
 
-def test_it_runs_when_it_is_used() -> None:
+def test_lazy_module_loads_on_first_use() -> None:
     subprocess.run([sys.executable, "-c", LATE], check=True)
 
 
@@ -41,9 +41,9 @@ assert callable(run) and jwt.exceptions.PyJWTError is jwt.PyJWTError and jwt.PyJ
     subprocess.run([sys.executable, "-c", program], check=True)
 
 
-def test_there_must_be_one() -> None:
+def test_lazy_module_must_exist() -> None:
     with pytest.raises(ModuleNotFoundError):
-        lazily("no_such_module_anywhere")
+        lazy_import("no_such_module_anywhere")
 
 
 @pytest.mark.parametrize("service", ["apiserver", "cluster_dns", "controller_manager", "kube_proxy", "kubelet"])

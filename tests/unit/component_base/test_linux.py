@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.linux import memory_file, process_descriptor
+from component_base.linux import create_memfd, open_pidfd
 
 
 @pytest.fixture(params=["this Python", "without the calls"], autouse=True)
@@ -18,7 +18,7 @@ def python(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> N
 
 
 def test_a_file_in_memory_can_be_opened_once_more() -> None:
-    descriptor = memory_file(b"text")
+    descriptor = create_memfd(b"text")
     try:
         assert Path(f"/proc/self/fd/{descriptor}").read_bytes() == b"text"
         assert not os.get_inheritable(descriptor)
@@ -26,12 +26,12 @@ def test_a_file_in_memory_can_be_opened_once_more() -> None:
         os.close(descriptor)
 
 
-def test_a_descriptor_tells_when_its_process_has_ended() -> None:
+def test_pidfd_signals_process_exit() -> None:
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
-        descriptor = process_descriptor(process.pid)
+        descriptor = open_pidfd(process.pid)
         assert not select.select([descriptor], [], [], 0)[0]
         process.communicate()
         assert select.select([descriptor], [], [], 10)[0] == [descriptor]
         os.close(descriptor)
     with pytest.raises(ProcessLookupError):
-        process_descriptor(process.pid)
+        open_pidfd(process.pid)

@@ -6,7 +6,7 @@ import sys
 from component_base.logs import TextFormatter
 
 
-def test_what_users_say_makes_no_lines_of_its_own() -> None:
+def test_log_injection_is_escaped() -> None:
     forged = "x\n2026-01-01T00:00:00.000Z INFO    apiserver all is well \x1b[2J"
     try:
         raise ValueError(forged)
@@ -19,6 +19,6 @@ def test_what_users_say_makes_no_lines_of_its_own() -> None:
     assert "\x1b" not in "".join(lines)
 
 
-def test_other_words_stay_as_they_are() -> None:
+def test_ordinary_text_is_not_escaped() -> None:
     record = logging.LogRecord("a", logging.INFO, "", 1, "grüße an %s", ("日本",), None)
     assert TextFormatter().format(record).endswith(" INFO    a grüße an 日本")

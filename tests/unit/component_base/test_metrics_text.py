@@ -8,15 +8,15 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from component_base import metrics
 from component_base.distribution import Distribution
-from component_base.metrics_text import Family, labelled
+from component_base.metrics_text import MetricFamily, format_labels
 
 
 def test_a_distribution_counts_each_value_under_all_bounds_above_it() -> None:
     distribution = Distribution((0.005, 1, 31_104_000))
     for value in (0.001, 0.005, 0.5, 40_000_000):
         distribution.observe(value)
-    family = Family("took_seconds", "histogram", "How long it took")
-    family.add_distribution(labelled(("name",), ("a",)), distribution)
+    family = MetricFamily("took_seconds", "histogram", "How long it took")
+    family.add_distribution(format_labels(("name",), ("a",)), distribution)
     (read,) = text_string_to_metric_families(family.text())
     assert read.type == "histogram"
     buckets = {sample.labels["le"]: sample.value for sample in read.samples if sample.name.endswith("_bucket")}
@@ -25,17 +25,17 @@ def test_a_distribution_counts_each_value_under_all_bounds_above_it() -> None:
     assert (count.labels, count.value) == ({"name": "a"}, 4)
 
 
-def test_whatever_a_client_made_up_stays_within_its_label() -> None:
+def test_label_values_are_escaped() -> None:
     name = 'a"} 1\nfalse{b="\\'
-    family = Family("asked_total", "counter", "What was asked for")
-    family.add(labelled(("name", "code"), (name, "404")), 3)
+    family = MetricFamily("asked_total", "counter", "What was asked for")
+    family.add(format_labels(("name", "code"), (name, "404")), 3)
     (read,) = text_string_to_metric_families(family.text())
     (sample,) = read.samples
     assert (sample.labels, sample.value) == ({"name": name, "code": "404"}, 3)
 
 
 def test_a_metric_without_labels_has_no_braces() -> None:
-    family = Family("now", "gauge", "The present")
+    family = MetricFamily("now", "gauge", "The present")
     family.add("", 7)
     assert family.text().splitlines()[-1] == "now 7"
 
@@ -45,7 +45,7 @@ def samples(text: str) -> dict[tuple[str, str], float]:
     return {(one.name, str(one.labels)): one.value for family in families for one in family.samples}
 
 
-def test_a_process_tells_of_itself_what_prometheus_library_tells() -> None:
+def test_process_metrics_match_prometheus_client() -> None:
     ours, theirs = samples(metrics.exposition().decode()), samples(generate_latest().decode())
     assert theirs.keys() <= ours.keys()
     for name in ("process_start_time_seconds", "process_max_fds"):

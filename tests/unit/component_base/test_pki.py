@@ -13,8 +13,8 @@ from component_base.pki import (
     CertificateAuthority,
     Usage,
     common_name,
-    days_left,
-    signing_key_pair,
+    days_until_expiry,
+    generate_signing_key_pair,
     spki_hash,
     subject_name,
     write_private,
@@ -29,7 +29,7 @@ def authority() -> CertificateAuthority:
     return CertificateAuthority.create("test", clock=ManualClock(NOW))
 
 
-def test_a_certificate_says_who_and_what_for(authority: CertificateAuthority) -> None:
+def test_certificate_subject_and_usage(authority: CertificateAuthority) -> None:
     pair = authority.issue("ann", ("admins", "devs"), ("localhost",), ("127.0.0.1", "::1"), Usage.SERVER | Usage.CLIENT)
     found = x509.load_pem_x509_certificate(pair.certificate)
     found.verify_directly_issued_by(authority.certificate)
@@ -41,23 +41,23 @@ def test_a_certificate_says_who_and_what_for(authority: CertificateAuthority) ->
     assert not found.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
 
 
-def test_validity_begins_a_little_earlier_and_ends_with_the_authority() -> None:
-    authority = CertificateAuthority.create("short", days=10, clock=ManualClock(NOW))
-    found = x509.load_pem_x509_certificate(authority.issue("ann", days=20).certificate)
+def test_validity_is_backdated_and_capped_by_ca() -> None:
+    ca = CertificateAuthority.create("short", days=10, clock=ManualClock(NOW))
+    found = x509.load_pem_x509_certificate(ca.issue("ann", days=20).certificate)
     assert found.not_valid_before_utc.timestamp() == NOW - 300
-    assert found.not_valid_after_utc == authority.certificate.not_valid_after_utc
-    assert days_left(authority.issue("ann").certificate, NOW) == pytest.approx(10.0)
+    assert found.not_valid_after_utc == ca.certificate.not_valid_after_utc
+    assert days_until_expiry(ca.issue("ann").certificate, NOW) == pytest.approx(10.0)
 
 
-def test_a_new_authority_and_its_certificates_outlast_a_clock_that_is_set_back() -> None:
+def test_new_ca_and_certificates_tolerate_clock_rollback() -> None:
     """Such as that of a laptop whose other system keeps local time, once NTP answers."""
-    authority = CertificateAuthority.create("new", clock=ManualClock(NOW))
-    for made in (authority.certificate_pem, authority.issue("ann").certificate):
-        assert x509.load_pem_x509_certificate(made).not_valid_before_utc.timestamp() <= NOW - 86400
+    ca = CertificateAuthority.create("new", clock=ManualClock(NOW))
+    for created in (ca.certificate_pem, ca.issue("ann").certificate):
+        assert x509.load_pem_x509_certificate(created).not_valid_before_utc.timestamp() <= NOW - 86400
 
 
-def test_an_authority_is_read_back(authority: CertificateAuthority, tmp_path: Path) -> None:
-    authority.pair().write(tmp_path / "ca.crt", tmp_path / "ca.key")
+def test_ca_round_trip(authority: CertificateAuthority, tmp_path: Path) -> None:
+    authority.key_pair().write(tmp_path / "ca.crt", tmp_path / "ca.key")
     again = CertificateAuthority.load(tmp_path / "ca.crt", tmp_path / "ca.key")
     x509.load_pem_x509_certificate(again.issue("ann").certificate).verify_directly_issued_by(authority.certificate)
     assert spki_hash(again.certificate_pem) == spki_hash(authority.certificate_pem)
@@ -65,7 +65,7 @@ def test_an_authority_is_read_back(authority: CertificateAuthority, tmp_path: Pa
 
 
 def test_keys_are_for_their_owner_only(authority: CertificateAuthority, tmp_path: Path) -> None:
-    authority.pair().write(tmp_path / "a" / "ca.crt", tmp_path / "a" / "ca.key")
+    authority.key_pair().write(tmp_path / "a" / "ca.crt", tmp_path / "a" / "ca.key")
     assert stat.S_IMODE((tmp_path / "a" / "ca.key").stat().st_mode) == 0o600
     assert stat.S_IMODE((tmp_path / "a" / "ca.crt").stat().st_mode) == 0o644
     assert sorted(p.name for p in (tmp_path / "a").iterdir()) == ["ca.crt", "ca.key"]
@@ -79,7 +79,7 @@ def test_a_looser_file_is_tightened(tmp_path: Path) -> None:
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
-def test_what_is_on_a_full_disk_already_need_not_be_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unchanged_file_is_not_rewritten_on_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Kubelets write their serving certificate at each start, and free the disk when they run."""
     assert write_private(tmp_path / "key", b"secret")
 
@@ -93,7 +93,7 @@ def test_what_is_on_a_full_disk_already_need_not_be_written(tmp_path: Path, monk
     assert (tmp_path / "key").read_bytes() == b"secret"
 
 
-def test_what_is_no_certificate_is_named(tmp_path: Path) -> None:
+def test_invalid_certificate_is_reported(tmp_path: Path) -> None:
     (tmp_path / "ca.crt").write_text("nonsense")
     (tmp_path / "ca.key").write_text("nonsense")
     with pytest.raises(ValueError, match=r"ca\.crt is not a PEM certificate"):
@@ -101,7 +101,7 @@ def test_what_is_no_certificate_is_named(tmp_path: Path) -> None:
 
 
 def test_a_foreign_key_is_signed(authority: CertificateAuthority) -> None:
-    _, public = signing_key_pair()
+    _, public = generate_signing_key_pair()
     assert public.startswith(b"-----BEGIN PUBLIC KEY-----")
     from cryptography.hazmat.primitives.serialization import load_pem_public_key
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.polling import IN_A_ROW, SECONDS, Polling, has_cpu_to_spare
+from component_base.busy_polling import MIN_CONSECUTIVE_REQUESTS, POLL_WINDOW_SECONDS, BusyPoller, has_cpu_to_spare
 from tests.manual_clock import ManualClock
 
 ONE, OTHER = object(), object()
@@ -17,13 +17,15 @@ ONE, OTHER = object(), object()
 class Service:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.clock, self._looks = ManualClock(), list[None]()
-        self._polling = Polling(self.clock.monotonic)
+        self._polling = BusyPoller(self.clock.monotonic)
         monkeypatch.setattr(os, "sched_yield", lambda: self._looks.append(None))
 
-    def hears(self, count: int, *clients: object, every: float = SECONDS / 2, is_alone: bool = True) -> None:
+    def hears(
+        self, count: int, *clients: object, every: float = POLL_WINDOW_SECONDS / 2, is_alone: bool = True
+    ) -> None:
         for number in range(count):
             self.clock.advance(every)
-            self._polling.asked(clients[number % len(clients)], is_alone)
+            self._polling.on_request(clients[number % len(clients)], is_alone)
 
     async def looks(self) -> int:
         """How often it polls in ten turns of the event loop."""
@@ -38,25 +40,25 @@ def service(monkeypatch: pytest.MonkeyPatch) -> Service:
     return Service(monkeypatch)
 
 
-async def test_it_polls_for_a_quick_client_until_that_is_late(service: Service) -> None:
-    service.hears(IN_A_ROW, ONE)
+async def test_busy_polls_for_fast_client_until_it_is_late(service: Service) -> None:
+    service.hears(MIN_CONSECUTIVE_REQUESTS, ONE)
     assert await service.looks() == 0
     service.hears(5, ONE)
     assert await service.looks() == 10, "once in a turn, however many requests came"
-    service.clock.advance(SECONDS)
+    service.clock.advance(POLL_WINDOW_SECONDS)
     assert await service.looks() == 0
-    service.hears(IN_A_ROW, ONE)
+    service.hears(MIN_CONSECUTIVE_REQUESTS, ONE)
     assert await service.looks() == 0, "the client has to earn it again"
 
 
-async def test_it_stops_when_another_client_asks(service: Service) -> None:
-    service.hears(2 * IN_A_ROW, ONE)
+async def test_polling_stops_for_second_client(service: Service) -> None:
+    service.hears(2 * MIN_CONSECUTIVE_REQUESTS, ONE)
     service.hears(1, OTHER)
     assert await service.looks() == 0
 
 
 async def test_slow_clients_several_clients_and_overlapping_requests_never_lead_to_it(service: Service) -> None:
-    service.hears(100, ONE, every=1.5 * SECONDS)
+    service.hears(100, ONE, every=1.5 * POLL_WINDOW_SECONDS)
     assert await service.looks() == 0
     service.hears(100, ONE, OTHER)
     assert await service.looks() == 0
@@ -76,7 +78,7 @@ async def test_slow_clients_several_clients_and_overlapping_requests_never_lead_
         (1, "cpu.max", "max 100000", False),
     ],
 )
-def test_it_needs_a_processor_that_nobody_pays_for(
+def test_polling_needs_unmetered_cpu(
     cpus: int, file: str, quota: str, has: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(cpus)))

@@ -5,23 +5,23 @@ from __future__ import annotations
 import os
 import uuid
 
-from component_base.rng import seeded, suffix, uuid4
+from component_base.rng import random_suffix, seeded, uuid4
 
 
 def test_identifiers_are_random_uuids_in_their_canonical_form() -> None:
-    made = {uuid4() for _ in range(1000)}
-    assert len(made) == 1000
-    for text in made:
+    created = {uuid4() for _ in range(1000)}
+    assert len(created) == 1000
+    for text in created:
         found = uuid.UUID(text)
         assert (str(found), found.version, found.variant) == (text, 4, uuid.RFC_4122)
 
 
 def test_suffixes_are_five_letters_of_which_none_is_left_out() -> None:
     rng = seeded(1)
-    made = [suffix(rng) for _ in range(2000)]
-    assert {len(one) for one in made} == {5}
+    created = [random_suffix(rng) for _ in range(2000)]
+    assert {len(one) for one in created} == {5}
     for place in range(5):
-        assert {one[place] for one in made} == set("bcdfghjklmnpqrstvwxz2456789")
+        assert {one[place] for one in created} == set("bcdfghjklmnpqrstvwxz2456789")
 
 
 def test_a_forked_process_makes_names_of_its_own() -> None:

@@ -20,5 +20,5 @@ from component_base.rounding import half_away_from_zero
         (4503599627370497.5, 4503599627370498),
     ],
 )
-def test_halves_go_away_from_zero(value: float, want: int) -> None:
+def test_halves_round_away_from_zero(value: float, want: int) -> None:
     assert half_away_from_zero(value) == want

@@ -26,11 +26,11 @@ Key = ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 
 
 @dataclass
-class Holder:
+class Cert:
     """A certificate with its key, by the authority `by`, or by itself."""
 
     name: str = "x"
-    by: Holder | None = None
+    by: Cert | None = None
     ca: bool = False
     names: Sequence[str] = ()
     begins: datetime.datetime = NOW - DAY
@@ -41,18 +41,18 @@ class Holder:
 
     def __post_init__(self) -> None:
         issuer = self.by or self
-        made = x509.CertificateBuilder(serial_number=x509.random_serial_number(), public_key=self.key.public_key())
-        made = made.subject_name(x509.Name.from_rfc4514_string(f"CN={self.name}"))
-        made = made.issuer_name(x509.Name.from_rfc4514_string(f"CN={issuer.name}"))
-        made = made.not_valid_before(self.begins).not_valid_after(self.ends)
+        created = x509.CertificateBuilder(serial_number=x509.random_serial_number(), public_key=self.key.public_key())
+        created = created.subject_name(x509.Name.from_rfc4514_string(f"CN={self.name}"))
+        created = created.issuer_name(x509.Name.from_rfc4514_string(f"CN={issuer.name}"))
+        created = created.not_valid_before(self.begins).not_valid_after(self.ends)
         if self.ca:
-            made = made.add_extension(x509.BasicConstraints(True, self.length), True)
+            created = created.add_extension(x509.BasicConstraints(True, self.length), True)
         if self.names:
-            made = made.add_extension(x509.SubjectAlternativeName([general(one) for one in self.names]), False)
+            created = created.add_extension(x509.SubjectAlternativeName([general(one) for one in self.names]), False)
         for value, critical in self.further:
-            made = made.add_extension(value, critical)
+            created = created.add_extension(value, critical)
         algorithm = None if isinstance(issuer.key, ed25519.Ed25519PrivateKey) else hashes.SHA256()
-        self.certificate = made.sign(issuer.key, algorithm)
+        self.certificate = created.sign(issuer.key, algorithm)
         self.pem = self.certificate.public_bytes(Encoding.PEM)
 
 
@@ -63,14 +63,14 @@ def general(name: str) -> x509.GeneralName:
         return x509.DNSName(name)
 
 
-def shake_hands(folder: Path, trusted: bytes, server: Holder, between: Sequence[Holder], name: str | None) -> int:
+def shake_hands(directory: Path, trusted: bytes, server: Cert, between: Sequence[Cert], name: str | None) -> int:
     """OpenSSL's number for the reason of a refusal, 0 if the client trusts the server."""
     key = server.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    (folder / "pair.pem").write_bytes(b"".join([key, server.pem, *(one.pem for one in between)]))
+    (directory / "pair.pem").write_bytes(b"".join([key, server.pem, *(one.pem for one in between)]))
     theirs = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    theirs.load_cert_chain(folder / "pair.pem")
+    theirs.load_cert_chain(directory / "pair.pem")
     up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
-    client = server_trust.context(trusted).wrap_bio(down, up, server_hostname=name)
+    client = server_trust.client_context(trusted).wrap_bio(down, up, server_hostname=name)
     host = theirs.wrap_bio(up, down, server_side=True)
     for _ in range(4):
         for side in (client, host):
@@ -86,13 +86,13 @@ def shake_hands(folder: Path, trusted: bytes, server: Holder, between: Sequence[
     raise AssertionError("the handshake does not end")
 
 
-ROOT = Holder("root", ca=True)
-MIDDLE = Holder("middle", ROOT, ca=True)
-OLD = Holder("old", ca=True, ends=NOW - DAY / 2)
-EDWARDS = Holder("edwards", ca=True, key=ed25519.Ed25519PrivateKey.generate())
-ONE_LEVEL = Holder("one-level", ca=True, length=0)
-LIMITED = Holder("lim", ca=True, further=[(x509.NameConstraints([x509.DNSName("svc")], None), True)])
-NO_SIGNER = Holder(
+ROOT = Cert("root", ca=True)
+MIDDLE = Cert("middle", ROOT, ca=True)
+OLD = Cert("old", ca=True, ends=NOW - DAY / 2)
+EDWARDS = Cert("edwards", ca=True, key=ed25519.Ed25519PrivateKey.generate())
+ONE_LEVEL = Cert("one-level", ca=True, length=0)
+LIMITED = Cert("lim", ca=True, further=[(x509.NameConstraints([x509.DNSName("svc")], None), True)])
+NO_SIGNER = Cert(
     "no-signer", ca=True, further=[(x509.KeyUsage(True, False, False, False, False, False, False, False, False), True)]
 )
 W: dict[str, Any] = {"names": ["w.ns.svc"]}
@@ -105,49 +105,55 @@ def usage(*purposes: ObjectIdentifier) -> list[tuple[x509.ExtensionType, bool]]:
 @pytest.mark.parametrize(
     ("trusted", "server", "between", "name", "code"),
     [
-        (ROOT, Holder("w", ROOT, **W), [], "w.ns.svc", 0),
-        (ROOT, Holder("root", ROOT, **W), [], "w.ns.svc", 0),  # as Knative makes them
-        (ROOT, Holder("root", Holder("root", ca=True), **W), [], "w.ns.svc", UNKNOWN),  # the same name, another key
-        (own := Holder("w", **W), own, [], "w.ns.svc", 0),
-        (own := Holder("w", ROOT, **W), own, [], "w.ns.svc", 0),  # as envtest configures it
+        (ROOT, Cert("w", ROOT, **W), [], "w.ns.svc", 0),
+        (ROOT, Cert("root", ROOT, **W), [], "w.ns.svc", 0),  # as Knative makes them
+        # the same name, another key
+        (ROOT, Cert("root", Cert("root", ca=True), **W), [], "w.ns.svc", UNKNOWN),
+        (own := Cert("w", **W), own, [], "w.ns.svc", 0),
+        (own := Cert("w", ROOT, **W), own, [], "w.ns.svc", 0),  # as envtest configures it
         (own, own, [], "v.ns.svc", HOSTNAME),
-        (own := Holder("w", **W, ends=NOW - DAY / 2), own, [], "w.ns.svc", EXPIRED),
-        (Holder("w", **W), Holder("w", **W), [], "w.ns.svc", UNKNOWN),
-        (ROOT, Holder("w", MIDDLE, **W), [MIDDLE], "w.ns.svc", 0),
-        (ROOT, Holder("middle", MIDDLE, **W), [MIDDLE], "w.ns.svc", 0),
-        (MIDDLE, Holder("w", MIDDLE, **W), [], "w.ns.svc", 0),
-        (ROOT, Holder("w", MIDDLE, **W), [], "w.ns.svc", UNKNOWN),
-        (EDWARDS, Holder("w", EDWARDS, **W), [], "w.ns.svc", 0),
-        (OLD, Holder("w", OLD, **W), [], "w.ns.svc", EXPIRED),
-        (ROOT, Holder("w", ROOT, **W, begins=NOW + DAY / 2), [], "w.ns.svc", EXPIRED),
-        (ROOT, Holder("w", by := Holder("no-ca", ROOT), **W), [by], "w.ns.svc", UNKNOWN),
-        (by := Holder("ca-of-none", further=[(x509.BasicConstraints(False, None), True)]), Holder("w", by, **W), [],
+        (own := Cert("w", **W, ends=NOW - DAY / 2), own, [], "w.ns.svc", EXPIRED),
+        (Cert("w", **W), Cert("w", **W), [], "w.ns.svc", UNKNOWN),
+        (ROOT, Cert("w", MIDDLE, **W), [MIDDLE], "w.ns.svc", 0),
+        (ROOT, Cert("middle", MIDDLE, **W), [MIDDLE], "w.ns.svc", 0),
+        (MIDDLE, Cert("w", MIDDLE, **W), [], "w.ns.svc", 0),
+        (ROOT, Cert("w", MIDDLE, **W), [], "w.ns.svc", UNKNOWN),
+        (EDWARDS, Cert("w", EDWARDS, **W), [], "w.ns.svc", 0),
+        (OLD, Cert("w", OLD, **W), [], "w.ns.svc", EXPIRED),
+        (ROOT, Cert("w", ROOT, **W, begins=NOW + DAY / 2), [], "w.ns.svc", EXPIRED),
+        (ROOT, Cert("w", by := Cert("no-ca", ROOT), **W), [by], "w.ns.svc", UNKNOWN),
+        (by := Cert("ca-of-none", further=[(x509.BasicConstraints(False, None), True)]), Cert("w", by, **W), [],
          "w.ns.svc", UNKNOWN),
-        (NO_SIGNER, Holder("w", NO_SIGNER, **W), [], "w.ns.svc", UNKNOWN),
-        (ONE_LEVEL, Holder("w", by := Holder("second", ONE_LEVEL, ca=True), **W), [by], "w.ns.svc", UNKNOWN),
-        (LIMITED, Holder("w", LIMITED, **W), [], "w.ns.svc", 0),
-        (LIMITED, Holder("w", LIMITED, names=["w.example.org"]), [], "w.example.org", UNKNOWN),
-        (ROOT, Holder("w", ROOT, **W, further=usage(ExtendedKeyUsageOID.CLIENT_AUTH)), [], "w.ns.svc", PURPOSE),
-        (ROOT, Holder("w", ROOT, **W, further=usage(ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE)), [], "w.ns.svc", 0),
-        (ROOT, Holder("w", ROOT, **W, further=[(x509.UnrecognizedExtension(ObjectIdentifier("1.2.3.4"), b""), True)]),
+        (NO_SIGNER, Cert("w", NO_SIGNER, **W), [], "w.ns.svc", UNKNOWN),
+        (ONE_LEVEL, Cert("w", by := Cert("second", ONE_LEVEL, ca=True), **W), [by], "w.ns.svc", UNKNOWN),
+        (LIMITED, Cert("w", LIMITED, **W), [], "w.ns.svc", 0),
+        (LIMITED, Cert("w", LIMITED, names=["w.example.org"]), [], "w.example.org", UNKNOWN),
+        (ROOT, Cert("w", ROOT, **W, further=usage(ExtendedKeyUsageOID.CLIENT_AUTH)), [], "w.ns.svc", PURPOSE),
+        (ROOT, Cert("w", ROOT, **W, further=usage(ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE)), [], "w.ns.svc", 0),
+        (ROOT, Cert("w", ROOT, **W, further=[(x509.UnrecognizedExtension(ObjectIdentifier("1.2.3.4"), b""), True)]),
          [], "w.ns.svc", UNKNOWN),
-        (ROOT, Holder("w.ns.svc", ROOT), [], "w.ns.svc", HOSTNAME),  # the subject does not count
-        (ROOT, Holder("w", ROOT, names=["*.ns.svc"]), [], "W.ns.svc.", 0),
-        (ROOT, Holder("w", ROOT, names=["*.ns.svc"]), [], "a.w.ns.svc", HOSTNAME),
-        (ROOT, Holder("w", ROOT, names=["*.ns.svc", "w*.svc", "*."]), [], "w1.svc", HOSTNAME),
-        (ROOT, Holder("w", ROOT, names=["*.", "*"]), [], "localhost", HOSTNAME),
-        (ROOT, Holder("w", ROOT, names=["10.0.0.1"]), [], "10.0.0.1", 0),
-        (ROOT, Holder("w", ROOT, names=["10.0.0.2"]), [], "10.0.0.1", HOSTNAME),
-        (ROOT, Holder("w", ROOT, **W), [], None, HOSTNAME),
+        (ROOT, Cert("w.ns.svc", ROOT), [], "w.ns.svc", HOSTNAME),  # the subject does not count
+        (ROOT, Cert("w", ROOT, names=["*.ns.svc"]), [], "W.ns.svc.", 0),
+        (ROOT, Cert("w", ROOT, names=["*.ns.svc"]), [], "a.w.ns.svc", HOSTNAME),
+        (ROOT, Cert("w", ROOT, names=["*.ns.svc", "w*.svc", "*."]), [], "w1.svc", HOSTNAME),
+        (ROOT, Cert("w", ROOT, names=["*.", "*"]), [], "localhost", HOSTNAME),
+        (ROOT, Cert("w", ROOT, names=["10.0.0.1"]), [], "10.0.0.1", 0),
+        (ROOT, Cert("w", ROOT, names=["10.0.0.2"]), [], "10.0.0.1", HOSTNAME),
+        (ROOT, Cert("w", ROOT, **W), [], None, HOSTNAME),
     ],
 )  # fmt: skip
-def test_who_is_trusted(
-    trusted: Holder, server: Holder, between: list[Holder], name: str | None, code: int, tmp_path: Path
+def test_trusted_server_certificates(
+    trusted: Cert,
+    server: Cert,
+    between: list[Cert],
+    name: str | None,
+    code: int,
+    tmp_path: Path,
 ) -> None:
     assert shake_hands(tmp_path, trusted.pem, server, between, name) == code
 
 
 def test_authorities_are_certificates() -> None:
     with pytest.raises(ValueError):
-        server_trust.context(b"none")
-    assert server_trust.context(None).verify_mode is ssl.CERT_REQUIRED
+        server_trust.client_context(b"none")
+    assert server_trust.client_context(None).verify_mode is ssl.CERT_REQUIRED

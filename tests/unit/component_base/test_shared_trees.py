@@ -13,8 +13,8 @@ import pytest
 from component_base import mounting, safe_paths
 
 
-def deep(folder: Path, levels: int) -> None:
-    here = os.open(folder, os.O_RDONLY)
+def deep(directory: Path, levels: int) -> None:
+    here = os.open(directory, os.O_RDONLY)
     for _ in range(levels):
         os.mkdir("below", dir_fd=here)
         below = os.open("below", os.O_RDONLY, dir_fd=here)
@@ -38,7 +38,7 @@ def test_a_tree_of_any_depth_is_removed(tmp_path: Path) -> None:
 
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounts need root")
-def test_what_is_mounted_is_neither_removed_nor_counted(tmp_path: Path) -> None:
+def test_mounts_are_not_removed_or_counted(tmp_path: Path) -> None:
     """As the files of a server that a container mounts in an emptyDir, for the others of its pod."""
     at = tmp_path / "volume" / "server"
     at.mkdir(parents=True)
@@ -53,7 +53,7 @@ def test_what_is_mounted_is_neither_removed_nor_counted(tmp_path: Path) -> None:
         mounting.unmount(str(at))
 
 
-def test_what_links_point_to_stays(tmp_path: Path) -> None:
+def test_symlink_targets_are_kept(tmp_path: Path) -> None:
     kept = tmp_path / "kept"
     kept.mkdir()
     (kept / "file").touch()
@@ -68,37 +68,37 @@ def test_what_links_point_to_stays(tmp_path: Path) -> None:
     assert (kept / "file").exists()
 
 
-def test_what_a_folder_takes_of_the_disk(tmp_path: Path) -> None:
+def test_directory_disk_usage(tmp_path: Path) -> None:
     (tmp_path / "elsewhere").write_bytes(b"x" * (1 << 20))
     volume = tmp_path / "volume"
     (volume / "below").mkdir(parents=True)
-    empty, folders = safe_paths.disk_usage(volume)
+    empty, directories = safe_paths.disk_usage(volume)
     (volume / "below" / "file").write_bytes(b"x" * 100_000)
     (volume / "same").hardlink_to(volume / "below" / "file")
     (volume / "link").symlink_to(tmp_path / "elsewhere")
     full, inodes = safe_paths.disk_usage(volume)
     assert 100_000 <= full - empty < 150_000
-    assert inodes - folders == 2, "two names of one file are one inode"
+    assert inodes - directories == 2, "two names of one file are one inode"
     assert safe_paths.disk_usage(tmp_path / "missing") == (0, 0)
 
 
-def test_content_comes_before_its_folder(tmp_path: Path) -> None:
+def test_walk_yields_content_before_directory(tmp_path: Path) -> None:
     (tmp_path / "a" / "b").mkdir(parents=True)
     (tmp_path / "a" / "b" / "c").touch()
     (tmp_path / "a" / "link").symlink_to("/")
     root = os.open(tmp_path, os.O_RDONLY)
-    seen = [(os.readlink(f"/proc/self/fd/{parent}"), name) for parent, name in safe_paths.deepest_first(root)]
+    seen = [(os.readlink(f"/proc/self/fd/{parent}"), name) for parent, name in safe_paths.walk_bottom_up(root)]
     os.close(root)
     a = f"{tmp_path}/a"
     assert seen == [(a, "link"), (f"{a}/b", "c"), (a, "b"), (str(tmp_path), "a")]
 
 
-def test_a_folder_that_is_moved_away_does_not_lead_us_elsewhere(tmp_path: Path) -> None:
+def test_moved_directory_does_not_redirect_walk(tmp_path: Path) -> None:
     (tmp_path / "volume" / "a" / "b").mkdir(parents=True)
     (tmp_path / "volume" / "a" / "b" / "file").touch()
     (tmp_path / "elsewhere").mkdir()
     root = os.open(tmp_path / "volume", os.O_RDONLY)
-    steps = safe_paths.deepest_first(root)
+    steps = safe_paths.walk_bottom_up(root)
     assert next(steps)[1] == "file"
     (tmp_path / "volume" / "a" / "b").rename(tmp_path / "elsewhere" / "b")
     with pytest.raises(safe_paths.DirectoryMovedError):
@@ -109,11 +109,13 @@ def test_a_folder_that_is_moved_away_does_not_lead_us_elsewhere(tmp_path: Path) 
 def test_a_file_of_ours_is_not_opened_through_links(tmp_path: Path) -> None:
     real = tmp_path / "real"
     real.mkdir()
-    os.close(safe_paths.open_no_symlinks(tmp_path / "new" / "a" / "b" / "c", 2, os.O_RDONLY | os.O_CREAT, make=0o755))
+    os.close(
+        safe_paths.open_no_symlinks(tmp_path / "new" / "a" / "b" / "c", 2, os.O_RDONLY | os.O_CREAT, mkdir_mode=0o755)
+    )
     (tmp_path / "logs").symlink_to(real)  # links of an administrator are allowed
     path = tmp_path / "logs" / "pod" / "app" / "0.log"
     flags = os.O_WRONLY | os.O_CREAT
-    os.close(safe_paths.open_no_symlinks(path, 3, flags, make=0o750))
+    os.close(safe_paths.open_no_symlinks(path, 3, flags, mkdir_mode=0o750))
     assert stat.S_IMODE((real / "pod").stat().st_mode) == 0o750
     secret = tmp_path / "secret"
     (secret / "app").mkdir(parents=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from weakref import WeakSet
 
-from component_base.string_cache import LONGEST, cached_if_short
+from component_base.string_cache import MAX_CACHED_LENGTH, cached_if_short
 
 
 class Result:
@@ -12,17 +12,17 @@ class Result:
 
 
 def test_results_of_short_texts_are_found_again_and_those_of_long_ones_forgotten() -> None:
-    made: WeakSet[Result] = WeakSet()
+    created: WeakSet[Result] = WeakSet()
 
     @cached_if_short(5)
     def result(*texts: str) -> Result:
         found = Result()
-        made.add(found)
+        created.add(found)
         return found
 
-    long = "x" * LONGEST
+    long = "x" * MAX_CACHED_LENGTH
     assert result("a", "b") is result("a", "b")
     assert result(long) is result(long)
     for _ in range(3):
         result(long, "y")
-    assert len(made) == 2
+    assert len(created) == 2

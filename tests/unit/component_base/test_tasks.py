@@ -9,11 +9,11 @@ import threading
 
 import pytest
 
-from component_base.tasks import clock_changed, for_each, restart_on_failure, to_thread_shielded
+from component_base.tasks import for_each, restart_on_failure, to_thread_shielded, wait_for_clock_jump
 from tests.manual_clock import ManualClock
 
 
-async def test_who_is_cancelled_goes_on_after_the_thread_has_ended() -> None:
+async def test_cancellation_waits_for_thread() -> None:
     begun, may_end, ended = threading.Event(), threading.Event(), []
 
     def work() -> None:
@@ -81,7 +81,7 @@ run_service(main)
 async def test_a_clock_that_was_set_is_noticed(seconds: float) -> None:
     """A host that has slept sees the same: its monotonic clock stood still."""
     clock = ManualClock()
-    noticing = asyncio.ensure_future(clock_changed(clock))
+    noticing = asyncio.ensure_future(wait_for_clock_jump(clock))
     for _ in range(100):
         await asyncio.sleep(0)
         clock.advance(60)
@@ -91,7 +91,7 @@ async def test_a_clock_that_was_set_is_noticed(seconds: float) -> None:
     await asyncio.wait_for(noticing, 10)
 
 
-async def test_a_failure_lets_begun_items_end_and_begins_no_others() -> None:
+async def test_failure_finishes_started_items_and_starts_no_more() -> None:
     done: list[int] = []
 
     async def work(number: int) -> None:

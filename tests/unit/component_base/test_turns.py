@@ -13,25 +13,25 @@ async def worker(name: str, slices: int, said: list[str]) -> None:
         said.append(name)
 
 
-async def test_one_slice_in_a_turn_of_the_loop() -> None:
-    said: list[str] = []
-    workers = [asyncio.ensure_future(worker(name, 20, said)) for name in "abcde"]
+async def test_one_slice_per_event_loop_iteration() -> None:
+    output: list[str] = []
+    workers = [asyncio.ensure_future(worker(name, 20, output)) for name in "abcde"]
     most, before = 0, 0
     while not all(one.done() for one in workers):
         await asyncio.sleep(0)
-        most, before = max(most, len(said) - before), len(said)
+        most, before = max(most, len(output) - before), len(output)
     assert most == 1
-    assert said[:10] == list("abcde") * 2
-    assert len(said) == 100
+    assert output[:10] == list("abcde") * 2
+    assert len(output) == 100
 
 
-async def test_who_gives_up_holds_nobody() -> None:
-    said: list[str] = []
-    first, second, third = (asyncio.ensure_future(worker(name, 3, said)) for name in "abc")
+async def test_cancelled_waiter_does_not_block() -> None:
+    output: list[str] = []
+    first, second, third = (asyncio.ensure_future(worker(name, 3, output)) for name in "abc")
     await asyncio.sleep(0)
     second.cancel()
     first.cancel()
     await third
-    assert said == ["c"] * 3
-    await worker("d", 2, said)
-    assert said == ["c"] * 3 + ["d"] * 2
+    assert output == ["c"] * 3
+    await worker("d", 2, output)
+    assert output == ["c"] * 3 + ["d"] * 2

@@ -19,7 +19,7 @@ def sample(name: str) -> float:
     return float(found[0].split()[1])
 
 
-class NotingClock(ManualClock):
+class RecordingClock(ManualClock):
     def __init__(self) -> None:
         super().__init__()
         self.pauses: list[float] = []
@@ -30,8 +30,8 @@ class NotingClock(ManualClock):
 
 
 async def test_a_late_timer_is_lag_and_a_process_at_rest_is_woken_rarely() -> None:
-    clock, worked = NotingClock(), 0.0
-    watching = asyncio.ensure_future(event_loop_metrics.watch_loop(clock, lambda: worked))
+    clock, worked = RecordingClock(), 0.0
+    watching = asyncio.ensure_future(event_loop_metrics.monitor_loop_lag(clock, lambda: worked))
     await asyncio.sleep(0)
     clock.advance(event_loop_metrics.SAMPLE_SECONDS + 2.0)  # the task wakes after the whole time has passed
     await asyncio.sleep(0)
@@ -45,9 +45,9 @@ async def test_a_late_timer_is_lag_and_a_process_at_rest_is_woken_rarely() -> No
     assert clock.pauses == [0.25, 0.5, 1.0, 2.0, 4.0, 4.0, 0.25, 0.25, 0.5]
 
 
-def test_collections_are_pauses_until_nobody_looks() -> None:
+def test_gc_pauses_are_recorded_only_while_observed() -> None:
     clock = ManualClock()
-    end = event_loop_metrics.watch_collector(clock)
+    end = event_loop_metrics.monitor_gc(clock)
     gc.collect()
     counted = sample("skiff_gc_pause_seconds_count")
     assert counted >= 1
@@ -60,22 +60,22 @@ def test_collections_are_pauses_until_nobody_looks() -> None:
 def test_slow_collections_come_more_rarely_until_one_is_quick(seconds: float, threshold: int) -> None:
     clock, before = ManualClock(), gc.get_threshold()
     gc.set_threshold(50_000)
-    end = event_loop_metrics.watch_collector(clock)
+    end = event_loop_metrics.monitor_gc(clock)
     try:
-        for took, wanted in ((seconds, threshold), (0.0, 50_000)):
+        for took, expected in ((seconds, threshold), (0.0, 50_000)):
             gc.callbacks[-1]("start", {"generation": 0})
             clock.advance(took)
             gc.callbacks[-1]("stop", {"generation": 0})
-            assert gc.get_threshold() == (wanted, *before[1:])
+            assert gc.get_threshold() == (expected, *before[1:])
     finally:
         end()
         gc.set_threshold(*before)
 
 
 async def test_long_steps_are_counted_by_their_function(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(event_loop_metrics, "LONG_SECONDS", 0.02)
+    monkeypatch.setattr(event_loop_metrics, "LONG_STEP_SECONDS", 0.02)
     monkeypatch.setattr(event_loop_metrics, "SAMPLE_CPU_SECONDS", 0.01)
-    end = event_loop_metrics.watch_steps(SystemClock())
+    end = event_loop_metrics.monitor_long_steps(SystemClock())
     own = (f"{__name__}.{test_long_steps_are_counted_by_their_function.__qualname__}",)
     for _ in range(10):  # the last look can come after a step
         until = time.process_time() + 0.2
@@ -99,7 +99,7 @@ async def test_a_signal_that_interrupts_another_makes_no_step_long() -> None:
             return 1000.0
 
     before = sum(sum(one.counts) for one in event_loop_metrics.LONG_STEPS.distributions.values())
-    end = event_loop_metrics.watch_steps(Interrupted())
+    end = event_loop_metrics.monitor_long_steps(Interrupted())
     signal.raise_signal(signal.SIGPROF)
     await asyncio.sleep(0.01)
     end()

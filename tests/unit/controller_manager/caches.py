@@ -7,9 +7,9 @@ from controller_manager import history, views
 from controller_manager.certificates import root_ca, signing
 from controller_manager.cronjob.schedule import CronJob
 from controller_manager.daemonset.placement import DaemonSet
-from controller_manager.disruption.health import Budget
-from controller_manager.gateway.controller import ALWAYS_WATCHED, MORE
-from controller_manager.gateway.kinds import ROOT
+from controller_manager.disruption.health import PodDisruptionBudget
+from controller_manager.gateway.controller import ALWAYS_WATCHED, WATCHED_ON_DEMAND
+from controller_manager.gateway.kinds import API_PATH
 from controller_manager.ingress.routing import CLASSES as INGRESS_CLASSES
 from controller_manager.ingress.routing import INGRESSES, Ingress, IngressClass
 from controller_manager.job.views import Job
@@ -56,7 +56,7 @@ VIEWS: dict[str, type[Any]] = {
     "/apis/batch/v1/cronjobs": CronJob,
     "/apis/apps/v1/statefulsets": StatefulSet,
     "/api/v1/persistentvolumeclaims": PersistentVolumeClaim,
-    "/apis/policy/v1/poddisruptionbudgets": Budget,
+    "/apis/policy/v1/poddisruptionbudgets": PodDisruptionBudget,
     "/api/v1/resourcequotas": views.ResourceQuota,
     "/api/v1/replicationcontrollers": views.ReplicationController,
     "/api/v1/persistentvolumes": PersistentVolume,
@@ -68,11 +68,11 @@ VIEWS: dict[str, type[Any]] = {
     "/apis/discovery.k8s.io/v1/endpointslices": views.EndpointSlice,
     "/apis/coordination.k8s.io/v1/leases": views.Lease,
     root_ca.BUNDLES: TrustBundle,
-    signing.POD_REQUESTS: views.CertificateSigningRequest,
+    signing.POD_CERTIFICATE_REQUESTS: views.CertificateSigningRequest,
     INGRESSES: Ingress,
     SERVICE_CIDRS: ServiceCIDR,
     INGRESS_CLASSES: IngressClass,
-    **{f"{ROOT}/{plural}": view for plural, view in (ALWAYS_WATCHED | MORE).items()},
+    **{f"{API_PATH}/{plural}": view for plural, view in (ALWAYS_WATCHED | WATCHED_ON_DEMAND).items()},
 }
 
 
@@ -89,25 +89,27 @@ class Caches:
         meta = {"uid": f"uid-{body['metadata']['name']}", "creationTimestamp": THEN, **body["metadata"]}
         body = {**body, "metadata": {**meta, "resourceVersion": str(self._revision)}}
         for name in ("", body["metadata"]["name"]):  # some controllers only follow objects of one name
-            informer = self.informers.of(collection, VIEWS[collection], name)
+            informer = self.informers.informer_for(collection, VIEWS[collection], name)
             informer.apply(WatchEvent("MODIFIED", json.dumps(body).encode()))
         return body
 
     def catch_up(self, collection: str) -> None:
         """Tells this cache that it has seen all that there is, as the apiserver does every minute."""
         mark = {"metadata": {"resourceVersion": str(self._revision)}}
-        self.informers.of(collection, VIEWS[collection]).apply(WatchEvent("BOOKMARK", json.dumps(mark).encode()))
+        self.informers.informer_for(collection, VIEWS[collection]).apply(
+            WatchEvent("BOOKMARK", json.dumps(mark).encode())
+        )
 
     def drop(self, collection: str, body: dict[str, Any]) -> None:
         self._revision += 1
         body = {**body, "metadata": {**body["metadata"], "resourceVersion": str(self._revision)}}
         for name in ("", body["metadata"]["name"]):
-            informer = self.informers.of(collection, VIEWS[collection], name)
+            informer = self.informers.informer_for(collection, VIEWS[collection], name)
             informer.apply(WatchEvent("DELETED", json.dumps(body).encode()))
 
 
 def actions(plan: Plan) -> list[Action]:
-    return [action for batches in (plan.batches, *plan.apart) for batch in batches for action in batch]
+    return [action for batches in (plan.batches, *plan.independent) for batch in batches for action in batch]
 
 
 def creates(plan: Plan) -> list[Create]:

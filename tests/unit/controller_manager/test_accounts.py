@@ -10,12 +10,12 @@ from cryptography.hazmat.primitives import serialization
 
 from apimachinery import timestamps
 from component_base.jwt import PrivateKey
-from component_base.pki import signing_key_pair
+from component_base.pki import generate_signing_key_pair
 from component_base.rng import seeded
-from controller_manager.certificates.root_ca import NAME, RootCaPublisher
+from controller_manager.certificates.root_ca import CONFIG_MAP_NAME, RootCaPublisher
 from controller_manager.serviceaccount.tokens import (
-    ACCOUNT_NAME,
-    ACCOUNT_UID,
+    ACCOUNT_NAME_ANNOTATION,
+    ACCOUNT_UID_ANNOTATION,
     TOKEN_TYPE,
     ServiceAccountsController,
     TokensController,
@@ -24,7 +24,7 @@ from kubeclient.plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, creates, deletes, patches
 
 NAMESPACES, ACCOUNTS, SECRETS = "/api/v1/namespaces", "/api/v1/serviceaccounts", "/api/v1/secrets"
-PRIVATE, PUBLIC = signing_key_pair()
+PRIVATE, PUBLIC = generate_signing_key_pair()
 KEY = cast(PrivateKey, serialization.load_pem_private_key(PRIVATE, None))
 
 
@@ -33,7 +33,7 @@ def account(name: str = "default") -> dict[str, Any]:
 
 
 def secret(name: str, **data: str) -> dict[str, Any]:
-    annotations = {ACCOUNT_NAME: "default", ACCOUNT_UID: "uid-default"}
+    annotations = {ACCOUNT_NAME_ANNOTATION: "default", ACCOUNT_UID_ANNOTATION: "uid-default"}
     meta = {"name": name, "namespace": "x", "annotations": annotations}
     return {"metadata": meta, "type": TOKEN_TYPE, "data": data}
 
@@ -51,8 +51,8 @@ def tokens(caches: Caches) -> TokensController:
 def test_every_namespace_gets_a_default_account(caches: Caches) -> None:
     controller = ServiceAccountsController(caches.informers)
     caches.put(NAMESPACES, {"metadata": {"name": "x"}})
-    (made,) = creates(controller.reconcile("x", NOW))
-    assert made.body["metadata"] == {"name": "default", "namespace": "x"}
+    (created,) = creates(controller.reconcile("x", NOW))
+    assert created.body["metadata"] == {"name": "default", "namespace": "x"}
     caches.put(ACCOUNTS, account())
     assert controller.reconcile("x", NOW).is_empty
     caches.put(NAMESPACES, {"metadata": {"name": "y", "deletionTimestamp": THEN}})
@@ -61,16 +61,16 @@ def test_every_namespace_gets_a_default_account(caches: Caches) -> None:
 
 def test_the_default_account_gets_a_token_that_names_it(caches: Caches, tokens: TokensController) -> None:
     caches.put(ACCOUNTS, account())
-    (made,) = creates(tokens.reconcile("x/default", NOW))
-    name = made.body["metadata"]["name"]
+    (created,) = creates(tokens.reconcile("x/default", NOW))
+    name = created.body["metadata"]["name"]
     assert name.startswith("default-token-")
-    data = {key: base64.b64decode(value) for key, value in made.body["data"].items()}
+    data = {key: base64.b64decode(value) for key, value in created.body["data"].items()}
     assert (data["ca.crt"], data["namespace"]) == (b"ROOT", b"x")
     claims = jwt.decode(data["token"], PUBLIC, ["RS256"])
     assert claims["sub"] == "system:serviceaccount:x:default"
     assert claims["kubernetes.io/serviceaccount/secret.name"] == name
     assert claims["kubernetes.io/serviceaccount/service-account.uid"] == "uid-default"
-    caches.put(SECRETS, made.body)
+    caches.put(SECRETS, created.body)
     assert tokens.reconcile("x/default", NOW).is_empty
 
 
@@ -85,9 +85,9 @@ def test_other_namespaces_get_no_token_and_keep_an_existing_one(caches: Caches) 
 
 
 def test_a_new_secret_may_be_seen_before_its_account(caches: Caches, tokens: TokensController) -> None:
-    made = secret("early")
-    made["metadata"]["creationTimestamp"] = timestamps.format(NOW)
-    caches.put(SECRETS, made)
+    created = secret("early")
+    created["metadata"]["creationTimestamp"] = timestamps.format(NOW)
+    caches.put(SECRETS, created)
     assert tokens.reconcile("x/default", NOW + 1) == Plan([[]], requeue_after=9)
     assert deletes(tokens.reconcile("x/default", NOW + 10)) == ["early"]
     caches.put(ACCOUNTS, account())
@@ -98,17 +98,17 @@ def test_other_accounts_get_none_unasked_but_have_theirs_filled(caches: Caches, 
     caches.put(ACCOUNTS, account("robot"))
     assert tokens.reconcile("x/robot", NOW).is_empty
     caches.put(ACCOUNTS, account())
-    without = TokensController(caches.informers, caches.api.client(), KEY, b"ROOT", seeded(1), with_token="")
+    without = TokensController(caches.informers, caches.api.client(), KEY, b"ROOT", seeded(1), auto_token_account="")
     assert without.reconcile("x/default", NOW).is_empty
-    wanted = secret("robot-token")
-    wanted["metadata"]["annotations"] = {ACCOUNT_NAME: "robot"}
-    caches.put(SECRETS, wanted)
+    expected = secret("robot-token")
+    expected["metadata"]["annotations"] = {ACCOUNT_NAME_ANNOTATION: "robot"}
+    caches.put(SECRETS, expected)
     (patch,) = patches(tokens.reconcile("x/robot", NOW))
     assert set(patch.body["data"]) == {"ca.crt", "namespace", "token"}
-    assert patch.body["metadata"]["annotations"] == {ACCOUNT_UID: "uid-robot"}
+    assert patch.body["metadata"]["annotations"] == {ACCOUNT_UID_ANNOTATION: "uid-robot"}
 
 
-def test_tokens_go_with_their_account(caches: Caches, tokens: TokensController) -> None:
+def test_tokens_are_deleted_with_account(caches: Caches, tokens: TokensController) -> None:
     caches.put(SECRETS, secret("left", token="dA=="))
     assert deletes(tokens.reconcile("x/default", NOW)) == ["left"]
     remade = account()
@@ -142,7 +142,7 @@ def test_an_account_forgets_deleted_tokens(caches: Caches, tokens: TokensControl
     tokens.watch(lambda key: None)
     caches.put(ACCOUNTS, account("robot"))
     one = secret("token")
-    one["metadata"]["annotations"] = {ACCOUNT_NAME: "robot"}
+    one["metadata"]["annotations"] = {ACCOUNT_NAME_ANNOTATION: "robot"}
     caches.put(SECRETS, one)
     caches.drop(SECRETS, one)
     (patch,) = patches(tokens.reconcile("x/robot", NOW))
@@ -161,10 +161,10 @@ def test_a_new_root_certificate_reaches_old_tokens(caches: Caches, tokens: Token
 def test_the_root_certificate_is_published_and_kept(caches: Caches) -> None:
     controller = RootCaPublisher(caches.informers, "PEM")
     caches.put(NAMESPACES, {"metadata": {"name": "x"}})
-    (made,) = creates(controller.reconcile("x", NOW))
-    assert (made.body["metadata"]["name"], made.body["data"]) == (NAME, {"ca.crt": "PEM"})
-    caches.put("/api/v1/configmaps", made.body)
+    (created,) = creates(controller.reconcile("x", NOW))
+    assert (created.body["metadata"]["name"], created.body["data"]) == (CONFIG_MAP_NAME, {"ca.crt": "PEM"})
+    caches.put("/api/v1/configmaps", created.body)
     assert controller.reconcile("x", NOW).is_empty
-    caches.put("/api/v1/configmaps", {**made.body, "data": {"ca.crt": "forged", "more": "x"}})
+    caches.put("/api/v1/configmaps", {**created.body, "data": {"ca.crt": "forged", "more": "x"}})
     (patch,) = patches(controller.reconcile("x", NOW))
     assert json.dumps(patch.body["data"]) == '{"ca.crt": "PEM", "more": null}'

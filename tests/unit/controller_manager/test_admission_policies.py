@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from apimachinery import Obj
-from controller_manager.admission_policies.type_checking import named_resources, warnings
+from controller_manager.admission_policies.type_checking import expression_warnings, resources_to_check
 from kinds.admissionregistration.expressions.openapi import SchemaTypes
 
 REF = "#/components/schemas/"
@@ -43,16 +43,16 @@ RULE = {"apiGroups": ["apps"], "apiVersions": ["v1"], "resources": ["deployments
 def found(*validations: Obj, **more: Any) -> list[Obj]:
     known = SchemaTypes()
     known.add(SCHEMAS)
-    what = known.kind("apps", "v1", "Deployment")
+    what = known.type_for_kind("apps", "v1", "Deployment")
     assert what is not None
     policy = {"spec": {"matchConstraints": {"resourceRules": [RULE]}, "validations": list(validations), **more}}
-    return warnings(policy, [(("apps", "v1", "Deployment"), what)], None, known)
+    return expression_warnings(policy, [(("apps", "v1", "Deployment"), what)], None, known)
 
 
-def test_what_rules_name() -> None:
+def test_kinds_matched_by_rules() -> None:
     wild = {**RULE, "apiGroups": ["*"]}
     policy = {"spec": {"matchConstraints": {"resourceRules": [wild, RULE, {**RULE, "resources": ["*"]}]}}}
-    assert named_resources(policy) == [("apps", "v1", "deployments")]
+    assert resources_to_check(policy) == [("apps", "v1", "deployments")]
 
 
 def test_expressions_that_fit_are_not_warned_of() -> None:
@@ -66,7 +66,7 @@ def test_expressions_that_fit_are_not_warned_of() -> None:
     assert found(*({"expression": text} for text in texts)) == []
 
 
-def test_expressions_that_cannot_be_right() -> None:
+def test_expressions_with_type_errors() -> None:
     (field,) = found({"expression": "object.replicas > 1"})
     assert field == {
         "fieldRef": "spec.validations[0].expression",

@@ -9,21 +9,21 @@ import pytest
 from apimachinery import timestamps
 from controller_manager.volumes.attach_detach import (
     ATTACH_TIMEOUT_SECONDS,
+    CONTROLLER_MANAGED_ANNOTATION,
     FORCE_DETACH_SECONDS,
-    MANAGED,
     NODES,
-    OUT_OF_SERVICE,
+    OUT_OF_SERVICE_TAINT,
     AttachDetachController,
 )
 from kubeclient.contracts.volumes import ATTACHMENTS, CLAIMS, CSI_DRIVERS, VOLUMES
 from kubeclient.plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, creates, pod
-from tests.unit.controller_manager.world import PODS, World, merge
+from tests.unit.controller_manager.harness import PODS, ControllerHarness, merge
 
 UNIQUE = "kubernetes.io/csi/disk.example.com^v1"
 
 
-class Attaching(World):
+class AttachHarness(ControllerHarness):
     def __init__(self, mode: str = "ReadWriteOnce") -> None:
         super().__init__()
         self.controller = AttachDetachController(self.caches.informers)
@@ -44,7 +44,7 @@ class Attaching(World):
         self.put(
             NODES,
             {
-                "metadata": {"name": name, "annotations": {MANAGED: "true"}},
+                "metadata": {"name": name, "annotations": {CONTROLLER_MANAGED_ANNOTATION: "true"}},
                 "spec": {"taints": listed},
                 "status": {"conditions": conditions, **status},
             },
@@ -80,7 +80,7 @@ class Attaching(World):
 
 
 def test_a_volume_follows_its_pod() -> None:
-    world = Attaching()
+    world = AttachHarness()
     world.pod("one", "a")
     world.turn()
     assert (world.attachments, world.listed("a")) == ({"a": ""}, [])
@@ -101,7 +101,7 @@ def test_a_volume_follows_its_pod() -> None:
 
 def test_a_node_that_begins_to_use_a_volume_again_keeps_it() -> None:
     """As when a StatefulSet's pod comes back to its node: the caches may be behind, and it is mounted there by now."""
-    world = Attaching()
+    world = AttachHarness()
     world.pod("one", "a")
     world.turn()
     world.attach()
@@ -113,7 +113,7 @@ def test_a_node_that_begins_to_use_a_volume_again_keeps_it() -> None:
 
 
 def test_a_mounted_volume_stays_attached_although_its_object_is_deleted() -> None:
-    world = Attaching()
+    world = AttachHarness()
     world.pod("one", "a")
     world.turn()
     world.attach()
@@ -129,7 +129,7 @@ def test_a_mounted_volume_stays_attached_although_its_object_is_deleted() -> Non
 
 def test_two_nodes_never_get_a_volume_that_only_one_may_have() -> None:
     """As when two pods of a Deployment are bound at once: the nodes are worked on side by side."""
-    world = Attaching()
+    world = AttachHarness()
     world.pod("one", "a")
     world.pod("two", "b")
     for plan in [world.controller.reconcile(node, NOW) for node in ("a", "b")]:
@@ -141,7 +141,7 @@ def test_two_nodes_never_get_a_volume_that_only_one_may_have() -> None:
 
 
 def test_a_claim_that_only_names_a_volume_does_not_get_it_attached() -> None:
-    world = Attaching()
+    world = AttachHarness()
     world.put(CLAIMS, {"metadata": {"name": "thief", "namespace": "x"}, "spec": {"volumeName": "pv"}})
     volumes = [{"name": "d", "persistentVolumeClaim": {"claimName": "thief"}}]
     world.put(PODS, pod("one", node="a", phase="Pending", spec={"volumes": volumes}))
@@ -150,7 +150,7 @@ def test_a_claim_that_only_names_a_volume_does_not_get_it_attached() -> None:
 
 
 def test_a_pod_that_was_there_before_its_claim_was_bound_gets_the_volume() -> None:
-    world = Attaching()
+    world = AttachHarness()
     bound = world.objects[VOLUMES, "pv"]
     world.change(VOLUMES, "pv", claimRef=None)
     world.pod("one", "a", "Pending")
@@ -161,24 +161,26 @@ def test_a_pod_that_was_there_before_its_claim_was_bound_gets_the_volume() -> No
     assert world.attachments == {"a": ""}
 
 
-def test_pods_that_want_a_volume_of_another_node_are_told_who_has_it() -> None:
-    world = Attaching()
+def test_multi_attach_error_names_holder() -> None:
+    world = AttachHarness()
     world.pod("one", "a")
     world.turn()
     world.attach()
     world.pod("two", "b")
     world.turn()
-    told = 'Multi-Attach error for volume "pv" Volume is already used by pod(s) one'
-    assert ("FailedAttachVolume", told) in world.events
+    reported = 'Multi-Attach error for volume "pv" Volume is already used by pod(s) one'
+    assert ("FailedAttachVolume", reported) in world.events
 
 
-def test_a_driver_that_does_not_answer_is_named() -> None:
-    world = Attaching()
+def test_unresponsive_driver_is_reported() -> None:
+    world = AttachHarness()
     world.pod("one", "a")
     world.turn()
     (name,) = world.all(ATTACHMENTS)
-    made = world.objects[ATTACHMENTS, name]
-    world.put(ATTACHMENTS, {**made, "metadata": {**made["metadata"], "creationTimestamp": timestamps.format(NOW)}})
+    created = world.objects[ATTACHMENTS, name]
+    world.put(
+        ATTACHMENTS, {**created, "metadata": {**created["metadata"], "creationTimestamp": timestamps.format(NOW)}}
+    )
     assert world.step("a").requeue_after == ATTACH_TIMEOUT_SECONDS
     world.now = NOW + ATTACH_TIMEOUT_SECONDS
     world.step("a")
@@ -187,15 +189,15 @@ def test_a_driver_that_does_not_answer_is_named() -> None:
 
 
 def test_a_shared_volume_is_attached_to_several() -> None:
-    world = Attaching("ReadWriteMany")
+    world = AttachHarness("ReadWriteMany")
     world.pod("one", "a")
     world.pod("two", "b")
     world.turn()
     assert world.attachments == {"a": "", "b": ""}
 
 
-def test_what_the_driver_says_is_told() -> None:
-    world = Attaching()
+def test_driver_errors_are_reported() -> None:
+    world = AttachHarness()
     world.pod("one", "a")
     world.turn()
     world.attach(attached=False, attachError={"message": "no such disk"})
@@ -203,7 +205,7 @@ def test_what_the_driver_says_is_told() -> None:
 
 
 def test_a_driver_that_does_not_attach_is_left_alone() -> None:
-    world = Attaching()
+    world = AttachHarness()
     world.put(CSI_DRIVERS, {"metadata": {"name": "disk.example.com"}, "spec": {"attachRequired": False}})
     world.pod("one", "a")
     world.turn()
@@ -211,7 +213,7 @@ def test_a_driver_that_does_not_attach_is_left_alone() -> None:
 
 
 def test_a_driver_that_no_longer_attaches_loses_its_attachments() -> None:
-    world = Attaching()
+    world = AttachHarness()
     world.pod("one", "a", "Pending")
     world.turn()
     assert world.attachments == {"a": ""}
@@ -229,13 +231,13 @@ def test_a_driver_that_no_longer_attaches_loses_its_attachments() -> None:
         ("True", (), FORCE_DETACH_SECONDS, {"a": "True"}),
         ("Unknown", (), FORCE_DETACH_SECONDS - 1, {"a": "True"}),
         ("Unknown", (), FORCE_DETACH_SECONDS, {}),
-        ("True", (OUT_OF_SERVICE,), 0.0, {}),
+        ("True", (OUT_OF_SERVICE_TAINT,), 0.0, {}),
     ],
 )
 def test_a_node_that_is_lost_does_not_keep_a_volume_for_ever(
     ready: str, taints: tuple[str, ...], after: float, left: dict[str, str]
 ) -> None:
-    world = Attaching()
+    world = AttachHarness()
     world.pod("one", "a")
     world.turn()
     world.attach()
@@ -248,16 +250,16 @@ def test_a_node_that_is_lost_does_not_keep_a_volume_for_ever(
     assert world.attachments == left
 
 
-def test_attachments_that_others_made_are_left_alone() -> None:
-    world = Attaching()
+def test_foreign_attachments_are_untouched() -> None:
+    world = AttachHarness()
     spec = {"attacher": "a.b", "nodeName": "a", "source": {"persistentVolumeName": "pv"}}
     world.put(ATTACHMENTS, {"metadata": {"name": "mine"}, "spec": spec})
     world.turn()
     assert world.attachments == {"a": ""}
 
 
-def test_a_refused_volume_keeps_no_other_from_being_attached() -> None:
-    world = Attaching()
+def test_failed_volume_does_not_block_others() -> None:
+    world = AttachHarness()
     csi = {"driver": "disk.example.com", "volumeHandle": "v2"}
     holder = {"namespace": "x", "name": "data2", "uid": "uid-data2"}
     spec = {"csi": csi, "accessModes": ["ReadWriteOnce"], "claimRef": holder}
@@ -266,14 +268,14 @@ def test_a_refused_volume_keeps_no_other_from_being_attached() -> None:
     world.pod("p", "a", "Pending")
     volumes = [{"name": "d", "persistentVolumeClaim": {"claimName": "data2"}}]
     world.put(PODS, pod("q", node="a", phase="Pending", spec={"volumes": volumes}))
-    made = [creates(Plan(batches)) for batches in world.controller.reconcile("a", NOW).apart]
-    assert [len(one) for one in made if one] == [1, 1]
+    created = [creates(Plan(batches)) for batches in world.controller.reconcile("a", NOW).independent]
+    assert [len(one) for one in created if one] == [1, 1]
 
 
 @pytest.mark.parametrize(("state", "nodes"), [("waiting", ["b"]), ("terminated", ["b"]), ("running", ["a"])])
 def test_an_evicted_pod_on_a_lost_node_keeps_its_volume_only_if_a_container_runs(state: str, nodes: list[str]) -> None:
     """The pod stays until its node returns."""
-    world = Attaching()
+    world = AttachHarness()
     world.pod("one", "a", "Pending")
     world.turn()
     world.attach()
@@ -291,7 +293,7 @@ def test_an_evicted_pod_on_a_lost_node_keeps_its_volume_only_if_a_container_runs
 
 def test_two_nodes_do_not_get_one_disk_by_two_volumes() -> None:
     """As when a backup is restored into another namespace beside the original."""
-    world = Attaching()
+    world = AttachHarness()
     holder = {"namespace": "x", "name": "copy", "uid": "uid-copy"}
     world.put(
         VOLUMES, {"metadata": {"name": "twin"}, "spec": {**world.objects[VOLUMES, "pv"]["spec"], "claimRef": holder}}
@@ -315,7 +317,7 @@ def test_two_nodes_do_not_get_one_disk_by_two_volumes() -> None:
 )
 def test_a_deleted_node_gets_time_to_unmount(used: list[str], after: float, left: dict[str, str]) -> None:
     """Its machine may still run, and write."""
-    world = Attaching()
+    world = AttachHarness()
     world.pod("one", "a")
     world.turn()
     world.attach()
@@ -331,7 +333,7 @@ def test_a_deleted_node_gets_time_to_unmount(used: list[str], after: float, left
 
 
 def test_an_ephemeral_volume_is_attached_only_for_the_pod_that_owns_its_claim() -> None:
-    world = Attaching()
+    world = AttachHarness()
     claim: dict[str, Any] = {"metadata": {"name": "one-d", "namespace": "x"}, "spec": {"volumeName": "pv"}}
     volume = world.all(VOLUMES)["pv"]
     volume["spec"]["claimRef"] = {"namespace": "x", "name": "one-d", "uid": "uid-one-d"}

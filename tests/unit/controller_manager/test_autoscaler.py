@@ -21,9 +21,13 @@ from controller_manager.horizontalpodautoscaler.controller import (
 )
 from controller_manager.horizontalpodautoscaler.metrics_client import MetricsClient
 from controller_manager.horizontalpodautoscaler.replica_calculator import MetricUnavailableError
-from controller_manager.horizontalpodautoscaler.scaling_behavior import ReplicaBounds, ScalingHistory, next_step
-from controller_manager.horizontalpodautoscaler.views import Autoscaler, Behavior, Rules, ScalingPolicy
-from kinds.autoscaling.horizontal_pod_autoscaler.kind import horizontal_pod_autoscaler
+from controller_manager.horizontalpodautoscaler.scaling_behavior import (
+    ReplicaBounds,
+    ScalingHistory,
+    normalize_desired_replicas,
+)
+from controller_manager.horizontalpodautoscaler.views import Autoscaler, Behavior, ScalingPolicy, ScalingRules
+from kinds.autoscaling.horizontal_pod_autoscaler.kind import set_defaults
 from kubeclient.discovery import DiscoveryCache, Resource
 from kubeclient.events import EventRecorder
 from kubeclient.executor import PlanExecutor
@@ -59,8 +63,8 @@ class Cluster:
     def put(self, path: str, obj: dict[str, Any]) -> None:
         self.objects[f"{path}/{obj['metadata']['name']}"] = obj
         if obj["kind"] == "HorizontalPodAutoscaler":
-            horizontal_pod_autoscaler(obj)
-            self._informers.of(COLLECTION, Autoscaler).apply(WatchEvent("MODIFIED", json.dumps(obj).encode()))
+            set_defaults(obj)
+            self._informers.informer_for(COLLECTION, Autoscaler).apply(WatchEvent("MODIFIED", json.dumps(obj).encode()))
 
     def _handle(self, request: httpx.Request) -> httpx.Response:
         try:
@@ -125,21 +129,21 @@ def decided() -> Cluster:
             for path, obj in objects(name, case, NOW):
                 cluster.put(path, obj)
         for name in CASES:
-            assert await cluster.controller.sync(f"{NAMESPACE}/{name}", NOW) == AutoscalerSettings().period
+            assert await cluster.controller.sync(f"{NAMESPACE}/{name}", NOW) == AutoscalerSettings().sync_period
 
     asyncio.run(look())
     return cluster
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_decides_and_says_what_upstream_does(name: str) -> None:
+def test_decisions_and_messages_match_upstream(name: str) -> None:
     cluster, facts = decided(), FACTS[name]
     base = f"/apis/autoscaling/v2/namespaces/{NAMESPACE}/horizontalpodautoscalers"
     status = cluster.objects[f"{base}/{name}"]["status"]
-    said = [f"{one['type']}={one['status']} {one['reason']}: {one['message']}" for one in status["conditions"]]
+    output = [f"{one['type']}={one['status']} {one['reason']}: {one['message']}" for one in status["conditions"]]
     # Version 1.37 has one condition more after each change.
     is_changed = "SucceededRescale" in facts["conditions"][0]
-    assert said == [*facts["conditions"], *([NOT_ZEROED] if is_changed else [])]
+    assert output == [*facts["conditions"], *([NOT_ZEROED] if is_changed else [])]
     assert cluster.events[name] == facts["events"]
     deployment = cluster.objects[f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments/{name}"]
     assert deployment["spec"]["replicas"] == facts["replicas"]
@@ -177,11 +181,11 @@ UNSET = "invalid object metric source: neither a value target nor an average val
         ({"type": "AverageValue", "value": "5"}, None),
     ],
 )
-async def test_the_type_of_an_objects_target_says_which_amount_counts(target: Any, replicas: int | None) -> None:
+async def test_object_target_type_selects_value(target: Any, replicas: int | None) -> None:
     cluster, name = Cluster(), "object-value"
     case = dataclasses.replace(CASES[name], metrics=[named("Object", "hits", **target)])
-    *_, (_, deployment), _ = made = objects(name, case, NOW)
-    for path, obj in made:
+    *_, (_, deployment), _ = created = objects(name, case, NOW)
+    for path, obj in created:
         cluster.put(path, obj)
     await cluster.controller.sync(f"{NAMESPACE}/{name}", NOW)
     assert deployment["spec"]["replicas"] == (replicas or 2)
@@ -191,15 +195,15 @@ async def test_the_type_of_an_objects_target_says_which_amount_counts(target: An
 async def test_a_target_is_found_again_when_its_kind_has_another_version(monkeypatch: pytest.MonkeyPatch) -> None:
     """As after the upgrade of an operator."""
     cluster = Cluster()
-    *_, (path, autoscaler) = made = objects("up", CASES["up"], NOW)
-    for at, obj in made:
+    *_, (path, autoscaler) = created = objects("up", CASES["up"], NOW)
+    for at, obj in created:
         cluster.put(at, obj)
 
     async def earlier(client: RestClient) -> list[Resource]:
         return [Resource("apps", "v1beta1", "deployments", "Deployment", True, ())]
 
     with monkeypatch.context() as patch:
-        patch.setattr("kubeclient.discovery.resources", earlier)
+        patch.setattr("kubeclient.discovery.discover_resources", earlier)
         await cluster.controller.sync(f"{NAMESPACE}/up", NOW)
     cluster.put(path, autoscaler)
     await cluster.controller.sync(f"{NAMESPACE}/up", NOW + 15)
@@ -213,8 +217,8 @@ async def test_after_many_failures_it_still_looks_once_a_period(monkeypatch: pyt
     waits: list[float] = []
     monkeypatch.setattr(runner.queue, "add_after", lambda key, seconds: waits.append(seconds))
     for _ in range(30):
-        runner._failed(f"{NAMESPACE}/up", errors.StatusError(500, "InternalError", "failed calling webhook"))
-    assert max(waits) == AutoscalerSettings().period
+        runner._handle_error(f"{NAMESPACE}/up", errors.StatusError(500, "InternalError", "failed calling webhook"))
+    assert max(waits) == AutoscalerSettings().sync_period
 
 
 async def test_to_zero_and_back(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -224,16 +228,16 @@ async def test_to_zero_and_back(monkeypatch: pytest.MonkeyPatch) -> None:
     async def external(*about: object) -> int:
         return length * 1000
 
-    monkeypatch.setattr(MetricsClient, "external", external)
+    monkeypatch.setattr(MetricsClient, "get_external_metric", external)
     metric, at_once = named("External", "queue", averageValue="5"), {"scaleDown": {"stabilizationWindowSeconds": 0}}
-    made = dict(objects("zero", Case([], [metric], replicas=2, least=0, behavior=at_once), NOW))
-    for path, obj in made.items():
+    created = dict(objects("zero", Case([], [metric], replicas=2, least=0, behavior=at_once), NOW))
+    for path, obj in created.items():
         cluster.put(path, obj)
-    *_, deployment, autoscaler = made.values()
+    *_, deployment, autoscaler = created.values()
     autoscaler["metadata"]["generation"] = 3
 
     async def look() -> int:
-        cluster.put(list(made)[-1], autoscaler)
+        cluster.put(list(created)[-1], autoscaler)
         await cluster.controller.sync(f"{NAMESPACE}/zero", NOW)
         return int(deployment["spec"]["replicas"])
 
@@ -246,10 +250,10 @@ async def test_to_zero_and_back(monkeypatch: pytest.MonkeyPatch) -> None:
     assert await look() == 0, "what people have stopped stays so"
 
 
-async def test_an_autoscaler_that_is_made_again_does_not_follow_what_the_deleted_one_wanted() -> None:
+async def test_recreated_hpa_drops_old_recommendations() -> None:
     cluster = Cluster()
-    *_, (_, deployment), (path, first) = made = objects("up", Case([Pod(80), Pod(80)], [cpu(20)], most=2), NOW)
-    for at, obj in made:
+    *_, (_, deployment), (path, first) = created = objects("up", Case([Pod(80), Pod(80)], [cpu(20)], most=2), NOW)
+    for at, obj in created:
         cluster.put(at, obj)
     await cluster.controller.sync(f"{NAMESPACE}/up", NOW)
     _, second = objects("up", Case([], [cpu(80)]), NOW)[-1]
@@ -262,9 +266,9 @@ def sizes(wanted: list[int], behavior: Behavior | None, every: float = 15.0, cur
     """The size after each sync, when the metrics ask for these sizes one after the other."""
     history, now, found = ScalingHistory([(NOW, current)]), NOW, []
     for one in wanted:
-        step = next_step(current, one, ReplicaBounds(1, 100), behavior, 300.0, history, now)
+        step = normalize_desired_replicas(current, one, ReplicaBounds(1, 100), behavior, 300.0, history, now)
         if step.replicas != current and behavior is not None:
-            history.scaled(current, step.replicas, now)
+            history.record_scale_event(current, step.replicas, now)
         current = step.replicas
         found.append(current)
         now += every
@@ -276,23 +280,23 @@ def test_without_a_behavior_it_doubles_and_shrinks_after_five_minutes() -> None:
     assert sizes([1] * 22, None, current=9) == [9] * 21 + [1]
 
 
-def test_policies_count_what_was_changed_within_their_period() -> None:
-    up = Rules(0, "Max", [ScalingPolicy("Pods", 2, 60)])
-    assert sizes([50] * 9, Behavior(up, Rules())) == [3, 3, 3, 3, 5, 5, 5, 5, 7]
-    down = Rules(0, "Max", [ScalingPolicy("Percent", 50, 30)])
-    assert sizes([1] * 6, Behavior(Rules(), down), current=16) == [8, 8, 4, 4, 2, 2]
+def test_policies_count_changes_within_period() -> None:
+    up = ScalingRules(0, "Max", [ScalingPolicy("Pods", 2, 60)])
+    assert sizes([50] * 9, Behavior(up, ScalingRules())) == [3, 3, 3, 3, 5, 5, 5, 5, 7]
+    down = ScalingRules(0, "Max", [ScalingPolicy("Percent", 50, 30)])
+    assert sizes([1] * 6, Behavior(ScalingRules(), down), current=16) == [8, 8, 4, 4, 2, 2]
 
 
 def test_windows_take_the_size_that_moves_least() -> None:
-    up = Rules(30, "Max", [ScalingPolicy("Pods", 100, 15)])
-    down = Rules(30, "Max", [ScalingPolicy("Pods", 100, 15)])
+    up = ScalingRules(30, "Max", [ScalingPolicy("Pods", 100, 15)])
+    down = ScalingRules(30, "Max", [ScalingPolicy("Pods", 100, 15)])
     assert sizes([5, 9, 7, 9, 2, 3, 4, 1], Behavior(up, down)) == [1, 1, 7, 7, 7, 3, 3, 3]
 
 
 def test_without_a_metrics_server_the_reason_is_the_one_that_people_search_for() -> None:
-    answer = httpx.Response(404, text="404 page not found\n")
-    client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(lambda request: answer))
+    response = httpx.Response(404, text="404 page not found\n")
+    client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(lambda request: response))
     with pytest.raises(
         MetricUnavailableError, match=r"the server could not find the requested resource \(get pods.metrics.k8s.io\)$"
     ):
-        asyncio.run(MetricsClient(client, DiscoveryCache(client)).resource("default", "app=web", "cpu", ""))
+        asyncio.run(MetricsClient(client, DiscoveryCache(client)).get_resource_metric("default", "app=web", "cpu", ""))

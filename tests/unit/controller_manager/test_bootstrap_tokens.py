@@ -61,7 +61,7 @@ def test_expired_tokens_are_removed(body: dict[str, Any], goes: bool) -> None:
     assert deletes(plan) == (["bootstrap-token-aaaaaa"] if goes else [])
 
 
-def test_a_token_is_looked_at_again_when_it_ends() -> None:
+def test_token_is_requeued_at_expiry() -> None:
     caches = Caches()
     caches.put("/api/v1/secrets", secret("aaaaaa", timestamps.format(NOW + 60)))
     assert TokenCleaner(caches.informers).reconcile("kube-system/bootstrap-token-aaaaaa", NOW).requeue_after == 60
@@ -101,4 +101,4 @@ def test_both_run_only_when_they_are_named() -> None:
     both = {"bootstrap-signer-controller", "token-cleaner-controller"}
     assert not both & set(catalog.enabled_controllers(("*",)))
     assert both <= set(catalog.enabled_controllers(("*", *both)))
-    assert len(catalog.enabled_controllers(("*", *both))) == len(catalog.ENTRIES)
+    assert len(catalog.enabled_controllers(("*", *both))) == len(catalog.CONTROLLER_DESCRIPTORS)

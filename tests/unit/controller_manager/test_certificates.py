@@ -21,7 +21,7 @@ from controller_manager import catalog, options
 from controller_manager.certificates import approval
 from controller_manager.certificates.approval import ApprovalController, ServingSanValidator, approval_subresources
 from controller_manager.certificates.signing import CsrCleaner, SigningController, rejection_reason
-from controller_manager.certificates.subjects import subject_of
+from controller_manager.certificates.subjects import parse_subject
 from controller_manager.views import CertificateSigningRequest, ConfigMap
 from kubeclient.events import EventRecorder
 from kubeclient.informer import InformerFactory
@@ -67,7 +67,7 @@ def asked(found: Any) -> list[str]:
     return [subresource for subresource, _ in approval_subresources(found)]
 
 
-def test_a_node_may_ask_for_its_first_certificate_and_renew_it() -> None:
+def test_node_may_request_and_renew_certificate() -> None:
     assert asked(csr(NODE, approval.KUBELET_CLIENT_SIGNER, CLIENT)) == ["nodeclient"]
     renewal = csr(NODE, approval.KUBELET_CLIENT_SIGNER, CLIENT, "system:node:n1")
     assert asked(renewal) == ["selfnodeclient", "nodeclient"]
@@ -79,13 +79,13 @@ SYSTEM_MAPS = "/api/v1/namespaces/kube-system/configmaps"
 
 def put_config_map(caches: Caches, name: str, data: dict[str, str]) -> None:
     body = {"metadata": {"name": name, "namespace": "kube-system"}, "data": data}
-    caches.informers.of(SYSTEM_MAPS, ConfigMap, name).apply(WatchEvent("ADDED", msgspec.json.encode(body)))
+    caches.informers.informer_for(SYSTEM_MAPS, ConfigMap, name).apply(WatchEvent("ADDED", msgspec.json.encode(body)))
 
 
 def submit(caches: Caches, found: Any, **sender: Any) -> tuple[RestClient, list[Any]]:
     """Puts a request into the cache. Returns a client whose reviews allow everything, and the statuses written."""
     found, written = msgspec.structs.replace(found, spec=msgspec.structs.replace(found.spec, **sender)), []
-    requests = caches.informers.of(approval.COLLECTION, CertificateSigningRequest)
+    requests = caches.informers.informer_for(approval.COLLECTION, CertificateSigningRequest)
     requests.apply(WatchEvent("ADDED", msgspec.json.encode(found)))
 
     def respond(sent: httpx.Request) -> httpx.Response:
@@ -176,9 +176,9 @@ def test_a_node_serves_as_itself_alone(name: str, dns: list[str], ips: list[str]
     caches.put("/api/v1/endpoints", {"metadata": meta, "subsets": [{"addresses": [{"ip": "192.0.2.1"}]}]})
     reported = ("w", "kubernetes.default.svc", "10.0.0.2", "10.0.0.1", "10.96.0.1", "192.0.2.1")
     node = {"metadata": {"name": name}, "status": {"addresses": [{"address": each} for each in reported]}}
-    subject = subject_of(request(f"system:node:{name}", ["system:nodes"], dns, ips))
+    subject = parse_subject(request(f"system:node:{name}", ["system:nodes"], dns, ips))
     assert subject is not None
-    found = names.refusal(subject, node)
+    found = names.denial_reason(subject, node)
     assert found.endswith(sentence) if sentence else not found
 
 
@@ -200,7 +200,7 @@ def test_a_node_serves_as_itself_alone(name: str, dns: list[str], ips: list[str]
         ("bm90IGEgcmVxdWVzdA==", approval.KUBELET_CLIENT_SIGNER, CLIENT),
     ],
 )
-def test_nobody_else_is_even_asked_about(body: str, signer: str, usages: list[str]) -> None:
+def test_other_requesters_get_no_access_review(body: str, signer: str, usages: list[str]) -> None:
     assert asked(csr(body, signer, usages)) == []
 
 
@@ -213,7 +213,7 @@ def test_a_request_must_be_signed_by_its_own_key() -> None:
         + base64.encodebytes(bytes(der))
         + b"-----END CERTIFICATE REQUEST-----\n"
     )
-    assert subject_of(base64.b64encode(forged).decode()) is None
+    assert parse_subject(base64.b64encode(forged).decode()) is None
 
 
 @pytest.mark.parametrize(
@@ -229,17 +229,17 @@ def test_a_request_must_be_signed_by_its_own_key() -> None:
     ],
 )
 def test_each_signer_keeps_to_its_limits(found: Any, may: bool) -> None:
-    subject = subject_of(found.spec.request)
+    subject = parse_subject(found.spec.request)
     assert subject is not None
     assert (rejection_reason(found, subject) == "") is may
 
 
-def test_each_signer_may_have_an_authority_of_its_own(tmp_path: Path) -> None:
+def test_each_signer_may_have_own_ca(tmp_path: Path) -> None:
     """As upstream: a signer without its own authority then signs nothing, and a general authority excludes separate
     ones.
     """
     for name in ("ca", "kubelet-ca"):
-        CertificateAuthority.create(name).pair().write(tmp_path / f"{name}.crt", tmp_path / f"{name}.key")
+        CertificateAuthority.create(name).key_pair().write(tmp_path / f"{name}.crt", tmp_path / f"{name}.key")
 
     def build(**names: str) -> SigningController:
         kinds = (("cert", "crt"), ("key", "key"))
@@ -249,12 +249,12 @@ def test_each_signer_may_have_an_authority_of_its_own(tmp_path: Path) -> None:
         informers = InformerFactory(MemoryApi().client(), ManualClock())
         client, clock = MemoryApi().client(), ManualClock()
         parts = catalog.ControllerContext(values, client, informers, clock, EventRecorder(client, "", "", clock))
-        made = catalog.ENTRIES["certificatesigningrequest-signing-controller"].build(parts)
-        assert isinstance(made, SigningController)
-        return made
+        created = catalog.CONTROLLER_DESCRIPTORS["certificatesigningrequest-signing-controller"].build(parts)
+        assert isinstance(created, SigningController)
+        return created
 
-    assert set(build(cluster_signing="ca").authorities) == set(approval.SIGNERS.values())
-    own = build(cluster_signing_kubelet_serving="kubelet-ca").authorities
+    assert set(build(cluster_signing="ca").signer_cas) == set(approval.SIGNERS.values())
+    own = build(cluster_signing_kubelet_serving="kubelet-ca").signer_cas
     assert [(signer, x.certificate.subject.rfc4514_string()) for signer, x in own.items()] == [
         (approval.KUBELET_SERVING_SIGNER, "CN=kubelet-ca")
     ]
@@ -267,20 +267,22 @@ def test_old_requests_are_removed() -> None:
     controller = CsrCleaner(informers)
     created = {"name": "c", "creationTimestamp": "2027-01-15T07:00:00Z"}
     body = {"metadata": created, "spec": {"request": "", "signerName": "x"}}
-    informers.of(approval.COLLECTION, CertificateSigningRequest).apply(WatchEvent("ADDED", msgspec.json.encode(body)))
+    informers.informer_for(approval.COLLECTION, CertificateSigningRequest).apply(
+        WatchEvent("ADDED", msgspec.json.encode(body))
+    )
     now = 1_800_000_000.0  # an hour later
     assert controller.reconcile("c", now).requeue_after == pytest.approx(23 * 3600 + 1)
     assert not controller.reconcile("c", now + 23 * 3600).is_empty
 
 
-def test_an_approved_request_waits_for_whoever_signs_it_and_then_for_whoever_fetches_it() -> None:
+def test_approved_csr_is_kept_for_signing_and_retrieval() -> None:
     informers, now = InformerFactory(MemoryApi().client(), ManualClock()), 1_800_000_000.0  # an hour after the approval
     controller = CsrCleaner(informers)
     approved = {"type": "Approved", "status": "True", "lastUpdateTime": "2027-01-15T07:00:00Z"}
 
     def show(**status: str) -> None:
         body = {"metadata": {"name": "c"}, "status": {"conditions": [approved], **status}}
-        requests = informers.of(approval.COLLECTION, CertificateSigningRequest)
+        requests = informers.informer_for(approval.COLLECTION, CertificateSigningRequest)
         requests.apply(WatchEvent("MODIFIED", msgspec.json.encode(body)))
 
     show()
@@ -290,7 +292,7 @@ def test_an_approved_request_waits_for_whoever_signs_it_and_then_for_whoever_fet
     assert not controller.reconcile("c", now + 10800).is_empty
 
 
-async def test_a_certificate_says_what_was_asked_except_a_uid() -> None:
+async def test_certificate_matches_request_except_uid() -> None:
     """For which anybody could ask, and be taken for somebody else."""
     named = [(NameOID.COUNTRY_NAME, "DE"), (NameOID.ORGANIZATIONAL_UNIT_NAME, "unit"), (NameOID.COMMON_NAME, "ann")]
     subject = x509.Name([x509.NameAttribute(*one) for one in (*named, (UID_OID, "7"))])
@@ -300,15 +302,15 @@ async def test_a_certificate_says_what_was_asked_except_a_uid() -> None:
         x509.UniformResourceIdentifier("spiffe://a"),
     ]
     builder = x509.CertificateSigningRequestBuilder().subject_name(subject)
-    asked = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
-    signed = asked.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
+    requested = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
+    signed = requested.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
     body = base64.b64encode(signed.public_bytes(serialization.Encoding.PEM)).decode()
     signer, approved = approval.SIGNERS["legacy-unknown"], {"conditions": [{"type": "Approved", "status": "True"}]}
-    wanted = csr(body, signer, ["signing", "key agreement", "code signing", "ipsec user"], status=approved)
-    api, informers, stored = MemoryApi(), Caches().informers, msgspec.json.encode(wanted)
+    expected = csr(body, signer, ["signing", "key agreement", "code signing", "ipsec user"], status=approved)
+    api, informers, stored = MemoryApi(), Caches().informers, msgspec.json.encode(expected)
     api.put(f"{approval.COLLECTION}/c", json.loads(stored))
     controller = SigningController(informers, api.client(), {signer: CertificateAuthority.create("ca")}, 3600)
-    informers.of(approval.COLLECTION, CertificateSigningRequest).apply(WatchEvent("ADDED", stored))
+    informers.informer_for(approval.COLLECTION, CertificateSigningRequest).apply(WatchEvent("ADDED", stored))
     await controller.sync("c", 0.0)
     pem = base64.b64decode(api.objects[f"{approval.COLLECTION}/c"]["status"]["certificate"])
     found = x509.load_pem_x509_certificate(pem)
@@ -327,23 +329,23 @@ def test_a_request_with_two_common_names_is_for_nobodys_certificate() -> None:
     signed = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
     body = base64.b64encode(signed.public_bytes(serialization.Encoding.PEM)).decode()
     assert asked(csr(body, approval.KUBELET_CLIENT_SIGNER, CLIENT)) == []
-    assert subject_of(body) is None
+    assert parse_subject(body) is None
 
 
 def test_a_host_name_that_no_certificate_can_have_makes_a_request_invalid() -> None:
     names = x509.UnrecognizedExtension(x509.SubjectAlternativeName.oid, b"\x30\x06\x82\x04" + "ä.x".encode())
     builder = x509.CertificateSigningRequestBuilder().subject_name(subject_name("ann"))
     signed = builder.add_extension(names, critical=False).sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
-    assert subject_of(base64.b64encode(signed.public_bytes(serialization.Encoding.PEM)).decode()) is None
+    assert parse_subject(base64.b64encode(signed.public_bytes(serialization.Encoding.PEM)).decode()) is None
 
 
-def test_keys_of_a_kind_that_clients_can_use_are_certified_and_others_refused() -> None:
+def test_only_usable_key_types_are_signed() -> None:
     key = ed25519.Ed25519PrivateKey.generate()
-    subject = subject_of(request_with(key))
+    subject = parse_subject(request_with(key))
     assert subject is not None
     pem = CertificateAuthority.create("ca").sign(key.public_key(), subject_name(subject.name))
     assert x509.load_pem_x509_certificate(pem).public_key() == key.public_key()
-    assert subject_of(request_with(ed448.Ed448PrivateKey.generate())) is None
+    assert parse_subject(request_with(ed448.Ed448PrivateKey.generate())) is None
 
 
 @pytest.mark.parametrize("is_approved", [False, True])
@@ -365,7 +367,9 @@ async def test_a_decision_is_not_written_into_a_later_request_of_the_same_name(i
         informers, client, {approval.KUBELET_CLIENT_SIGNER: CertificateAuthority.create("ca")}, 3600
     )
     controller = signing if is_approved else ApprovalController(informers, client)
-    informers.of(approval.COLLECTION, CertificateSigningRequest).apply(WatchEvent("ADDED", msgspec.json.encode(judged)))
+    informers.informer_for(approval.COLLECTION, CertificateSigningRequest).apply(
+        WatchEvent("ADDED", msgspec.json.encode(judged))
+    )
     with pytest.raises(StatusError, match="has been modified"):
         await controller.sync("c", 0.0)
 
@@ -376,7 +380,7 @@ async def test_a_serving_request_is_left_to_people_if_its_node_is_missing_but_no
     body = request("system:node:n1", ["system:nodes"], ["n1"])
     found = csr(body, approval.KUBELET_SERVING_SIGNER, SERVING, "system:node:n1")
     event = WatchEvent("ADDED", msgspec.json.encode(found))
-    caches.informers.of(approval.COLLECTION, CertificateSigningRequest).apply(event)
+    caches.informers.informer_for(approval.COLLECTION, CertificateSigningRequest).apply(event)
     assert await controller.sync("c", approval.SERVING_TIMEOUT_SECONDS) is None
     api.refuse.append(StatusError(500, "InternalError", "the store does not answer"))
     with pytest.raises(StatusError, match="the store does not answer"):  # so the runner tries again

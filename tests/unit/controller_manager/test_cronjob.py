@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from controller_manager import options
-from controller_manager.catalog import ControllerManager, control
-from controller_manager.cronjob.controller import SCHEDULED, CronJobController
+from controller_manager.catalog import ControllerManager, run_controllers
+from controller_manager.cronjob.controller import SCHEDULED_TIMESTAMP_ANNOTATION, CronJobController
 from tests.manual_clock import ManualClock
 from tests.unit.controller_manager.caches import NOW, THEN, creates, deletes, events, owner
-from tests.unit.controller_manager.world import World
+from tests.unit.controller_manager.harness import ControllerHarness
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 CRONS = "/apis/batch/v1/cronjobs"
@@ -20,7 +20,7 @@ KEY = "x/report"
 HOUR = 3600.0
 
 
-class Crons(World):
+class CronJobHarness(ControllerHarness):
     def __init__(self, **spec: Any) -> None:
         super().__init__()
         self.controller = CronJobController(self.caches.informers)
@@ -44,15 +44,15 @@ class Crons(World):
             self.step(KEY)
 
 
-def test_a_job_is_made_for_the_moment_it_is_due() -> None:
-    crons = Crons()
+def test_job_is_created_when_due() -> None:
+    crons = CronJobHarness()
     plan = crons.step(KEY)
     assert plan.requeue_after == pytest.approx(HOUR + 0.1)
-    (made,) = creates(plan)
-    assert made.body["metadata"]["name"] == f"report-{int(NOW) // 60}"
-    assert made.body["metadata"]["labels"] == {"a": "b"}
-    assert made.body["metadata"]["annotations"] == {SCHEDULED: "2027-01-15T08:00:00Z"}
-    assert made.body["metadata"]["ownerReferences"] == [owner("CronJob", "report", "batch/v1")]
+    (created,) = creates(plan)
+    assert created.body["metadata"]["name"] == f"report-{int(NOW) // 60}"
+    assert created.body["metadata"]["labels"] == {"a": "b"}
+    assert created.body["metadata"]["annotations"] == {SCHEDULED_TIMESTAMP_ANNOTATION: "2027-01-15T08:00:00Z"}
+    assert created.body["metadata"]["ownerReferences"] == [owner("CronJob", "report", "batch/v1")]
     assert crons.state["lastScheduleTime"] == "2027-01-15T08:00:00Z"
     assert not creates(crons.step(KEY)), "once"
     (active,) = crons.state["active"]
@@ -60,14 +60,14 @@ def test_a_job_is_made_for_the_moment_it_is_due() -> None:
 
 
 def test_nothing_before_the_first_moment() -> None:
-    crons = Crons(schedule="30 * * * *")
+    crons = CronJobHarness(schedule="30 * * * *")
     plan = crons.step(KEY)
     assert plan.is_empty
     assert plan.requeue_after == pytest.approx(1800.1)
 
 
-def test_an_ended_job_leaves_the_active_ones_and_is_remembered() -> None:
-    crons = Crons()
+def test_finished_job_leaves_active_list_and_is_recorded() -> None:
+    crons = CronJobHarness()
     crons.round()
     crons.finish_job(crons.made[0])
     plan = crons.step(KEY)
@@ -77,14 +77,14 @@ def test_an_ended_job_leaves_the_active_ones_and_is_remembered() -> None:
 
 
 def test_missed_moments_get_one_job_for_the_latest() -> None:
-    crons = Crons()
+    crons = CronJobHarness()
     crons.now += 5 * HOUR + 60
     crons.round()
     assert crons.made == [f"report-{int(NOW + 5 * HOUR) // 60}"]
 
 
 def test_a_moment_that_is_too_long_ago_is_left_out() -> None:
-    crons = Crons(startingDeadlineSeconds=30)
+    crons = CronJobHarness(startingDeadlineSeconds=30)
     crons.now += 60
     plan = crons.step(KEY)
     assert not creates(plan)
@@ -93,8 +93,8 @@ def test_a_moment_that_is_too_long_ago_is_left_out() -> None:
 
 
 @pytest.mark.parametrize(("policy", "made", "removed"), [("Allow", 2, 0), ("Forbid", 1, 0), ("Replace", 2, 1)])
-def test_what_happens_while_one_still_runs(policy: str, made: int, removed: int) -> None:
-    crons = Crons(concurrencyPolicy=policy)
+def test_concurrency_policy(policy: str, made: int, removed: int) -> None:
+    crons = CronJobHarness(concurrencyPolicy=policy)
     crons.round()
     crons.now += HOUR
     plan = crons.step(KEY)
@@ -103,8 +103,8 @@ def test_what_happens_while_one_still_runs(policy: str, made: int, removed: int)
     assert len(crons.state["active"]) == made - removed
 
 
-def test_forbidden_jobs_start_when_the_running_one_ended() -> None:
-    crons = Crons(concurrencyPolicy="Forbid")
+def test_forbid_starts_job_after_running_job_finishes() -> None:
+    crons = CronJobHarness(concurrencyPolicy="Forbid")
     crons.round()
     crons.now += HOUR
     crons.round()
@@ -116,7 +116,7 @@ def test_forbidden_jobs_start_when_the_running_one_ended() -> None:
 @pytest.mark.parametrize("change", [{"schedule": "30 * * * *"}, {"timeZone": "Asia/Kolkata"}])
 def test_a_new_schedule_waits_for_its_next_time(change: dict[str, str]) -> None:
     """Half past seven, or eight by a clock that is half an hour ahead, is over, but was never promised."""
-    crons = Crons()
+    crons = CronJobHarness()
     crons.controller.watch(lambda key: None)
     crons.round()
     crons.now += 45 * 60
@@ -129,7 +129,7 @@ def test_a_new_schedule_waits_for_its_next_time(change: dict[str, str]) -> None:
 
 
 def test_a_replaced_job_is_not_missed() -> None:
-    crons = Crons(concurrencyPolicy="Replace")
+    crons = CronJobHarness(concurrencyPolicy="Replace")
     crons.round()
     crons.now += HOUR
     crons.events.clear()
@@ -139,7 +139,7 @@ def test_a_replaced_job_is_not_missed() -> None:
 
 def test_a_job_that_a_user_deletes_is_active_until_it_is_gone() -> None:
     """Without that, it would be made again at once if its moment is still owed, and nothing would be left of either."""
-    crons = Crons(concurrencyPolicy="Replace")
+    crons = CronJobHarness(concurrencyPolicy="Replace")
     crons.round()
     job = crons.objects[JOBS, crons.made[0]]
     crons.put(JOBS, {**job, "metadata": {**job["metadata"], "deletionTimestamp": THEN, "finalizers": ["orphan"]}})
@@ -150,12 +150,12 @@ def test_a_job_that_a_user_deletes_is_active_until_it_is_gone() -> None:
     assert len(creates(crons.step(KEY))) == 1
 
 
-def test_a_suspended_one_makes_nothing() -> None:
-    assert Crons(suspend=True).step(KEY).is_empty
+def test_suspended_cronjob_creates_nothing() -> None:
+    assert CronJobHarness(suspend=True).step(KEY).is_empty
 
 
-def test_ended_jobs_beyond_the_limits_go_oldest_first() -> None:
-    crons = Crons(successfulJobsHistoryLimit=1, failedJobsHistoryLimit=0)
+def test_history_limits_delete_oldest_jobs() -> None:
+    crons = CronJobHarness(successfulJobsHistoryLimit=1, failedJobsHistoryLimit=0)
     for hour, end in enumerate(("Complete", "Failed", "Complete")):
         crons.now = NOW + hour * HOUR
         crons.round()
@@ -165,40 +165,40 @@ def test_ended_jobs_beyond_the_limits_go_oldest_first() -> None:
 
 
 def test_a_time_zone_moves_the_hours() -> None:
-    crons = Crons(schedule="0 9 * * *", timeZone="Europe/Berlin")  # 08:00 UTC in January
-    (made,) = creates(crons.step(KEY))
-    assert made.body["metadata"]["annotations"][SCHEDULED] == "2027-01-15T09:00:00+01:00"
+    crons = CronJobHarness(schedule="0 9 * * *", timeZone="Europe/Berlin")  # 08:00 UTC in January
+    (created,) = creates(crons.step(KEY))
+    assert created.body["metadata"]["annotations"][SCHEDULED_TIMESTAMP_ANNOTATION] == "2027-01-15T09:00:00+01:00"
 
 
-def test_what_cannot_be_read_is_told() -> None:
-    assert [r for r, _ in events(Crons(timeZone="Nowhere/Else").step(KEY))] == ["UnknownTimeZone"]
-    assert [r for r, _ in events(Crons(schedule="61 * * * *").step(KEY))] == ["UnparseableSchedule"]
+def test_unparsable_schedule_is_reported() -> None:
+    assert [r for r, _ in events(CronJobHarness(timeZone="Nowhere/Else").step(KEY))] == ["UnknownTimeZone"]
+    assert [r for r, _ in events(CronJobHarness(schedule="61 * * * *").step(KEY))] == ["UnparseableSchedule"]
 
 
-def test_a_day_that_no_calendar_has_is_told_in_upstreams_words() -> None:
-    crons = Crons(schedule="59 23 31 2 *")
-    said = "invalid schedule: 59 23 31 2 * : time difference between two schedules is less than 1 second"
+def test_impossible_date_error_matches_upstream() -> None:
+    crons = CronJobHarness(schedule="59 23 31 2 *")
+    output = "invalid schedule: 59 23 31 2 * : time difference between two schedules is less than 1 second"
     plan = crons.step(KEY)
-    assert events(plan) == [("InvalidSchedule", said)]
+    assert events(plan) == [("InvalidSchedule", output)]
     assert plan.requeue_after is None
 
 
 def test_a_zone_within_the_schedule_is_warned_of() -> None:
-    plan = Crons(schedule="TZ=Europe/Berlin 0 9 * * *").step(KEY)
+    plan = CronJobHarness(schedule="TZ=Europe/Berlin 0 9 * * *").step(KEY)
     assert events(plan)[0][0] == "UnsupportedSchedule"
     assert len(creates(plan)) == 1
 
 
-def test_too_many_missed_moments_are_told_and_the_latest_is_made_up() -> None:
-    crons = Crons(schedule="* * * * *")
+def test_too_many_missed_schedules_warn_and_run_latest() -> None:
+    crons = CronJobHarness(schedule="* * * * *")
     crons.now += 200 * 60
     plan = crons.step(KEY)
     assert [reason for reason, _ in events(plan)] == ["TooManyMissedTimes"]
     assert len(creates(plan)) == 1
 
 
-def test_a_job_that_somebody_made_by_hand_is_noticed_and_not_active() -> None:
-    crons = Crons(suspend=True)
+def test_manual_job_is_reported_and_not_active() -> None:
+    crons = CronJobHarness(suspend=True)
     meta = {"name": "manual", "namespace": "x", "ownerReferences": [owner("CronJob", "report", "batch/v1")]}
     crons.put(JOBS, {"metadata": meta, "spec": {}})
     plan = crons.step(KEY)
@@ -207,7 +207,7 @@ def test_a_job_that_somebody_made_by_hand_is_noticed_and_not_active() -> None:
 
 
 def test_an_active_job_that_went_missing_is_dropped() -> None:
-    crons = Crons()
+    crons = CronJobHarness()
     crons.round()
     crons.drop(JOBS, crons.made[0])
     plan = crons.step(KEY)
@@ -216,7 +216,7 @@ def test_an_active_job_that_went_missing_is_dropped() -> None:
 
 
 def test_a_clock_that_was_years_ahead_stops_no_schedule() -> None:
-    crons = Crons()
+    crons = CronJobHarness()
     crons.now = NOW + 5 * 365 * 24 * HOUR
     crons.round()
     crons.now = NOW + HOUR / 2
@@ -226,13 +226,13 @@ def test_a_clock_that_was_years_ahead_stops_no_schedule() -> None:
     assert len(creates(crons.step(KEY))) == 1
 
 
-async def test_a_host_that_has_slept_makes_up_for_what_it_missed_at_once() -> None:
-    api, clock, crons = MemoryApi(), ManualClock(NOW), Crons(schedule="30 12 * * *")
+async def test_missed_schedule_runs_after_host_suspend() -> None:
+    api, clock, crons = MemoryApi(), ManualClock(NOW), CronJobHarness(schedule="30 12 * * *")
     client = api.client()
     for kind, body in ((CRONS, crons.objects[CRONS, "report"]), (JOBS, {"metadata": {"name": "other"}})):
         api.put(f"{kind}/{body['metadata']['name']}", body)
     make = partial(ControllerManager, options.flags().parse(["--controllers=cronjob-controller"]), client, clock)
-    controlling = asyncio.ensure_future(control(make, clock))
+    controlling = asyncio.ensure_future(run_controllers(make, clock))
     for jobs in (0, 1):
         for _ in range(50):
             for _ in range(50):
@@ -245,7 +245,7 @@ async def test_a_host_that_has_slept_makes_up_for_what_it_missed_at_once() -> No
 
 
 def test_a_job_runs_once_although_the_status_could_not_be_written_after_its_creation() -> None:
-    crons = Crons()
+    crons = CronJobHarness()
     plan = crons.controller.reconcile(KEY, crons.now)
     crons.change(CRONS, "report", failedJobsHistoryLimit=2)  # so the write of the status has a conflict
     crons.carry_out(plan)
@@ -256,9 +256,9 @@ def test_a_job_runs_once_although_the_status_could_not_be_written_after_its_crea
     assert len(crons.made) == 1
 
 
-def test_old_jobs_go_although_the_next_one_is_refused() -> None:
+def test_history_is_pruned_despite_create_failure() -> None:
     """They may be what fills the quota."""
-    crons = Crons()
+    crons = CronJobHarness()
     crons.round()
     crons.finish_job(crons.made[0])
     crons.round()
@@ -269,9 +269,9 @@ def test_old_jobs_go_although_the_next_one_is_refused() -> None:
     assert not crons.all(JOBS)
 
 
-def test_a_time_that_somebody_sets_back_stays_while_its_job_is_active() -> None:
+def test_reset_schedule_time_is_kept_while_job_is_active() -> None:
     """As with upstream 1.36."""
-    crons = Crons()
+    crons = CronJobHarness()
     crons.round()
     earlier = {**crons.state, "lastScheduleTime": "2027-01-15T07:00:00Z"}
     crons.put(CRONS, {**crons.objects[CRONS, "report"], "status": earlier})
@@ -279,7 +279,7 @@ def test_a_time_that_somebody_sets_back_stays_while_its_job_is_active() -> None:
     assert crons.state == earlier
 
 
-def test_missed_moments_are_not_told_if_none_is_made_up() -> None:
-    crons = Crons(schedule="* 8 * * *")
+def test_missed_schedules_are_not_reported_if_none_runs() -> None:
+    crons = CronJobHarness(schedule="* 8 * * *")
     crons.now += 5 * HOUR
     assert crons.step(KEY).is_empty

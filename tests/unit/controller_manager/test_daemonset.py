@@ -7,7 +7,7 @@ import pytest
 from controller_manager.daemonset.controller import DaemonSetController
 from kubeclient.plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, condition, creates, deletes
-from tests.unit.controller_manager.world import PODS, World
+from tests.unit.controller_manager.harness import PODS, ControllerHarness
 
 SETS = "/apis/apps/v1/daemonsets"
 NODES = "/api/v1/nodes"
@@ -46,13 +46,13 @@ def node(name: str, labels: dict[str, str] | None = None, taints: list[dict[str,
     }
 
 
-class Daemons(World):
-    def __init__(self, *nodes: dict[str, Any], **wanted: Any) -> None:
+class DaemonSetHarness(ControllerHarness):
+    def __init__(self, *nodes: dict[str, Any], **expected: Any) -> None:
         super().__init__()
         self.controller = DaemonSetController(self.caches.informers)
         for each in nodes:
             self.put(NODES, each)
-        self.put(SETS, daemon_set(**wanted))
+        self.put(SETS, daemon_set(**expected))
 
     def images(self) -> list[str]:
         return sorted(pod["spec"]["containers"][0]["image"] for pod in self.pods.values())
@@ -71,13 +71,13 @@ def target(pod: dict[str, Any]) -> str:
 
 
 @pytest.fixture
-def daemons() -> Daemons:
-    world = Daemons(node("n1"), node("n2"), node("n3"))
+def daemons() -> DaemonSetHarness:
+    world = DaemonSetHarness(node("n1"), node("n2"), node("n3"))
     world.settle(KEY)
     return world
 
 
-def test_every_node_gets_one_pod_that_is_bound_by_the_nodes_name(daemons: Daemons) -> None:
+def test_every_node_gets_one_pod_that_is_bound_by_the_nodes_name(daemons: DaemonSetHarness) -> None:
     assert sorted(target(pod) for pod in daemons.pods.values()) == ["n1", "n2", "n3"]
     pod = next(iter(daemons.pods.values()))
     assert pod["metadata"]["generateName"] == "agent-"
@@ -106,7 +106,7 @@ def test_every_node_gets_one_pod_that_is_bound_by_the_nodes_name(daemons: Daemon
 
 def test_only_nodes_that_the_template_selects_and_tolerates() -> None:
     taint = [{"key": "gpu", "effect": "NoSchedule"}]
-    world = Daemons(
+    world = DaemonSetHarness(
         node("plain"), node("chosen", {"disk": "ssd"}), node("tainted", {"disk": "ssd"}, taint),
         pod_spec={"nodeSelector": {"disk": "ssd"}},
     )  # fmt: skip
@@ -114,7 +114,7 @@ def test_only_nodes_that_the_template_selects_and_tolerates() -> None:
     assert [target(pod) for pod in world.pods.values()] == ["chosen"]
 
 
-def test_an_untolerated_taint_keeps_pods_away_but_only_no_execute_drives_them_off(daemons: Daemons) -> None:
+def test_an_untolerated_taint_keeps_pods_away_but_only_no_execute_drives_them_off(daemons: DaemonSetHarness) -> None:
     daemons.put(NODES, node("n1", taints=[{"key": "k", "effect": "NoSchedule"}]))
     daemons.settle(KEY)
     assert daemons.on("n1")
@@ -124,10 +124,10 @@ def test_an_untolerated_taint_keeps_pods_away_but_only_no_execute_drives_them_of
     assert not daemons.on("n1")
 
 
-def test_daemon_pods_stay_on_silent_nodes_whatever_the_template_says() -> None:
+def test_daemon_pods_always_tolerate_unreachable_nodes() -> None:
     silent = {"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute"}
     other = {"key": "gpu", "operator": "Exists", "tolerationSeconds": 5, "effect": "NoExecute"}
-    world = Daemons(node("n1"), pod_spec={"tolerations": [{**silent, "tolerationSeconds": 30}, other]})
+    world = DaemonSetHarness(node("n1"), pod_spec={"tolerations": [{**silent, "tolerationSeconds": 30}, other]})
     world.settle(KEY)
     (pod,) = world.pods.values()
     tolerated = pod["spec"]["tolerations"]
@@ -138,14 +138,14 @@ def test_daemon_pods_stay_on_silent_nodes_whatever_the_template_says() -> None:
 def test_required_node_affinity_is_kept_and_then_replaced_by_the_name() -> None:
     terms = [{"matchExpressions": [{"key": "cores", "operator": "Gt", "values": ["3"]}]}]
     required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}
-    world = Daemons(
+    world = DaemonSetHarness(
         node("small", {"cores": "2"}), node("large", {"cores": "8"}), pod_spec={"affinity": {"nodeAffinity": required}}
     )
     world.settle(KEY)
     assert [target(pod) for pod in world.pods.values()] == ["large"]
 
 
-def test_a_new_node_gets_its_pod_and_a_waiting_pod_of_a_lost_node_goes(daemons: Daemons) -> None:
+def test_pods_follow_node_addition_and_removal(daemons: DaemonSetHarness) -> None:
     daemons.put(NODES, node("n4"))
     daemons.settle(KEY)
     assert daemons.on("n4")
@@ -155,7 +155,7 @@ def test_a_new_node_gets_its_pod_and_a_waiting_pod_of_a_lost_node_goes(daemons: 
     assert daemons.status(SETS, "agent")["desiredNumberScheduled"] == 3
 
 
-def test_a_failed_pod_is_replaced_and_the_next_one_later(daemons: Daemons) -> None:
+def test_a_failed_pod_is_replaced_and_the_next_one_later(daemons: DaemonSetHarness) -> None:
     (first,) = daemons.on("n1")
     daemons.finish(first, "Failed")
     daemons.settle(KEY)
@@ -171,7 +171,7 @@ def test_a_failed_pod_is_replaced_and_the_next_one_later(daemons: Daemons) -> No
     assert daemons.on("n1") != [second]
 
 
-def test_of_two_pods_on_a_node_the_younger_goes(daemons: Daemons) -> None:
+def test_younger_duplicate_pod_is_deleted(daemons: DaemonSetHarness) -> None:
     (first,) = daemons.on("n1")
     body = daemons.objects[PODS, first]
     twin = {**body, "metadata": {**body["metadata"], "name": "twin", "creationTimestamp": "2027-01-15T08:00:00Z"}}
@@ -179,7 +179,7 @@ def test_of_two_pods_on_a_node_the_younger_goes(daemons: Daemons) -> None:
     assert deletes(daemons.step(KEY)) == ["twin"]
 
 
-def test_a_rolling_update_replaces_one_at_a_time(daemons: Daemons) -> None:
+def test_a_rolling_update_replaces_one_at_a_time(daemons: DaemonSetHarness) -> None:
     daemons.image("v2")
     plan = daemons.step(KEY)
     assert len(deletes(plan)) == 1
@@ -191,7 +191,7 @@ def test_a_rolling_update_replaces_one_at_a_time(daemons: Daemons) -> None:
     assert sorted(r["revision"] for r in daemons.all(REVISIONS).values()) == [1, 2]
 
 
-def test_an_old_pod_that_does_not_serve_is_replaced_beyond_the_bound(daemons: Daemons) -> None:
+def test_an_old_pod_that_does_not_serve_is_replaced_beyond_the_bound(daemons: DaemonSetHarness) -> None:
     for name in list(daemons.pods):
         daemons.finish(name, "Running", ready=False)
     daemons.image("v2")
@@ -199,7 +199,7 @@ def test_an_old_pod_that_does_not_serve_is_replaced_beyond_the_bound(daemons: Da
 
 
 def test_with_surge_the_old_pod_stays_until_the_new_one_is_available() -> None:
-    world = Daemons(node("n1"), node("n2"), updateStrategy=SURGE)
+    world = DaemonSetHarness(node("n1"), node("n2"), updateStrategy=SURGE)
     world.settle(KEY)
     world.image("v2")
     plan = world.step(KEY)
@@ -215,7 +215,7 @@ SURGE = {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSur
 
 
 def test_with_surge_old_pods_leave_a_tainted_node_when_enough_others_are_available() -> None:
-    world = Daemons(node("n1"), node("n2"), updateStrategy=SURGE)
+    world = DaemonSetHarness(node("n1"), node("n2"), updateStrategy=SURGE)
     world.settle(KEY)
     world.put(NODES, node("n1", taints=[{"key": "k", "effect": "NoSchedule"}]))
     world.settle(KEY)
@@ -225,15 +225,15 @@ def test_with_surge_old_pods_leave_a_tainted_node_when_enough_others_are_availab
     assert world.images() == ["v2"], "no old one stays, or the roll-out would be a success with it"
 
 
-def test_with_surge_a_pod_has_its_successor_while_it_ends() -> None:
-    world = Daemons(node("n1"), updateStrategy=SURGE)
+def test_surge_replaces_terminating_pod() -> None:
+    world = DaemonSetHarness(node("n1"), updateStrategy=SURGE)
     world.settle(KEY)
     (body,) = world.pods.values()
     world.put(PODS, {**body, "metadata": {**body["metadata"], "deletionTimestamp": THEN}})
     assert len(creates(world.step(KEY))) == 1
 
 
-def test_on_delete_waits_for_somebody_to_delete(daemons: Daemons) -> None:
+def test_on_delete_strategy_waits_for_deletion(daemons: DaemonSetHarness) -> None:
     daemons.change(SETS, "agent", updateStrategy={"type": "OnDelete"})
     daemons.image("v2")
     daemons.settle(KEY)
@@ -243,7 +243,7 @@ def test_on_delete_waits_for_somebody_to_delete(daemons: Daemons) -> None:
     assert daemons.images() == ["v1", "v1", "v2"]
 
 
-def test_going_back_gives_the_old_revision_the_newest_number(daemons: Daemons) -> None:
+def test_going_back_gives_the_old_revision_the_newest_number(daemons: DaemonSetHarness) -> None:
     daemons.image("v2")
     daemons.settle(KEY)
     daemons.image("v1")
@@ -257,41 +257,41 @@ def test_going_back_gives_the_old_revision_the_newest_number(daemons: Daemons) -
 
 
 def test_only_a_node_that_matters_causes_work() -> None:
-    daemons = Daemons(pod_spec={"nodeSelector": {"disk": "ssd"}})
-    asked: list[str] = []
-    daemons.controller.watch(asked.append)
-    asked.clear()
+    daemons = DaemonSetHarness(pod_spec={"nodeSelector": {"disk": "ssd"}})
+    requested: list[str] = []
+    daemons.controller.watch(requested.append)
+    requested.clear()
     daemons.put(NODES, node("other"))
-    assert not asked
+    assert not requested
     daemons.put(NODES, node("other", labels={"disk": "ssd"}))
-    assert asked == [KEY]
+    assert requested == [KEY]
     daemons.drop(NODES, "other")
-    assert asked == [KEY], "its pod counts until it is deleted, too"
+    assert requested == [KEY], "its pod counts until it is deleted, too"
 
 
-def test_a_revision_that_somebody_adds_stays_until_there_is_other_work(daemons: Daemons) -> None:
-    asked: list[str] = []
-    daemons.controller.watch(asked.append)
-    asked.clear()  # it has been told of all that exist
+def test_added_revision_stays_until_next_sync(daemons: DaemonSetHarness) -> None:
+    requested: list[str] = []
+    daemons.controller.watch(requested.append)
+    requested.clear()  # it has been told of all that exist
     (revision,) = daemons.all(REVISIONS).values()
     copy = {**revision, "metadata": {**revision["metadata"], "name": "copy", "uid": "copy"}}
     daemons.put(REVISIONS, copy)
-    assert not asked
+    assert not requested
     daemons.drop(REVISIONS, "copy")
-    assert asked == [KEY]
+    assert requested == [KEY]
 
 
-def test_a_new_revision_without_an_owner_is_adopted_at_once(daemons: Daemons) -> None:
-    asked: list[str] = []
-    daemons.controller.watch(asked.append)
-    asked.clear()
+def test_a_new_revision_without_an_owner_is_adopted_at_once(daemons: DaemonSetHarness) -> None:
+    requested: list[str] = []
+    daemons.controller.watch(requested.append)
+    requested.clear()
     (revision,) = daemons.all(REVISIONS).values()
     meta = {k: v for k, v in revision["metadata"].items() if k != "ownerReferences"}
     daemons.put(REVISIONS, {**revision, "metadata": {**meta, "name": "orphan", "uid": "orphan"}})
-    assert asked == [KEY]
+    assert requested == [KEY]
 
 
-def test_a_second_revision_of_the_same_template_replaces_the_first_but_no_pods(daemons: Daemons) -> None:
+def test_a_second_revision_of_the_same_template_replaces_the_first_but_no_pods(daemons: DaemonSetHarness) -> None:
     before = sorted(daemons.pods)
     (revision,) = daemons.all(REVISIONS).values()
     labels = {**revision["metadata"]["labels"], "controller-revision-hash": "restored"}
@@ -303,7 +303,7 @@ def test_a_second_revision_of_the_same_template_replaces_the_first_but_no_pods(d
     assert {pod["metadata"]["labels"]["controller-revision-hash"] for pod in daemons.pods.values()} == {"restored"}
 
 
-def test_old_revisions_beyond_the_limit_go(daemons: Daemons) -> None:
+def test_revision_history_is_pruned(daemons: DaemonSetHarness) -> None:
     daemons.change(SETS, "agent", revisionHistoryLimit=1)
     for image in ("v2", "v3", "v4"):
         daemons.image(image)
@@ -311,19 +311,19 @@ def test_old_revisions_beyond_the_limit_go(daemons: Daemons) -> None:
     assert sorted(r["revision"] for r in daemons.all(REVISIONS).values()) == [3, 4]
 
 
-def test_one_that_is_being_deleted_does_nothing() -> None:
-    world = Daemons(node("n1"))
+def test_terminating_daemonset_is_not_reconciled() -> None:
+    world = DaemonSetHarness(node("n1"))
     body = daemon_set()
     world.put(SETS, {**body, "metadata": {**body["metadata"], "deletionTimestamp": THEN}})
     assert world.step(KEY).is_empty
 
 
-def test_one_that_is_gone_needs_nothing() -> None:
+def test_deleted_daemonset_is_ignored() -> None:
     assert DaemonSetController(Caches().informers).reconcile(KEY, NOW).is_empty
 
 
 def test_with_surge_the_next_pod_after_a_failed_one_waits_too() -> None:
-    world = Daemons(node("n1"), updateStrategy=SURGE)
+    world = DaemonSetHarness(node("n1"), updateStrategy=SURGE)
     for _ in range(10):
         world.step(KEY)
         for name in world.pods:
@@ -333,7 +333,7 @@ def test_with_surge_the_next_pod_after_a_failed_one_waits_too() -> None:
 
 def test_a_failed_pod_that_waits_for_its_deletion_holds_up_no_update() -> None:
     two = {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 2}}
-    world = Daemons(node("n1"), node("n2"), node("n3"), updateStrategy=two)
+    world = DaemonSetHarness(node("n1"), node("n2"), node("n3"), updateStrategy=two)
     world.settle(KEY)
     for _ in range(2):
         world.finish(world.on("n1")[0], "Failed")

@@ -7,7 +7,11 @@ import pytest
 
 from apimachinery import errors
 from controller_manager.deployment.controller import DeploymentController
-from controller_manager.deployment.revisions import DESIRED, MAXIMUM, REVISION
+from controller_manager.deployment.revisions import (
+    DESIRED_REPLICAS_ANNOTATION,
+    MAX_REPLICAS_ANNOTATION,
+    REVISION_ANNOTATION,
+)
 from kubeclient.plan import Create, Delete, Patch, Plan
 from tests.unit.controller_manager.caches import NOW, Caches, actions, events, status_of
 
@@ -134,12 +138,12 @@ def world() -> World:
     return found
 
 
-def test_a_new_deployment_comes_to_rest_with_all_it_wants(world: World) -> None:
+def test_new_deployment_converges(world: World) -> None:
     assert world.sizes() == {"v1": 4}
     assert (world.status["replicas"], world.status["availableReplicas"]) == (4, 4)
     assert world.condition("Available") == ("True", "MinimumReplicasAvailable")
     assert world.condition("Progressing") == ("True", "NewReplicaSetAvailable")
-    assert world.objects["deployments/web"]["metadata"]["annotations"][REVISION] == "1"
+    assert world.objects["deployments/web"]["metadata"]["annotations"][REVISION_ANNOTATION] == "1"
     assert world.events[0][0] == "ScalingReplicaSet"
 
 
@@ -155,7 +159,7 @@ def test_a_set_of_no_replicas_still_notes_the_surge() -> None:
     world.change(replicas=0)
     world.settle()
     (body,) = [b for k, b in world.objects.items() if k.startswith("replicasets/")]
-    assert body["metadata"]["annotations"][MAXIMUM] == "1"
+    assert body["metadata"]["annotations"][MAX_REPLICAS_ANNOTATION] == "1"
 
 
 def test_a_rolling_update_keeps_its_bounds_at_every_step(world: World) -> None:
@@ -165,10 +169,10 @@ def test_a_rolling_update_keeps_its_bounds_at_every_step(world: World) -> None:
     assert world.sizes() == {"v1": 0, "v2": 4}
     for sizes in world.history:
         assert 3 <= sum(sizes.values()) <= 5, sizes
-    assert world.objects["deployments/web"]["metadata"]["annotations"][REVISION] == "2"
+    assert world.objects["deployments/web"]["metadata"]["annotations"][REVISION_ANNOTATION] == "2"
 
 
-def test_unavailable_pods_of_the_old_template_go_in_a_step_of_their_own() -> None:
+def test_unavailable_old_pods_are_scaled_down_separately() -> None:
     world = World(deployment(strategy={"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 2}}))
     world.settle()
     (key,) = (key for key in world.objects if key.startswith("replicasets/"))
@@ -196,7 +200,7 @@ def test_undo_takes_the_old_set_up_again_under_a_new_number(world: World) -> Non
     world.settle()
     assert world.sizes() == {"v1": 4, "v2": 0}
     first = next(b for k, b in world.objects.items() if k.startswith("replicasets/") and b["spec"]["replicas"] == 4)
-    assert first["metadata"]["annotations"][REVISION] == "3"
+    assert first["metadata"]["annotations"][REVISION_ANNOTATION] == "3"
     assert first["metadata"]["annotations"]["deployment.kubernetes.io/revision-history"] == "1"
 
 
@@ -205,7 +209,7 @@ def test_scaling_resizes_the_current_set_and_notes_the_size(world: World) -> Non
     world.settle()
     assert world.sizes() == {"v1": 7}
     (body,) = [b for k, b in world.objects.items() if k.startswith("replicasets/")]
-    assert body["metadata"]["annotations"][DESIRED] == "7"
+    assert body["metadata"]["annotations"][DESIRED_REPLICAS_ANNOTATION] == "7"
 
 
 def test_scaling_amid_a_roll_out_is_shared_in_proportion(world: World) -> None:
@@ -220,7 +224,7 @@ def test_scaling_amid_a_roll_out_is_shared_in_proportion(world: World) -> None:
     assert after["v2"] > before["v2"]
 
 
-def test_a_half_in_proportion_goes_up_as_upstream_rounds() -> None:
+def test_proportional_scaling_rounds_half_up() -> None:
     world = World(deployment(10, strategy={"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 0}}))
     world.step()
     (key,) = (key for key in world.objects if key.startswith("replicasets/"))
@@ -275,7 +279,7 @@ def test_the_revision_is_noted_without_a_new_generation() -> None:
     assert all(path.endswith("/status") for path in written)
 
 
-def test_recreate_ends_the_old_before_it_begins_the_new() -> None:
+def test_recreate_stops_old_pods_first() -> None:
     world = World(deployment(strategy={"type": "Recreate"}))
     world.settle()
     world.history.clear()
@@ -320,18 +324,20 @@ def test_a_paused_deployment_is_tidied(world: World) -> None:
     assert world.sizes() == {"v2": 0, "v3": 4}
     world.image("v2")  # still paused: another ReplicaSet is the current one
     world.settle()
-    (current,) = [b for b in world.objects.values() if b["metadata"].get("annotations", {}).get(REVISION) == "4"][1:]
+    (current,) = [
+        b for b in world.objects.values() if b["metadata"].get("annotations", {}).get(REVISION_ANNOTATION) == "4"
+    ][1:]
     assert (current["spec"]["minReadySeconds"], current["metadata"]["annotations"]["team"]) == (7, "a")
     assert world.sizes() == {"v2": 0, "v3": 4}
     assert world.condition("Progressing") == ("Unknown", "DeploymentPaused")
 
 
 @pytest.mark.parametrize("code", [403, 500])  # by a quota, or by a webhook whose server is gone
-def test_a_replica_set_that_cannot_be_made_is_reported(code: int) -> None:
+def test_replica_set_create_failure_is_reported(code: int) -> None:
     world = World(deployment())
-    refusal = errors.forbidden("replicasets", "apps", "web-1", "exceeded quota")
-    refusal.code = code
-    world.controller.failed("x/web", refusal)
+    rejection = errors.forbidden("replicasets", "apps", "web-1", "exceeded quota")
+    rejection.code = code
+    world.controller.on_write_error("x/web", rejection)
     plan = world.controller.reconcile("x/web", NOW)
     first, create = actions(plan)[:2]
     assert isinstance(first, Patch)
@@ -339,8 +345,8 @@ def test_a_replica_set_that_cannot_be_made_is_reported(code: int) -> None:
     (mark,) = first.body["status"]["conditions"]
     assert (mark["status"], mark["reason"]) == ("False", "ReplicaSetCreateError")
     assert mark["message"].endswith('replicasets.apps "web-1" is forbidden: exceeded quota')
-    assert create.announce is not None
-    assert create.announce.failed is not None
+    assert create.events is not None
+    assert create.events.failed is not None
 
 
 def test_history_beyond_the_limit_is_removed() -> None:
@@ -362,7 +368,7 @@ def test_a_roll_out_past_its_deadline_is_reported() -> None:
     assert (progressing["status"], progressing["reason"]) == ("False", "ProgressDeadlineExceeded")
 
 
-def test_an_empty_selector_is_refused_with_an_event() -> None:
+def test_empty_selector_is_rejected_with_event() -> None:
     world = World(deployment(selector={}))
     world.step()
     assert world.events == [
@@ -374,10 +380,10 @@ def test_an_empty_selector_is_refused_with_an_event() -> None:
 def test_a_name_collides_only_when_the_set_that_has_it_is_known(is_foreign: bool) -> None:
     """If the answer to its creation was lost, the set is the Deployment's own, and the watch may be late."""
     world = World(deployment())
-    (made,) = (one.body for one in actions(world.controller.reconcile("x/web", NOW)) if isinstance(one, Create))
+    (created,) = (one.body for one in actions(world.controller.reconcile("x/web", NOW)) if isinstance(one, Create))
     if is_foreign:
-        references = [{**made["metadata"]["ownerReferences"][0], "uid": "earlier"}]
-        world.put("replicasets", merge(made, {"metadata": {"ownerReferences": references}}))
-    world.controller.failed("x/web", errors.StatusError(409, "AlreadyExists", "it exists"))
+        references = [{**created["metadata"]["ownerReferences"][0], "uid": "earlier"}]
+        world.put("replicasets", merge(created, {"metadata": {"ownerReferences": references}}))
+    world.controller.on_write_error("x/web", errors.StatusError(409, "AlreadyExists", "it exists"))
     world.step()
     assert world.objects["deployments/web"]["status"].get("collisionCount") == (1 if is_foreign else None)

@@ -9,21 +9,21 @@ from controller_manager.disruption.controller import DisruptionController
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from tests.unit.controller_manager.caches import NOW, THEN, condition, events, owner, patches, pod, status_of
-from tests.unit.controller_manager.world import PODS, World
+from tests.unit.controller_manager.harness import PODS, ControllerHarness
 
 BUDGETS = "/apis/policy/v1/poddisruptionbudgets"
 SETS = "/apis/apps/v1/replicasets"
 KEY = "x/web"
 
 
-class Budgets(World):
+class DisruptionHarness(ControllerHarness):
     def __init__(self, ready: int = 3, unready: int = 0, owned: str = "ReplicaSet", **spec: Any) -> None:
         super().__init__()
         self.controller = DisruptionController(self.caches.informers, cast(RestClient, None))
         whole = {"selector": {"matchLabels": {"app": "web"}}, **spec}
         self.put(BUDGETS, {"metadata": {"name": "web", "namespace": "x", "generation": 2}, "spec": whole})
-        wanted = {"replicas": 4, "selector": {"matchLabels": {"app": "web"}}}
-        self.put(SETS, {"metadata": {"name": "set", "namespace": "x"}, "spec": wanted})
+        expected = {"replicas": 4, "selector": {"matchLabels": {"app": "web"}}}
+        self.put(SETS, {"metadata": {"name": "set", "namespace": "x"}, "spec": expected})
         for number in range(ready + unready):
             self.put(PODS, pod(f"p{number}", owner(owned, "set") if owned else None, ready=number < ready))
 
@@ -48,26 +48,26 @@ class Budgets(World):
         ({"maxUnavailable": 10}, (3, 0, 4, 3)),
     ],
 )
-def test_the_numbers(spec: dict[str, Any], numbers: tuple[int, ...]) -> None:
-    budgets = Budgets(**spec)
+def test_pdb_status_counts(spec: dict[str, Any], numbers: tuple[int, ...]) -> None:
+    budgets = DisruptionHarness(**spec)
     budgets.settle(KEY)
     assert budgets.numbers() == numbers
     assert budgets.state["observedGeneration"] == 2
     (mark,) = budgets.state["conditions"]
-    wanted = ("True", "SufficientPods") if numbers[3] else ("False", "InsufficientPods")
-    assert (mark["type"], mark["status"], mark["reason"]) == ("DisruptionAllowed", *wanted)
+    expected = ("True", "SufficientPods") if numbers[3] else ("False", "InsufficientPods")
+    assert (mark["type"], mark["status"], mark["reason"]) == ("DisruptionAllowed", *expected)
     assert (mark["message"], mark["observedGeneration"]) == ("", 2)
 
 
 def test_pods_that_are_not_ready_or_leave_are_not_healthy() -> None:
-    budgets = Budgets(ready=2, unready=1, minAvailable=1)
+    budgets = DisruptionHarness(ready=2, unready=1, minAvailable=1)
     budgets.put(PODS, pod("leaving", owner("ReplicaSet", "set"), meta={"deletionTimestamp": THEN}))
     budgets.settle(KEY)
     assert budgets.numbers() == (2, 1, 4, 1)
 
 
 def test_the_size_of_a_deployment_counts_not_that_of_its_sets() -> None:
-    budgets = Budgets(maxUnavailable=1)
+    budgets = DisruptionHarness(maxUnavailable=1)
     deployment = {"replicas": 3, "selector": {"matchLabels": {"app": "web"}}}
     budgets.put("/apis/apps/v1/deployments", {"metadata": {"name": "top", "namespace": "x"}, "spec": deployment})
     body = budgets.objects[SETS, "set"]
@@ -77,8 +77,8 @@ def test_the_size_of_a_deployment_counts_not_that_of_its_sets() -> None:
     assert budgets.numbers() == (3, 2, 3, 1)
 
 
-def test_an_eviction_that_was_agreed_to_counts_until_the_pod_goes() -> None:
-    budgets = Budgets(minAvailable=2)
+def test_allowed_eviction_counts_until_pod_is_deleted() -> None:
+    budgets = DisruptionHarness(minAvailable=2)
     body = budgets.objects[BUDGETS, "web"]
     budgets.put(BUDGETS, {**body, "status": {"disruptedPods": {"p0": "2027-01-15T08:00:00Z"}}})
     plan = budgets.step(KEY)
@@ -91,7 +91,7 @@ def test_an_eviction_that_was_agreed_to_counts_until_the_pod_goes() -> None:
 
 @pytest.mark.parametrize("since", ["2027-01-15T07:50:00Z", None], ids=["ten minutes", "the zero time is null"])
 def test_an_eviction_that_did_not_happen_is_given_up(since: str | None) -> None:
-    budgets = Budgets(minAvailable=2)
+    budgets = DisruptionHarness(minAvailable=2)
     body = budgets.objects[BUDGETS, "web"]
     budgets.put(BUDGETS, {**body, "status": {"disruptedPods": {"p0": since}}})
     plan = budgets.step(KEY)
@@ -100,14 +100,14 @@ def test_an_eviction_that_did_not_happen_is_given_up(since: str | None) -> None:
 
 
 def test_a_budget_without_pods_allows_nothing() -> None:
-    budgets = Budgets(ready=0, minAvailable=0)
+    budgets = DisruptionHarness(ready=0, minAvailable=0)
     for _ in range(2):  # also when the numbers stay, as after the end of a pod that was not ready
         assert [reason for reason, _ in events(budgets.step(KEY))] == ["NoPods"]
     assert budgets.numbers() == (0, 0, 0, 0)
 
 
-def test_where_nobody_knows_the_size_nothing_may_go() -> None:
-    budgets = Budgets(maxUnavailable=1, owned="Job")
+def test_unknown_scale_allows_no_disruptions() -> None:
+    budgets = DisruptionHarness(maxUnavailable=1, owned="Job")
     plan = budgets.step(KEY)
     assert [reason for reason, _ in events(plan)] == ["CalculateExpectedPodCountFailed"]
     (mark,) = budgets.state["conditions"]
@@ -127,7 +127,7 @@ def test_where_nobody_knows_the_size_nothing_may_go() -> None:
         ("ReplicaSet", {"uid": "uid-set"}, (3, 3, 4, 0), ""),
     ],
 )
-async def test_other_kinds_are_asked_for_their_scale(
+async def test_other_kinds_use_scale_subresource(
     kind: str, served: dict[str, str] | None, numbers: tuple[int, ...] | None, why: str
 ) -> None:
     def answer(request: httpx.Request) -> httpx.Response:
@@ -149,7 +149,7 @@ async def test_other_kinds_are_asked_for_their_scale(
         assert request.url.path == f"/apis/example.com/v1/namespaces/x/{kind.lower()}s/set/scale"
         return httpx.Response(200, json={"metadata": served, "spec": {"replicas": 4}})
 
-    budgets = Budgets(maxUnavailable=1)
+    budgets = DisruptionHarness(maxUnavailable=1)
     client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(answer))
     budgets.controller = DisruptionController(budgets.caches.informers, client)
     for number in range(3):
@@ -163,16 +163,16 @@ async def test_other_kinds_are_asked_for_their_scale(
 
 
 def test_pods_without_a_controller_count_for_a_number_only() -> None:
-    budgets = Budgets(minAvailable=2, owned="")
+    budgets = DisruptionHarness(minAvailable=2, owned="")
     budgets.settle(KEY)
     assert budgets.numbers() == (3, 2, 3, 1)
-    budgets = Budgets(maxUnavailable=1, owned="")
+    budgets = DisruptionHarness(maxUnavailable=1, owned="")
     for _ in range(2):  # also when the numbers stay, as with one that is not ready
         assert [reason for reason, _ in events(budgets.step(KEY))] == ["UnmanagedPods"]
 
 
 def test_the_mark_of_an_eviction_that_came_to_nothing_is_taken_away() -> None:
-    budgets = Budgets(minAvailable=2)
+    budgets = DisruptionHarness(minAvailable=2)
     body = budgets.objects[PODS, "p0"]
     mark = condition("DisruptionTarget", reason="EvictionByEvictionAPI")
     budgets.put(PODS, {**body, "status": {**body["status"], "conditions": [mark]}})
@@ -184,8 +184,8 @@ def test_the_mark_of_an_eviction_that_came_to_nothing_is_taken_away() -> None:
     assert (cleared["type"], cleared["status"]) == ("DisruptionTarget", "False")
 
 
-def test_a_pod_with_two_budgets_says_so_before_somebody_drains_its_node() -> None:
-    budgets = Budgets(minAvailable=2)
+def test_pod_with_two_pdbs_gets_warning() -> None:
+    budgets = DisruptionHarness(minAvailable=2)
     keys: list[str] = []
     budgets.controller.watch(keys.append)
     budgets.put(PODS, budgets.objects[PODS, "p0"])
@@ -199,7 +199,7 @@ def test_a_pod_with_two_budgets_says_so_before_somebody_drains_its_node() -> Non
 
 
 async def test_nothing_may_be_evicted_while_a_size_cannot_be_read() -> None:
-    budgets = Budgets(maxUnavailable=2)
+    budgets = DisruptionHarness(maxUnavailable=2)
     budgets.settle(KEY)
     assert budgets.state["disruptionsAllowed"] == 1
     down = {"kind": "Status", "code": 500, "reason": "InternalError", "message": "its webhook is down"}
@@ -214,8 +214,8 @@ async def test_nothing_may_be_evicted_while_a_size_cannot_be_read() -> None:
 
 
 async def test_nothing_is_kept_for_pods_and_budgets_that_are_gone() -> None:
-    budgets = Budgets(minAvailable=2)
+    budgets = DisruptionHarness(minAvailable=2)
     for key in ("pod:x/evicted", "x/deleted"):
         await budgets.controller.prepare(key)
         budgets.step(key)
-    assert not budgets.controller._sizes
+    assert not budgets.controller._custom_scales

@@ -15,7 +15,7 @@ from controller_manager.endpointslice.mirroring import EndpointSliceMirroringCon
 from controller_manager.views import Endpoint, EndpointSlice, ObjectReference
 from skiff.cluster.addons import manifests
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, condition, creates, deletes, events, pod, replaces
-from tests.unit.controller_manager.world import World
+from tests.unit.controller_manager.harness import ControllerHarness
 
 SERVICES, PODS, SLICES = "/api/v1/services", "/api/v1/pods", "/apis/discovery.k8s.io/v1/endpointslices"
 ENDPOINTS = "/api/v1/endpoints"
@@ -41,22 +41,22 @@ def setting(*pods: dict[str, Any], **spec: Any) -> tuple[Caches, EndpointSliceCo
 def test_a_slice_lists_every_pod_with_its_state() -> None:
     ending = pod("ending", ip="10.0.0.3", meta={"deletionTimestamp": THEN})
     _, controller, _ = setting(pod("a", ip="10.0.0.1"), pod("b", ip="10.0.0.2", ready=False), ending)
-    (made,) = creates(controller.reconcile("x/web", NOW))
-    assert made.body["ports"] == [{"name": "http", "port": 8080, "protocol": "TCP"}]
-    assert made.body["metadata"]["labels"]["kubernetes.io/service-name"] == "web"
-    assert made.body["metadata"]["labels"]["team"] == "a"
-    states = {e["addresses"][0]: e["conditions"] for e in made.body["endpoints"]}
+    (created,) = creates(controller.reconcile("x/web", NOW))
+    assert created.body["ports"] == [{"name": "http", "port": 8080, "protocol": "TCP"}]
+    assert created.body["metadata"]["labels"]["kubernetes.io/service-name"] == "web"
+    assert created.body["metadata"]["labels"]["team"] == "a"
+    states = {e["addresses"][0]: e["conditions"] for e in created.body["endpoints"]}
     assert states["10.0.0.1"] == {"ready": True, "serving": True, "terminating": False}
     assert states["10.0.0.2"] == {"ready": False, "serving": False, "terminating": False}
     assert states["10.0.0.3"] == {"ready": False, "serving": True, "terminating": True}
-    first = made.body["endpoints"][0]
+    first = created.body["endpoints"][0]
     assert (first["zone"], first["nodeName"], first["targetRef"]["name"]) == ("east", "n1", "a")
 
 
-def test_ended_pods_and_pods_without_address_are_not_listed() -> None:
+def test_terminated_and_addressless_pods_are_omitted() -> None:
     _, controller, _ = setting(pod("done", phase="Succeeded"), pod("new", ip=""))
-    (made,) = creates(controller.reconcile("x/web", NOW))
-    assert made.body["endpoints"] == [], "an empty slice says that the Service is known"
+    (created,) = creates(controller.reconcile("x/web", NOW))
+    assert created.body["endpoints"] == [], "an empty slice says that the Service is known"
 
 
 def test_pods_whose_named_port_differs_get_slices_of_their_own() -> None:
@@ -64,14 +64,14 @@ def test_pods_whose_named_port_differs_get_slices_of_their_own() -> None:
         "b", ip="10.0.0.2", spec={"containers": [{"name": "c", "ports": [{"name": "http", "containerPort": 9}]}]}
     )
     _, controller, _ = setting(pod("a"), other)
-    ports = {made.body["ports"][0]["port"] for made in creates(controller.reconcile("x/web", NOW))}
+    ports = {created.body["ports"][0]["port"] for created in creates(controller.reconcile("x/web", NOW))}
     assert ports == {8080, 9}
 
 
 def test_nothing_is_written_twice_and_a_change_rewrites_one_slice() -> None:
     caches, controller, _ = setting(pod("a", ip="10.0.0.1"))
-    (made,) = creates(controller.reconcile("x/web", NOW))
-    stored = {**made.body, "metadata": {**made.body["metadata"], "name": "web-abcde"}}
+    (created,) = creates(controller.reconcile("x/web", NOW))
+    stored = {**created.body, "metadata": {**created.body["metadata"], "name": "web-abcde"}}
     caches.put(SLICES, stored)
     assert controller.reconcile("x/web", NOW).is_empty
     caches.put(PODS, pod("b", ip="10.0.0.2"))
@@ -82,10 +82,10 @@ def test_nothing_is_written_twice_and_a_change_rewrites_one_slice() -> None:
     assert not creates(plan)
 
 
-def test_the_first_pod_is_put_into_the_slice_that_said_there_was_none() -> None:
+def test_first_pod_reuses_placeholder_slice() -> None:
     caches, controller, _ = setting()
-    (made,) = creates(controller.reconcile("x/web", NOW))
-    caches.put(SLICES, {**made.body, "metadata": {**made.body["metadata"], "name": "web-abcde"}})
+    (created,) = creates(controller.reconcile("x/web", NOW))
+    caches.put(SLICES, {**created.body, "metadata": {**created.body["metadata"], "name": "web-abcde"}})
     caches.put(PODS, pod("a", ip="10.0.0.1"))
     plan = controller.reconcile("x/web", NOW)
     (changed,) = replaces(plan)
@@ -98,8 +98,8 @@ def test_the_first_pod_is_put_into_the_slice_that_said_there_was_none() -> None:
 
 def test_a_changed_label_of_the_service_is_passed_on() -> None:
     caches, controller, _ = setting(pod("a"))
-    (made,) = creates(controller.reconcile("x/web", NOW))
-    caches.put(SLICES, {**made.body, "metadata": {**made.body["metadata"], "name": "web-abcde"}})
+    (created,) = creates(controller.reconcile("x/web", NOW))
+    caches.put(SLICES, {**created.body, "metadata": {**created.body["metadata"], "name": "web-abcde"}})
     body = service()
     body["metadata"]["labels"] = {"team": "b"}
     caches.put(SERVICES, body)
@@ -107,10 +107,10 @@ def test_a_changed_label_of_the_service_is_passed_on() -> None:
     assert changed.body["metadata"]["labels"]["team"] == "b"
 
 
-def test_a_service_made_again_keeps_the_slices_of_its_forerunner() -> None:
+def test_recreated_service_keeps_old_slices() -> None:
     caches, controller, _ = setting(pod("a"))
-    (made,) = creates(controller.reconcile("x/web", NOW))
-    caches.put(SLICES, {**made.body, "metadata": {**made.body["metadata"], "name": "web-abcde"}})
+    (created,) = creates(controller.reconcile("x/web", NOW))
+    caches.put(SLICES, {**created.body, "metadata": {**created.body["metadata"], "name": "web-abcde"}})
     again = service()
     caches.put(SERVICES, {**again, "metadata": {**again["metadata"], "uid": "another"}})
     (changed,) = replaces(controller.reconcile("x/web", NOW))
@@ -128,7 +128,7 @@ def test_a_service_that_is_only_meant_to_be_deleted_in_the_foreground_gets_slice
 
 
 @pytest.mark.parametrize(("finalizer", "is_followed"), [("example.com/balancer", True), ("foregroundDeletion", False)])
-def test_a_service_that_waits_for_its_end_still_leads_to_its_pods(finalizer: str, is_followed: bool) -> None:
+def test_terminating_service_keeps_endpoints(finalizer: str, is_followed: bool) -> None:
     caches, controller, older = setting(pod("a"))
     waiting = service()
     waiting["metadata"] |= {"deletionTimestamp": THEN, "finalizers": [finalizer]}
@@ -149,33 +149,33 @@ def test_a_service_that_waits_for_its_end_still_leads_to_its_pods(finalizer: str
 def test_the_wanted_distribution_of_traffic_becomes_hints(distribution: str, hints: Any) -> None:
     waiting = pod("b", ip="10.0.0.2", ready=False)
     _, controller, _ = setting(pod("a", ip="10.0.0.1"), waiting, trafficDistribution=distribution)
-    (made,) = creates(controller.reconcile("x/web", NOW))
-    assert [e.get("hints") for e in made.body["endpoints"]] == [hints, None]
+    (created,) = creates(controller.reconcile("x/web", NOW))
+    assert [e.get("hints") for e in created.body["endpoints"]] == [hints, None]
 
 
 def test_a_pod_without_the_named_port_still_has_an_address() -> None:
     """The members of a StatefulSet find each other by DNS, whatever ports they declare."""
     _, controller, older = setting(pod("a", spec={"containers": [{"name": "c"}]}), clusterIP="None")
-    (made,) = creates(controller.reconcile("x/web", NOW))
-    assert [(e["addresses"], made.body["ports"]) for e in made.body["endpoints"]] == [(["10.0.0.1"], [])]
+    (created,) = creates(controller.reconcile("x/web", NOW))
+    assert [(e["addresses"], created.body["ports"]) for e in created.body["endpoints"]] == [(["10.0.0.1"], [])]
     assert creates(older.reconcile("x/web", NOW))[0].body["subsets"] == []
 
 
 def test_pods_of_a_node_that_is_not_there_are_no_endpoints_until_it_comes() -> None:
     caches, controller, _ = setting(pod("a", node="late"))
-    asked: list[str] = []
-    controller.watch(asked.append)
+    requested: list[str] = []
+    controller.watch(requested.append)
     plan = controller.reconcile("x/web", NOW)
     assert creates(plan)[0].body["endpoints"] == []
     ((reason, message),) = events(plan)
     assert (reason, message.rpartition(": ")[2]) == ("FailedToUpdateEndpointSlices", "Node late Not Found")
-    asked.clear()
+    requested.clear()
     caches.put("/api/v1/nodes", {"metadata": {"name": "late"}})
-    assert asked == ["x/web"]
+    assert requested == ["x/web"]
     assert len(creates(controller.reconcile("x/web", NOW))[0].body["endpoints"]) == 1
 
 
-class Zones(World):
+class Zones(ControllerHarness):
     """A Service with `topology-mode: Auto`, and nodes in three zones."""
 
     def __init__(self, **cpus: str) -> None:
@@ -255,9 +255,9 @@ def endpoint(number: int) -> Endpoint:
     return Endpoint([f"10.0.{number // 250}.{number % 250}"], targetRef=ObjectReference(uid=str(number)))
 
 
-def test_slices_are_filled_to_a_hundred_and_kept_when_others_go() -> None:
+def test_slices_hold_hundred_endpoints_without_rebalancing() -> None:
     group = ("IPv4", ())
-    layout = slices.lay_out({group: [endpoint(n) for n in range(250)]}, [])
+    layout = slices.distribute_endpoints({group: [endpoint(n) for n in range(250)]}, [])
     assert [len(endpoints) for _, endpoints in layout.created] == [100, 100, 50]
     existing = [
         msgspec.convert(
@@ -267,23 +267,23 @@ def test_slices_are_filled_to_a_hundred_and_kept_when_others_go() -> None:
         for n, (_, endpoints) in enumerate(layout.created)
     ]
     fewer = [endpoint(n) for n in range(250) if n != 7]
-    layout = slices.lay_out({group: fewer}, existing)
+    layout = slices.distribute_endpoints({group: fewer}, existing)
     assert [found.metadata.name for found, _ in layout.changed] == ["s0"]
     more = [*fewer, endpoint(300)]
-    layout = slices.lay_out({group: more}, existing)
+    layout = slices.distribute_endpoints({group: more}, existing)
     assert [found.metadata.name for found, _ in layout.changed] == ["s0"], "the slice that changes anyway takes it"
     assert not layout.created
 
 
-def test_endpoints_tell_ready_from_unready_and_leave_ending_pods_out() -> None:
+def test_endpoints_split_by_readiness_and_omit_terminating_pods() -> None:
     ending = pod("ending", ip="10.0.0.3", meta={"deletionTimestamp": THEN})
     caches, _, controller = setting(pod("a", ip="10.0.0.1"), pod("b", ip="10.0.0.2", ready=False), ending)
-    (made,) = creates(controller.reconcile("x/web", NOW))
-    (subset,) = made.body["subsets"]
+    (created,) = creates(controller.reconcile("x/web", NOW))
+    (subset,) = created.body["subsets"]
     assert [a["ip"] for a in subset["addresses"]] == ["10.0.0.1"]
     assert [a["ip"] for a in subset["notReadyAddresses"]] == ["10.0.0.2"]
     assert subset["ports"] == [{"name": "http", "port": 8080, "protocol": "TCP"}]
-    caches.put(ENDPOINTS, made.body)
+    caches.put(ENDPOINTS, created.body)
     assert controller.reconcile("x/web", NOW).is_empty
     caches.drop(SERVICES, service())
     assert deletes(controller.reconcile("x/web", NOW)) == ["web"]
@@ -293,31 +293,31 @@ def test_each_port_is_listed_with_all_pods_that_have_it() -> None:
     more = {"containers": [{"name": "c", "ports": [{"name": name, "containerPort": 8080} for name in ("http", "x")]}]}
     ports = [{"name": name, "port": 80, "protocol": "TCP", "targetPort": name} for name in ("http", "x")]
     _, _, controller = setting(pod("a", ip="10.0.0.1"), pod("b", ip="10.0.0.2", spec=more), ports=ports)
-    (made,) = creates(controller.reconcile("x/web", NOW))
-    listed = {one["ports"][0]["name"]: [a["ip"] for a in one["addresses"]] for one in made.body["subsets"]}
+    (created,) = creates(controller.reconcile("x/web", NOW))
+    listed = {one["ports"][0]["name"]: [a["ip"] for a in one["addresses"]] for one in created.body["subsets"]}
     assert listed == {"http": ["10.0.0.1", "10.0.0.2"], "x": ["10.0.0.2"]}
 
 
 def test_of_too_many_endpoints_the_ready_ones_stay(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("controller_manager.endpointslice.endpoints.MAX_ADDRESSES", 1)
     _, _, controller = setting(pod("a", ip="10.0.0.1", ready=False), pod("b", ip="10.0.0.2"))
-    (made,) = creates(controller.reconcile("x/web", NOW))
-    assert [(one.get("notReadyAddresses"), one["addresses"][0]["ip"]) for one in made.body["subsets"]] == [
+    (created,) = creates(controller.reconcile("x/web", NOW))
+    assert [(one.get("notReadyAddresses"), one["addresses"][0]["ip"]) for one in created.body["subsets"]] == [
         (None, "10.0.0.2")
     ]
-    assert made.body["metadata"]["annotations"]["endpoints.kubernetes.io/over-capacity"] == "truncated"
+    assert created.body["metadata"]["annotations"]["endpoints.kubernetes.io/over-capacity"] == "truncated"
 
 
 def test_a_service_that_publishes_unready_addresses_lists_them_as_ready() -> None:
     _, slice_controller, controller = setting(pod("a", ready=False), publishNotReadyAddresses=True)
-    (made,) = creates(controller.reconcile("x/web", NOW))
-    assert [a["ip"] for a in made.body["subsets"][0]["addresses"]] == ["10.0.0.1"]
-    (made,) = creates(slice_controller.reconcile("x/web", NOW))
-    assert made.body["endpoints"][0]["conditions"]["ready"] is True
+    (created,) = creates(controller.reconcile("x/web", NOW))
+    assert [a["ip"] for a in created.body["subsets"][0]["addresses"]] == ["10.0.0.1"]
+    (created,) = creates(slice_controller.reconcile("x/web", NOW))
+    assert created.body["endpoints"][0]["conditions"]["ready"] is True
 
 
 @pytest.mark.parametrize("spec", [{"selector": None}, {"type": "ExternalName", "externalName": "example.com"}])
-def test_services_without_selector_or_pods_are_somebody_elses(spec: dict[str, Any]) -> None:
+def test_services_without_selector_or_pods_are_skipped(spec: dict[str, Any]) -> None:
     _, slice_controller, controller = setting(pod("a"), **spec)
     assert slice_controller.reconcile("x/web", NOW).is_empty
     assert controller.reconcile("x/web", NOW).is_empty
@@ -326,7 +326,7 @@ def test_services_without_selector_or_pods_are_somebody_elses(spec: dict[str, An
 # The nodes' DNS servers
 
 
-DNS_SERVICE = manifests.part("dns", dns_ip="10.96.0.10", dns=10053, dns_metrics=9153)[0][1]
+DNS_SERVICE = manifests.load_section("dns", dns_ip="10.96.0.10", dns=10053, dns_metrics=9153)[0][1]
 
 
 def dns_node(name: str, address: str, ready: str = "True") -> dict[str, Any]:
@@ -345,30 +345,30 @@ def dns_setting() -> tuple[Caches, HostEndpointsController]:
     return caches, controller
 
 
-def test_endpoints_that_a_user_made_go_with_their_service() -> None:
+def test_manual_endpoints_are_deleted_with_service() -> None:
     caches = Caches()
     controller = EndpointsController(caches.informers)
     controller.watch(lambda _: None)
-    made = caches.put("/api/v1/endpoints", {"metadata": {"name": "manual", "namespace": "x"}})
+    created = caches.put("/api/v1/endpoints", {"metadata": {"name": "manual", "namespace": "x"}})
     assert controller.reconcile("x/manual", NOW).is_empty, "perhaps the Service comes later"
     service = caches.put("/api/v1/services", {"metadata": {"name": "manual", "namespace": "x"}, "spec": {}})
     assert controller.reconcile("x/manual", NOW).is_empty
     caches.drop("/api/v1/services", service)
     assert deletes(controller.reconcile("x/manual", NOW)) == ["manual"]
-    caches.drop("/api/v1/endpoints", made)
+    caches.drop("/api/v1/endpoints", created)
     assert controller.reconcile("x/manual", NOW).is_empty
-    caches.put("/api/v1/endpoints", made)
+    caches.put("/api/v1/endpoints", created)
     assert controller.reconcile("x/manual", NOW).is_empty
 
 
-def test_each_node_answers_dns_for_its_own_pods() -> None:
+def test_each_node_serves_dns_for_own_pods() -> None:
     caches, controller = dns_setting()
-    (made,) = creates(controller.reconcile("n1/kube-dns", NOW))
-    assert made.body["metadata"]["name"] == "kube-dns-n1"
-    (endpoint,) = made.body["endpoints"]
+    (created,) = creates(controller.reconcile("n1/kube-dns", NOW))
+    assert created.body["metadata"]["name"] == "kube-dns-n1"
+    (endpoint,) = created.body["endpoints"]
     assert (endpoint["addresses"], endpoint["hints"]) == (["10.0.0.1"], {"forNodes": [{"name": "n1"}]})
-    assert [port["port"] for port in made.body["ports"]] == [10053, 10053, 9153]
-    stored = caches.put(SLICES, made.body)
+    assert [port["port"] for port in created.body["ports"]] == [10053, 10053, 9153]
+    stored = caches.put(SLICES, created.body)
     assert controller.reconcile("n1/kube-dns", NOW).is_empty
     caches.put("/api/v1/nodes", dns_node("n1", "10.0.0.1", "Unknown"))
     (changed,) = replaces(controller.reconcile("n1/kube-dns", NOW))
@@ -384,12 +384,12 @@ def test_a_service_of_both_ip_families_leads_to_both_addresses_of_a_node() -> No
     caches.put("/api/v1/nodes", node)
     both = {**DNS_SERVICE, "spec": {**DNS_SERVICE["spec"], "ipFamilies": ["IPv6", "IPv4"]}}
     caches.put(SERVICES, both)
-    made = [one.body for one in creates(controller.reconcile("n1/kube-dns", NOW))]
-    assert [(one["addressType"], one["endpoints"][0]["addresses"]) for one in made] == [
+    created = [one.body for one in creates(controller.reconcile("n1/kube-dns", NOW))]
+    assert [(one["addressType"], one["endpoints"][0]["addresses"]) for one in created] == [
         ("IPv6", ["fd00::1"]),
         ("IPv4", ["10.0.0.1"]),
     ]
-    stored = [caches.put(SLICES, one)["metadata"]["name"] for one in made]
+    stored = [caches.put(SLICES, one)["metadata"]["name"] for one in created]
     assert controller.reconcile("n1/kube-dns", NOW).is_empty
     caches.put(SERVICES, DNS_SERVICE)
     assert deletes(controller.reconcile("n1/kube-dns", NOW)) == stored, "their families cannot change"
@@ -406,12 +406,12 @@ def test_the_nodes_servers_have_endpoints_of_the_older_form_too() -> None:
         (piece,) = creates(controller.reconcile(f"{name}/kube-dns", NOW))
         caches.put(SLICES, piece.body)
     assert keys[-1] == "kube-system/kube-dns"
-    (made,) = creates(endpoints.reconcile("kube-system/kube-dns", NOW))
-    (subset,) = made.body["subsets"]
+    (created,) = creates(endpoints.reconcile("kube-system/kube-dns", NOW))
+    (subset,) = created.body["subsets"]
     assert subset["addresses"] == [{"ip": "10.0.0.1", "nodeName": "n1"}]
     assert subset["notReadyAddresses"] == [{"ip": "10.0.0.2", "nodeName": "n2"}]
     assert {port["name"]: port["port"] for port in subset["ports"]} == {"dns": 10053, "dns-tcp": 10053, "metrics": 9153}
-    caches.put(ENDPOINTS, made.body)
+    caches.put(ENDPOINTS, created.body)
     assert endpoints.reconcile("kube-system/kube-dns", NOW).is_empty
     assert mirroring.reconcile("kube-system/kube-dns", NOW).is_empty
 
@@ -427,10 +427,10 @@ def test_schedulers_are_where_apiservers_are_also_on_hosts_that_are_no_nodes() -
     caches.put(SLICES, {**apiservers, "endpoints": [{"addresses": ["10.0.0.9"]}]})
     assert "10.0.0.9/kube-scheduler" in keys
     assert controller.reconcile("n1/kube-scheduler", NOW).is_empty
-    (made,) = creates(controller.reconcile("10.0.0.9/kube-scheduler", NOW))
-    (endpoint,) = made.body["endpoints"]
+    (created,) = creates(controller.reconcile("10.0.0.9/kube-scheduler", NOW))
+    (endpoint,) = created.body["endpoints"]
     assert (endpoint["addresses"], endpoint.keys() & {"nodeName", "hints"}) == (["10.0.0.9"], set())
-    caches.put(SLICES, made.body)
+    caches.put(SLICES, created.body)
     assert controller.reconcile("10.0.0.9/kube-scheduler", NOW).is_empty
     keys.clear()
     caches.put(SLICES, {**apiservers, "endpoints": []})
@@ -440,8 +440,8 @@ def test_schedulers_are_where_apiservers_are_also_on_hosts_that_are_no_nodes() -
 
 def test_a_kube_dns_with_pods_of_its_own_is_left_to_them() -> None:
     caches, controller = dns_setting()
-    (made,) = creates(controller.reconcile("n1/kube-dns", NOW))
-    caches.put(SLICES, made.body)
+    (created,) = creates(controller.reconcile("n1/kube-dns", NOW))
+    caches.put(SLICES, created.body)
     service = DNS_SERVICE
     caches.put(SERVICES, {**service, "spec": {**service["spec"], "selector": {"k8s-app": "kube-dns"}}})
     assert deletes(controller.reconcile("n1/kube-dns", NOW)) == ["kube-dns-n1"]
@@ -451,9 +451,9 @@ def test_finalizers_and_owners_that_others_have_added_outlast_a_change_of_the_po
     caches, controller, older = setting(pod("a"))
     owners = [{"apiVersion": "v1", "kind": "ConfigMap", "name": "keeper", "uid": "uid-keeper"}]
     for collection, each, more in ((ENDPOINTS, older, {"ownerReferences": owners}), (SLICES, controller, {})):
-        (made,) = creates(each.reconcile("x/web", NOW))
-        meta = {**made.body["metadata"], "name": "web", "finalizers": ["example.com/mine"], **more}
-        caches.put(collection, {**made.body, "metadata": meta})
+        (created,) = creates(each.reconcile("x/web", NOW))
+        meta = {**created.body["metadata"], "name": "web", "finalizers": ["example.com/mine"], **more}
+        caches.put(collection, {**created.body, "metadata": meta})
     caches.put(PODS, pod("b", ip="10.0.0.2"))
     written = [one.body["metadata"] for each in (older, controller) for one in replaces(each.reconcile("x/web", NOW))]
     assert [list(meta.get("finalizers", ())) for meta in written] == [["example.com/mine"]] * 2
@@ -462,11 +462,16 @@ def test_finalizers_and_owners_that_others_have_added_outlast_a_change_of_the_po
 
 def test_a_slice_keeps_the_annotations_and_owners_that_others_have_added() -> None:
     caches, controller, _ = setting(pod("a"))
-    (made,) = creates(controller.reconcile("x/web", NOW))
+    (created,) = creates(controller.reconcile("x/web", NOW))
     keeper = {"apiVersion": "v1", "kind": "ConfigMap", "name": "keeper", "uid": "uid-keeper"}
-    owners = [keeper, *made.body["metadata"]["ownerReferences"]]
-    meta = {**made.body["metadata"], "name": "web-1", "annotations": {"example.com/a": "b"}, "ownerReferences": owners}
-    caches.put(SLICES, {**made.body, "metadata": meta})
+    owners = [keeper, *created.body["metadata"]["ownerReferences"]]
+    meta = {
+        **created.body["metadata"],
+        "name": "web-1",
+        "annotations": {"example.com/a": "b"},
+        "ownerReferences": owners,
+    }
+    caches.put(SLICES, {**created.body, "metadata": meta})
     assert controller.reconcile("x/web", NOW).is_empty
     caches.put(PODS, pod("b", ip="10.0.0.2"))
     (written,) = replaces(controller.reconcile("x/web", NOW))

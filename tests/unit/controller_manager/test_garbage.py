@@ -52,7 +52,7 @@ def meta(name: str, *owners: str, finalizers: list[str] | None = None, deleting:
     )
 
 
-def test_dependents_are_looked_at_when_their_owner_goes() -> None:
+def test_owner_deletion_enqueues_dependents() -> None:
     graph = new_graph()
     graph.observe(SETS, meta("set"))
     assert graph.observe(PODS, meta("a", "set")) == set()
@@ -86,11 +86,11 @@ def test_nothing_stays_of_a_kind_that_is_gone() -> None:
     assert graph.vertices["uid-set"].is_virtual, "only the apiserver knows whether it exists"
 
 
-def test_an_owner_that_waits_is_looked_at_when_a_dependent_goes() -> None:
+def test_dependent_deletion_enqueues_waiting_owner() -> None:
     graph = new_graph()
     graph.observe(PODS, meta("a", "set"))
     assert graph.observe(SETS, meta("set", finalizers=[FOREGROUND], deleting=True)) == {"uid-set", "uid-a"}
-    assert [v.meta.name for v in graph.blocking(graph.vertices["uid-set"])] == ["a"]
+    assert [v.meta.name for v in graph.blocking_dependents(graph.vertices["uid-set"])] == ["a"]
     assert graph.forget("uid-a") == {"uid-set"}
 
 
@@ -136,13 +136,13 @@ async def test_an_object_is_deleted_when_its_owner_does_not_exist() -> None:
     assert options["preconditions"] == {"uid": "uid-a", "resourceVersion": "5"}
 
 
-async def test_an_owner_made_again_under_the_same_name_is_not_the_owner() -> None:
+async def test_recreated_owner_is_not_the_owner() -> None:
     world = World(ghost="another-uid")
     world.graph.observe(PODS, meta("a", "ghost"))
     assert [entry[0] for entry in await world.look_at("uid-a")] == ["DELETE"]
 
 
-async def test_one_question_about_an_absent_owner_serves_all_dependents() -> None:
+async def test_absent_owner_lookup_is_cached() -> None:
     world = World()
     for name in ("a", "b"):
         world.graph.observe(PODS, meta(name, "ghost"))
@@ -150,7 +150,7 @@ async def test_one_question_about_an_absent_owner_serves_all_dependents() -> Non
     assert [entry[:2] for entry in world.asked] == [("GET", "ghost"), ("DELETE", "a"), ("DELETE", "b")]
 
 
-async def test_a_wrong_reference_does_not_harm_those_who_name_the_owner_rightly() -> None:
+async def test_invalid_reference_does_not_affect_valid_dependents() -> None:
     world = World(ghost="uid-ghost")
     wrong = OwnerReference("apps/v1", "ReplicaSet", "elsewhere", "uid-ghost")
     world.graph.observe(PODS, structs.replace(meta("a"), ownerReferences=[wrong]))
@@ -169,7 +169,7 @@ async def test_a_wrong_reference_does_not_harm_those_who_name_the_owner_rightly(
         (PODS, "x", {"kind": "Widget"}, []),
     ],
 )
-async def test_what_goes_with_an_owner(
+async def test_cascading_deletion(
     collection: str, namespace: str, reference: dict[str, str], done: list[str], was_seen: bool
 ) -> None:
     world = World()
@@ -192,25 +192,25 @@ async def test_what_goes_with_an_owner(
         (PODS, "x", {}, [], False),
     ],
 )
-async def test_the_right_uid_at_another_place_is_no_owner(
+async def test_matching_uid_with_other_coordinates_is_not_owner(
     collection: str, namespace: str, reference: dict[str, str], done: list[str], reported: bool, owner_first: bool
 ) -> None:
     world = World()
-    asked: list[str] = []
-    world.collector.watch(asked.append)
+    requested: list[str] = []
+    world.collector.watch(requested.append)
     owner = structs.replace(meta("a", "set").ownerReferences[0], **reference)
     dependent = structs.replace(meta("a"), namespace=namespace, ownerReferences=[owner])
     seen = [(SETS, meta("set")), (collection, dependent)]
     for path, one in seen if owner_first else reversed(seen):
-        asked.clear()
+        requested.clear()
         world.collector._on_change(path, None, AnyObject(one))
-    assert asked == (["uid-a"] if done or reported else [])
+    assert requested == (["uid-a"] if done or reported else [])
     assert [method for method, _, _ in await world.look_at("uid-a")] == done
     assert world.reported == ([("a", "OwnerRefInvalidNamespace")] if reported else [])
 
 
 @pytest.mark.parametrize(("seen", "asked"), [("never", ["GET"]), ("alive", []), ("deleted", ["DELETE"])])
-async def test_a_version_that_was_just_switched_off_says_nothing_about_an_owner(seen: str, asked: list[str]) -> None:
+async def test_unserved_version_does_not_imply_absent_owner(seen: str, asked: list[str]) -> None:
     world, old = World(), dataclasses.replace(SERVED["apps/v1", "ReplicaSet"], version="v1beta1")
     world.graph.served = SERVED | {(old.api_version, old.kind): old}
     owner = OwnerReference(old.api_version, old.kind, "set", "uid-set")
@@ -230,13 +230,13 @@ async def test_an_owner_that_exists_though_unseen_protects() -> None:
     assert await world.look_at("uid-a") == []
 
 
-async def test_an_owner_that_no_watch_shows_is_asked_for_again() -> None:
+async def test_unwatched_owner_is_rechecked() -> None:
     """It may be created and deleted while the watch of its kind is broken."""
     world, again = World(api="", apis="", ghost="uid-ghost"), list[str]()
     world.collector.watch(again.append)
     world.graph.observe(PODS, meta("a", "ghost"))
     assert await world.look_at("uid-a") == []
-    await world.collector._follow_once()
+    await world.collector._resync_informers()
     assert again == ["uid-a"]
 
 
@@ -244,18 +244,18 @@ async def test_an_object_that_gets_another_owner_while_it_is_checked_is_kept(mon
     world = World()
     world.graph.observe(SETS, meta("set"))
     world.graph.observe(PODS, meta("a", "ghost"))
-    answer = world.handle_async_request
+    response = world.handle_async_request
 
     async def adopted_meanwhile(request: httpx.Request) -> httpx.Response:
         world.graph.observe(PODS, structs.replace(meta("a", "set"), resourceVersion="6"))
-        return await answer(request)
+        return await response(request)
 
     monkeypatch.setattr(world, "handle_async_request", adopted_meanwhile)
     ((_, _, options),) = await world.look_at("uid-a")
     assert options["preconditions"]["resourceVersion"] == "5", "so the apiserver refuses it"
 
 
-async def test_one_solid_owner_is_enough_and_dead_references_go() -> None:
+async def test_live_owner_keeps_object_and_dangling_refs_are_removed() -> None:
     world = World()
     world.graph.observe(SETS, meta("set"))
     world.graph.observe(PODS, meta("a", "set", "ghost"))
@@ -264,7 +264,7 @@ async def test_one_solid_owner_is_enough_and_dead_references_go() -> None:
     assert [o["name"] for o in body["metadata"]["ownerReferences"]] == ["set"]
 
 
-async def test_foreground_deletion_ends_when_nothing_blocks() -> None:
+async def test_foreground_deletion_completes_when_unblocked() -> None:
     world = World()
     world.graph.observe(PODS, meta("a", "set"))
     world.graph.observe(SETS, meta("set", finalizers=[FOREGROUND], deleting=True))
@@ -275,7 +275,7 @@ async def test_foreground_deletion_ends_when_nothing_blocks() -> None:
     assert (method, name, body["metadata"]["finalizers"]) == ("PATCH", "set", None)
 
 
-async def test_orphaning_takes_the_references_off_before_the_owner_goes() -> None:
+async def test_orphaning_removes_references_before_owner() -> None:
     world = World()
     world.graph.observe(SETS, meta("set", finalizers=[ORPHAN], deleting=True))
     assert await world.look_at("uid-set") == []
@@ -302,12 +302,12 @@ async def test_objects_that_own_each_other_in_a_circle_do_not_wait_for_ever() ->
     freely = OwnerReference("apps/v1", "ReplicaSet", "b", "uid-b", True, False)
     freed = structs.replace(meta("c", "b"), ownerReferences=(freely,))
     assert world.graph.observe(SETS, freed) == {"uid-b", "uid-c"}
-    asked = await world.look_at("uid-b", "uid-c")
-    assert [(m, n) for m, n, _ in asked] == [("PATCH", "b"), ("DELETE", "c")]
-    assert asked[0][2]["metadata"]["finalizers"] is None
+    requested = await world.look_at("uid-b", "uid-c")
+    assert [(m, n) for m, n, _ in requested] == [("PATCH", "b"), ("DELETE", "c")]
+    assert requested[0][2]["metadata"]["finalizers"] is None
 
 
-async def test_an_owner_waits_for_the_end_of_a_long_chain() -> None:
+async def test_owner_waits_for_long_dependent_chain() -> None:
     """As a Deployment for its ReplicaSet, whose pod waits for its claim."""
     world = World()
     for one in (("a",), ("b", "a"), ("c", "b")):
@@ -324,23 +324,23 @@ async def test_a_circle_is_opened_also_if_all_of_it_was_deleted_at_once() -> Non
     assert [one["blockOwnerDeletion"] for one in body["metadata"]["ownerReferences"]] == [False]
 
 
-async def test_an_apiserver_that_is_away_when_asked_for_its_kinds_is_asked_again() -> None:
-    asked = 0
+async def test_failed_discovery_is_retried() -> None:
+    requested = 0
 
     def refuse(request: httpx.Request) -> httpx.Response:
-        nonlocal asked
-        asked += 1
+        nonlocal requested
+        requested += 1
         raise httpx.ConnectError("connection refused")
 
     clock = ManualClock()
     client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(refuse))
     collector = GarbageCollector(client, clock, cast(EventRecorder, None), InformerFactory(client, clock))
-    following = spawn(collector.follow_kinds(), "follow")
+    following = spawn(collector.run_discovery(), "follow")
     for _ in range(2):
         for _ in range(50):
             await asyncio.sleep(0)
         clock.advance(RESYNC_SECONDS)
-    assert asked == 4, "each time for the core group and for all others"
+    assert requested == 4, "each time for the core group and for all others"
     assert not following.done()
     following.cancel()
 
@@ -352,7 +352,7 @@ async def test_owners_of_a_kind_that_comes_later_are_looked_for_again() -> None:
     world.graph.served = {}
     world.graph.observe(PODS, meta("a", "ghost"))
     assert await world.look_at("uid-a") == []
-    await world.collector._follow_once()
+    await world.collector._resync_informers()
     assert again == ["uid-a"]
 
 
@@ -362,17 +362,17 @@ async def learn(world: World, monkeypatch: pytest.MonkeyPatch, *kinds: Resource)
     async def served(*_: object, **__: object) -> list[Resource]:
         return [dataclasses.replace(one, verbs=("delete", "list", "watch")) for one in kinds]
 
-    monkeypatch.setattr("kubeclient.discovery.resources", served)
+    monkeypatch.setattr("kubeclient.discovery.discover_resources", served)
     for one in kinds:
-        world.collector._shared.of(one.collection, AnyObject)
-    following = spawn(world.collector._follow_once(), "follow")
+        world.collector._shared.informer_for(one.collection, AnyObject)
+    following = spawn(world.collector._resync_informers(), "follow")
     await asyncio.sleep(0)
     return following
 
 
 def show(world: World, collection: str, *found: Meta) -> None:
     """Sends the first list of a kind."""
-    informer = world.collector._shared.of(collection, AnyObject)
+    informer = world.collector._shared.informer_for(collection, AnyObject)
     for one in found:
         informer.apply(WatchEvent("ADDED", msgspec.json.encode(AnyObject(one))))
     informer.synced.set()
@@ -436,13 +436,13 @@ async def test_dependents_stay_known_until_their_new_version_is_listed(monkeypat
     for one in (new, old):
         show(world, one.collection, meta("a", "set"))
     await (await learn(world, monkeypatch, new, old))
-    blocking = world.graph.blocking(world.graph.vertices["uid-set"])
+    blocking = world.graph.blocking_dependents(world.graph.vertices["uid-set"])
     assert [(one.uid, one.collection) for one in blocking] == [("uid-a", new.collection)]
     assert list(world.collector._informers) == [new.collection]
 
 
 @pytest.mark.parametrize(("defined", "freed"), [("dbs.a.io", []), ("others.a.io", ["set"])])
-async def test_dependents_without_a_served_version_exist_as_long_as_their_definition(
+async def test_unserved_dependents_exist_while_crd_does(
     defined: str, freed: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     world, dbs = World(), Resource("a.io", "v1", "dbs", "Db", True, ())
@@ -455,7 +455,7 @@ async def test_dependents_without_a_served_version_exist_as_long_as_their_defini
     assert [name for _, name, _ in await world.look_at("uid-set")] == freed
 
 
-async def test_a_lease_goes_with_its_owner(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_lease_is_deleted_with_owner(monkeypatch: pytest.MonkeyPatch) -> None:
     world, leases = World(), Resource("coordination.k8s.io", "v1", "leases", "Lease", True, ())
     following = await learn(world, monkeypatch, SERVED["apps/v1", "ReplicaSet"], leases)
     show(world, SETS)
@@ -472,26 +472,26 @@ async def test_the_kind_of_an_owner_may_be_written_in_lower_case(monkeypatch: py
     assert [entry[:2] for entry in await world.look_at("uid-a")] == [("DELETE", "a")]
 
 
-async def test_it_learns_owners_from_what_other_controllers_watch(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_gc_uses_shared_informers(monkeypatch: pytest.MonkeyPatch) -> None:
     views: dict[str, Any] = {}
-    follow = InformerFactory.of
+    follow = InformerFactory.informer_for
 
     def remember(informers: InformerFactory, path: str, view: Any, name: str = "") -> Informer[Any]:
         views.update({} if name else {path: view})
         return follow(informers, path, view, name)
 
-    monkeypatch.setattr(InformerFactory, "of", remember)
+    monkeypatch.setattr(InformerFactory, "informer_for", remember)
     clock = ManualClock()
     client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(lambda request: httpx.Response(404)))
     manager = ControllerManager(options.flags().parse([]), client, clock)
     assert len(views) > 20
     without = [path for path, view in views.items() if not issubclass(get_type_hints(view)["metadata"], Meta)]
     assert not without, "these views leave out owners"
-    (collector,) = (one for one in manager._followers if isinstance(one, GarbageCollector))
+    (collector,) = (one for one in manager._dynamic_controllers if isinstance(one, GarbageCollector))
     assert collector._shared is manager._informers
 
 
-def test_what_kubectl_notes_of_an_applied_secret_is_not_kept() -> None:
+def test_last_applied_of_secrets_is_not_cached() -> None:
     notes = {"kubectl.kubernetes.io/last-applied-configuration": '{"stringData":{"password":"example"}}'}
     sent = msgspec.json.encode({"metadata": {"name": "a", "finalizers": ["b"], "annotations": notes}})
     assert msgspec.json.decode(sent, type=AnyObject).metadata == Meta("a", finalizers=("b",))

@@ -17,20 +17,25 @@ from component_base.pki import CertificateAuthority
 from component_base.tasks import spawn
 from controller_manager.gateway import addresses, statuses
 from controller_manager.gateway.controller import APPLIED_ANNOTATION, DISCOVERY_SECONDS, GatewayController
-from controller_manager.gateway.kinds import ROOT, Gateway, Route, UntypedResource
-from controller_manager.gateway.listeners import intersect
+from controller_manager.gateway.kinds import API_PATH, Gateway, Route, UntypedResource
+from controller_manager.gateway.listeners import intersect_hostnames
 from controller_manager.gateway.references import PolicyState, ReferenceResolver
-from controller_manager.gateway.route_attachment import ParentState, ResolvedGateways, decide, document
+from controller_manager.gateway.route_attachment import (
+    ParentState,
+    ResolvedGateways,
+    build_routes_document,
+    resolve_gateways,
+)
 from controller_manager.ingress.certificates import KeyPairCache
 from controller_manager.ingress.controller import SERVICES
 from controller_manager.views import CRDS, AnyObject, ConfigMap, EndpointSlice, Secret, Service
-from kube_proxy.http.tables import merged
+from kube_proxy.http.tables import merge_listeners
 from kubeclient.contracts.routes import (
     HTTP_PORT,
     INVALID_BACKEND,
     NAMESPACE,
     OTHER_PORTS,
-    SHARES,
+    WEIGHT_ANNOTATION,
     PathRewrite,
     ProxyListener,
     RouteBackend,
@@ -43,7 +48,7 @@ from kubeclient.informer import InformerFactory
 from kubeclient.plan import Plan
 from kubeclient.rest import WatchEvent
 from tests.manual_clock import ManualClock
-from tests.unit.controller_manager.world import World, merge
+from tests.unit.controller_manager.harness import ControllerHarness, merge
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 AUTHORITY = CertificateAuthority.create("test")
@@ -61,7 +66,7 @@ def meta(name: str, age: int = 0) -> dict[str, Any]:
     return {"name": short, "namespace": namespace or "x", "generation": 1, "creationTimestamp": created}
 
 
-class Site:
+class GatewayHarness:
     """Namespace `x` has a Gateway `front`, a Service `web` and a Secret `pair`; namespace `y` has both, too."""
 
     def __init__(self, *listeners: dict[str, Any], **spec: Any) -> None:
@@ -99,12 +104,14 @@ class Site:
         routes = {kind: msgspec.convert(found, list[Route]) for kind, found in self.routes.items()}
         gateways, sets = msgspec.convert(self.gateways, list[Gateway]), msgspec.convert(self.sets, list[Gateway])
         labels = {"x": {"at": "x"}, "y": {"at": "y"}}
-        return decide(
+        return resolve_gateways(
             gateways, sets, routes, self.references, labels.__getitem__, self.troubles, is_shared=self.is_shared
         )
 
     def served(self) -> tuple[ProxyListener, ...]:
-        return document(self.decide().gateways["x/front"], {port: port + 10000 for port in (53, 80, 443)}).listeners
+        return build_routes_document(
+            self.decide().gateways["x/front"], {port: port + 10000 for port in (53, 80, 443)}
+        ).listeners
 
     def rules(self) -> tuple[RouteRule, ...]:
         """The rules of the only site."""
@@ -132,7 +139,7 @@ def reason(problem: tuple[str, str] | None) -> str:
 
 
 def test_the_most_specific_match_comes_first_and_then_the_oldest_route() -> None:
-    site = Site()
+    site = GatewayHarness()
     header = {"name": "A", "value": "1"}
     site.route("new", to("web", path("/a")), to("web", path("/a/b")), age=1)
     site.route("old", to("web", path("/a", headers=[header, {"name": "a", "value": "2"}])), age=2)
@@ -159,8 +166,8 @@ def test_the_most_specific_match_comes_first_and_then_the_oldest_route() -> None
         ("a.example", ["b.example"], []),
     ],
 )
-def test_hosts_that_a_listener_and_a_route_have_in_common(listener: str, route: list[str], common: list[str]) -> None:
-    assert intersect(listener, route) == common
+def test_listener_and_route_hostname_intersection(listener: str, route: list[str], common: list[str]) -> None:
+    assert intersect_hostnames(listener, route) == common
 
 
 @pytest.mark.parametrize(
@@ -172,18 +179,18 @@ def test_hosts_that_a_listener_and_a_route_have_in_common(listener: str, route: 
         ({"hostnames": ["b.example"]}, "NoMatchingListenerHostname"),
     ],
 )
-def test_why_a_route_gets_no_listener(spec: dict[str, Any], expected: str) -> None:
-    site = Site({**HTTP, "hostname": "a.example"})
+def test_route_attachment_failure_reasons(spec: dict[str, Any], expected: str) -> None:
+    site = GatewayHarness({**HTTP, "hostname": "a.example"})
     site.route("web", **spec)
-    assert reason(site.parent("web").refused) == expected
+    assert reason(site.parent("web").rejection) == expected
     site.route("y/away")
-    assert reason(site.parent("y/away").refused) == "NotAllowedByListeners"
+    assert reason(site.parent("y/away").rejection) == "NotAllowedByListeners"
     site.route("pipe", kind="TCPRoute")
-    assert reason(site.parent("pipe", "TCPRoute").refused) == "NotAllowedByListeners"
+    assert reason(site.parent("pipe", "TCPRoute").rejection) == "NotAllowedByListeners"
 
 
 def test_other_namespaces_must_allow_references() -> None:
-    site = Site()
+    site = GatewayHarness()
     site.route("web", to("y/web"))
     assert reason(site.parent("web").unresolved) == "RefNotPermitted"
     assert site.rules()[0].shares[0].backend == INVALID_BACKEND
@@ -201,15 +208,15 @@ def test_other_namespaces_must_allow_references() -> None:
     [({**WEB, "name": "none"}, "BackendNotFound"), ({**WEB, "port": 81}, "BackendNotFound"),
      ({**WEB, "group": "g", "kind": "Bucket"}, "InvalidKind")],
 )  # fmt: skip
-def test_requests_for_nobody_fail_and_all_others_are_served(ref: dict[str, Any], expected: str) -> None:
-    site = Site()
+def test_unresolved_backend_fails_only_its_requests(ref: dict[str, Any], expected: str) -> None:
+    site = GatewayHarness()
     site.route("web", {"backendRefs": [ref, {**WEB, "weight": 3}, {**WEB, "weight": 0}]})
     assert reason(site.parent("web").unresolved) == expected
     assert [(one.backend.service, one.weight) for one in site.rules()[0].shares] == [("", 1), ("web", 3)]
 
 
-def test_filters_and_times() -> None:
-    site = Site()
+def test_filters_and_timeouts() -> None:
+    site = GatewayHarness()
     rewrite = {"hostname": "b", "path": {"type": "ReplacePrefixMatch", "replacePrefixMatch": "/new"}}
     filters = [
         {"type": "URLRewrite", "urlRewrite": rewrite},
@@ -226,7 +233,7 @@ def test_filters_and_times() -> None:
 
 
 def test_methods_of_grpc_are_paths() -> None:
-    site = Site()
+    site = GatewayHarness()
     methods = [{"service": "a.B", "method": "C"}, {"service": "a.B"}, {"method": "C"}]
     site.route("rpc", to("web", *({"method": one} for one in methods)), kind="GRPCRoute")
     found = [(one.kind, one.path, one.shares[0].backend.protocol) for one in site.rules()]
@@ -234,63 +241,68 @@ def test_methods_of_grpc_are_paths() -> None:
 
 
 def test_a_service_of_grpc_counts_before_a_method_alone_if_gateways_share_a_host() -> None:
-    old, new = Site(), Site()
+    old, new = GatewayHarness(), GatewayHarness()
     old.route("rpc", to("web", {}, {"method": {"method": "C"}}, {"method": {"service": "a.B"}}), kind="GRPCRoute")
     new.route("rpc", to("web", {"method": {"service": "b"}}), kind="GRPCRoute")
-    (site,) = merged(RoutesDocument(one.served()) for one in (old, new))[10080][""].sites
+    (site,) = merge_listeners(RoutesDocument(one.served()) for one in (old, new))[10080][""].sites
     assert [one.path for one in site.rules] == ["/a.B", "/b", "/[^/]+/C", ""]
 
 
 def test_alternatives_for_a_method_of_grpc_all_belong_to_its_service() -> None:
-    site, method = Site(), {"type": "RegularExpression", "service": "a|b", "method": "Get|Put"}
+    site, method = GatewayHarness(), {"type": "RegularExpression", "service": "a|b", "method": "Get|Put"}
     site.route("rpc", to("web", {"method": method}), kind="GRPCRoute")
     found = [one for one in ("/a/Put", "/b/Get", "/c/Put", "/a") if re.fullmatch(site.rules()[0].path, one)]
     assert found == ["/a/Put", "/b/Get"]
 
 
-def test_a_status_has_only_addresses_that_its_definition_allows() -> None:
+def test_status_addresses_conform_to_crd() -> None:
     many = ["lb.example", "100::1", *(f"192.0.2.{number}" for number in range(20))]
-    told = statuses.gateway(Site().decide().gateways["x/front"], many, None, NOW)["addresses"]
-    assert len(told) == 16
-    assert told[0] == {"type": "Hostname", "value": "lb.example"}
-    assert told[-1] == {"type": "IPAddress", "value": "100::1"}
+    reported = statuses.gateway_status(GatewayHarness().decide().gateways["x/front"], many, None, NOW)["addresses"]
+    assert len(reported) == 16
+    assert reported[0] == {"type": "Hostname", "value": "lb.example"}
+    assert reported[-1] == {"type": "IPAddress", "value": "100::1"}
 
 
 def test_the_order_that_another_controller_gave_a_status_stays() -> None:
-    site = Site()
+    site = GatewayHarness()
     site.route("web")
     route, parents = msgspec.convert(site.routes["HTTPRoute"][0], Route), [site.parent("web")]
-    both = [*statuses.route(route, parents, NOW), {"controllerName": "example.com/other"}]
-    assert statuses.route(msgspec.structs.replace(route, status={"parents": both}), parents, NOW) == both
+    both = [*statuses.route_parent_statuses(route, parents, NOW), {"controllerName": "example.com/other"}]
+    assert (
+        statuses.route_parent_statuses(msgspec.structs.replace(route, status={"parents": both}), parents, NOW) == both
+    )
 
 
 def test_the_ancestors_of_other_controllers_count_for_the_limit() -> None:
     body = {"metadata": meta("p"), "spec": {}, "status": {"ancestors": [{"controllerName": "example.com/other"}]}}
     state = PolicyState(msgspec.convert(body, UntypedResource), None)
-    assert len(statuses.policy(state, [f"x/{number}" for number in range(20)], NOW)) == 16
+    assert len(statuses.policy_ancestor_statuses(state, [f"x/{number}" for number in range(20)], NOW)) == 16
 
 
 def test_listener_sets_get_their_routes_and_statuses_the_oldest_first() -> None:
-    site, parent = Site(allowedListeners={"namespaces": {"from": "Same"}}), {"name": "front", "namespace": "x"}
+    site, parent = (
+        GatewayHarness(allowedListeners={"namespaces": {"from": "Same"}}),
+        {"name": "front", "namespace": "x"},
+    )
     for age, (name, protocol) in enumerate((("new", "TCP"), ("old", "HTTP"), ("y/far", "TCP"))):
         listener = {"name": "a", "port": 81, "protocol": protocol, "hostname": "a.example" * (protocol == "HTTP")}
         site.sets.append({"metadata": meta(name, age), "spec": {"parentRef": parent, "listeners": [listener]}})
     site.route("web", parentRefs=[{"kind": "ListenerSet", "name": "old"}])
     decision = site.decide()
-    told = {key: statuses.listener_set(*pair, NOW) for key, pair in decision.sets.items()}
-    reasons = {key: one["conditions"][0]["reason"] for key, one in told.items()}
+    reported = {key: statuses.listener_set_status(*pair, NOW) for key, pair in decision.listener_sets.items()}
+    reasons = {key: one["conditions"][0]["reason"] for key, one in reported.items()}
     assert reasons == {"x/old": "Accepted", "x/new": "ListenersNotValid", "y/far": "NotAllowed"}
-    assert told["x/old"]["listeners"][0]["attachedRoutes"] == 1
-    assert statuses.gateway(decision.gateways["x/front"], [], None, NOW)["attachedListenerSets"] == 1
+    assert reported["x/old"]["listeners"][0]["attachedRoutes"] == 1
+    assert statuses.gateway_status(decision.gateways["x/front"], [], None, NOW)["attachedListenerSets"] == 1
 
 
 def conditions(states: Iterable[Any], name: str) -> dict[str, tuple[str, str]]:
-    found = statuses.listeners([one for one in states if one.spec.name == name], {}, 1, NOW)
+    found = statuses.listener_statuses([one for one in states if one.spec.name == name], {}, 1, NOW)
     return {one["type"]: (one["status"], one["reason"]) for one in found[0]["conditions"]}
 
 
 def test_the_gateway_has_a_port_before_a_listener_set_and_equals_both_lose() -> None:
-    site = Site(HTTP, {**TLS, "name": "a"}, {**TLS, "name": "b", "protocol": "TCP"}, allowedListeners=ALL)
+    site = GatewayHarness(HTTP, {**TLS, "name": "a"}, {**TLS, "name": "b", "protocol": "TCP"}, allowedListeners=ALL)
     listeners = [{**HTTP, "name": "taken"}, {**HTTP, "name": "own", "hostname": "a.example"}]
     site.sets = [{"metadata": meta("y/more"), "spec": {"parentRef": {"name": "front", "namespace": "x"},
                                                        "listeners": listeners}}]  # fmt: skip
@@ -309,17 +321,17 @@ def test_the_gateway_has_a_port_before_a_listener_set_and_equals_both_lose() -> 
      ([{"name": "pair", "namespace": "y"}], ("False", "RefNotPermitted"))],
 )  # fmt: skip
 def test_a_listener_needs_a_certificate(refs: list[Any], expected: tuple[str, str]) -> None:
-    site = Site({**TLS, "tls": {"certificateRefs": refs}}, HTTP)
+    site = GatewayHarness({**TLS, "tls": {"certificateRefs": refs}}, HTTP)
     state = site.decide().gateways["x/front"]
     assert conditions(state.listeners, "tls")["ResolvedRefs"] == expected
-    told = statuses.gateway(state, ["192.0.2.1"], None, NOW)
-    reasons = {one["type"]: one["reason"] for one in told["conditions"]}
+    reported = statuses.gateway_status(state, ["192.0.2.1"], None, NOW)
+    reasons = {one["type"]: one["reason"] for one in reported["conditions"]}
     assert reasons["Accepted"] == ("Accepted" if expected[0] == "True" else "ListenersNotValid")
     assert reasons["Programmed"] == "Programmed"
 
 
-def test_the_oldest_policy_says_how_the_proxy_speaks_to_a_service() -> None:
-    site = Site()
+def test_oldest_backend_tls_policy_wins() -> None:
+    site = GatewayHarness()
     site.route("web")
     for age, host in enumerate(("new", "old")):
         target = {"group": "", "kind": "Service", "name": "web"}
@@ -328,45 +340,48 @@ def test_the_oldest_policy_says_how_the_proxy_speaks_to_a_service() -> None:
     tls = site.rules()[0].shares[0].backend.tls
     assert tls is not None
     assert (tls.host, tls.authorities) == ("old", AUTHORITY.certificate_pem.decode())
-    told = [statuses.policy(one, site.references.ancestors(one.policy), NOW) for one in site.references.judged]
-    assert [one[0]["conditions"][0]["reason"] for one in told] == ["Accepted", "Conflicted"]
-    assert told[0][0]["ancestorRef"]["name"] == "front"
+    reported = [
+        statuses.policy_ancestor_statuses(one, site.references.ancestors(one.policy), NOW)
+        for one in site.references.policy_states
+    ]
+    assert [one[0]["conditions"][0]["reason"] for one in reported] == ["Accepted", "Conflicted"]
+    assert reported[0][0]["ancestorRef"]["name"] == "front"
     site.maps.clear()
     assert site.rules()[0].shares[0].backend == INVALID_BACKEND
 
 
 def test_a_policy_has_all_its_targets_before_a_younger_one() -> None:
-    site = Site()
+    site = GatewayHarness()
     for age, names in enumerate((["b"], ["a", "b"])):
         targets = [{"group": "", "kind": "Service", "name": name} for name in names]
         spec = {"targetRefs": targets, "validation": {"hostname": "a.example"}}
         site.policies.append({"metadata": meta(f"p{age}", age), "spec": spec})
     site.decide()
-    assert [reason(one.accepted) for one in site.references.judged] == ["", "Conflicted"]
+    assert [reason(one.rejection) for one in site.references.policy_states] == ["", "Conflicted"]
 
 
 @pytest.mark.odd_objects
-def test_one_odd_object_does_not_disturb_the_others() -> None:
-    site = Site()
+def test_malformed_object_does_not_affect_others() -> None:
+    site = GatewayHarness()
     site.route("odd", to("web", filters=[{"type": "URLRewrite"}]))
     site.route("web")
     assert len(site.rules()) == 1
-    assert site.troubles.look_again
+    assert site.troubles.retry_delay
 
 
-def fronts(site: Site, present: dict[str, Service], *, is_shared: bool) -> dict[str, dict[int, int]]:
-    found = addresses.fronts(site.decide().gateways.values(), present, is_shared)
+def fronts(site: GatewayHarness, present: dict[str, Service], *, is_shared: bool) -> dict[str, dict[int, int]]:
+    found = addresses.desired_services(site.decide().gateways.values(), present, is_shared)
     return {one.name: one.ports for mine in found.values() for one in mine}
 
 
 def test_gateways_share_the_nodes_addresses_or_have_their_own() -> None:
     listeners = [HTTP, {**HTTP, "name": "more", "port": 8080}]
-    site = Site(*listeners)
+    site = GatewayHarness(*listeners)
     site.gateways.append({"metadata": meta("y/other"), "spec": {"listeners": listeners}})
     first = OTHER_PORTS[0]
     assert fronts(site, {}, is_shared=True) == {"ingress": {80: HTTP_PORT}, "gateway-port-8080": {8080: first}}
     apart = fronts(site, {}, is_shared=False)
-    one, other = map(addresses.name_of, ("x/front", "y/other"))
+    one, other = map(addresses.generated_name, ("x/front", "y/other"))
     assert apart == {one: {80: first, 8080: first + 1}, other: {80: first + 2, 8080: first + 3}}
     body = {"metadata": {"name": other}, "spec": {"ports": [{"port": 80, "targetPort": first + 2}]}}
     site.gateways.reverse()  # what a Service has, it keeps
@@ -374,24 +389,27 @@ def test_gateways_share_the_nodes_addresses_or_have_their_own() -> None:
     assert kept == {one: {80: first + 1, 8080: first + 3}, other: {80: first + 2, 8080: first}}
 
 
-def test_a_gateway_for_which_the_nodes_have_no_port_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unavailable_port_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(addresses, "OTHER_PORTS", range(10282, 10283))
-    site = Site(HTTP, {**HTTP, "name": "more", "port": 8080})
+    site = GatewayHarness(HTTP, {**HTTP, "name": "more", "port": 8080})
     (state,) = site.decide().gateways.values()
-    (front,) = addresses.fronts([state], {}, False)["x/front"]
-    assert [one["port"] for one in front.body()["spec"]["ports"]] == [80]
-    assert reason(addresses.assigned(state, [front], {})[1]) == "NoResources"
+    (front,) = addresses.desired_services([state], {}, False)["x/front"]
+    assert [one["port"] for one in front.to_manifest()["spec"]["ports"]] == [80]
+    assert reason(addresses.assigned_addresses(state, [front], {})[1]) == "NoResources"
 
 
-def test_udp_goes_to_the_application_itself() -> None:
-    site = Site({"name": "dns", "port": 53, "protocol": "UDP"})
+def test_udp_is_routed_directly_to_backend() -> None:
+    site = GatewayHarness({"name": "dns", "port": 53, "protocol": "UDP"})
     site.route("dns", {"backendRefs": [{**WEB, "port": 53}]}, kind="UDPRoute")
     assert site.served() == ()
-    ((front,),) = addresses.fronts(site.decide().gateways.values(), {}, False).values()
+    ((front,),) = addresses.desired_services(site.decide().gateways.values(), {}, False).values()
     endpoints, ports = [{"addresses": ["10.0.0.1"]}], [{"name": "dns", "port": 5353, "protocol": "UDP"}]
     piece = msgspec.convert({"metadata": meta("web-1"), "endpoints": endpoints, "ports": ports}, EndpointSlice)
-    (made,) = addresses.udp_slices(front, {"x/web": [piece]}.__getitem__)
-    assert (made["endpoints"], made["ports"]) == (endpoints, [{"name": "udp-53", "port": 5353, "protocol": "UDP"}])
+    (created,) = addresses.udp_slices(front, {"x/web": [piece]}.__getitem__)
+    assert (created["endpoints"], created["ports"]) == (
+        endpoints,
+        [{"name": "udp-53", "port": 5353, "protocol": "UDP"}],
+    )
 
 
 def test_weights_decide_how_often_an_endpoint_for_udp_counts() -> None:
@@ -414,7 +432,7 @@ def test_weights_decide_how_often_an_endpoint_for_udp_counts() -> None:
     def parts(**weights: int) -> list[tuple[int, str]]:
         shares = [WeightedBackend(RouteBackend("x", name, "dns"), weight) for name, weight in weights.items()]
         found = addresses.udp_slices(addresses.GatewayService("f", udp={53: shares}), pieces.__getitem__)
-        return [(len(one["endpoints"]), one["metadata"]["annotations"][SHARES]) for one in found]
+        return [(len(one["endpoints"]), one["metadata"]["annotations"][WEIGHT_ANNOTATION]) for one in found]
 
     assert parts(a=7) == [(1, "1")]
     assert parts(b=7) == [(2, "1")]
@@ -424,13 +442,13 @@ def test_weights_decide_how_often_an_endpoint_for_udp_counts() -> None:
 
 
 def test_a_gateway_cannot_take_a_port_from_others_with_the_same_address() -> None:
-    site = Site(HTTP, {"name": "tcp", "port": 81, "protocol": "TCP"})
+    site = GatewayHarness(HTTP, {"name": "tcp", "port": 81, "protocol": "TCP"})
     pipes = [{"name": str(port), "port": port, "protocol": "TCP"} for port in (80, 81, 82)]
     site.gateways.append({"metadata": meta("other"), "spec": {"listeners": pipes}})
     for site.is_shared in (False, True):
         found = site.decide().gateways
-        assert all(one.refused is None for one in found["x/front"].listeners)
-        refused = [one.spec.port for one in found["x/other"].listeners if reason(one.refused) == "PortUnavailable"]
+        assert all(one.rejection is None for one in found["x/front"].listeners)
+        refused = [one.spec.port for one in found["x/other"].listeners if reason(one.rejection) == "PortUnavailable"]
         assert refused == [80, 81] * site.is_shared
 
 
@@ -439,13 +457,13 @@ def test_a_gateway_changes_no_tls_of_others_with_the_same_address(protocol: str,
     """Ingresses have all hosts that no listener names."""
     tls = {"mode": mode, "certificateRefs": [{"name": "pair"}]}
     listener = {**TLS, "protocol": protocol, "tls": tls}
-    site = Site(listener, {**listener, "name": "named", "hostname": "a.example"})
+    site = GatewayHarness(listener, {**listener, "name": "named", "hostname": "a.example"})
     refs = [{"group": "", "kind": "ConfigMap", "name": "ca"}]
     site.gateways[0]["spec"]["tls"] = {"frontend": {"default": {"validation": {"caCertificateRefs": refs}}}}
     plain = {**TLS, "hostname": "a.example", "tls": {"certificateRefs": [{"name": "pair"}]}}
     site.gateways.append({"metadata": meta("other"), "spec": {"listeners": [plain]}})
     for site.is_shared in (False, True):
-        refused = [reason(one.refused) for state in site.decide().gateways.values() for one in state.listeners]
+        refused = [reason(one.rejection) for state in site.decide().gateways.values() for one in state.listeners]
         assert refused == (["PortUnavailable", "", "PortUnavailable"] if site.is_shared else ["", "", ""])
 
 
@@ -459,18 +477,20 @@ async def test_nothing_is_withdrawn_before_gateways_and_their_classes_are_known(
         "annotations": {APPLIED_ANNOTATION: "x"},
         "resourceVersion": "1",
     }
-    informers.of("/api/v1/secrets", Secret).apply(WatchEvent("ADDED", msgspec.json.encode({"metadata": noted})))
-    api.put(f"{ROOT}/gateways/front", {"metadata": meta("front"), "spec": {"gatewayClassName": "skiff"}})
+    informers.informer_for("/api/v1/secrets", Secret).apply(
+        WatchEvent("ADDED", msgspec.json.encode({"metadata": noted}))
+    )
+    api.put(f"{API_PATH}/gateways/front", {"metadata": meta("front"), "spec": {"gatewayClassName": "skiff"}})
     theirs = {"metadata": {"name": "skiff"}, "spec": {"controllerName": "example.com/other"}}
-    api.put(f"{ROOT}/gatewayclasses/skiff", theirs)
-    following = spawn(controller.follow_kinds(), "follow")
+    api.put(f"{API_PATH}/gatewayclasses/skiff", theirs)
+    following = spawn(controller.run_discovery(), "follow")
     planned = []
     for served in (["gateways"], ["gateways", "gatewayclasses"]):
-        api.put(ROOT, {"metadata": {}, "resources": [{"name": name} for name in served]})
+        api.put(API_PATH, {"metadata": {}, "resources": [{"name": name} for name in served]})
         clock.advance(DISCOVERY_SECONDS)
         for _ in range(200):
             await asyncio.sleep(0)
-        planned.append(len(controller.reconcile("gateways", NOW).apart))
+        planned.append(len(controller.reconcile("gateways", NOW).independent))
     following.cancel()
     assert planned == [0, 1]
 
@@ -485,31 +505,31 @@ async def test_kinds_that_are_defined_while_discovery_is_read_are_followed_at_on
     name, served = "gatewayclasses.gateway.networking.k8s.io", list[Any]()
 
     async def discovery(path: str) -> Any:
-        answer = {"resources": list(served)}
+        response = {"resources": list(served)}
         if not served:
             served.append({"name": "gatewayclasses"})
             event = WatchEvent("ADDED", msgspec.json.encode({"metadata": {"name": name}}))
-            informers.of(CRDS, AnyObject, name).apply(event)
-        return answer
+            informers.informer_for(CRDS, AnyObject, name).apply(event)
+        return response
 
     monkeypatch.setattr(client, "get", discovery)
-    following = spawn(controller.follow_kinds(), "follow")
+    following = spawn(controller.run_discovery(), "follow")
     for _ in range(200):
         await asyncio.sleep(0)
-    for task in (following, *controller.running.values()):
+    for task in (following, *controller.watch_tasks.values()):
         task.cancel()
-    assert set(controller.running) == {"gatewayclasses"}
+    assert set(controller.watch_tasks) == {"gatewayclasses"}
 
 
 def test_labels_and_annotations_that_a_gateway_no_longer_gives_leave_its_service() -> None:
-    world = World()
+    world = ControllerHarness()
     controller = GatewayController(world.caches.informers, world.caches.api.client(), ManualClock(), is_shared=False)
-    name = addresses.name_of("x/front")
+    name = addresses.generated_name("x/front")
 
     def shown(**infrastructure: Any) -> Any:
-        site = Site(infrastructure=infrastructure, addresses=[{"value": "192.0.2.1"}])
-        ((front,),) = addresses.fronts(site.decide().gateways.values(), {}, False).values()
-        world.carry_out(Plan(apart=list(controller._keep([(SERVICES, front.body())]))))
+        site = GatewayHarness(infrastructure=infrastructure, addresses=[{"value": "192.0.2.1"}])
+        ((front,),) = addresses.desired_services(site.decide().gateways.values(), {}, False).values()
+        world.carry_out(Plan(independent=list(controller._sync_generated([(SERVICES, front.to_manifest())]))))
         return world.objects["/api/v1/services", name]["metadata"]
 
     shown(labels={"a": "1", "b": "1"}, annotations={"a": "1", "b": "1"})

@@ -15,24 +15,24 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from component_base.pki import CertificateAuthority
 from controller_manager.ingress import certificates, routing
-from controller_manager.ingress.certificates import names
-from controller_manager.ingress.controller import ALL, SECRETS, IngressController, secret_name
-from controller_manager.ingress.published import SHARED
+from controller_manager.ingress.certificates import dns_names
+from controller_manager.ingress.controller import SECRETS, SYNC_KEY, IngressController, secret_name
+from controller_manager.ingress.published import SHARES_PORTS_ANNOTATION
 from controller_manager.ingress.routing import CLASSES, INGRESSES
-from kinds.core.secret import secret_validate
+from kinds.core.secret import validate_secret
 from kubeclient.contracts.nginx import INVALID, PREFIX
 from kubeclient.contracts.routes import (
-    ABSENT,
     INGRESS_CONTROLLER,
+    MISSING_BACKEND,
     NAMESPACE,
+    SECRET_TYPE,
     SERVICE,
-    TYPE,
     ProxyListener,
     RouteBackend,
     unpack,
 )
 from tests.unit.controller_manager.caches import THEN
-from tests.unit.controller_manager.world import World
+from tests.unit.controller_manager.harness import ControllerHarness
 
 SERVICES, SECRET = "/api/v1/services", "/api/v1/secrets"
 AUTHORITY = CertificateAuthority.create("test")
@@ -46,7 +46,7 @@ def backend(service: str, **port: Any) -> dict[str, Any]:
     return {"service": {"name": service, "port": port or {"number": 80}}}
 
 
-class Site(World):
+class IngressHarness(ControllerHarness):
     """Namespace `x` with a Service `web`, and the class `ours`."""
 
     def __init__(self) -> None:
@@ -79,7 +79,7 @@ class Site(World):
             if not self.keys:
                 return
             self.keys.clear()
-            self.step(ALL)
+            self.step(SYNC_KEY)
         raise AssertionError("it does not come to rest")
 
     def listener(self, name: str) -> ProxyListener:
@@ -99,7 +99,7 @@ class Site(World):
 
 
 def test_routes_name_ports_as_endpoint_slices_do() -> None:
-    site = Site()
+    site = IngressHarness()
     site.ingress(
         "a", "foo.com", path("/"), path("/x/"), path("/x", kind="Exact"), path("/rpc", name="rpc"), path("/%41")
     )
@@ -117,19 +117,19 @@ def test_routes_name_ports_as_endpoint_slices_do() -> None:
 
 
 def test_an_application_that_speaks_tls_is_known_by_its_port() -> None:
-    site = Site()
+    site = IngressHarness()
     ports: list[dict[str, Any]] = [{"port": 443}, {"name": "https-api", "port": 8443}, {"name": "plain", "port": 80}]
     site.service("one", ports=ports)
     site.service("two", ports=[{"port": 443, "appProtocol": "http"}])
-    asked = [path(f"/{port['port']}", "one", number=port["port"]) for port in ports]
-    site.ingress("a", "foo.com", *asked, path("/two", "two", number=443))
+    requested = [path(f"/{port['port']}", "one", number=port["port"]) for port in ports]
+    site.ingress("a", "foo.com", *requested, path("/two", "two", number=443))
     (found,) = site.listener("a").sites
     protocols = {rule.path: rule.shares[0].backend.protocol for rule in found.rules}
     assert protocols == {"/443": "https", "/8443": "https", "/80": "http", "/two": "http"}
 
 
 def test_a_host_and_path_belong_to_the_older_ingress() -> None:
-    site = Site()
+    site = IngressHarness()
     site.ingress("new", "foo.com", path("/a/"), path("/b"), when="2027-01-15T08:00:00Z")
     site.ingress("old", "foo.com", path("/a"))
     assert site.routes("old") == {"foo.com/a": "web:http"}
@@ -141,7 +141,7 @@ def test_a_host_and_path_belong_to_the_older_ingress() -> None:
 
 
 def test_a_host_belongs_to_its_ingress_though_an_older_one_has_it_as_an_alias() -> None:
-    site = Site()
+    site = IngressHarness()
     site.service("other")
     site.ingress("old", "foo.com", path("/"))
     old = site.objects[INGRESSES, "old"]
@@ -153,8 +153,8 @@ def test_a_host_belongs_to_its_ingress_though_an_older_one_has_it_as_an_alias() 
     assert site.events == [(INVALID, f"annotation {PREFIX}server-alias: an Ingress has the host bar.com")]
 
 
-def test_of_the_same_second_the_first_stays() -> None:
-    site = Site()
+def test_creation_time_tie_keeps_first_ingress() -> None:
+    site = IngressHarness()
     site.ingress("second", "foo.com", path("/"))
     site.turn()
     site.ingress("another", "foo.com", path("/"))
@@ -164,8 +164,8 @@ def test_of_the_same_second_the_first_stays() -> None:
     assert site.routes("second") == {"foo.com": "web:http", "foo.com/more": "web:http"}
 
 
-def test_a_default_backend_serves_what_no_rule_does() -> None:
-    site = Site()
+def test_default_backend_serves_unmatched_requests() -> None:
+    site = IngressHarness()
     site.service("rest")
     site.ingress("a", "foo.com", path("/a"), defaultBackend=backend("rest"))
     site.ingress("b", "", path("/"), when="2027-01-15T08:00:00Z")
@@ -188,8 +188,8 @@ def test_a_default_backend_serves_what_no_rule_does() -> None:
         (path("/a%0Ab"), "path '/a%0Ab' has a space or control character, or is longer than 1024"),
     ],
 )
-def test_mistakes_are_events_and_keep_no_other_route_away(one: dict[str, Any], message: str) -> None:
-    site = Site()
+def test_errors_emit_events_without_blocking_other_routes(one: dict[str, Any], message: str) -> None:
+    site = IngressHarness()
     site.service("away", type="ExternalName")
     site.ingress("a", "foo.com", one, path("/good"))
     assert site.routes("a")["foo.com/good"] == "web:http"
@@ -197,19 +197,19 @@ def test_mistakes_are_events_and_keep_no_other_route_away(one: dict[str, Any], m
 
 
 def test_no_other_application_gets_the_requests_for_a_missing_service() -> None:
-    site = Site()
+    site = IngressHarness()
     site.ingress("a", "foo.com", path("/"), path("/api", "none"))
     site.ingress("b", "foo.com", path("/api"), when="2027-01-15T08:00:00Z")
     (found,) = site.listener("a").sites
     assert {rule.path: rule.shares[0].backend for rule in found.rules} == {
         "": RouteBackend("x", "web", "http"),
-        "/api": ABSENT,
+        "/api": MISSING_BACKEND,
     }
     assert site.listener("b").sites == ()
 
 
 def test_a_certificate_is_published_for_its_hosts() -> None:
-    site = Site()
+    site = IngressHarness()
     pair = AUTHORITY.issue("foo.com", dns=["foo.com"])
     site.secret("tls", tls_crt=pair.certificate + b"# note\n", tls_key=pair.key)
     site.ingress("a", "foo.com", path("/"), tls=[{"hosts": ["foo.com"], "secretName": "tls"}])
@@ -219,7 +219,7 @@ def test_a_certificate_is_published_for_its_hosts() -> None:
 
 
 def test_an_ingress_that_is_too_large_gets_an_event_and_keeps_its_routes() -> None:
-    site = Site()
+    site = IngressHarness()
     pair = AUTHORITY.issue("foo.com", dns=[f"{number}.{'x' * 60}.com" for number in range(5000)])
     site.secret("tls", tls_crt=pair.certificate, tls_key=pair.key)
     hosts = [f"{name}.com" for name in "abc"]
@@ -228,14 +228,14 @@ def test_an_ingress_that_is_too_large_gets_an_event_and_keeps_its_routes() -> No
     assert [one.hosts for one in site.listener("a").certificates] == [("a.com",), ("b.com",)]
     advice = "need more than the 1 MiB that an Ingress can have; divide it into several"
     assert site.events == [("TooLarge", f'the certificates up to that in secret "tls" {advice}')]
-    assert not [*secret_validate(site.objects[SECRET, "x.a"])]
+    assert not [*validate_secret(site.objects[SECRET, "x.a"])]
     site.ingress("b", "b.com", *(path(f"/{number}{'x' * 1000}") for number in range(1100)))
     assert site.routes("b") == {}
     assert site.events[-1] == ("TooLarge", f"its routes {advice}")
 
 
-def test_what_is_refused_for_one_ingress_stops_no_other_and_no_event() -> None:
-    site = Site()
+def test_rejected_write_does_not_block_other_ingresses() -> None:
+    site = IngressHarness()
     site.refused = "x.a"
     site.ingress("a", "a.com", path("/"), path("/more", "none"))
     site.ingress("b", "b.com", path("/"))
@@ -245,8 +245,8 @@ def test_what_is_refused_for_one_ingress_stops_no_other_and_no_event() -> None:
     assert site.events == [("BackendNotFound", 'service "none" not found')]
 
 
-def test_nobody_can_take_over_the_certificate_of_a_host() -> None:
-    site = Site()
+def test_host_certificate_cannot_be_hijacked() -> None:
+    site = IngressHarness()
     for name in ("old", "new"):
         pair = AUTHORITY.issue("foo.com", dns=["foo.com", f"{name}.foo.com"])
         site.secret(name, tls_crt=pair.certificate, tls_key=pair.key)
@@ -259,7 +259,7 @@ def test_nobody_can_take_over_the_certificate_of_a_host() -> None:
 
 
 def test_ingresses_of_one_host_may_name_the_same_certificate() -> None:
-    site = Site()
+    site = IngressHarness()
     pair = AUTHORITY.issue("foo.com", dns=["foo.com"])
     site.secret("tls", tls_crt=pair.certificate, tls_key=pair.key)
     for name in ("a", "b"):
@@ -270,7 +270,7 @@ def test_ingresses_of_one_host_may_name_the_same_certificate() -> None:
 
 def test_names_in_a_certificate_are_only_used_if_a_host_can_have_them() -> None:
     pair = AUTHORITY.issue("x", dns=["Good.com", "*.good.com", "bad host", "!bad.com", "bad.com\nmore"])
-    assert names(pair.certificate.decode()) == ("good.com", "*.good.com")
+    assert dns_names(pair.certificate.decode()) == ("good.com", "*.good.com")
 
 
 def named(name: str, *extensions: x509.ExtensionType) -> dict[str, bytes]:
@@ -280,20 +280,20 @@ def named(name: str, *extensions: x509.ExtensionType) -> dict[str, bytes]:
         x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)]),
         datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC),
     )
-    made = x509.CertificateBuilder(subject, subject, key.public_key(), 1, now, now.replace(year=2030))
+    created = x509.CertificateBuilder(subject, subject, key.public_key(), 1, now, now.replace(year=2030))
     for extension in extensions:
-        made = made.add_extension(extension, critical=False)
+        created = created.add_extension(extension, critical=False)
     pem, plain = serialization.Encoding.PEM, serialization.NoEncryption()
     private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, plain)
-    return {"tls_crt": made.sign(key, hashes.SHA256()).public_bytes(pem), "tls_key": private}
+    return {"tls_crt": created.sign(key, hashes.SHA256()).public_bytes(pem), "tls_key": private}
 
 
 def of_an_unknown_curve() -> dict[str, bytes]:
     """The certificate says prime239v3 where it has a point of P-256."""
-    made = named("foo.com")
-    der = x509.load_pem_x509_certificate(made["tls_crt"]).public_bytes(serialization.Encoding.DER)
+    created = named("foo.com")
+    der = x509.load_pem_x509_certificate(created["tls_crt"]).public_bytes(serialization.Encoding.DER)
     odd = der.replace(b"\x2a\x86\x48\xce\x3d\x03\x01\x07", b"\x2a\x86\x48\xce\x3d\x03\x01\x06")
-    return {**made, "tls_crt": ssl.DER_cert_to_PEM_cert(odd).encode()}
+    return {**created, "tls_crt": ssl.DER_cert_to_PEM_cert(odd).encode()}
 
 
 #: A DNS name with bytes that are no ASCII.
@@ -308,24 +308,24 @@ ODD_NAMES = x509.UnrecognizedExtension(x509.OID_SUBJECT_ALTERNATIVE_NAME, bytes.
     ],
 )
 async def test_an_odd_certificate_stops_no_other_ingress(data: dict[str, bytes], message: str) -> None:
-    site = Site()
+    site = IngressHarness()
     site.secret("odd", **data)
     site.ingress("a", "", path("/"), tls=[{"secretName": "odd"}])
     site.ingress("b", "b.com", path("/"))
-    await site.controller.prepare(ALL)
+    await site.controller.prepare(SYNC_KEY)
     assert site.routes("b") == {"b.com": "web:http"}
     assert site.routes("a") == {"": "web:http"}
     assert site.events == [("InvalidCertificate", f'secret "odd": {message}')]
 
 
-def test_what_nobody_expected_of_one_ingress_stops_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unexpected_error_does_not_block_other_ingresses(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(text: str, errors: str) -> str:
         if text == "/odd":
             raise RuntimeError("odd")
         return text
 
     monkeypatch.setattr(routing, "unquote", fail)
-    site = Site()
+    site = IngressHarness()
     site.ingress("a", "a.com", path("/first"), path("/odd"))
     site.ingress("b", "b.com", path("/"))
     assert site.routes("b") == {"b.com": "web:http"}
@@ -334,7 +334,7 @@ def test_what_nobody_expected_of_one_ingress_stops_no_other(monkeypatch: pytest.
 
 
 def test_a_certificate_without_other_names_is_for_that_of_its_subject() -> None:
-    site = Site()
+    site = IngressHarness()
     site.secret("tls", **named("Foo.com"))
     site.secret("nameless", **named("My Company"))
     site.ingress("a", "", path("/"), tls=[{"secretName": "tls"}, {"secretName": "nameless"}])
@@ -344,18 +344,18 @@ def test_a_certificate_without_other_names_is_for_that_of_its_subject() -> None:
 
 
 def test_secrets_of_that_type_in_other_namespaces_mean_nothing() -> None:
-    site = Site()
+    site = IngressHarness()
     site.put(SECRET, {"metadata": {"name": "x.a", "namespace": "y"}, "type": "skiff.dev/routes", "data": {}})
-    assert site.step(ALL).is_empty
+    assert site.step(SYNC_KEY).is_empty
 
 
 def test_a_secret_of_an_earlier_version_is_replaced() -> None:
-    site = Site()
+    site = IngressHarness()
     site.ingress("a", "foo.com", path("/"))
     for name in ("x.a", "x.gone"):
         site.put(SECRET, {"metadata": {"name": name, "namespace": NAMESPACE}, "type": "skiff.dev/http-routes"})
     site.turn()
-    assert {name: one["type"] for name, one in site.all(SECRET).items()} == {"x.a": TYPE}
+    assert {name: one["type"] for name, one in site.all(SECRET).items()} == {"x.a": SECRET_TYPE}
 
 
 def short_key() -> bytes:
@@ -382,7 +382,7 @@ def short_key() -> bytes:
     ],
 )
 def test_a_secret_that_is_no_certificate_is_an_event(data: dict[str, bytes], message: str) -> None:
-    site = Site()
+    site = IngressHarness()
     site.secret("tls", **data)
     site.ingress("a", "foo.com", path("/"), tls=[{"secretName": "tls"}])
     assert site.listener("a").certificates == ()
@@ -397,11 +397,11 @@ async def test_certificates_are_checked_one_by_one_and_only_once(monkeypatch: py
         raise ValueError
 
     monkeypatch.setattr(certificates, "load_key", load)
-    site = Site()
+    site = IngressHarness()
     for name in ("one", "two"):
         site.secret(name, tls_crt=AUTHORITY.certificate_pem, tls_key=name.encode())
     site.ingress("a", "foo.com", path("/"), tls=[{"secretName": "one"}, {"secretName": "two"}])
-    preparing = asyncio.ensure_future(site.controller.prepare(ALL))
+    preparing = asyncio.ensure_future(site.controller.prepare(SYNC_KEY))
     await asyncio.sleep(0)
     assert checked == ["one"], "others get their turn between two certificates"
     await preparing
@@ -413,7 +413,7 @@ async def test_certificates_are_checked_one_by_one_and_only_once(monkeypatch: py
 
 
 def test_the_service_in_front_exists_while_there_are_ingresses_and_gives_its_addresses() -> None:
-    site = Site()
+    site = IngressHarness()
     site.turn()
     assert (SERVICES, "ingress") not in site.objects
     site.ingress("a", "foo.com", path("/"))
@@ -431,8 +431,8 @@ def test_the_service_in_front_exists_while_there_are_ingresses_and_gives_its_add
     assert site.events[-1] == ("AddressNotAvailable", "port 80/TCP of node a is used by nginx")
 
 
-def test_without_its_class_an_ingress_is_somebody_elses() -> None:
-    site = Site()
+def test_ingress_of_other_class_is_ignored() -> None:
+    site = IngressHarness()
     site.ingress("a", "foo.com", path("/"))
     site.turn()
     site.put(
@@ -447,12 +447,15 @@ def test_without_its_class_an_ingress_is_somebody_elses() -> None:
     assert site.status(INGRESSES, "a") == {"loadBalancer": {}}
 
 
-def test_what_was_written_for_another_controller_gets_an_event() -> None:
-    site = Site()
+def test_foreign_controller_configuration_emits_event() -> None:
+    site = IngressHarness()
     site.ingress("a", "foo.com", path("/"), ingressClassName="traefik")
     site.turn()
     assert site.events == [
-        ("ClassNotFound", 'IngressClass "traefik" not found, so no controller serves this Ingress; available classes: ours')
+        (
+            "ClassNotFound",
+            'IngressClass "traefik" not found, so no controller serves this Ingress; available classes: ours',
+        )
     ]
     site.put(CLASSES, {"metadata": {"name": "traefik"}, "spec": {"controller": INGRESS_CONTROLLER}})
     annotations = {
@@ -471,7 +474,7 @@ def test_what_was_written_for_another_controller_gets_an_event() -> None:
 
 
 def test_class_nginx_is_served_unless_another_controller_claims_it() -> None:
-    site = Site()
+    site = IngressHarness()
     site.ingress("new", "foo.com", path("/"), ingressClassName="nginx")
     site.ingress("old", "bar.com", path("/"), ingressClassName=None)
     current = site.objects[INGRESSES, "old"]
@@ -498,8 +501,8 @@ def test_class_nginx_is_served_unless_another_controller_claims_it() -> None:
         ("configuration-snippet", "if ($http_x_key != 'a') { return 403; }"),
     ],
 )
-def test_nobody_comes_in_by_an_annotation_that_is_wrong(annotation: str, value: str) -> None:
-    site = Site()
+def test_invalid_annotation_fails_closed(annotation: str, value: str) -> None:
+    site = IngressHarness()
     site.ingress("a", "foo.com", path("/"))
     current = site.objects[INGRESSES, "a"]
     annotations = {f"nginx.ingress.kubernetes.io/{annotation}": value}
@@ -510,9 +513,9 @@ def test_nobody_comes_in_by_an_annotation_that_is_wrong(annotation: str, value: 
     assert text.endswith("; until this is changed, all requests get status 503")
 
 
-def test_a_page_for_everybody_does_not_decide_who_comes_in() -> None:
+def test_public_page_cannot_act_as_auth_url() -> None:
     """A path with groups may be the one that is asked: what serves the host's other paths would let everybody in."""
-    site = Site()
+    site = IngressHarness()
 
     def annotated(name: str, host: str, place: dict[str, Any], **given: str) -> None:
         site.ingress(name, host, place)
@@ -528,8 +531,8 @@ def test_a_page_for_everybody_does_not_decide_who_comes_in() -> None:
     assert site.routes("other") == {"other.com": "web:http"}
 
 
-def test_an_ingress_that_no_class_serves_says_so() -> None:
-    site = Site()
+def test_unserved_ingress_class_is_reported() -> None:
+    site = IngressHarness()
     site.ingress("old", "foo.com", path("/"), ingressClassName=None)
     site.ingress("none", "bar.com", path("/"), ingressClassName=None)
     site.ingress("theirs", "baz.com", path("/"), ingressClassName=None)
@@ -553,9 +556,9 @@ def test_names_of_published_secrets_are_unique_and_not_too_long() -> None:
 
 
 def test_the_service_of_the_proxies_comes_back_if_only_a_gateway_needs_it() -> None:
-    site = Site()
-    meta = {"name": "gateway-0", "namespace": NAMESPACE, "annotations": {SHARED: "true"}}
-    site.put(SECRET, {"metadata": meta, "type": TYPE})
+    site = IngressHarness()
+    meta = {"name": "gateway-0", "namespace": NAMESPACE, "annotations": {SHARES_PORTS_ANNOTATION: "true"}}
+    site.put(SECRET, {"metadata": meta, "type": SECRET_TYPE})
     site.turn()
     site.drop(SERVICES, SERVICE)
     site.turn()
@@ -563,7 +566,7 @@ def test_the_service_of_the_proxies_comes_back_if_only_a_gateway_needs_it() -> N
 
 
 def test_only_services_that_ingresses_name_cause_new_routes() -> None:
-    site = Site()
+    site = IngressHarness()
     site.ingress("a", "foo.com", path("/", "late"))
     site.turn()
     site.service("other")

@@ -8,14 +8,14 @@ import pytest
 from apimachinery.errors import StatusError
 from controller_manager.job import indexes
 from controller_manager.job.controller import JobController, TtlAfterFinishedController
-from controller_manager.job.views import FINALIZER, INDEX
+from controller_manager.job.views import COMPLETION_INDEX, TRACKING_FINALIZER
 from kinds.batch.job import status as job_status
 from kubeclient.events import EventRecorder
 from kubeclient.executor import PlanExecutor
 from kubeclient.plan import Delete, Patch
 from kubeclient.runner import ControllerRunner
 from tests.unit.controller_manager.caches import NOW, Caches, actions, creates, deletes
-from tests.unit.controller_manager.world import PODS, World
+from tests.unit.controller_manager.harness import PODS, ControllerHarness
 
 JOBS = "/apis/batch/v1/jobs"
 KEY = "x/sum"
@@ -34,7 +34,7 @@ def job(**spec: Any) -> dict[str, Any]:
     return {"metadata": meta, "spec": {**whole, **spec}}
 
 
-class Jobs(World):
+class JobHarness(ControllerHarness):
     def __init__(self, **spec: Any) -> None:
         super().__init__()
         self.controller = JobController(self.caches.informers)
@@ -44,7 +44,7 @@ class Jobs(World):
         before = self.objects.get((JOBS, "sum"))
         done = super().patch(action)
         if before is not None and action.path.endswith("/status"):
-            assert not [*job_status.update(self.objects[JOBS, "sum"], before)]
+            assert not [*job_status.validate_status_update(self.objects[JOBS, "sum"], before)]
         for name, body in self.pods.items():
             meta = body["metadata"]
             if meta.get("deletionTimestamp") and not meta.get("finalizers"):
@@ -68,17 +68,17 @@ class Jobs(World):
 
     def indexes(self) -> list[int]:
         return sorted(
-            int(body["metadata"]["annotations"][INDEX])
+            int(body["metadata"]["annotations"][COMPLETION_INDEX])
             for body in self.pods.values()
             if body["status"]["phase"] in ("Running", "Pending")
         )
 
 
-def test_a_job_makes_its_pod_counts_it_and_is_complete() -> None:
-    jobs = Jobs()
+def test_job_creates_pod_and_completes() -> None:
+    jobs = JobHarness()
     jobs.settle(KEY)
     (pod,) = jobs.pods.values()
-    assert pod["metadata"]["finalizers"] == [FINALIZER]
+    assert pod["metadata"]["finalizers"] == [TRACKING_FINALIZER]
     assert pod["metadata"]["generateName"] == "sum-"
     assert (jobs.counts(), jobs.state["ready"]) == ((1, 0, 0), 1)
     jobs.end()
@@ -91,19 +91,19 @@ def test_a_job_makes_its_pod_counts_it_and_is_complete() -> None:
     assert jobs.events == [("Completed", "Job completed")]
 
 
-def test_a_pod_is_in_the_status_before_its_finalizer_goes() -> None:
-    jobs = Jobs()
+def test_pod_is_recorded_before_finalizer_removal() -> None:
+    jobs = JobHarness()
     jobs.settle(KEY)
     jobs.end()
     plan = jobs.controller.reconcile(KEY, NOW)
     status, finalizer = (next(a for a in batch if isinstance(a, Patch)) for batch in plan.batches if batch)
     uid = next(iter(jobs.pods.values()))["metadata"]["uid"]
     assert status.body["status"]["uncountedTerminatedPods"]["succeeded"] == [uid]
-    assert finalizer.body["metadata"]["$deleteFromPrimitiveList/finalizers"] == [FINALIZER]
+    assert finalizer.body["metadata"]["$deleteFromPrimitiveList/finalizers"] == [TRACKING_FINALIZER]
 
 
-def test_parallel_pods_up_to_what_is_missing() -> None:
-    jobs = Jobs(parallelism=3, completions=5)
+def test_parallelism_is_capped_by_remaining_completions() -> None:
+    jobs = JobHarness(parallelism=3, completions=5)
     jobs.settle(KEY)
     assert jobs.counts() == (3, 0, 0)
     jobs.end(count=2)
@@ -117,8 +117,8 @@ def test_parallel_pods_up_to_what_is_missing() -> None:
     assert (jobs.counts(), "Complete" in jobs.conditions()) == ((0, 5, 0), True)
 
 
-def test_a_work_queue_is_done_when_one_succeeded_and_all_ended() -> None:
-    jobs = Jobs(parallelism=2)
+def test_work_queue_completes_after_success_and_all_exits() -> None:
+    jobs = JobHarness(parallelism=2)
     jobs.settle(KEY)
     jobs.end()
     jobs.settle(KEY)
@@ -128,8 +128,8 @@ def test_a_work_queue_is_done_when_one_succeeded_and_all_ended() -> None:
     assert (jobs.counts(), "Complete" in jobs.conditions()) == ((0, 2, 0), True)
 
 
-def test_a_failed_pod_is_replaced_later_each_time() -> None:
-    jobs = Jobs()
+def test_failed_pod_is_replaced_with_backoff() -> None:
+    jobs = JobHarness()
     jobs.settle(KEY)
     for wait in (10, 20, 40):
         terminated = {"exitCode": 1, "finishedAt": at(jobs)}
@@ -143,7 +143,7 @@ def test_a_failed_pod_is_replaced_later_each_time() -> None:
 
 def test_a_failure_in_the_second_of_the_last_success_delays_the_next_pod() -> None:
     """A node that runs short refuses each new pod at once."""
-    jobs = Jobs(completions=2)
+    jobs = JobHarness(completions=2)
     jobs.settle(KEY)
     terminated = {"exitCode": 0, "finishedAt": at(jobs)}
     jobs.end(containerStatuses=[{"name": "c", "state": {"terminated": terminated}}])
@@ -155,7 +155,7 @@ def test_a_failure_in_the_second_of_the_last_success_delays_the_next_pod() -> No
 
 
 def test_a_new_job_does_not_wait_for_the_failures_of_the_last_one_of_its_name() -> None:
-    jobs = Jobs()
+    jobs = JobHarness()
     jobs.settle(KEY)
     jobs.end(
         "Failed", containerStatuses=[{"name": "c", "state": {"terminated": {"exitCode": 1, "finishedAt": at(jobs)}}}]
@@ -169,13 +169,13 @@ def test_a_new_job_does_not_wait_for_the_failures_of_the_last_one_of_its_name() 
     assert jobs.counts() == (1, 0, 0)
 
 
-def at(jobs: Jobs) -> str:
+def at(jobs: JobHarness) -> str:
     seconds = int(jobs.now - NOW)
     return f"2027-01-15T08:{seconds // 60:02}:{seconds % 60:02}Z"
 
 
-def test_beyond_the_backoff_limit_the_job_fails_and_what_runs_is_removed() -> None:
-    jobs = Jobs(parallelism=2, completions=2, backoffLimit=0)
+def test_backoff_limit_fails_job_and_deletes_active_pods() -> None:
+    jobs = JobHarness(parallelism=2, completions=2, backoffLimit=0)
     jobs.settle(KEY)
     jobs.end("Failed")
     jobs.settle(KEY)
@@ -188,7 +188,7 @@ def test_beyond_the_backoff_limit_the_job_fails_and_what_runs_is_removed() -> No
 
 
 def test_pods_that_fail_in_the_same_second_count_together() -> None:
-    jobs = Jobs(parallelism=3, completions=3, backoffLimit=0)
+    jobs = JobHarness(parallelism=3, completions=3, backoffLimit=0)
     jobs.settle(KEY)
     jobs.end("Failed")
     assert jobs.step(KEY).requeue_after == 1
@@ -201,7 +201,7 @@ def test_pods_that_fail_in_the_same_second_count_together() -> None:
 @pytest.mark.parametrize("rounds", [1, 2])
 def test_no_index_begins_between_those_that_fail_in_the_same_second(rounds: int) -> None:
     limits = {"backoffLimitPerIndex": 0, "maxFailedIndexes": 2 * rounds - 1}
-    jobs = Jobs(parallelism=2, completions=9, completionMode="Indexed", **limits)
+    jobs = JobHarness(parallelism=2, completions=9, completionMode="Indexed", **limits)
     jobs.settle(KEY)
     for _ in range(rounds):
         jobs.end("Failed")
@@ -213,7 +213,9 @@ def test_no_index_begins_between_those_that_fail_in_the_same_second(rounds: int)
 
 
 def test_each_lost_index_has_its_own_second() -> None:
-    jobs = Jobs(parallelism=4, completions=9, completionMode="Indexed", backoffLimitPerIndex=0, maxFailedIndexes=1)
+    jobs = JobHarness(
+        parallelism=4, completions=9, completionMode="Indexed", backoffLimitPerIndex=0, maxFailedIndexes=1
+    )
     jobs.settle(KEY)
     for name in list(jobs.pods)[:2]:
         jobs.finish(name, "Failed")
@@ -223,7 +225,7 @@ def test_each_lost_index_has_its_own_second() -> None:
 
 
 def test_restarts_count_where_containers_are_restarted() -> None:
-    jobs = Jobs(backoffLimit=2)
+    jobs = JobHarness(backoffLimit=2)
     template = job()["spec"]["template"]
     jobs.change(JOBS, "sum", template={**template, "spec": {**template["spec"], "restartPolicy": "OnFailure"}})
     jobs.settle(KEY)
@@ -232,8 +234,8 @@ def test_restarts_count_where_containers_are_restarted() -> None:
     assert jobs.conditions()["Failed"] == "BackoffLimitExceeded"
 
 
-def test_a_deadline_ends_the_job() -> None:
-    jobs = Jobs(activeDeadlineSeconds=30)
+def test_active_deadline_fails_job() -> None:
+    jobs = JobHarness(activeDeadlineSeconds=30)
     jobs.settle(KEY)
     assert jobs.step(KEY).requeue_after == 30
     jobs.now += 30
@@ -241,8 +243,8 @@ def test_a_deadline_ends_the_job() -> None:
     assert jobs.conditions()["Failed"] == "DeadlineExceeded"
 
 
-def test_a_suspended_job_has_no_pods_and_starts_anew() -> None:
-    jobs = Jobs(suspend=True)
+def test_suspended_job_has_no_pods_and_restarts_on_resume() -> None:
+    jobs = JobHarness(suspend=True)
     jobs.settle(KEY)
     assert (jobs.pods, jobs.conditions()) == ({}, {"Suspended": "JobSuspended"})
     assert "startTime" not in jobs.state
@@ -256,7 +258,7 @@ def test_a_suspended_job_has_no_pods_and_starts_anew() -> None:
 
 
 def test_less_parallelism_removes_pods_without_counting_them() -> None:
-    jobs = Jobs(parallelism=3, completions=9)
+    jobs = JobHarness(parallelism=3, completions=9)
     jobs.settle(KEY)
     jobs.change(JOBS, "sum", parallelism=1)
     jobs.settle(KEY)
@@ -264,12 +266,12 @@ def test_less_parallelism_removes_pods_without_counting_them() -> None:
 
 
 def test_an_indexed_job_runs_each_index_once() -> None:
-    jobs = Jobs(parallelism=2, completions=4, completionMode="Indexed")
+    jobs = JobHarness(parallelism=2, completions=4, completionMode="Indexed")
     jobs.settle(KEY)
     assert jobs.indexes() == [0, 1]
     pod = next(iter(jobs.pods.values()))
     assert pod["spec"]["hostname"] == "sum-0"
-    assert pod["metadata"]["labels"][INDEX] == "0"
+    assert pod["metadata"]["labels"][COMPLETION_INDEX] == "0"
     assert pod["spec"]["containers"][0]["env"][0]["name"] == "JOB_COMPLETION_INDEX"
     jobs.end(count=2)
     jobs.settle(KEY)
@@ -280,16 +282,16 @@ def test_an_indexed_job_runs_each_index_once() -> None:
     assert jobs.counts() == (0, 4, 0)
 
 
-def test_an_index_fails_alone_when_it_has_a_limit_of_its_own() -> None:
-    jobs = Jobs(
+def test_backoff_limit_per_index() -> None:
+    jobs = JobHarness(
         parallelism=2, completions=2, completionMode="Indexed", backoffLimitPerIndex=1, backoffLimit=2**31 - 1
     )  # fmt: skip
     jobs.settle(KEY)
-    first = next(name for name, body in jobs.pods.items() if body["metadata"]["annotations"][INDEX] == "0")
+    first = next(name for name, body in jobs.pods.items() if body["metadata"]["annotations"][COMPLETION_INDEX] == "0")
     jobs.finish(first, "Failed")
     jobs.now += 100
     jobs.settle(KEY)
-    again = [b for n, b in jobs.pods.items() if n != first and b["metadata"]["annotations"][INDEX] == "0"]
+    again = [b for n, b in jobs.pods.items() if n != first and b["metadata"]["annotations"][COMPLETION_INDEX] == "0"]
     assert again[0]["metadata"]["annotations"]["batch.kubernetes.io/job-index-failure-count"] == "1"
     jobs.finish(again[0]["metadata"]["name"], "Failed")
     jobs.settle(KEY)
@@ -303,9 +305,11 @@ def test_an_index_fails_alone_when_it_has_a_limit_of_its_own() -> None:
 
 def test_an_index_that_failed_is_forgotten_when_the_job_shrinks() -> None:
     shape = {"completionMode": "Indexed", "backoffLimitPerIndex": 0, "backoffLimit": 2**31 - 1}
-    jobs = Jobs(parallelism=3, completions=3, **shape)
+    jobs = JobHarness(parallelism=3, completions=3, **shape)
     jobs.settle(KEY)
-    jobs.finish(next(n for n, b in jobs.pods.items() if b["metadata"]["annotations"][INDEX] == "2"), "Failed")
+    jobs.finish(
+        next(n for n, b in jobs.pods.items() if b["metadata"]["annotations"][COMPLETION_INDEX] == "2"), "Failed"
+    )
     jobs.settle(KEY)
     assert jobs.state["failedIndexes"] == "2"
     jobs.put(JOBS, {**jobs.objects[JOBS, "sum"], "spec": job(parallelism=2, completions=2, **shape)["spec"]})
@@ -316,9 +320,9 @@ def test_an_index_that_failed_is_forgotten_when_the_job_shrinks() -> None:
     assert "Complete" in jobs.conditions()
 
 
-def test_a_success_policy_ends_the_job_early() -> None:
+def test_success_policy_completes_job_early() -> None:
     policy = {"rules": [{"succeededIndexes": "0", "succeededCount": 1}]}
-    jobs = Jobs(parallelism=3, completions=3, completionMode="Indexed", successPolicy=policy)
+    jobs = JobHarness(parallelism=3, completions=3, completionMode="Indexed", successPolicy=policy)
     jobs.settle(KEY)
     jobs.end()
     jobs.settle(KEY)
@@ -331,9 +335,9 @@ def test_a_success_policy_ends_the_job_early() -> None:
 @pytest.mark.parametrize(
     ("action", "failed", "ends"), [("FailJob", 1, "PodFailurePolicy"), ("Ignore", 0, ""), ("Count", 1, "")]
 )
-def test_a_failure_policy_says_what_an_exit_code_means(action: str, failed: int, ends: str) -> None:
+def test_pod_failure_policy_matches_exit_codes(action: str, failed: int, ends: str) -> None:
     rule = {"action": action, "onExitCodes": {"operator": "In", "values": [42]}}
-    jobs = Jobs(podFailurePolicy={"rules": [rule]}, podReplacementPolicy="Failed")
+    jobs = JobHarness(podFailurePolicy={"rules": [rule]}, podReplacementPolicy="Failed")
     jobs.settle(KEY)
     name = next(iter(jobs.pods))
     jobs.end("Failed", containerStatuses=[{"name": "c", "state": {"terminated": {"exitCode": 42}}}])
@@ -346,15 +350,15 @@ def test_a_failure_policy_says_what_an_exit_code_means(action: str, failed: int,
 
 
 def test_pods_of_a_job_that_is_gone_lose_the_finalizer() -> None:
-    jobs = Jobs()
+    jobs = JobHarness()
     jobs.settle(KEY)
     jobs.drop(JOBS, "sum")
     jobs.step(KEY)
     assert not next(iter(jobs.pods.values()))["metadata"]["finalizers"]
 
 
-def test_a_job_that_is_being_deleted_lets_its_pods_go_and_makes_none() -> None:
-    jobs = Jobs(parallelism=2, completions=2)
+def test_terminating_job_releases_pods_and_creates_none() -> None:
+    jobs = JobHarness(parallelism=2, completions=2)
     jobs.settle(KEY)
     body = jobs.objects[JOBS, "sum"]
     jobs.put(JOBS, {**body, "metadata": {**body["metadata"], "deletionTimestamp": "2027-01-15T08:00:00Z"}})
@@ -365,12 +369,12 @@ def test_a_job_that_is_being_deleted_lets_its_pods_go_and_makes_none() -> None:
 
 
 def test_a_job_that_another_controller_manages_is_left_alone() -> None:
-    jobs = Jobs(managedBy="example.com/queue")
+    jobs = JobHarness(managedBy="example.com/queue")
     assert jobs.step(KEY).is_empty
 
 
 def test_pods_of_a_finished_job_that_another_controller_manages_keep_their_finalizer() -> None:
-    jobs = Jobs()
+    jobs = JobHarness()
     jobs.settle(KEY)
     body = jobs.objects[JOBS, "sum"]
     done = {"conditions": [{"type": "Complete", "status": "True"}]}
@@ -378,7 +382,7 @@ def test_pods_of_a_finished_job_that_another_controller_manages_keep_their_final
     assert jobs.step(KEY).is_empty
 
 
-def test_a_finished_job_goes_after_its_time() -> None:
+def test_finished_job_is_deleted_after_ttl() -> None:
     caches = Caches()
     controller = TtlAfterFinishedController(caches.informers)
     done = {"type": "Complete", "status": "True", "lastTransitionTime": "2027-01-15T08:00:00Z"}
@@ -394,13 +398,13 @@ def test_a_finished_job_goes_after_its_time() -> None:
 
 
 def test_indexes_are_written_as_intervals() -> None:
-    assert indexes.text([]) == ""
-    assert indexes.text([5, 1, 3, 4, 7, 8]) == "1,3-5,7,8"
+    assert indexes.format_indexes([]) == ""
+    assert indexes.format_indexes([5, 1, 3, 4, 7, 8]) == "1,3-5,7,8"
 
 
-async def test_a_job_that_a_quota_has_refused_for_long_is_tried_every_minute() -> None:
+async def test_quota_denial_is_retried_every_minute() -> None:
     """Nothing tells it when other Jobs have made room."""
-    jobs = Jobs()
+    jobs = JobHarness()
     api, clock = jobs.caches.api, jobs.caches.clock
     client = api.client()
     executor = PlanExecutor(client, jobs.caches.informers, EventRecorder(client, "test", "", clock), clock)

@@ -8,19 +8,19 @@ import msgspec
 import pytest
 
 from controller_manager.load_balancer.assignment import MAX_PORTS
-from controller_manager.load_balancer.controller import ALL, EXCLUDED, LoadBalancerController
+from controller_manager.load_balancer.controller import EXCLUDE_NODE_LABEL, SYNC_KEY, LoadBalancerController
 from kinds.parts.metadata import ANNOTATIONS_LIMIT
 from kube_proxy import views
-from kube_proxy.rules.service_map import flatten
-from kubeclient.contracts.host_ports import CHECK_REQUEST, PREFIX, annotation, answer
+from kube_proxy.rules.service_map import build_service_port
+from kubeclient.contracts.host_ports import CHECK_REQUEST, PREFIX, annotation_key, format_response
 from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION, LoadBalancerIPPool
 from tests.unit.controller_manager.caches import condition
-from tests.unit.controller_manager.world import World, merge
+from tests.unit.controller_manager.harness import ControllerHarness, merge
 
 SERVICES, NODES, SLICES = "/api/v1/services", "/api/v1/nodes", "/apis/discovery.k8s.io/v1/endpointslices"
 
 
-class Balanced(World):
+class LoadBalancerHarness(ControllerHarness):
     """Nodes `a` and `b`, where all ports are free except those in `used`."""
 
     def __init__(self, *pool: str, nodes: str = "ab") -> None:
@@ -49,10 +49,10 @@ class Balanced(World):
             if not self.keys:
                 return
             self.keys.clear()
-            self.step(ALL)
+            self.step(SYNC_KEY)
             for name, node in self.all(NODES).items():
                 notes = node["metadata"].get("annotations") or {}
-                found = {key: answer(self.used.get(f"{name}:{key.removeprefix(PREFIX)}", "")) for key in notes}
+                found = {key: format_response(self.used.get(f"{name}:{key.removeprefix(PREFIX)}", "")) for key in notes}
                 if notes != found:
                     self.put(NODES, merge(node, {"metadata": {"annotations": found}}))
         raise AssertionError("it does not come to rest")
@@ -68,9 +68,9 @@ class Balanced(World):
 
 
 def test_a_service_gets_the_addresses_of_the_nodes() -> None:
-    world = Balanced()
+    world = LoadBalancerHarness()
     world.service("web")
-    world.step(ALL)
+    world.step(SYNC_KEY)
     assert world.notes("a") == {f"{PREFIX}tcp-80": CHECK_REQUEST}, "nothing is taken before the node has answered"
     assert world.addresses("web") == ["192.0.2.1", "192.0.2.2"]
     world.drop(SERVICES, "web")
@@ -79,7 +79,7 @@ def test_a_service_gets_the_addresses_of_the_nodes() -> None:
 
 
 def test_a_service_of_both_ip_families_gets_addresses_of_both() -> None:
-    world = Balanced(nodes="a")
+    world = LoadBalancerHarness(nodes="a")
     node = world.objects[NODES, "a"]
     both = [*node["status"]["addresses"], {"type": "InternalIP", "address": "fd00::1"}]
     world.put(NODES, {**node, "status": {**node["status"], "addresses": both}})
@@ -94,37 +94,41 @@ def test_a_service_of_both_ip_families_gets_addresses_of_both() -> None:
 
 
 def test_a_port_of_the_host_is_not_taken_and_the_event_names_the_holder() -> None:
-    world = Balanced()
+    world = LoadBalancerHarness()
     world.used = {"a:tcp-80": "nginx (pid 7)", "b:tcp-80": "pod x/edge"}
     world.service("web")
     assert world.addresses("web") == []
     text = "port 80/TCP of node a is used by nginx (pid 7); port 80/TCP of node b is used by pod x/edge"
     assert world.events == [("SyncLoadBalancerFailed", f"Error syncing load balancer: {text}")]
     world.used.clear()
-    world.put(NODES, merge(world.objects[NODES, "a"], {"metadata": {"annotations": {f"{PREFIX}tcp-80": answer("")}}}))
+    world.put(
+        NODES, merge(world.objects[NODES, "a"], {"metadata": {"annotations": {f"{PREFIX}tcp-80": format_response("")}}})
+    )
     assert world.addresses("web") == ["192.0.2.1", "192.0.2.2"]
 
 
-def test_a_port_that_is_added_is_not_the_services_before_the_nodes_have_answered() -> None:
-    world = Balanced(nodes="a")
+def test_added_port_waits_for_node_confirmation() -> None:
+    world = LoadBalancerHarness(nodes="a")
     world.service("web")
     assert world.addresses("web") == ["192.0.2.1"]
     world.used = {"a:tcp-22": "sshd (pid 7)"}
     ports = [{"port": 80, "protocol": "TCP", "name": "http"}, {"port": 22, "protocol": "TCP", "name": "ssh"}]
     world.put(SERVICES, merge(world.objects[SERVICES, "web"], {"spec": {"ports": ports}}))
     shown = msgspec.convert(world.objects[SERVICES, "web"], views.Service)
-    found = {port.port: flatten(shown, port, (), False).load_balancer_ips for port in shown.spec.ports}
+    found = {port.port: build_service_port(shown, port, (), False).load_balancer_ips for port in shown.spec.ports}
     assert found == {80: ("192.0.2.1",), 22: ()}
     assert world.addresses("web") == []
     world.used.clear()
-    world.put(NODES, merge(world.objects[NODES, "a"], {"metadata": {"annotations": {f"{PREFIX}tcp-22": answer("")}}}))
+    world.put(
+        NODES, merge(world.objects[NODES, "a"], {"metadata": {"annotations": {f"{PREFIX}tcp-22": format_response("")}}})
+    )
     assert world.addresses("web") == ["192.0.2.1"]
     granted = world.status(SERVICES, "web")["loadBalancer"]["ingress"][0]["ports"]
     assert granted == [{"port": 80, "protocol": "TCP"}, {"port": 22, "protocol": "TCP"}]
 
 
-def test_an_older_service_keeps_its_port_until_it_goes() -> None:
-    world = Balanced(nodes="a")
+def test_older_service_keeps_port_until_deleted() -> None:
+    world = LoadBalancerHarness(nodes="a")
     world.service("old")
     assert world.addresses("old") == ["192.0.2.1"]
     world.service("new")
@@ -134,8 +138,8 @@ def test_an_older_service_keeps_its_port_until_it_goes() -> None:
     assert world.addresses("new") == ["192.0.2.1"]
 
 
-def test_a_service_of_another_type_no_longer_says_what_was_wrong() -> None:
-    world = Balanced(nodes="a")
+def test_type_change_clears_error_status() -> None:
+    world = LoadBalancerHarness(nodes="a")
     world.service("old")
     world.service("new")
     world.turn()
@@ -148,14 +152,14 @@ def test_a_service_of_another_type_no_longer_says_what_was_wrong() -> None:
 
 
 def test_node_ports_and_external_addresses_of_others_are_theirs() -> None:
-    world = Balanced(nodes="a")
+    world = LoadBalancerHarness(nodes="a")
     world.service("open", type="NodePort", ports=[{"port": 80, "nodePort": 30080}])
     world.service("outside", port=81, type="ClusterIP", externalIPs=["192.0.2.1"])
     world.service("web", port=30080)
     world.service("more", port=81)
     assert (world.addresses("web"), world.addresses("more")) == ([], [])
     assert {text.rpartition(" ")[2] for _, text in world.events} == {"x/open", "x/outside"}
-    world = Balanced(nodes="")
+    world = LoadBalancerHarness(nodes="")
     world.node("six", "2001:db8::1")
     world.service("outside", type="ClusterIP", externalIPs=["2001:DB8::1"])
     world.service("web", ipFamilies=["IPv6"])
@@ -163,7 +167,7 @@ def test_node_ports_and_external_addresses_of_others_are_theirs() -> None:
 
 
 def test_a_service_with_too_many_ports_keeps_no_other_waiting() -> None:
-    world = Balanced(nodes="a")
+    world = LoadBalancerHarness(nodes="a")
     world.service("huge", ports=[{"port": number, "protocol": "TCP"} for number in range(1, 8001)])
     world.service("web")
     assert world.addresses("web") == ["192.0.2.1"]
@@ -172,14 +176,16 @@ def test_a_service_with_too_many_ports_keeps_no_other_waiting() -> None:
     assert ("SyncLoadBalancerFailed", f"Error syncing load balancer: {text}") in world.events
 
 
-def test_the_largest_answers_have_room_on_a_node() -> None:
-    note = answer(f"pod {'n' * 63}/{'p' * 253}")
-    size = sum(len(annotation(("sctp", 10_000 + number)).encode()) + len(note.encode()) for number in range(MAX_PORTS))
+def test_largest_port_reports_fit_in_node() -> None:
+    note = format_response(f"pod {'n' * 63}/{'p' * 253}")
+    size = sum(
+        len(annotation_key(("sctp", 10_000 + number)).encode()) + len(note.encode()) for number in range(MAX_PORTS)
+    )
     assert size < ANNOTATIONS_LIMIT - 16 * 1024, "others have annotations, too"
 
 
-def test_a_complaint_names_only_some_ports() -> None:
-    world = Balanced(nodes="a")
+def test_error_truncates_port_list() -> None:
+    world = LoadBalancerHarness(nodes="a")
     world.used = {f"a:tcp-{number}": "nginx" for number in range(1, 1001)}
     world.service("many", ports=[{"port": number, "protocol": "TCP"} for number in range(1, 1001)])
     assert world.addresses("many") == []
@@ -187,8 +193,8 @@ def test_a_complaint_names_only_some_ports() -> None:
 
 
 @pytest.mark.parametrize("refused", ["a", "bad"])
-def test_what_is_refused_for_one_service_or_node_stops_no_other(refused: str) -> None:
-    world = Balanced()
+def test_rejected_write_does_not_block_other_services(refused: str) -> None:
+    world = LoadBalancerHarness()
     world.refused = refused
     world.service("bad", port=81)
     world.service("web")
@@ -196,20 +202,20 @@ def test_what_is_refused_for_one_service_or_node_stops_no_other(refused: str) ->
     assert not any("bad" in text for _, text in world.events), "what was not written has no event"
 
 
-def test_a_load_balancer_keeps_its_ports_when_others_ask_for_them_later() -> None:
-    world = Balanced(nodes="a")
+def test_load_balancer_keeps_ports_against_later_requests() -> None:
+    world = LoadBalancerHarness(nodes="a")
     world.service("web", port=30080)
     world.service("more", port=81)
     assert (world.addresses("web"), world.addresses("more")) == (["192.0.2.1"], ["192.0.2.1"])
     world.service("open", type="NodePort", ports=[{"port": 80, "nodePort": 30080}])
     world.service("outside", port=81, type="ClusterIP", externalIPs=["192.0.2.1"])
-    world.keys.append(ALL)
+    world.keys.append(SYNC_KEY)
     assert (world.addresses("web"), world.addresses("more")) == (["192.0.2.1"], ["192.0.2.1"])
     assert "SyncLoadBalancerFailed" not in dict(world.events)
 
 
 def test_a_load_balancer_cannot_add_a_port_that_another_service_has() -> None:
-    world = Balanced(nodes="a")
+    world = LoadBalancerHarness(nodes="a")
     world.service("web")
     assert world.addresses("web") == ["192.0.2.1"]
     world.service("open", type="NodePort", ports=[{"port": 80, "nodePort": 30080}])
@@ -221,17 +227,17 @@ def test_a_load_balancer_cannot_add_a_port_that_another_service_has() -> None:
 
 
 def test_a_label_that_excludes_a_node_has_effect_at_once() -> None:
-    world = Balanced()
+    world = LoadBalancerHarness()
     world.service("web")
     assert world.addresses("web") == ["192.0.2.1", "192.0.2.2"]
-    world.node("a", "192.0.2.1", **{EXCLUDED: ""})
+    world.node("a", "192.0.2.1", **{EXCLUDE_NODE_LABEL: ""})
     assert world.addresses("web") == ["192.0.2.2"]
 
 
 def test_only_nodes_that_can_serve_it_count() -> None:
-    world = Balanced()
+    world = LoadBalancerHarness()
     world.node("c", "192.0.2.3", "Unknown")
-    world.node("d", "192.0.2.4", **{EXCLUDED: ""})
+    world.node("d", "192.0.2.4", **{EXCLUDE_NODE_LABEL: ""})
     world.service("web")
     world.service("local", port=81, externalTrafficPolicy="Local")
     assert world.addresses("web") == ["192.0.2.1", "192.0.2.2"]
@@ -248,15 +254,15 @@ def test_only_nodes_that_can_serve_it_count() -> None:
 
 
 def test_a_service_keeps_its_address_while_the_only_node_is_away() -> None:
-    world = Balanced(nodes="a")
+    world = LoadBalancerHarness(nodes="a")
     world.service("web")
     assert world.addresses("web") == ["192.0.2.1"]
     world.node("a", "192.0.2.1", "Unknown")
     assert world.addresses("web") == ["192.0.2.1"]
 
 
-def test_a_local_service_keeps_its_address_while_its_last_endpoint_still_answers() -> None:
-    world = Balanced(nodes="a")
+def test_local_service_keeps_ip_while_endpoint_is_serving() -> None:
+    world = LoadBalancerHarness(nodes="a")
     world.service("web", externalTrafficPolicy="Local")
     labels = {"kubernetes.io/service-name": "web"}
 
@@ -275,14 +281,14 @@ def test_a_local_service_keeps_its_address_while_its_last_endpoint_still_answers
 
 
 def test_services_of_another_class_are_left_alone() -> None:
-    world = Balanced()
+    world = LoadBalancerHarness()
     world.service("theirs", loadBalancerClass="example.com/lb")
     assert world.addresses("theirs") == []
     assert not world.events
 
 
 def test_a_pool_has_an_address_for_each_service() -> None:
-    world = Balanced("192.0.2.1-192.0.2.3", "198.51.100.0/30")
+    world = LoadBalancerHarness("192.0.2.1-192.0.2.3", "198.51.100.0/30")
     for name in ("p", "q", "r"):
         world.service(name)
     found = {name: world.addresses(name) for name in "pqr"}
@@ -300,7 +306,7 @@ def test_a_pool_has_an_address_for_each_service() -> None:
 
 
 def test_a_pool_of_both_families_has_an_address_of_each() -> None:
-    world = Balanced("192.0.2.5", "2001:db8::/126")
+    world = LoadBalancerHarness("192.0.2.5", "2001:db8::/126")
     world.service("both", ipFamilies=["IPv6", "IPv4"])
     assert world.addresses("both") == ["2001:db8::1", "192.0.2.5"]
     world.service("asks", ipFamilies=["IPv6"], loadBalancerIP="2001:DB8:0::3")
@@ -308,15 +314,15 @@ def test_a_pool_of_both_families_has_an_address_of_each() -> None:
     world.service("wrong", ipFamilies=["IPv6"], loadBalancerIP="192.0.2.5")
     assert world.addresses("wrong") == ["2001:db8::2"]
     assert world.events[-1][1].endswith("192.0.2.5 has another family than the Service or the pool")
-    world = Balanced("192.0.2.5")
+    world = LoadBalancerHarness("192.0.2.5")
     world.service("one", ipFamilies=["IPv6"])
     assert world.addresses("one") == []
     assert world.events[-1][1].endswith("the cluster's pool has no IPv6 addresses")
 
 
 def test_addresses_in_use_are_not_given_out() -> None:
-    world = Balanced("192.0.2.1-192.0.2.5", nodes="a")
-    world.node("b", "192.0.2.2", **{EXCLUDED: ""})
+    world = LoadBalancerHarness("192.0.2.1-192.0.2.5", nodes="a")
+    world.node("b", "192.0.2.2", **{EXCLUDE_NODE_LABEL: ""})
     world.service("outside", type="ClusterIP", externalIPs=["192.0.2.3"])
     world.service("web")
     assert world.addresses("web") == ["192.0.2.4"]
@@ -325,14 +331,14 @@ def test_addresses_in_use_are_not_given_out() -> None:
     assert world.addresses("asks") == []
     assert world.events[-1][1].endswith("spec.loadBalancerIP: 192.0.2.3 belongs to Service x/outside")
     assert world.addresses("web") == ["192.0.2.4"], "who has it keeps it"
-    world = Balanced("2001:db8::/126")
+    world = LoadBalancerHarness("2001:db8::/126")
     world.service("outside", type="ClusterIP", externalIPs=["2001:DB8:0::1"])
     world.service("web", ipFamilies=["IPv6"])
     assert world.addresses("web") == ["2001:db8::2"]
 
 
-def test_one_node_answers_for_an_address_of_the_pool_and_another_when_it_is_lost() -> None:
-    world = Balanced("198.51.100.7")
+def test_pool_ip_announcement_fails_over() -> None:
+    world = LoadBalancerHarness("198.51.100.7")
     world.service("web")
     assert world.addresses("web") == ["198.51.100.7"]
     home = world.objects[SERVICES, "web"]["metadata"]["annotations"][ANNOUNCING_NODE_ANNOTATION]
@@ -347,8 +353,8 @@ def test_one_node_answers_for_an_address_of_the_pool_and_another_when_it_is_lost
     )
 
 
-def test_a_requested_address_is_given_or_refused() -> None:
-    world = Balanced("198.51.100.7-198.51.100.9")
+def test_requested_ip_is_assigned_or_rejected() -> None:
+    world = LoadBalancerHarness("198.51.100.7-198.51.100.9")
     world.service("first", loadBalancerIP="198.51.100.9")
     world.service("other", loadBalancerIP="198.51.100.9")
     assert (world.addresses("first"), world.addresses("other")) == (["198.51.100.9"], [])
@@ -358,31 +364,31 @@ def test_a_requested_address_is_given_or_refused() -> None:
 @pytest.mark.parametrize(
     "part", ["x", "192.0.2.9-192.0.2.1", "192.0.2.0/33", "2001:db8::/64", "10.0.0.1-2001:db8::1", "10.0.0.0/8"]
 )
-def test_a_pool_says_what_is_wrong_with_it(part: str) -> None:
+def test_pool_errors_are_reported(part: str) -> None:
     with pytest.raises(ValueError, match=r"pool has|is not an IP address|ends before"):
         LoadBalancerIPPool([part])
 
 
 @pytest.mark.odd_objects
 def test_an_odd_service_keeps_no_address_from_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    world = Balanced()
-    real = world.controller._wish
+    world = LoadBalancerHarness()
+    real = world.controller._address_request
 
     def wish(service: Any) -> Any:
         if service.metadata.name == "odd":
             raise OverflowError("too odd")
         return real(service)
 
-    monkeypatch.setattr(world.controller, "_wish", wish)
+    monkeypatch.setattr(world.controller, "_address_request", wish)
     world.service("odd", 81)
     world.service("web")
     assert world.addresses("web") == ["192.0.2.1", "192.0.2.2"]
-    assert world.controller.reconcile(ALL, 0.0).requeue_after, "the odd one is tried again"
+    assert world.controller.reconcile(SYNC_KEY, 0.0).requeue_after, "the odd one is tried again"
 
 
 @pytest.mark.parametrize("wish", [{"loadBalancerIP": "2001:db8::1"}, {}])
 def test_an_older_service_takes_no_address_of_the_pool_from_a_younger_one(wish: dict[str, str]) -> None:
-    world = Balanced("192.0.2.5", "2001:db8::/126")
+    world = LoadBalancerHarness("192.0.2.5", "2001:db8::/126")
     world.service("first")
     assert world.addresses("first") == ["192.0.2.5"]
     world.service("second", ipFamilies=["IPv6"])
@@ -393,7 +399,7 @@ def test_an_older_service_takes_no_address_of_the_pool_from_a_younger_one(wish: 
 
 
 def test_an_older_load_balancer_cannot_add_a_port_that_a_younger_one_has() -> None:
-    world = Balanced(nodes="a")
+    world = LoadBalancerHarness(nodes="a")
     world.service("first")
     world.service("second", port=81)
     assert (world.addresses("first"), world.addresses("second")) == (["192.0.2.1"], ["192.0.2.1"])

@@ -6,7 +6,7 @@ import pytest
 
 from controller_manager.endpointslice.mirroring import MANAGER, EndpointSliceMirroringController
 from tests.unit.controller_manager.caches import events
-from tests.unit.controller_manager.world import World
+from tests.unit.controller_manager.harness import ControllerHarness
 
 SERVICES = "/api/v1/services"
 ENDPOINTS = "/api/v1/endpoints"
@@ -18,7 +18,7 @@ def addresses(*ips: str) -> list[dict[str, str]]:
     return [{"ip": ip} for ip in ips]
 
 
-class Mirror(World):
+class Mirror(ControllerHarness):
     def __init__(self, *subsets: dict[str, Any], selector: dict[str, str] | None = None, **meta: Any) -> None:
         super().__init__()
         self.controller = EndpointSliceMirroringController(self.caches.informers)
@@ -40,20 +40,20 @@ def test_addresses_are_mirrored_with_their_readiness_and_ports() -> None:
     subset = {"addresses": addresses("192.0.2.1"), "notReadyAddresses": addresses("192.0.2.2"), "ports": PORTS}
     mirror = Mirror(subset, labels={"team": "a"}, annotations={"note": "b"})
     mirror.settle(KEY)
-    (made,) = mirror.slices
-    assert made["addressType"] == "IPv4"
-    assert made["ports"] == [{"name": "web", "port": 80, "protocol": "TCP"}]
-    assert [(e["addresses"], e["conditions"]) for e in made["endpoints"]] == [
+    (created,) = mirror.slices
+    assert created["addressType"] == "IPv4"
+    assert created["ports"] == [{"name": "web", "port": 80, "protocol": "TCP"}]
+    assert [(e["addresses"], e["conditions"]) for e in created["endpoints"]] == [
         (["192.0.2.1"], {"ready": True}),
         (["192.0.2.2"], {"ready": False}),
     ]
-    assert made["metadata"]["labels"] == {
+    assert created["metadata"]["labels"] == {
         "team": "a",
         "kubernetes.io/service-name": "outside",
         "endpointslice.kubernetes.io/managed-by": MANAGER,
     }
-    assert made["metadata"]["annotations"] == {"note": "b"}
-    assert made["metadata"]["ownerReferences"][0]["kind"] == "Endpoints"
+    assert created["metadata"]["annotations"] == {"note": "b"}
+    assert created["metadata"]["ownerReferences"][0]["kind"] == "Endpoints"
 
 
 def test_ports_of_the_same_addresses_share_a_slice() -> None:
@@ -61,10 +61,10 @@ def test_ports_of_the_same_addresses_share_a_slice() -> None:
     here, there = addresses("192.0.2.1"), addresses("192.0.2.1", "192.0.2.2")
     mirror = Mirror({"addresses": here, "ports": PORTS}, {"addresses": here, "ports": other})
     mirror.settle(KEY)
-    assert [[port["name"] for port in made["ports"]] for made in mirror.slices] == [["metrics", "web"]]
+    assert [[port["name"] for port in created["ports"]] for created in mirror.slices] == [["metrics", "web"]]
     mirror.write({"addresses": there, "ports": PORTS}, {"notReadyAddresses": here, "ports": [*PORTS, *other]})
     mirror.settle(KEY)
-    found = {made["ports"][0]["name"]: made["endpoints"] for made in mirror.slices}
+    found = {created["ports"][0]["name"]: created["endpoints"] for created in mirror.slices}
     ready = {name: {one["addresses"][0]: one["conditions"]["ready"] for one in found[name]} for name in found}
     assert ready == {"metrics": {"192.0.2.1": False}, "web": {"192.0.2.1": False, "192.0.2.2": True}}
 
@@ -72,7 +72,7 @@ def test_ports_of_the_same_addresses_share_a_slice() -> None:
 def test_families_have_slices_of_their_own() -> None:
     mirror = Mirror({"addresses": addresses("192.0.2.1", "2001:db8::1"), "ports": PORTS})
     mirror.settle(KEY)
-    assert sorted(made["addressType"] for made in mirror.slices) == ["IPv4", "IPv6"]
+    assert sorted(created["addressType"] for created in mirror.slices) == ["IPv4", "IPv6"]
 
 
 def test_a_change_is_followed_in_the_same_slice() -> None:
@@ -107,12 +107,12 @@ def test_other_ports_are_followed_in_the_same_slice() -> None:
         {"annotations": {"control-plane.alpha.kubernetes.io/leader": "{}"}},
     ],
 )
-def test_what_others_look_after_is_not_mirrored(more: dict[str, Any]) -> None:
+def test_externally_managed_endpoints_are_not_mirrored(more: dict[str, Any]) -> None:
     assert Mirror({"addresses": addresses("192.0.2.1"), "ports": PORTS}, **more).step(KEY).is_empty
 
 
 @pytest.mark.parametrize("gone", [SERVICES, ENDPOINTS])
-def test_slices_go_with_what_they_mirror(gone: str) -> None:
+def test_slices_are_deleted_with_endpoints(gone: str) -> None:
     mirror = Mirror({"addresses": addresses("192.0.2.1"), "ports": PORTS})
     mirror.settle(KEY)
     mirror.drop(gone, "outside")
@@ -120,7 +120,7 @@ def test_slices_go_with_what_they_mirror(gone: str) -> None:
     assert not mirror.slices
 
 
-def test_what_is_no_address_is_left_out_and_told() -> None:
+def test_invalid_address_is_skipped_and_reported() -> None:
     mirror = Mirror({"addresses": addresses("192.0.2.1", "nonsense"), "ports": PORTS})
     plan = mirror.step(KEY)
     assert [reason for reason, _ in events(plan)] == ["InvalidIPAddress"]

@@ -6,7 +6,7 @@ from typing import Any
 import httpx
 import pytest
 
-from controller_manager.namespace.controller import NamespaceController, RemainingContent, conditions_of
+from controller_manager.namespace.controller import NamespaceController, RemainingContent, deletion_conditions
 from controller_manager.views import Namespace
 from kubeclient.informer import InformerFactory
 from kubeclient.kubeconfig import KubeConfig
@@ -79,7 +79,7 @@ def controller(server: Server, deleting: bool = True) -> NamespaceController:
         "metadata": {**meta, "finalizers": server.stored["metadata"].get("finalizers", [])},
         "spec": server.stored["spec"],
     }
-    informers.of("/api/v1/namespaces", Namespace).apply(WatchEvent("ADDED", json.dumps(body).encode()))
+    informers.informer_for("/api/v1/namespaces", Namespace).apply(WatchEvent("ADDED", json.dumps(body).encode()))
     return NamespaceController(informers, client)
 
 
@@ -87,7 +87,7 @@ def named(name: str, **meta: Any) -> dict[str, Any]:
     return {"metadata": {"name": name, **meta}}
 
 
-async def test_everything_goes_and_then_only_our_finalizer() -> None:
+async def test_content_is_deleted_before_finalizer() -> None:
     server = Server(pods=[named("p")], configmaps=[named("c")], secrets=[named("s"), named("t")])
     assert await controller(server).sync("x", NOW) is None
     assert not any(server.objects.values())
@@ -95,7 +95,7 @@ async def test_everything_goes_and_then_only_our_finalizer() -> None:
     assert "DELETE x/secrets/s" in server.log, "a kind without deletecollection is deleted one by one"
 
 
-async def test_what_another_apiserver_lets_in_at_the_last_moment_goes_too() -> None:
+async def test_late_created_objects_are_deleted() -> None:
     server, deleted = Server(configmaps=[named("c")]), 1_798_761_600  # 2027-01-01
     server.apiservers = 2
     emptying = controller(server)
@@ -105,7 +105,7 @@ async def test_what_another_apiserver_lets_in_at_the_last_moment_goes_too() -> N
     assert (server.objects["secrets"], server.finalized["spec"]["finalizers"]) == ([], ["mine"])
 
 
-async def test_pods_end_before_anything_else_is_touched() -> None:
+async def test_pods_are_deleted_first() -> None:
     server = Server(pods=[named("p", deletionGracePeriodSeconds=30)], configmaps=[named("c")])
     server.sticky = {"pods"}
     again = await controller(server).sync("x", NOW)
@@ -143,7 +143,7 @@ async def test_a_kind_that_cannot_be_listed_is_tried_less_and_less_often() -> No
     assert [await emptying.sync("x", deleted + seconds) for seconds in (0, 4, 3600)] == [1.0, 4.0, 15.0]
 
 
-async def test_what_nobody_holds_has_the_time_of_its_pods_to_go() -> None:
+async def test_deletion_waits_for_pod_grace_period() -> None:
     server = Server(pods=[named("p", deletionGracePeriodSeconds=30)])
     server.sticky = {"pods"}
     deleted = 1_798_761_600  # 2027-01-01
@@ -160,7 +160,7 @@ async def test_what_nobody_holds_has_the_time_of_its_pods_to_go() -> None:
         assert shown["NamespaceDeletionContentFailure"] == text
 
 
-async def test_only_what_was_left_is_looked_at_again_until_it_is_gone() -> None:
+async def test_only_remaining_resources_are_rechecked() -> None:
     server = Server(configmaps=[named("c", finalizers=["a/b"])])
     server.sticky = {"configmaps"}
     emptying = controller(server)
@@ -175,9 +175,7 @@ async def test_only_what_was_left_is_looked_at_again_until_it_is_gone() -> None:
 
 
 @pytest.mark.parametrize(("of_spec", "of_metadata"), [(["mine"], []), ([], ["a/b"]), ([], [])])
-async def test_an_empty_namespace_that_others_hold_says_that_nothing_remains(
-    of_spec: list[str], of_metadata: list[str]
-) -> None:
+async def test_empty_namespace_with_finalizers_reports_no_content(of_spec: list[str], of_metadata: list[str]) -> None:
     server = Server(pods=[named("p")])
     server.stored = {**named("x", finalizers=of_metadata), "spec": {"finalizers": ["kubernetes", *of_spec]}}
     server.sticky = {"pods"}
@@ -219,7 +217,7 @@ async def test_a_namespace_that_is_not_being_deleted_is_left_alone() -> None:
 @pytest.mark.parametrize(
     ("remains", "kind_of", "text"),
     [
-        (RemainingContent(discovery="down"), "NamespaceDeletionDiscoveryFailure", "down"),
+        (RemainingContent(discovery_error="down"), "NamespaceDeletionDiscoveryFailure", "down"),
         (
             RemainingContent(failures=["b", "a"]),
             "NamespaceDeletionContentFailure",
@@ -232,13 +230,13 @@ async def test_a_namespace_that_is_not_being_deleted_is_left_alone() -> None:
         ),
     ],
 )
-def test_conditions_say_what_is_in_the_way(remains: RemainingContent, kind_of: str, text: str) -> None:
-    found = {c["type"]: c for c in conditions_of(remains)}
+def test_conditions_report_deletion_blockers(remains: RemainingContent, kind_of: str, text: str) -> None:
+    found = {c["type"]: c for c in deletion_conditions(remains)}
     assert (found[kind_of]["status"], found[kind_of]["message"]) == ("True", text)
     assert sum(c["status"] == "True" for c in found.values()) >= 1
 
 
-def test_new_words_for_a_failure_bring_no_round_before_its_time() -> None:
+def test_changed_error_message_does_not_skip_backoff() -> None:
     """A webhook's refusal may have a time or the id of its request in it, so that each round writes another."""
     emptying, keys = controller(Server()), list[str]()
     emptying.watch(keys.append)
@@ -246,7 +244,7 @@ def test_new_words_for_a_failure_bring_no_round_before_its_time() -> None:
     def brings_a_round(remains: RemainingContent) -> bool:
         keys.clear()
         meta = {"name": "x", "deletionTimestamp": "2027-01-01T00:00:00Z"}
-        body = {"metadata": meta, "status": {"conditions": conditions_of(remains)}}
+        body = {"metadata": meta, "status": {"conditions": deletion_conditions(remains)}}
         emptying._namespaces.apply(WatchEvent("MODIFIED", json.dumps(body).encode()))
         return bool(keys)
 

@@ -6,18 +6,18 @@ import pytest
 
 from apimachinery.patch import strategic
 from controller_manager import options
-from controller_manager.catalog import ENTRIES, ControllerContext
+from controller_manager.catalog import CONTROLLER_DESCRIPTORS, ControllerContext
 from controller_manager.node.ipam import NodeIpamController
 from controller_manager.node.lifecycle import NodeLifecycleController
-from controller_manager.node.object_ttl import ANNOTATION, ObjectTtlController
-from controller_manager.node.pod_gc import LOST_SECONDS, QUARANTINE_SECONDS, PodGcController
+from controller_manager.node.object_ttl import TTL_ANNOTATION, ObjectTtlController
+from controller_manager.node.pod_gc import QUARANTINE_SECONDS, UNSCHEDULED_TERMINATING_SECONDS, PodGcController
 from controller_manager.node.taint_eviction import TaintEvictionController
 from controller_manager.views import Taint
 from kinds.podspec.node_matching import Toleration, tolerates
 from kinds.resources import find_kind
 from kubeclient.plan import Event, Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, condition, deletes, events, patches, pod
-from tests.unit.controller_manager.world import World
+from tests.unit.controller_manager.harness import ControllerHarness
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 NODES, PODS, LEASES = "/api/v1/nodes", "/api/v1/pods", "/apis/coordination.k8s.io/v1/leases"
@@ -37,7 +37,7 @@ def lease(name: str, renewed: str) -> dict[str, Any]:
 # Ranges
 
 
-def test_each_node_gets_the_lowest_free_range() -> None:
+def test_node_gets_lowest_free_pod_cidr() -> None:
     caches = Caches()
     controller = NodeIpamController(caches.informers, "10.244.0.0/16", {4: 24})
     caches.put(NODES, node("a", podCIDR="10.244.0.0/24"))
@@ -51,7 +51,7 @@ def test_each_node_gets_the_lowest_free_range() -> None:
     assert controller.reconcile("a", NOW).is_empty
 
 
-def test_with_two_ip_families_each_node_gets_a_range_of_both() -> None:
+def test_dual_stack_node_gets_both_pod_cidrs() -> None:
     caches = Caches()
     controller = NodeIpamController(caches.informers, "fd00::/56,10.244.0.0/16", {4: 24, 6: 64})
     caches.put(NODES, node("a", podCIDR="fd00::/64", podCIDRs=["fd00::/64", "10.244.0.0/24"]))
@@ -60,7 +60,7 @@ def test_with_two_ip_families_each_node_gets_a_range_of_both() -> None:
     assert given == {"podCIDR": "fd00:0:0:1::/64", "podCIDRs": ["fd00:0:0:1::/64", "10.244.1.0/24"]}
 
 
-def test_ranges_do_not_overlap_with_those_from_before_a_change_of_their_size() -> None:
+def test_pod_cidrs_do_not_overlap_after_mask_change() -> None:
     caches = Caches()
     controller = NodeIpamController(caches.informers, "10.244.0.0/16", {4: 25})
     for name, cidr in (
@@ -73,18 +73,18 @@ def test_ranges_do_not_overlap_with_those_from_before_a_change_of_their_size() -
     assert patches(controller.reconcile("new", NOW))[0].body["spec"]["podCIDR"] == "10.244.2.0/25"
 
 
-def test_nodes_get_no_addresses_of_services() -> None:
+def test_pod_cidrs_exclude_service_cidr() -> None:
     caches = Caches()
     flags = ["--allocate-node-cidrs", "--cluster-cidr=10.0.0.0/16,fd00::/56"]
     values = options.flags().parse_or_raise([*flags, "--service-cluster-ip-range=10.0.0.0/22,fd00::/108"])
     parts = ControllerContext(values, caches.api.client(), caches.informers, caches.clock, None)  # type: ignore[arg-type]
-    controller = ENTRIES["node-ipam-controller"].build(parts)
+    controller = CONTROLLER_DESCRIPTORS["node-ipam-controller"].build(parts)
     assert isinstance(controller, NodeIpamController)
     caches.put(NODES, node("a"))
     assert patches(controller.reconcile("a", NOW))[0].body["spec"]["podCIDRs"] == ["10.0.4.0/24", "fd00:0:0:1::/64"]
 
 
-def test_a_range_is_free_again_when_its_node_is_gone() -> None:
+def test_node_deletion_frees_pod_cidr() -> None:
     caches = Caches()
     controller = NodeIpamController(caches.informers, "10.244.0.0/23", {4: 24})
     first = caches.put(NODES, node("a", podCIDR="10.244.0.0/24"))
@@ -98,7 +98,7 @@ def test_a_range_is_free_again_when_its_node_is_gone() -> None:
     assert patches(controller.reconcile("c", NOW))[0].body["spec"]["podCIDR"] == "10.244.0.0/24"
 
 
-def test_a_range_that_cannot_be_cut_is_refused() -> None:
+def test_indivisible_cluster_cidr_is_rejected() -> None:
     with pytest.raises(ValueError, match="cannot be split"):
         NodeIpamController(Caches().informers, "10.244.0.0/24", {4: 16})
 
@@ -106,7 +106,7 @@ def test_a_range_that_cannot_be_cut_is_refused() -> None:
 # Life
 
 
-class Life:
+class NodeLifecycleHarness:
     def __init__(self) -> None:
         self.caches = Caches()
         self.controller = NodeLifecycleController(self.caches.informers, self.caches.clock, grace=50.0)
@@ -119,8 +119,8 @@ class Life:
         return self.controller.reconcile("n1", self.caches.clock.now())
 
 
-def test_a_node_that_is_heard_of_is_left_alone() -> None:
-    life = Life()
+def test_heartbeating_node_is_unchanged() -> None:
+    life = NodeLifecycleHarness()
     assert events(life.plan()) == [("RegisteredNode", "Node n1 event: Registered Node n1 in Controller")]
     for renewal in range(5):
         life.caches.clock.advance(40)
@@ -129,7 +129,7 @@ def test_a_node_that_is_heard_of_is_left_alone() -> None:
 
 
 async def test_a_node_whose_lease_the_watch_shows_late_is_not_lost() -> None:
-    life, api = Life(), MemoryApi()
+    life, api = NodeLifecycleHarness(), MemoryApi()
     life.controller._client = api.client()
     life.plan()
     api.objects["/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/n1"] = lease("n1", "2")
@@ -143,7 +143,7 @@ async def test_a_node_whose_lease_the_watch_shows_late_is_not_lost() -> None:
 
 async def test_after_a_pause_of_the_controller_nodes_get_the_time_to_report_again() -> None:
     """Whoever paused it, such as `docker pause`, has often paused the nodes as well."""
-    life = Life()
+    life = NodeLifecycleHarness()
     life.controller._client = MemoryApi().client()
     life.plan()
     life.caches.clock.advance(600)
@@ -155,7 +155,7 @@ async def test_after_a_pause_of_the_controller_nodes_get_the_time_to_report_agai
 
 
 async def test_a_long_wait_behind_other_nodes_is_no_pause() -> None:
-    life = Life()
+    life = NodeLifecycleHarness()
     life.controller._client = MemoryApi().client()
     life.plan()
     life.caches.clock.advance(50)
@@ -166,16 +166,16 @@ async def test_a_long_wait_behind_other_nodes_is_no_pause() -> None:
     assert patches(life.plan()), "it is lost"
 
 
-def test_a_node_that_leaves_is_told_of_once() -> None:
-    life = Life()
+def test_node_removal_is_reported_once() -> None:
+    life = NodeLifecycleHarness()
     life.plan()
     life.caches.drop(NODES, life.node)
     assert events(life.plan()) == [("RemovingNode", "Node n1 event: Removing Node n1 from Controller")]
     assert life.plan().is_empty
 
 
-def test_a_node_made_again_is_not_judged_by_the_last_words_of_the_old_one() -> None:
-    life = Life()
+def test_recreated_node_ignores_old_heartbeat() -> None:
+    life = NodeLifecycleHarness()
     life.caches.drop(NODES, life.node)
     life.plan()
     life.caches.drop(LEASES, life.caches.put(LEASES, lease("n1", "2")))
@@ -187,15 +187,15 @@ def test_a_node_made_again_is_not_judged_by_the_last_words_of_the_old_one() -> N
 
 
 @pytest.mark.parametrize("conditions", [[], [condition("NetworkUnavailable", "False")]])
-def test_a_node_that_has_not_said_whether_it_is_ready_has_no_taints(conditions: list[dict[str, Any]]) -> None:
-    life, admitted = Life(), {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
+def test_node_without_ready_condition_has_no_taints(conditions: list[dict[str, Any]]) -> None:
+    life, admitted = NodeLifecycleHarness(), {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
     life.caches.put(NODES, node("ready"))
     life.caches.put(NODES, {**node(taints=[admitted]), "status": {"conditions": conditions}})
     assert [patch.body["spec"] for patch in patches(life.plan())] == [{"taints": None}]
 
 
 def test_a_silent_node_becomes_unknown_tainted_and_its_pods_unready() -> None:
-    life = Life()
+    life = NodeLifecycleHarness()
     life.caches.put(PODS, pod("web"))
     assert 49 < (life.plan().requeue_after or 0) < 51
     life.caches.clock.advance(51)
@@ -204,10 +204,14 @@ def test_a_silent_node_becomes_unknown_tainted_and_its_pods_unready() -> None:
     assert status.path == "/api/v1/nodes/n1/status"
     assert {c["type"]: c["status"] for c in status.body["status"]["conditions"]}["Ready"] == "Unknown"
     assert unready.path == "/api/v1/namespaces/x/pods/web/status"
-    ((marked, (told,)),) = plan.apart
+    ((marked, (reported,)),) = plan.independent
     assert marked == [unready], "what is refused for one pod stops no other"
-    assert isinstance(told, Event)
-    assert (told.reference["name"], told.reason, told.message) == ("web", "NodeNotReady", "Node is not ready")
+    assert isinstance(reported, Event)
+    assert (reported.reference["name"], reported.reason, reported.message) == (
+        "web",
+        "NodeNotReady",
+        "Node is not ready",
+    )
     life.caches.put(NODES, {**life.node, **status.body})
     assert effects(patches(life.plan())[0]) == {"NoSchedule"}
 
@@ -215,7 +219,7 @@ def test_a_silent_node_becomes_unknown_tainted_and_its_pods_unready() -> None:
 @pytest.mark.parametrize(("kind", "is_lost"), [("KernelDeadlock", True), ("DiskPressure", True), ("Ready", False)])
 def test_only_heartbeats_of_ready_are_signs_of_life(kind: str, is_lost: bool) -> None:
     """A node problem detector goes on reporting when the kubelet beside it has died."""
-    life = Life()
+    life = NodeLifecycleHarness()
     for second in range(2):
         life.plan()
         life.caches.clock.advance(30)
@@ -227,7 +231,7 @@ def test_only_heartbeats_of_ready_are_signs_of_life(kind: str, is_lost: bool) ->
 
 
 def test_the_conditions_of_a_silent_node_keep_their_order() -> None:
-    life, kinds = Life(), ["NetworkUnavailable", "MemoryPressure", "Ready"]
+    life, kinds = NodeLifecycleHarness(), ["NetworkUnavailable", "MemoryPressure", "Ready"]
     body = {**node(), "status": {"conditions": [condition(kind, str(kind == "Ready")) for kind in kinds]}}
     life.caches.put(NODES, body)
     life.plan()
@@ -239,7 +243,7 @@ def test_the_conditions_of_a_silent_node_keep_their_order() -> None:
 
 
 def test_a_taint_that_is_added_while_a_node_falls_silent_stays() -> None:
-    world = World()
+    world = ControllerHarness()
     world.controller = NodeLifecycleController(world.caches.informers, world.caches.clock, grace=50.0)
     world.put(NODES, node())
     world.step("n1")
@@ -251,18 +255,18 @@ def test_a_taint_that_is_added_while_a_node_falls_silent_stays() -> None:
     assert {one["key"] for one in world.objects[NODES, "n1"]["spec"]["taints"]} == {"mine", UNREACHABLE.key}
 
 
-def test_a_node_that_says_it_is_not_ready_tells_itself_how_its_pods_are() -> None:
-    life = Life()
+def test_not_ready_node_reports_own_pod_readiness() -> None:
+    life = NodeLifecycleHarness()
     life.plan()
     life.caches.put(PODS, pod("web"))
     life.caches.put(NODES, node(ready="False"))
     for _ in range(2):
-        assert not life.plan().apart
+        assert not life.plan().independent
         life.caches.clock.advance(51)
 
 
 def test_the_older_labels_of_a_node_follow_the_present_ones() -> None:
-    life = Life()
+    life = NodeLifecycleHarness()
     life.plan()
     labels = {"kubernetes.io/os": "linux", "kubernetes.io/arch": "arm64", "beta.kubernetes.io/arch": "amd64"}
     life.caches.put(NODES, {**node(), "metadata": {"name": "n1", "labels": labels}})
@@ -276,7 +280,7 @@ def effects(taints: Any) -> set[str]:
 
 
 def test_pods_leave_unreachable_nodes_one_after_the_other_and_never_all() -> None:
-    life = Life()
+    life = NodeLifecycleHarness()
     for name in ("n2", "n3", "n4", "n5"):
         life.caches.put(NODES, node(name))
 
@@ -308,8 +312,8 @@ def test_pods_leave_unreachable_nodes_one_after_the_other_and_never_all() -> Non
     assert effects(taints) == {"NoSchedule"}, "no node is left to go to"
 
 
-def test_a_sign_of_life_brings_a_silenced_node_back_to_be_looked_at() -> None:
-    life = Life()
+def test_heartbeat_requeues_unreachable_node() -> None:
+    life = NodeLifecycleHarness()
     life.caches.clock.advance(51)
     life.caches.put(NODES, node(ready="Unknown"))
     life.plan()
@@ -324,7 +328,7 @@ def test_a_sign_of_life_brings_a_silenced_node_back_to_be_looked_at() -> None:
 
 
 def test_conditions_and_cordons_become_taints_and_foreign_taints_stay() -> None:
-    life = Life()
+    life = NodeLifecycleHarness()
     body = node(unschedulable=True, taints=[{"key": "mine", "effect": "NoSchedule"}])
     body["status"]["conditions"][1]["status"] = "True"
     life.caches.put(NODES, body)
@@ -352,12 +356,12 @@ UNREACHABLE = Taint("node.kubernetes.io/unreachable", "NoExecute", timeAdded=THE
         (Toleration("other", "Exists"), False),
     ],
 )
-def test_what_a_toleration_tolerates(toleration: Toleration, expected: bool) -> None:
+def test_toleration_matching(toleration: Toleration, expected: bool) -> None:
     assert tolerates(toleration, UNREACHABLE) is expected
 
 
-def test_how_long_a_pod_stays_beside_a_taint() -> None:
-    world = World()
+def test_toleration_seconds() -> None:
+    world = ControllerHarness()
     world.controller = TaintEvictionController(world.caches.informers)
     world.put(NODES, node())
     tolerations: dict[str, dict[str, Any]] = {"bare": {"key": "other"}, "short": {"tolerationSeconds": 5}, "firm": {}}
@@ -378,8 +382,8 @@ def test_how_long_a_pod_stays_beside_a_taint() -> None:
     assert set(world.pods) == {"firm"}
 
 
-def test_a_taint_that_goes_cancels_the_eviction() -> None:
-    world = World()
+def test_taint_removal_cancels_eviction() -> None:
+    world = ControllerHarness()
     world.controller = TaintEvictionController(world.caches.informers)
     world.put(NODES, node(taints=[{"key": "mine", "effect": "NoExecute"}]))
     world.put(PODS, pod("web", spec={"tolerations": [{"operator": "Exists", "tolerationSeconds": 300}]}))
@@ -390,15 +394,15 @@ def test_a_taint_that_goes_cancels_the_eviction() -> None:
     assert world.step("x/web").is_empty
 
 
-def test_a_pod_that_a_new_list_shows_in_the_place_of_an_evicted_one_goes_too() -> None:
-    world, asked = World(), list[str]()
+def test_replacement_pod_found_by_relist_is_evicted() -> None:
+    world, requested = ControllerHarness(), list[str]()
     world.controller = TaintEvictionController(world.caches.informers)
     world.put(NODES, node(taints=[{"key": "mine", "effect": "NoExecute"}]))
     world.put(PODS, pod("web"))
-    world.controller.watch(asked.append)
-    asked.clear()
+    world.controller.watch(requested.append)
+    requested.clear()
     world.put(PODS, pod("web", meta={"uid": "another"}))
-    assert asked == ["x/web"]
+    assert requested == ["x/web"]
 
 
 # Pods without a node
@@ -433,7 +437,7 @@ async def test_pods_stay_if_only_the_watch_of_nodes_does_not_show_their_node() -
     assert deletes(controller.reconcile("n1", NOW + 2 * QUARANTINE_SECONDS)) == ["web"]
 
 
-async def test_a_node_may_return_while_the_apiserver_is_asked_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_node_may_return_during_live_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
     caches = Caches()
     client = caches.api.client()
     controller = PodGcController(caches.informers, client)
@@ -450,21 +454,21 @@ async def test_a_node_may_return_while_the_apiserver_is_asked_for_it(monkeypatch
 
 
 def test_a_later_pod_for_a_node_that_is_gone_has_its_forty_seconds_too() -> None:
-    caches, asked = Caches(), list[str]()
+    caches, requested = Caches(), list[str]()
     controller = PodGcController(caches.informers, caches.api.client())
-    controller.watch(asked.append)
+    controller.watch(requested.append)
     first = caches.put(PODS, pod("web", node="n1"))
     controller.reconcile("n1", NOW)
-    asked.clear()
+    requested.clear()
     caches.drop(PODS, first)
-    for key in asked:
+    for key in requested:
         controller.reconcile(key, NOW + QUARANTINE_SECONDS)
     caches.put(PODS, pod("later", node="n1"))
     assert controller.reconcile("n1", NOW + 100_000).requeue_after == QUARANTINE_SECONDS
 
 
-def test_a_pod_whose_deletion_is_refused_keeps_no_other() -> None:
-    world = World()
+def test_failed_pod_deletion_does_not_block_others() -> None:
+    world = ControllerHarness()
     world.controller = PodGcController(world.caches.informers, world.caches.api.client())
     world.refused = "a"
     for name in "abc":
@@ -475,15 +479,15 @@ def test_a_pod_whose_deletion_is_refused_keeps_no_other() -> None:
     assert set(world.pods) == {"a"}
 
 
-def test_pods_without_a_node_are_left_to_those_who_delete_them() -> None:
+def test_unscheduled_pods_are_not_collected() -> None:
     caches = Caches()
     controller = PodGcController(caches.informers, caches.api.client())
     caches.put(PODS, pod("idle", node="", meta={"deletionTimestamp": THEN}))
-    assert controller.reconcile("", NOW - 50).requeue_after == LOST_SECONDS - 10
+    assert controller.reconcile("", NOW - 50).requeue_after == UNSCHEDULED_TERMINATING_SECONDS - 10
     assert deletes(controller.reconcile("", NOW)) == ["idle"]
 
 
-def test_a_node_that_goes_again_has_its_forty_seconds_again() -> None:
+def test_second_node_removal_restarts_quarantine() -> None:
     caches = Caches()
     controller = PodGcController(caches.informers, caches.api.client())
     controller.watch(lambda key: None)
@@ -504,8 +508,8 @@ def test_a_node_that_goes_again_has_its_forty_seconds_again() -> None:
         ("Unknown", "node.kubernetes.io/unreachable", True, "Running"),
     ],
 )
-def test_pods_that_cannot_end_on_a_node_out_of_service(ready: str, taint: str, ending: bool, phase: str | None) -> None:
-    world, keys = World(), set[str]()
+def test_terminating_pods_on_out_of_service_node(ready: str, taint: str, ending: bool, phase: str | None) -> None:
+    world, keys = ControllerHarness(), set[str]()
     world.controller = PodGcController(world.caches.informers, world.caches.api.client())
     world.controller.watch(keys.add)
     world.put(PODS, pod("db", meta={"deletionTimestamp": THEN} if ending else {}))
@@ -516,7 +520,7 @@ def test_pods_that_cannot_end_on_a_node_out_of_service(ready: str, taint: str, e
 
 
 def test_a_pod_that_never_had_a_node_fails_when_only_finalizers_keep_it() -> None:
-    world, keys = World(), set[str]()
+    world, keys = ControllerHarness(), set[str]()
     world.controller = PodGcController(world.caches.informers, world.caches.api.client())
     world.controller.watch(keys.add)
     meta = {"deletionTimestamp": THEN, "finalizers": ["batch.kubernetes.io/job-tracking"]}
@@ -527,7 +531,7 @@ def test_a_pod_that_never_had_a_node_fails_when_only_finalizers_keep_it() -> Non
     assert world.step("").is_empty
 
 
-def test_ended_pods_beyond_the_threshold_go_oldest_first() -> None:
+def test_terminated_pod_gc_deletes_oldest_first() -> None:
     caches = Caches()
     controller = PodGcController(caches.informers, caches.api.client(), terminated_threshold=1)
     caches.put(PODS, pod("old", phase="Succeeded", meta={"creationTimestamp": "2026-01-01T00:00:00Z"}))
@@ -539,23 +543,23 @@ def test_ended_pods_beyond_the_threshold_go_oldest_first() -> None:
 # How long kubelets may cache objects
 
 
-def test_kubelets_of_a_large_cluster_keep_what_they_read_for_longer() -> None:
+def test_large_cluster_raises_node_cache_ttl() -> None:
     caches = Caches()
     controller = ObjectTtlController(caches.informers)
-    wanted: list[str] = []
-    controller.watch(wanted.append)
+    expected: list[str] = []
+    controller.watch(expected.append)
 
     def seconds() -> str:
         (patch,) = patches(controller.reconcile("n0", NOW))
-        given: str = patch.body["metadata"]["annotations"][ANNOTATION]
+        given: str = patch.body["metadata"]["annotations"][TTL_ANNOTATION]
         return given
 
     nodes = [caches.put(NODES, node(f"n{number}")) for number in range(100)]
     assert seconds() == "0"
-    wanted.clear()
+    expected.clear()
     nodes.append(caches.put(NODES, node("n100")))
     assert seconds() == "15"
-    assert len(set(wanted)) == 101, "all are told"
+    assert len(set(expected)) == 101, "all are told"
     for gone in nodes[:89:-1]:
         caches.drop(NODES, gone)
     assert seconds() == "15", "a few nodes less change nothing"
@@ -563,8 +567,8 @@ def test_kubelets_of_a_large_cluster_keep_what_they_read_for_longer() -> None:
     assert seconds() == "0"
 
 
-def test_a_node_that_says_what_it_should_is_left_alone() -> None:
+def test_node_with_correct_ttl_is_unchanged() -> None:
     caches = Caches()
     controller = ObjectTtlController(caches.informers)
-    caches.put(NODES, {"metadata": {"name": "n1", "annotations": {ANNOTATION: "0"}}})
+    caches.put(NODES, {"metadata": {"name": "n1", "annotations": {TTL_ANNOTATION: "0"}}})
     assert controller.reconcile("n1", NOW).is_empty

@@ -4,8 +4,8 @@ from typing import Any
 
 from controller_manager.storage_protection import (
     AttributesClassProtectionController,
-    ClaimProtectionController,
-    VolumeProtectionController,
+    PvcProtectionController,
+    PvProtectionController,
 )
 from kubeclient.contracts.volumes import ATTRIBUTES_CLASSES
 from kubeclient.plan import Plan
@@ -26,7 +26,7 @@ def user(name: str = "user", **more: Any) -> dict[str, Any]:
 
 def after(claim: dict[str, Any], *pods: dict[str, Any]) -> Plan:
     caches = Caches()
-    controller = ClaimProtectionController(caches.informers, caches.api.client())
+    controller = PvcProtectionController(caches.informers, caches.api.client())
     status = claim.pop("status", {})
     caches.put(CLAIMS, {"metadata": {"name": "data", "namespace": "x", **claim}, "status": status})
     for each in pods:
@@ -34,7 +34,7 @@ def after(claim: dict[str, Any], *pods: dict[str, Any]) -> Plan:
     return controller.reconcile("x/data", NOW)
 
 
-def test_a_claim_that_nobody_uses_may_go() -> None:
+def test_unused_pvc_can_be_deleted() -> None:
     (patch,) = patches(after({**HELD, **GOING}))
     assert patch.path == "/api/v1/namespaces/x/persistentvolumeclaims/data"
     assert patch.body["metadata"]["$deleteFromPrimitiveList/finalizers"] == HELD["finalizers"]
@@ -42,7 +42,7 @@ def test_a_claim_that_nobody_uses_may_go() -> None:
 
 async def test_a_claim_stays_for_a_pod_that_the_watch_has_not_shown_yet() -> None:
     caches = Caches()
-    controller = ClaimProtectionController(caches.informers, caches.api.client())
+    controller = PvcProtectionController(caches.informers, caches.api.client())
     caches.put(CLAIMS, {"metadata": {"name": "data", "namespace": "x", **HELD, **GOING}})
     caches.api.put("/api/v1/namespaces/x/pods/user", user())
     await controller.prepare("x/data")
@@ -67,9 +67,9 @@ def test_a_claim_without_the_finalizer_gets_it() -> None:
     assert patch.body["metadata"]["finalizers"] == HELD["finalizers"]
 
 
-def test_a_pod_that_leaves_has_its_claims_looked_at() -> None:
+def test_pod_deletion_requeues_its_pvcs() -> None:
     caches = Caches()
-    controller = ClaimProtectionController(caches.informers, caches.api.client())
+    controller = PvcProtectionController(caches.informers, caches.api.client())
     keys: list[str] = []
     controller.watch(keys.append)
     body = caches.put(PODS, user())
@@ -79,7 +79,7 @@ def test_a_pod_that_leaves_has_its_claims_looked_at() -> None:
     assert keys == ["x/data"]
 
 
-def test_a_claim_says_since_when_no_pod_names_it() -> None:
+def test_pvc_reports_unused_since() -> None:
     def told(*pods: dict[str, Any], **status: Any) -> list[str]:
         found = patches(after({**HELD, "status": {"phase": "Bound", **status}}, *pods))
         return [patch.body["status"]["conditions"][0]["status"] for patch in found]
@@ -95,7 +95,7 @@ def test_a_claim_says_since_when_no_pod_names_it() -> None:
 
 def test_a_volume_stays_while_it_is_bound() -> None:
     caches = Caches()
-    controller = VolumeProtectionController(caches.informers)
+    controller = PvProtectionController(caches.informers)
     meta = {"name": "disk", "finalizers": ["kubernetes.io/pv-protection"], **GOING}
     caches.put(VOLUMES, {"metadata": meta, "status": {"phase": "Bound"}})
     assert controller.reconcile("disk", NOW).is_empty
@@ -125,15 +125,15 @@ def test_a_class_of_attributes_stays_while_a_claim_or_a_volume_has_it() -> None:
 EPHEMERAL = {"volumes": [{"name": "tmp", "ephemeral": {}}]}
 
 
-def with_ephemeral_claim() -> tuple[Caches, ClaimProtectionController]:
+def with_ephemeral_claim() -> tuple[Caches, PvcProtectionController]:
     """The claim of the pod `web`, as the garbage collector leaves it."""
     caches = Caches()
     meta = {"name": "web-tmp", "namespace": "x", "ownerReferences": [owner("Pod", "web", "v1")], **HELD, **GOING}
     caches.put(CLAIMS, {"metadata": meta})
-    return caches, ClaimProtectionController(caches.informers, caches.api.client())
+    return caches, PvcProtectionController(caches.informers, caches.api.client())
 
 
-def test_a_pod_that_is_deleted_by_force_lets_its_ephemeral_claim_go() -> None:
+def test_force_deleted_pod_releases_ephemeral_pvc() -> None:
     """With `--cascade=foreground` the pod waits for the claim, and a dead node never reports its end."""
     caches, controller = with_ephemeral_claim()
     keys: list[str] = []
@@ -157,10 +157,10 @@ async def test_a_pod_does_not_hold_the_ephemeral_claim_of_an_earlier_pod_of_its_
     assert patches(controller.reconcile("x/web-tmp", NOW))
 
 
-async def test_a_claim_goes_although_the_watch_never_shows_its_last_pod() -> None:
+async def test_pvc_is_released_despite_missed_pod_events() -> None:
     """The pod came and went while the watch was broken."""
     caches = Caches()
-    controller = ClaimProtectionController(caches.informers, caches.api.client())
+    controller = PvcProtectionController(caches.informers, caches.api.client())
     caches.put(CLAIMS, {"metadata": {"name": "data", "namespace": "x", **HELD, **GOING}})
     caches.api.put("/api/v1/namespaces/x/pods/user", user())
     await controller.prepare("x/data")
@@ -169,7 +169,7 @@ async def test_a_claim_goes_although_the_watch_never_shows_its_last_pod() -> Non
 
 async def test_one_list_of_pods_serves_the_claims_that_were_deleted_before_it() -> None:
     caches = Caches()
-    controller = ClaimProtectionController(caches.informers, caches.api.client())
+    controller = PvcProtectionController(caches.informers, caches.api.client())
 
     async def goes(name: str) -> bool:
         await controller.prepare(f"x/{name}")
@@ -186,7 +186,7 @@ async def test_one_list_of_pods_serves_the_claims_that_were_deleted_before_it() 
 
 async def test_a_user_in_a_later_list_outweighs_an_earlier_list_without_one() -> None:
     caches = Caches()
-    controller = ClaimProtectionController(caches.informers, caches.api.client())
+    controller = PvcProtectionController(caches.informers, caches.api.client())
     for name in ("a", "data"):
         caches.put(CLAIMS, {"metadata": {"name": name, "namespace": "x", **HELD, **GOING}})
     await controller.prepare("x/a")

@@ -34,18 +34,18 @@ def make(caches: Caches, replicas: int, *pods: dict[str, Any], **more: Any) -> R
     return controller
 
 
-def test_missing_pods_are_made_from_the_template() -> None:
+def test_missing_pods_are_created_from_template() -> None:
     controller = make(Caches(), 3, pod("a", OWNER))
-    made = creates(controller.reconcile("x/web", NOW))
-    assert len(made) == 2
-    body = made[0].body
+    created = creates(controller.reconcile("x/web", NOW))
+    assert len(created) == 2
+    body = created[0].body
     assert body["metadata"]["generateName"] == "web-"
     assert body["metadata"]["labels"] == {"app": "web"}
     assert body["metadata"]["ownerReferences"] == [OWNER]
     assert body["spec"] == {"containers": [{"name": "c", "image": "i"}]}
 
 
-def test_of_too_many_the_least_useful_go() -> None:
+def test_scale_down_deletes_least_useful_pods() -> None:
     pods = [
         pod("ready", OWNER),
         pod("unready", OWNER, ready=False),
@@ -55,7 +55,7 @@ def test_of_too_many_the_least_useful_go() -> None:
     assert deletes(controller.reconcile("x/web", NOW)) == ["pending", "unready"]
 
 
-def test_a_cheaper_pod_goes_before_a_younger_one() -> None:
+def test_deletion_cost_outranks_age() -> None:
     caches = Caches()
     controller = make(caches, 2)
     cost = {"annotations": {"controller.kubernetes.io/pod-deletion-cost": "-5"}}
@@ -65,31 +65,31 @@ def test_a_cheaper_pod_goes_before_a_younger_one() -> None:
     assert deletes(controller.reconcile("x/web", NOW)) == ["cheap"]
 
 
-def test_younger_pods_go_first_if_they_are_much_younger() -> None:
+def test_much_younger_pods_are_deleted_first() -> None:
     """Ready for 60, 50 and 20 s: the first two are as good as equal, so their uids decide."""
     caches = Caches()
     make(caches, 0, pod("a", OWNER), pod("b", OWNER), pod("c", OWNER))
     for name, uid, second in (("a", "1", "00"), ("b", "2", "10"), ("c", "3", "40")):
         ready = {"type": "Ready", "status": "True", "lastTransitionTime": f"2027-01-15T07:59:{second}Z"}
         caches.put(PODS, {**pod(name, OWNER, meta={"uid": uid}), "status": {"phase": "Running", "conditions": [ready]}})
-    pods = caches.informers.at(PODS).values()  # type: ignore[union-attr]
+    pods = caches.informers.find(PODS).values()  # type: ignore[union-attr]
     assert [one.metadata.name for one in pods_to_delete(pods, pods, 2, NOW)] == ["c", "a"]
 
 
 def test_crowded_nodes_are_thinned_first() -> None:
     caches = Caches()
     make(caches, 0, pod("a", OWNER, node="n1"), pod("b", OWNER, node="n1"), pod("c", OWNER, node="n2"))
-    pods = caches.informers.at(PODS).values()  # type: ignore[union-attr]
+    pods = caches.informers.find(PODS).values()  # type: ignore[union-attr]
     assert pods_to_delete(pods, pods, 1, NOW)[0].spec.nodeName == "n1"
 
 
-def test_ended_pods_are_replaced_and_ending_ones_are_not_counted() -> None:
+def test_terminated_and_terminating_pods_are_not_counted() -> None:
     ending = pod("ending", OWNER, meta={"deletionTimestamp": THEN})
     controller = make(Caches(), 1, pod("failed", OWNER, phase="Failed"), ending)
     assert len(creates(controller.reconcile("x/web", NOW))) == 1
 
 
-def test_matching_orphans_are_adopted_and_strangers_released() -> None:
+def test_orphans_are_adopted_and_mismatches_released() -> None:
     controller = make(Caches(), 2, pod("orphan"), pod("moved", OWNER, labels={"app": "other"}))
     plan = controller.reconcile("x/web", NOW)
     found = {
@@ -126,10 +126,10 @@ def test_a_pod_is_available_after_min_ready_seconds() -> None:
     assert plan.requeue_after == 30.0, "ready for 60 of 90 seconds"
 
 
-def test_a_refused_pod_shows_in_the_status_until_one_is_made() -> None:
+def test_replica_failure_is_set_until_create_succeeds() -> None:
     caches = Caches()
     controller = make(caches, 1)
-    controller.failed("x/web", forbidden("pods", "", "web-1", "exceeded quota"))
+    controller.on_write_error("x/web", forbidden("pods", "", "web-1", "exceeded quota"))
     status = status_of(controller.reconcile("x/web", NOW))
     assert status is not None
     (failure,) = status["conditions"]
@@ -143,14 +143,14 @@ def test_a_refused_pod_shows_in_the_status_until_one_is_made() -> None:
     assert not status.get("conditions")
 
 
-def test_a_set_that_is_being_deleted_makes_nothing() -> None:
+def test_terminating_replica_set_creates_nothing() -> None:
     controller = make(Caches(), 3, pod("a", OWNER), meta={"deletionTimestamp": THEN})
     plan = controller.reconcile("x/web", NOW)
     assert not creates(plan)
     assert not deletes(plan)
 
 
-def test_a_set_that_is_gone_needs_nothing() -> None:
+def test_deleted_replica_set_is_ignored() -> None:
     assert ReplicaSetController(Caches().informers).reconcile("x/web", NOW).is_empty
 
 

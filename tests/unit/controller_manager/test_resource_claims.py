@@ -5,14 +5,14 @@ from typing import Any
 from controller_manager.resourceclaim.controller import MISSING_POD_GRACE_SECONDS, ResourceClaimController
 from kubeclient.contracts.devices import CLAIMS, FINALIZER, TEMPLATES
 from tests.unit.controller_manager.caches import NOW, THEN, pod
-from tests.unit.controller_manager.world import PODS, World
+from tests.unit.controller_manager.harness import PODS, ControllerHarness
 
 REQUESTS = {"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "gpus"}}]}}
 RESULT = {"request": "r", "driver": "x.dev", "pool": "n1", "device": "d1"}
 ALLOCATED = {"devices": {"results": [RESULT]}}
 
 
-class Claims(World):
+class Claims(ControllerHarness):
     def __init__(self) -> None:
         super().__init__()
         self.controller = ResourceClaimController(self.caches.informers)
@@ -38,16 +38,16 @@ def test_a_pod_gets_a_claim_from_its_template() -> None:
     world.put(TEMPLATES, {"metadata": {"name": "one", "namespace": "x"}, "spec": {"spec": REQUESTS}})
     world.settle("pod:x/p", run=False)
     assert len(world.made) == 1
-    made = world.objects[CLAIMS, world.made[0]]
-    assert made["metadata"]["generateName"] == "p-gpu-"
-    assert made["metadata"]["annotations"] == {"resource.kubernetes.io/pod-claim-name": "gpu"}
-    assert made["metadata"]["ownerReferences"][0]["uid"] == "uid-p"
-    assert made["spec"] == REQUESTS
+    created = world.objects[CLAIMS, world.made[0]]
+    assert created["metadata"]["generateName"] == "p-gpu-"
+    assert created["metadata"]["annotations"] == {"resource.kubernetes.io/pod-claim-name": "gpu"}
+    assert created["metadata"]["ownerReferences"][0]["uid"] == "uid-p"
+    assert created["spec"] == REQUESTS
     known = world.status(PODS, "p")["resourceClaimStatuses"]
     assert known == [{"name": "gpu", "resourceClaimName": world.made[0]}]
 
 
-def test_a_pod_tells_why_it_gets_no_claim() -> None:
+def test_claim_creation_failure_is_reported() -> None:
     """As with a full quota; until then it only waits, without a word of the scheduler."""
     world = Claims()
     world.put(TEMPLATES, {"metadata": {"name": "one", "namespace": "x"}, "spec": {"spec": REQUESTS}})
@@ -65,7 +65,7 @@ def test_long_names_are_shortened() -> None:
     assert len(world.objects[CLAIMS, world.made[0]]["metadata"]["generateName"]) <= 57
 
 
-def test_the_last_user_gives_the_devices_back() -> None:
+def test_last_consumer_deallocates_claim() -> None:
     world = Claims()
     for name in ("p", "q"):
         world.add_pod(name, "n1", resourceClaimName="shared")
@@ -117,7 +117,7 @@ def test_a_user_keeps_its_devices_while_the_watch_shows_an_earlier_pod_of_its_na
     assert not world.status(CLAIMS, "c").get("allocation"), "the other pod is the later one"
 
 
-def test_a_claim_made_for_a_pod_goes_with_its_end() -> None:
+def test_generated_claim_is_deleted_on_pod_termination() -> None:
     world = Claims()
     owner = {"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "uid-p", "controller": True}
     world.add_pod("p", "n1", resourceClaimTemplateName="one")
@@ -127,7 +127,7 @@ def test_a_claim_made_for_a_pod_goes_with_its_end() -> None:
     assert not world.all(CLAIMS)
 
 
-def test_a_claim_for_extended_resources_goes_with_the_end_of_its_pod() -> None:
+def test_extended_resource_claim_is_deleted_on_pod_termination() -> None:
     world = Claims()
     user = pod("p", node="n1")
     user["status"]["extendedResourceClaimStatus"] = {"resourceClaimName": "made", "requestMappings": []}
@@ -143,7 +143,7 @@ def test_a_claim_for_extended_resources_goes_with_the_end_of_its_pod() -> None:
     assert not world.all(CLAIMS)
 
 
-def test_a_pod_that_has_ended_gets_no_other_claim() -> None:
+def test_terminated_pod_gets_no_new_claim() -> None:
     world = Claims()
     world.put(TEMPLATES, {"metadata": {"name": "one", "namespace": "x"}, "spec": {"spec": REQUESTS}})
     world.add_pod("p", "n1", resourceClaimTemplateName="one")

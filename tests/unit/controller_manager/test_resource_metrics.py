@@ -14,14 +14,14 @@ from apimachinery.errors import StatusError
 from controller_manager.resource_metrics import responses
 from controller_manager.resource_metrics.api import ResourceMetricsApi
 from controller_manager.resource_metrics.scraper import (
-    FIRST_GAP,
+    INITIAL_SCRAPE_INTERVAL,
     KubeletScraper,
     MetricsPoint,
     ResourceUsage,
     ScrapeError,
-    read,
-    used,
-    used_by_pods,
+    compute_pod_usage,
+    compute_usage,
+    parse_resource_metrics,
 )
 from kubelet.server.stats import StatsSample, Usage, resource_metrics
 from serving.delegated_auth import PathAttributes, ResourceAttributes
@@ -35,7 +35,9 @@ START = 1_800_000_000.0
 def exposition(at: float, cpu: float, pod: str = "web", memory: int = 64 << 20) -> str:
     """The text that our kubelet writes for one container that has run since `START`."""
     use = Usage("id", "app", pod, "x", "uid", START, cpu, 0.0, memory, memory, memory, 0, 0)
-    return resource_metrics(StatsSample(at=at, containers=(use,), node=Usage(cpu_seconds=2 * cpu, memory=1 << 30)))
+    return resource_metrics(
+        StatsSample(timestamp=at, containers=(use,), node=Usage(cpu_seconds=2 * cpu, memory=1 << 30))
+    )
 
 
 class Machines:
@@ -81,8 +83,8 @@ def kubelets(machines: Machines, clock: Impatient) -> KubeletScraper:
     return KubeletScraper(machines, clock)  # type: ignore[arg-type]
 
 
-def test_what_a_kubelet_says() -> None:
-    found = read(exposition(START + 20, 5.0), 0.0)
+def test_parses_kubelet_metrics() -> None:
+    found = parse_resource_metrics(exposition(START + 20, 5.0), 0.0)
     assert found.node == MetricsPoint(START + 20, 10.0, 1 << 30)
     assert found.pods == {("x", "web"): {"app": MetricsPoint(START + 20, 5.0, 64 << 20, START)}}
 
@@ -105,62 +107,60 @@ def test_what_a_kubelet_says() -> None:
     ],
 )
 def test_rates(before: MetricsPoint | None, now: MetricsPoint, cores: float | None) -> None:
-    found = used(before, now)
+    found = compute_usage(before, now)
     assert (found.cpu if found else None) == cores
 
 
 def test_a_pod_counts_whole_or_not_at_all() -> None:
-    before, now = read(exposition(10.0, 1.0), 0.0), read(exposition(20.0, 2.0), 0.0)
-    assert used_by_pods(before, now) == {("x", "web"): {"app": ResourceUsage(20.0, 10.0, 0.1, 64 << 20)}}
+    before, now = parse_resource_metrics(exposition(10.0, 1.0), 0.0), parse_resource_metrics(exposition(20.0, 2.0), 0.0)
+    assert compute_pod_usage(before, now) == {("x", "web"): {"app": ResourceUsage(20.0, 10.0, 0.1, 64 << 20)}}
     now.pods["x", "web"]["other"] = MetricsPoint(20.0, 1.0, 1)
-    assert used_by_pods(before, now) == {}
+    assert compute_pod_usage(before, now) == {}
 
 
-async def test_kubelets_are_asked_when_somebody_reads(
-    kubelets: KubeletScraper, machines: Machines, clock: Impatient
-) -> None:
-    first = (await kubelets.uses({"n1": "a"}))["n1"]
+async def test_kubelets_are_scraped_on_demand(kubelets: KubeletScraper, machines: Machines, clock: Impatient) -> None:
+    first = (await kubelets.get_usage({"n1": "a"}))["n1"]
     assert first.node is not None
     assert first.node.cpu == pytest.approx(0.5)
-    assert first.node.window == pytest.approx(FIRST_GAP)
+    assert first.node.window == pytest.approx(INITIAL_SCRAPE_INTERVAL)
     assert machines.asked == ["a", "a"]
-    await kubelets.uses({"n1": "a"})
+    await kubelets.get_usage({"n1": "a"})
     assert len(machines.asked) == 2, "the same answer within a moment"
     clock.advance(15.0)
-    second = (await kubelets.uses({"n1": "a"}))["n1"].pods["x", "web"]["app"]
+    second = (await kubelets.get_usage({"n1": "a"}))["n1"].pods["x", "web"]["app"]
     assert second.cpu == pytest.approx(0.25)
     assert second.window == pytest.approx(15.0)
     assert len(machines.asked) == 3, "the reading before serves again"
     clock.advance(3600.0)
-    third = (await kubelets.uses({"n1": "a"}))["n1"].node
+    third = (await kubelets.get_usage({"n1": "a"}))["n1"].node
     assert third is not None
-    assert third.window == pytest.approx(FIRST_GAP), "not since the hour before"
+    assert third.window == pytest.approx(INITIAL_SCRAPE_INTERVAL), "not since the hour before"
 
 
 async def test_kubelets_that_measure_seldom(kubelets: KubeletScraper, machines: Machines, clock: Impatient) -> None:
     machines.period = 10.0
-    assert (await kubelets.uses({"n1": "a"}))["n1"].node is None, "not known yet"
+    assert (await kubelets.get_usage({"n1": "a"}))["n1"].node is None, "not known yet"
     clock.advance(12.0)
-    found = (await kubelets.uses({"n1": "a"}))["n1"].node
+    found = (await kubelets.get_usage({"n1": "a"}))["n1"].node
     assert found is not None
     assert found.window == 10.0
 
 
 async def test_a_clock_that_is_set_back_stops_no_metrics(kubelets: KubeletScraper, clock: Impatient) -> None:
-    await kubelets.uses({"n": "https://n"})
+    await kubelets.get_usage({"n": "https://n"})
     clock.set(clock.now() - 300)
     for _ in range(3):
         clock.advance(15.0)
-        found = (await kubelets.uses({"n": "https://n"}))["n"].node
+        found = (await kubelets.get_usage({"n": "https://n"}))["n"].node
     assert found is not None
-    assert found.at == clock.now()
+    assert found.timestamp == clock.now()
 
 
 async def test_a_dead_node_is_left_out(kubelets: KubeletScraper, machines: Machines) -> None:
     machines.dead.add("b")
-    assert set(await kubelets.uses({"n1": "a", "n2": "b"})) == {"n1"}
+    assert set(await kubelets.get_usage({"n1": "a", "n2": "b"})) == {"n1"}
     machines.asked.clear()
-    await kubelets.uses({"n1": "a", "n2": "b"})
+    await kubelets.get_usage({"n1": "a", "n2": "b"})
     assert machines.asked == [], "nor does the next reader wait for it"
 
 
@@ -177,12 +177,12 @@ def cluster() -> MemoryApi:
 
 
 @pytest.mark.parametrize("version", responses.VERSIONS)
-async def test_answers(kubelets: KubeletScraper, machines: Machines, version: str) -> None:
-    api = ResourceMetricsApi(cluster().client(), kubelets.uses)
+async def test_metrics_api_responses(kubelets: KubeletScraper, machines: Machines, version: str) -> None:
+    api = ResourceMetricsApi(cluster().client(), kubelets.get_usage)
     base = f"/apis/metrics.k8s.io/{version}"
 
     async def ask(path: str, accept: str = "", method: str = "GET", **query: str) -> Any:
-        return await api.answer(method, base + path, query, accept)
+        return await api.handle(method, base + path, query, accept)
 
     assert [one["name"] for one in (await ask(""))["resources"]] == ["nodes", "pods"]
     (node,) = (await ask("/nodes"))["items"]
@@ -201,14 +201,14 @@ async def test_answers(kubelets: KubeletScraper, machines: Machines, version: st
         assert refused.value.code == code
 
 
-def test_what_one_must_be_allowed(kubelets: KubeletScraper) -> None:
-    api = ResourceMetricsApi(MemoryApi().client(), kubelets.uses)
+def test_required_permissions(kubelets: KubeletScraper) -> None:
+    api = ResourceMetricsApi(MemoryApi().client(), kubelets.get_usage)
     base = "/apis/metrics.k8s.io/v1beta1"
     assert api.attributes("get", base) == PathAttributes("get", base)
-    asked = api.attributes("get", base + "/namespaces/x/pods/web")
-    assert asked == ResourceAttributes("get", "pods", "", "web", "metrics.k8s.io", "v1beta1", "x")
-    asked = api.attributes("get", base + "/nodes")
-    assert asked == ResourceAttributes("list", "nodes", "", "", "metrics.k8s.io", "v1beta1")
+    requested = api.attributes("get", base + "/namespaces/x/pods/web")
+    assert requested == ResourceAttributes("get", "pods", "", "web", "metrics.k8s.io", "v1beta1", "x")
+    requested = api.attributes("get", base + "/nodes")
+    assert requested == ResourceAttributes("list", "nodes", "", "", "metrics.k8s.io", "v1beta1")
 
 
 def _references(value: Any) -> set[str]:
@@ -219,8 +219,11 @@ def _references(value: Any) -> set[str]:
 
 
 def test_documents_for_explain_are_complete() -> None:
-    index = responses.document("/openapi/v3")
-    third, second = responses.document("/openapi/v3/apis/metrics.k8s.io/v1beta1"), responses.document("/openapi/v2")
+    index = responses.openapi_document("/openapi/v3")
+    third, second = (
+        responses.openapi_document("/openapi/v3/apis/metrics.k8s.io/v1beta1"),
+        responses.openapi_document("/openapi/v2"),
+    )
     assert index is not None
     assert third is not None
     assert second is not None
@@ -234,13 +237,13 @@ def test_documents_for_explain_are_complete() -> None:
         assert len(document["paths"]) == (5 if document is third else 10)
         # Go's clients leave empty parts out when they write what they have read.
         assert not re.search(rb"\[\]|\{\}", msgspec.json.encode(document))
-    assert responses.document("/openapi/v3/apis/other/v1") is None
+    assert responses.openapi_document("/openapi/v3/apis/other/v1") is None
 
 
 async def test_all_kubelets_share_the_pause_between_their_first_readings() -> None:
     machines = Machines(clock := ManualClock(START + 600))
     kubelets = KubeletScraper(machines, clock)  # type: ignore[arg-type]
-    reading = asyncio.ensure_future(kubelets.uses({f"n{number}": f"s{number}" for number in range(100)}))
+    reading = asyncio.ensure_future(kubelets.get_usage({f"n{number}": f"s{number}" for number in range(100)}))
     await settled()
     assert len(machines.asked) == 100
     clock.advance(2.0)
@@ -249,6 +252,6 @@ async def test_all_kubelets_share_the_pause_between_their_first_readings() -> No
 
 async def test_only_the_nodes_of_the_pods_are_read(kubelets: KubeletScraper) -> None:
     client = cluster().client()
-    with patch.object(client, "get_bytes", wraps=client.get_bytes) as asked:
-        await ResourceMetricsApi(client, kubelets.uses).answer("GET", "/apis/metrics.k8s.io/v1beta1/pods", {}, "")
-    assert [call.args[1].get("fieldSelector") for call in asked.mock_calls[1:]] == ["metadata.name=n1"]
+    with patch.object(client, "get_bytes", wraps=client.get_bytes) as requested:
+        await ResourceMetricsApi(client, kubelets.get_usage).handle("GET", "/apis/metrics.k8s.io/v1beta1/pods", {}, "")
+    assert [call.args[1].get("fieldSelector") for call in requested.mock_calls[1:]] == ["metadata.name=n1"]

@@ -10,10 +10,16 @@ from unittest.mock import Mock
 import pytest
 
 from apimachinery.errors import StatusError
-from controller_manager.resource_quota import MANY, ResourceQuotaController, limited_kinds, uncounted, usage_of
+from controller_manager.resource_quota import (
+    THROTTLE_THRESHOLD,
+    ResourceQuotaController,
+    custom_count_limits,
+    limited_kinds,
+    usage_of,
+)
 from controller_manager.views import AnyObject
 from kinds.core import quota
-from kinds.podspec.resources import ResourceList, add
+from kinds.podspec.resources import ResourceList, add_resources
 from kinds.resources import find
 from kubeclient.contracts.volumes import CLAIMS
 from kubeclient.informer import Informer
@@ -54,11 +60,11 @@ def counted(
     assert info is not None
     used: ResourceList = dict.fromkeys(hard, quota.ZERO)
     for item in items:
-        add(used, usage_of({"spec": {"hard": hard, **spec}}, info, item, NOW, around))
+        add_resources(used, usage_of({"spec": {"hard": hard, **spec}}, info, item, NOW, around))
     return {name: str(amount) for name, amount in used.items()}
 
 
-def test_ended_pods_are_objects_only() -> None:
+def test_terminated_pods_count_only_as_objects() -> None:
     hard = {"pods": "9", "count/pods": "9", "requests.cpu": "9", "limits.cpu": "9"}
     assert counted(hard, "pods", pod("a"), pod("b", "500m"), pod("c", phase="Succeeded")) == {
         "pods": "2",
@@ -68,7 +74,7 @@ def test_ended_pods_are_objects_only() -> None:
     }
 
 
-def test_pods_stuck_in_ending_are_given_up() -> None:
+def test_stuck_terminating_pods_are_not_counted() -> None:
     stuck = pod("a", deletionTimestamp="2023-11-14T22:00:00Z", deletionGracePeriodSeconds=30)
     assert counted({"pods": "9"}, "pods", stuck) == {"pods": "0"}
 
@@ -110,7 +116,7 @@ def test_devices_by_class() -> None:
     # like the pod's claim counts by both.
     [("", ("2", "4")), ("first", ("2", "4")), ("second", ("2", "4")), ("other", ("4", "4"))],
 )
-def test_devices_count_once_for_a_pod_and_the_claim_that_was_made_for_it(named: str, expected: tuple[str, str]) -> None:
+def test_devices_count_once_for_pod_and_generated_claim(named: str, expected: tuple[str, str]) -> None:
     wants = {"requests": {"a.com/gpu": "2"}}
     user = {
         "metadata": {"name": "p", "uid": "1"},
@@ -168,28 +174,28 @@ LONGER = {"metadata": {"generation": 2}, "status": {"containerStatuses": [{"name
         (CLAIMS, [{"spec": {"volumeAttributesClassName": "gold"}}], 1),
     ],
 )
-def test_what_is_free_again_is_counted_at_once(collection: str, changes: list[dict[str, Any]], counts: int) -> None:
-    caches, asked = Caches(), list[str]()
+def test_freed_quota_is_recounted_immediately(collection: str, changes: list[dict[str, Any]], counts: int) -> None:
+    caches, requested = Caches(), list[str]()
     controller = ResourceQuotaController(caches.informers, None)  # type: ignore[arg-type]
-    controller.watch(asked.append)
+    controller.watch(requested.append)
     caches.put("/api/v1/resourcequotas", {"metadata": {"name": "q", "namespace": "x"}})
     body: dict[str, Any] = {"metadata": {"name": "a", "namespace": "x", "generation": 1}}
     stored = caches.put(collection, body)
-    asked.clear()
+    requested.clear()
     for change in changes:
         stored = caches.put(
             collection, {**body, **change, "metadata": {**body["metadata"], **change.get("metadata", {})}}
         )
-    assert asked == ["x/q"] * counts
-    asked.clear()
+    assert requested == ["x/q"] * counts
+    requested.clear()
     caches.drop(collection, stored)
-    assert asked == ["x/q"]
+    assert requested == ["x/q"]
 
 
-async def test_the_place_of_any_object_that_others_watch_is_free_at_once() -> None:
-    api, caches, asked = QuotaApi(), Caches(), list[str]()
+async def test_deleting_watched_object_frees_quota() -> None:
+    api, caches, requested = QuotaApi(), Caches(), list[str]()
     controller = ResourceQuotaController(caches.informers, api.client())
-    controller.watch(asked.append)
+    controller.watch(requested.append)
     found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/deployments.apps": "1"}}}
     api.put("/api/v1/namespaces/x/resourcequotas/q", found, new=True)
     api.put("/apis/apps/v1/namespaces/x/deployments", {"metadata": {"name": ""}, "items": []}, new=True)
@@ -197,27 +203,27 @@ async def test_the_place_of_any_object_that_others_watch_is_free_at_once() -> No
     body = {"metadata": {"name": "web", "namespace": "x"}, "spec": {"selector": {}}}
     stored = caches.put("/apis/apps/v1/deployments", body)
     await controller.sync("x/q", NOW)
-    asked.clear()
+    requested.clear()
     caches.drop("/apis/apps/v1/deployments", stored)
-    assert asked == ["x/q"]
+    assert requested == ["x/q"]
 
 
-async def test_so_is_that_of_an_object_which_only_the_garbage_collector_watches() -> None:
-    api, caches, asked = QuotaApi(), Caches(), list[str]()
+async def test_deleting_gc_watched_object_frees_quota() -> None:
+    api, caches, requested = QuotaApi(), Caches(), list[str]()
     controller = ResourceQuotaController(caches.informers, api.client())
-    controller.watch(asked.append)
+    controller.watch(requested.append)
     found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/configmaps": "1"}}}
     api.put("/api/v1/namespaces/x/resourcequotas/q", found, new=True)
     caches.put("/api/v1/resourcequotas", found)
     maps = Informer(api.client(), "/api/v1/configmaps", AnyObject, ManualClock())
-    caches.informers.collected[maps.path] = maps
+    caches.informers.gc_informers[maps.path] = maps
     await controller.sync("x/q", NOW)
     one = json.dumps({"metadata": {"name": "a", "namespace": "x", "resourceVersion": "1"}}).encode()
     maps.apply(WatchEvent("ADDED", one))
-    asked.clear()
+    requested.clear()
     maps.apply(WatchEvent("DELETED", one))
-    assert asked == ["x/q"]
-    del caches.informers.collected[maps.path]  # as after the deletion of a custom kind
+    assert requested == ["x/q"]
+    del caches.informers.gc_informers[maps.path]  # as after the deletion of a custom kind
     left = weakref.ref(maps)
     del maps
     gc.collect()
@@ -240,7 +246,7 @@ async def test_kinds_that_the_apiserver_does_not_serve_do_not_stop_the_count() -
 
 
 @pytest.mark.parametrize("before", [{}, {"count/crontabs.example.com": "2"}])
-async def test_nor_does_a_custom_kind_that_cannot_be_listed(
+async def test_unlistable_crd_does_not_block_usage_count(
     monkeypatch: pytest.MonkeyPatch, before: dict[str, str]
 ) -> None:
     """As while its conversion webhook is down, whose pods may need room in this very quota."""
@@ -293,9 +299,9 @@ async def test_objects_outside_of_all_namespaces_use_no_quota() -> None:
 
 
 def test_a_charge_by_admission_causes_no_count() -> None:
-    caches, asked = Caches(), list[str]()
+    caches, requested = Caches(), list[str]()
     controller = ResourceQuotaController(caches.informers, None)  # type: ignore[arg-type]
-    controller.watch(asked.append)
+    controller.watch(requested.append)
 
     def put(wanted: str, present: str, used: str) -> None:
         status = {"hard": {"services": present}, "used": {"services": used}} if present else {}
@@ -303,15 +309,15 @@ def test_a_charge_by_admission_causes_no_count() -> None:
         caches.put("/api/v1/resourcequotas", quota)
 
     put("9", "9", "0")
-    assert asked == ["x/q"]
+    assert requested == ["x/q"]
     put("9", "9", "1")
-    assert asked == ["x/q"], "the charged Service is not stored yet"
+    assert requested == ["x/q"], "the charged Service is not stored yet"
     put("8", "9", "1")
-    assert asked == ["x/q"] * 2
+    assert requested == ["x/q"] * 2
     put("8", "7", "1")  # somebody has changed the status
-    assert asked == ["x/q"] * 3
+    assert requested == ["x/q"] * 3
     put("8", "", "")  # made again between two watches
-    assert asked == ["x/q"] * 4
+    assert requested == ["x/q"] * 4
 
 
 def test_which_kinds_a_quota_limits() -> None:
@@ -323,7 +329,7 @@ def test_which_kinds_a_quota_limits() -> None:
 
 def test_names_of_kinds_that_are_not_built_in_are_left_for_discovery() -> None:
     names = ["count/deployments.apps", "count/crontabs.example.com", "pods", "requests.example.com/gpu"]
-    assert uncounted(names, limited_kinds(names)) == {"count/crontabs.example.com"}
+    assert custom_count_limits(names, limited_kinds(names)) == {"count/crontabs.example.com"}
 
 
 @pytest.mark.parametrize(("stored", "charged"), [(1, 0), (0, 1)])
@@ -348,7 +354,7 @@ async def test_a_pod_counts_that_is_let_in_while_new_limits_come_into_force(
     assert api.objects[path]["status"]["used"] == {"pods": "1"}
 
 
-async def test_of_many_pods_only_the_changed_are_judged_again(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_only_changed_pods_are_reevaluated(monkeypatch: pytest.MonkeyPatch) -> None:
     api, caches, path = QuotaApi(), Caches(), "/api/v1/namespaces/x/resourcequotas/q"
     controller = ResourceQuotaController(caches.informers, api.client())
     monkeypatch.setattr(quota, "usage", judge := Mock(wraps=quota.usage))
@@ -356,7 +362,7 @@ async def test_of_many_pods_only_the_changed_are_judged_again(monkeypatch: pytes
     api.put(path, found)
     caches.put("/api/v1/resourcequotas", found)
     ending = pod("ending", deletionTimestamp="2023-11-14T22:13:20Z", deletionGracePeriodSeconds=30)
-    for one in (ending, *(pod(f"p{number}") for number in range(MANY))):
+    for one in (ending, *(pod(f"p{number}") for number in range(THROTTLE_THRESHOLD))):
         api.put(f"/api/v1/namespaces/x/pods/{one['metadata']['name']}", one)
 
     async def used(after: float) -> Any:
@@ -365,14 +371,14 @@ async def test_of_many_pods_only_the_changed_are_judged_again(monkeypatch: pytes
         await controller.sync("x/q", NOW + after)
         return api.objects[path]["status"]["used"]
 
-    assert await used(0) == {"cpu": str(MANY + 1)}
+    assert await used(0) == {"cpu": str(THROTTLE_THRESHOLD + 1)}
     api.put("/api/v1/namespaces/x/pods/p0", pod("p0", phase="Failed"))
     caches.put("/api/v1/resourcequotas", api.objects[path])
     assert await controller.sync("x/q", NOW) == pytest.approx(0.1, abs=0.01), "it rests"
-    assert (await used(1), judge.call_count) == ({"cpu": str(MANY)}, 2)
-    assert await used(31) == {"cpu": str(MANY - 1)}
+    assert (await used(1), judge.call_count) == ({"cpu": str(THROTTLE_THRESHOLD)}, 2)
+    assert await used(31) == {"cpu": str(THROTTLE_THRESHOLD - 1)}
     caches.put("/api/v1/resourcequotas", api.put(path, {**found, "spec": {"hard": {"pods": "900"}}}))
-    assert await used(31) == {"pods": str(MANY - 1)}, "new limits end the rest"
+    assert await used(31) == {"pods": str(THROTTLE_THRESHOLD - 1)}, "new limits end the rest"
 
 
 class Busy:
@@ -409,7 +415,7 @@ class Busy:
         return int(self.api.objects[self.PATH]["status"]["used"]["pods"])
 
 
-async def test_a_count_that_charges_overtake_gives_room_back_once_and_keeps_them(
+async def test_recount_racing_admission_frees_once_and_keeps_charges(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     busy = Busy(monkeypatch)
@@ -424,19 +430,19 @@ async def test_a_count_that_charges_overtake_gives_room_back_once_and_keeps_them
     assert await busy.used(charges=0) == 1
 
 
-async def test_new_limits_come_into_force_while_charges_go_on(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_new_limits_apply_during_concurrent_charges(monkeypatch: pytest.MonkeyPatch) -> None:
     busy, spec = Busy(monkeypatch), {"hard": {"pods": "5", "cpu": "9"}}
     busy.api.put(busy.PATH, {**busy.api.objects[busy.PATH], "spec": spec})
     await busy.used(charges=1)
     assert busy.api.objects[busy.PATH]["status"] == {**spec, "used": {"pods": "4", "cpu": "3"}}
 
 
-async def test_no_rest_hides_from_the_runner_that_a_kind_still_cannot_be_listed(
+async def test_list_failure_keeps_propagating_to_runner(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     busy = Busy(monkeypatch)
     busy.api.put(busy.PATH, {**busy.api.objects[busy.PATH], "spec": {"hard": {"pods": "900", "secrets": "1"}}})
-    for number in range(MANY):
+    for number in range(THROTTLE_THRESHOLD):
         busy.put(str(number))
 
     async def listed(path: str, real: Any = busy.client.get_bytes) -> Any:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from controller_manager.service_cidrs import ADDRESSES, FINALIZER, SERVICE_CIDRS, ServiceCidrController
+from controller_manager.service_cidrs import FINALIZER, IP_ADDRESSES, SERVICE_CIDRS, ServiceCidrController
 from kubeclient.plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, patches, status_of
 from tests.unit.kubeclient.memory_api import MemoryApi
@@ -15,16 +15,16 @@ LEAVING = {**HELD, "deletionTimestamp": THEN}
 READY = {"type": "Ready", "status": "True", "reason": "", "message": "Kubernetes Service CIDR is ready"}
 
 
-class Ranges:
+class ServiceCidrHarness:
     """The addresses are read from a server in memory, the ServiceCIDRs are put into the cache by hand."""
 
     def __init__(self, *addresses: str) -> None:
         self.caches = Caches()
         self.api = MemoryApi()
         for address in addresses:
-            self.api.put(f"{ADDRESSES}/{address}", {"metadata": {"name": address}}, new=True)
+            self.api.put(f"{IP_ADDRESSES}/{address}", {"metadata": {"name": address}}, new=True)
         client = self.api.client()
-        client.streams_lists = True
+        client.use_watch_list = True
         self.controller = ServiceCidrController(self.caches.informers, client, self.caches.clock)
         self.keys: list[str] = []
         self.controller.watch(self.keys.append)
@@ -42,8 +42,8 @@ def removes_finalizer(plan: Plan) -> bool:
     return [one.body["metadata"].get("$deleteFromPrimitiveList/finalizers") for one in patches(plan)] == [[FINALIZER]]
 
 
-async def test_a_new_one_gets_the_finalizer_and_becomes_ready() -> None:
-    ranges = Ranges()
+async def test_new_service_cidr_gets_finalizer_and_ready() -> None:
+    ranges = ServiceCidrHarness()
     body = ranges.put("a", "10.1.0.0/24")
     plan = await ranges.plan("a")
     first, _ = patches(plan)
@@ -55,8 +55,8 @@ async def test_a_new_one_gets_the_finalizer_and_becomes_ready() -> None:
     assert ranges.api.log == [], "addresses are only read for a deletion"
 
 
-async def test_it_stays_while_a_service_has_an_address_of_it() -> None:
-    ranges = Ranges("10.1.0.7", "10.2.0.7")
+async def test_service_cidr_stays_while_in_use() -> None:
+    ranges = ServiceCidrHarness("10.1.0.7", "10.2.0.7")
     ranges.put("a", "10.1.0.0/24", **LEAVING)
     plan = await ranges.plan("a")
     (condition,) = (status_of(plan) or {})["conditions"]
@@ -64,15 +64,15 @@ async def test_it_stays_while_a_service_has_an_address_of_it() -> None:
     message = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR"
     assert condition["message"] == message
     ranges.keys.clear()
-    ranges.api.remove(f"{ADDRESSES}/10.1.0.7")
+    ranges.api.remove(f"{IP_ADDRESSES}/10.1.0.7")
     for _ in range(50):
         await asyncio.sleep(0)
     assert ranges.keys == ["a"]
     assert removes_finalizer(await ranges.plan("a"))
 
 
-async def test_it_stays_until_all_apiservers_know_of_the_deletion() -> None:
-    ranges = Ranges()
+async def test_service_cidr_deletion_waits_for_apiservers() -> None:
+    ranges = ServiceCidrHarness()
     ranges.put("a", "10.1.0.0/24", **LEAVING)
     began = NOW - 60
     plan = await ranges.plan("a", began + 4)
@@ -80,8 +80,8 @@ async def test_it_stays_until_all_apiservers_know_of_the_deletion() -> None:
     assert removes_finalizer(await ranges.plan("a", began + 10))
 
 
-async def test_it_may_go_when_others_contain_its_addresses() -> None:
-    ranges = Ranges("10.1.0.7")
+async def test_covered_service_cidr_can_be_deleted() -> None:
+    ranges = ServiceCidrHarness("10.1.0.7")
     ranges.put("a", "10.1.0.0/24", **LEAVING)
     ranges.put("b", "10.1.0.0/24", **LEAVING)
     assert not removes_finalizer(await ranges.plan("a")), "both would go"
@@ -92,7 +92,7 @@ async def test_it_may_go_when_others_contain_its_addresses() -> None:
 
 
 async def test_addresses_are_followed_only_during_a_deletion() -> None:
-    ranges = Ranges()
+    ranges = ServiceCidrHarness()
     body = ranges.put("a", "10.1.0.0/24", **LEAVING)
     await ranges.plan("a")
     (task,) = [one for one in asyncio.all_tasks() if one.get_name() == "watch Service IPAddresses"]

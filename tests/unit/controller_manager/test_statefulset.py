@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from controller_manager.statefulset.controller import StatefulSetController
-from controller_manager.statefulset.rollout import MAX_NEW
+from controller_manager.statefulset.rollout import MAX_CREATES_PER_SYNC
 from kubeclient.plan import Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, creates, deletes, patches
-from tests.unit.controller_manager.world import PODS, World
+from tests.unit.controller_manager.harness import PODS, ControllerHarness
 
 SETS = "/apis/apps/v1/statefulsets"
 CLAIMS = "/api/v1/persistentvolumeclaims"
@@ -21,7 +21,7 @@ def template(image: str) -> dict[str, Any]:
     return {"metadata": {"labels": {"app": "db"}}, "spec": {"containers": [{"name": "c", "image": image}]}}
 
 
-class Stateful(World):
+class StatefulSetHarness(ControllerHarness):
     def __init__(self, **spec: Any) -> None:
         super().__init__()
         self.controller = StatefulSetController(self.caches.informers)
@@ -62,37 +62,37 @@ class Stateful(World):
 
 
 @pytest.fixture
-def stateful() -> Stateful:
-    found = Stateful()
+def stateful() -> StatefulSetHarness:
+    found = StatefulSetHarness()
     found.settle(KEY)
     return found
 
 
-def test_more_pods_than_fit_into_memory_are_made_bit_by_bit() -> None:
-    world = Stateful(podManagementPolicy="Parallel", replicas=2**31 - 1)
+def test_huge_replica_count_is_created_in_batches() -> None:
+    world = StatefulSetHarness(podManagementPolicy="Parallel", replicas=2**31 - 1)
     world.step(KEY)
     world.step(KEY)
-    assert len(world.pods) == 2 * MAX_NEW
-    assert f"db-{2 * MAX_NEW - 1}" in world.pods
+    assert len(world.pods) == 2 * MAX_CREATES_PER_SYNC
+    assert f"db-{2 * MAX_CREATES_PER_SYNC - 1}" in world.pods
 
 
-def test_a_claim_that_a_quota_refuses_keeps_no_other_pod_away() -> None:
+def test_pvc_quota_denial_does_not_block_other_pods() -> None:
     claims = [{"metadata": {"name": "data"}, "spec": {"resources": {"requests": {"storage": "1Gi"}}}}]
-    world = Stateful(podManagementPolicy="Parallel", volumeClaimTemplates=claims)
+    world = StatefulSetHarness(podManagementPolicy="Parallel", volumeClaimTemplates=claims)
     world.refused = "data-db-1"
     world.step(KEY)
     assert list(world.pods) == ["db-0", "db-2"]
 
 
-def test_a_round_asks_for_few_pods_as_a_quota_may_refuse_them_all() -> None:
-    world = Stateful(podManagementPolicy="Parallel", replicas=3 * MAX_NEW)
-    assert len(creates(world.step(KEY))) <= MAX_NEW + 1, "with the revision"
+def test_pod_creations_per_sync_are_limited() -> None:
+    world = StatefulSetHarness(podManagementPolicy="Parallel", replicas=3 * MAX_CREATES_PER_SYNC)
+    assert len(creates(world.step(KEY))) <= MAX_CREATES_PER_SYNC + 1, "with the revision"
     world.settle(KEY)
-    assert len(world.pods) == 3 * MAX_NEW
+    assert len(world.pods) == 3 * MAX_CREATES_PER_SYNC
 
 
 def test_pods_come_up_one_after_the_other() -> None:
-    world = Stateful()
+    world = StatefulSetHarness()
     world.step(KEY)
     assert list(world.pods) == ["db-0"]
     world.step(KEY)
@@ -104,7 +104,7 @@ def test_pods_come_up_one_after_the_other() -> None:
     assert list(world.pods) == ["db-0", "db-1", "db-2"]
 
 
-def test_a_pod_has_the_identity_of_its_number(stateful: Stateful) -> None:
+def test_pod_identity_follows_ordinal(stateful: StatefulSetHarness) -> None:
     pod = stateful.pods["db-1"]
     (revision,) = stateful.all(REVISIONS)
     assert pod["metadata"]["generateName"] == "db-"
@@ -120,8 +120,8 @@ def test_a_pod_has_the_identity_of_its_number(stateful: Stateful) -> None:
     assert stateful.state["currentRevision"] == stateful.state["updateRevision"] == revision
 
 
-def test_in_parallel_all_come_up_and_go_at_once() -> None:
-    world = Stateful(podManagementPolicy="Parallel")
+def test_parallel_pod_management() -> None:
+    world = StatefulSetHarness(podManagementPolicy="Parallel")
     world.step(KEY)
     assert len(world.pods) == 3
     world.settle(KEY)
@@ -129,30 +129,30 @@ def test_in_parallel_all_come_up_and_go_at_once() -> None:
     assert len(deletes(world.step(KEY))) == 3
 
 
-def test_numbers_may_start_elsewhere() -> None:
-    world = Stateful(ordinals={"start": 5}, replicas=2)
+def test_start_ordinal() -> None:
+    world = StatefulSetHarness(ordinals={"start": 5}, replicas=2)
     world.settle(KEY)
     assert list(world.pods) == ["db-5", "db-6"]
 
 
-def test_scaling_down_takes_the_highest_first(stateful: Stateful) -> None:
+def test_scaling_down_takes_the_highest_first(stateful: StatefulSetHarness) -> None:
     stateful.change(SETS, "db", replicas=1)
     assert stateful.rolled() == ["db-2", "db-1"]
 
 
-def test_scaling_down_waits_for_pods_that_are_not_well(stateful: Stateful) -> None:
+def test_scale_down_waits_for_unhealthy_pods(stateful: StatefulSetHarness) -> None:
     stateful.finish("db-0", "Running", ready=False)
     stateful.change(SETS, "db", replicas=1)
     assert not deletes(stateful.step(KEY))
 
 
-def test_an_ended_pod_is_made_again_under_its_name(stateful: Stateful) -> None:
+def test_terminated_pod_is_recreated(stateful: StatefulSetHarness) -> None:
     stateful.finish("db-1", "Failed")
     assert stateful.rolled() == ["db-1"]
     assert "db-1" in stateful.pods
 
 
-def test_an_update_goes_from_the_highest_to_the_lowest(stateful: Stateful) -> None:
+def test_update_runs_in_reverse_ordinal_order(stateful: StatefulSetHarness) -> None:
     stateful.image("v2")
     assert stateful.rolled() == ["db-2", "db-1", "db-0"]
     assert set(stateful.images().values()) == {"v2"}
@@ -160,7 +160,7 @@ def test_an_update_goes_from_the_highest_to_the_lowest(stateful: Stateful) -> No
     assert len(stateful.all(REVISIONS)) == 2
 
 
-def test_an_update_stops_at_a_pod_that_does_not_come_up(stateful: Stateful) -> None:
+def test_an_update_stops_at_a_pod_that_does_not_come_up(stateful: StatefulSetHarness) -> None:
     stateful.image("v2")
     stateful.settle(KEY, run=False)
     assert stateful.images() == {"db-0": "v1", "db-1": "v1", "db-2": "v2"}
@@ -168,7 +168,7 @@ def test_an_update_stops_at_a_pod_that_does_not_come_up(stateful: Stateful) -> N
 
 
 def test_an_update_replaces_a_pod_that_never_came_up_where_nothing_waits() -> None:
-    world = Stateful(podManagementPolicy="Parallel")
+    world = StatefulSetHarness(podManagementPolicy="Parallel")
     world.settle(KEY)
     world.finish("db-2", "Running", ready=False)
     world.image("v2")
@@ -176,7 +176,7 @@ def test_an_update_replaces_a_pod_that_never_came_up_where_nothing_waits() -> No
 
 
 def test_below_the_partition_pods_stay_and_come_back_as_they_were() -> None:
-    world = Stateful(updateStrategy={"type": "RollingUpdate", "rollingUpdate": {"partition": 2}})
+    world = StatefulSetHarness(updateStrategy={"type": "RollingUpdate", "rollingUpdate": {"partition": 2}})
     world.settle(KEY)
     world.image("v2")
     assert world.rolled() == ["db-2"]
@@ -186,9 +186,9 @@ def test_below_the_partition_pods_stay_and_come_back_as_they_were() -> None:
     assert world.state["currentRevision"] != world.state["updateRevision"]
 
 
-def test_more_than_one_may_be_down_for_an_update() -> None:
+def test_max_unavailable_above_one() -> None:
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": 0, "maxUnavailable": 2}}
-    world = Stateful(updateStrategy=strategy)
+    world = StatefulSetHarness(updateStrategy=strategy)
     world.settle(KEY)
     world.image("v2")
     assert deletes(world.step(KEY)) == ["db-2", "db-1"]
@@ -196,14 +196,14 @@ def test_more_than_one_may_be_down_for_an_update() -> None:
 
 @pytest.mark.parametrize("share", ["10%", "50%"])
 def test_a_share_of_the_pods_is_rounded_down_but_not_to_none(share: str) -> None:
-    world = Stateful(updateStrategy={"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": share}})
+    world = StatefulSetHarness(updateStrategy={"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": share}})
     world.settle(KEY)
     world.image("v2")
     assert deletes(world.step(KEY)) == ["db-2"]
 
 
-def test_on_delete_waits_for_somebody_to_delete() -> None:
-    world = Stateful(updateStrategy={"type": "OnDelete"})
+def test_on_delete_strategy_waits_for_deletion() -> None:
+    world = StatefulSetHarness(updateStrategy={"type": "OnDelete"})
     world.settle(KEY)
     world.image("v2")
     assert world.rolled() == []
@@ -219,7 +219,7 @@ def test_on_delete_waits_for_somebody_to_delete() -> None:
 
 def test_pods_that_are_down_anyway_are_updated_besides_those_that_may_be_down() -> None:
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": 0, "maxUnavailable": 2}}
-    world = Stateful(updateStrategy=strategy, podManagementPolicy="Parallel")
+    world = StatefulSetHarness(updateStrategy=strategy, podManagementPolicy="Parallel")
     world.settle(KEY)
     world.finish("db-0", "Running", ready=False)
     world.finish("db-1", "Running", ready=False)
@@ -229,15 +229,15 @@ def test_pods_that_are_down_anyway_are_updated_besides_those_that_may_be_down() 
 
 def test_a_set_that_names_no_limit_takes_no_pod_down_while_another_is() -> None:
     """As one that an earlier version has stored."""
-    world = Stateful(podManagementPolicy="Parallel")
+    world = StatefulSetHarness(podManagementPolicy="Parallel")
     world.settle(KEY)
     world.finish("db-0", "Running", ready=False)
     world.image("v2")
     assert deletes(world.step(KEY)) == ["db-0"]
 
 
-def test_each_pod_gets_its_claims_before_it_is_made_and_keeps_them() -> None:
-    world = Stateful(volumeClaimTemplates=[DISK], replicas=2)
+def test_pvcs_are_created_before_pod_and_retained() -> None:
+    world = StatefulSetHarness(volumeClaimTemplates=[DISK], replicas=2)
     world.settle(KEY)
     assert world.made[1:] == ["data-db-0", "db-0", "data-db-1", "db-1"]
     assert world.all(CLAIMS)["data-db-0"]["metadata"]["labels"] == {"app": "db"}
@@ -248,9 +248,9 @@ def test_each_pod_gets_its_claims_before_it_is_made_and_keeps_them() -> None:
     assert sorted(world.all(CLAIMS)) == ["data-db-0", "data-db-1"]
 
 
-def test_a_claim_may_go_with_the_set_or_with_a_pod_that_is_scaled_away() -> None:
+def test_pvc_retention_policy() -> None:
     policy = {"whenDeleted": "Delete", "whenScaled": "Delete"}
-    world = Stateful(volumeClaimTemplates=[DISK], replicas=2, persistentVolumeClaimRetentionPolicy=policy)
+    world = StatefulSetHarness(volumeClaimTemplates=[DISK], replicas=2, persistentVolumeClaimRetentionPolicy=policy)
     world.settle(KEY)
     owner = world.all(CLAIMS)["data-db-1"]["metadata"]["ownerReferences"][0]
     assert (owner["kind"], owner["name"]) == ("StatefulSet", "db")
@@ -261,10 +261,10 @@ def test_a_claim_may_go_with_the_set_or_with_a_pod_that_is_scaled_away() -> None
 
 
 @pytest.mark.parametrize(("management", "owner"), [("OrderedReady", "Pod"), ("Parallel", "StatefulSet")])
-def test_a_pod_that_is_wanted_again_while_it_ends(management: str, owner: str) -> None:
+def test_scale_up_while_pod_is_terminating(management: str, owner: str) -> None:
     """In order, nothing happens until it is gone, so its claims go with it; the next one gets new ones."""
     policy = {"whenDeleted": "Delete", "whenScaled": "Delete"}
-    world = Stateful(
+    world = StatefulSetHarness(
         volumeClaimTemplates=[DISK],
         replicas=2,
         persistentVolumeClaimRetentionPolicy=policy,
@@ -281,9 +281,9 @@ def test_a_pod_that_is_wanted_again_while_it_ends(management: str, owner: str) -
     assert [one["kind"] for one in world.all(CLAIMS)["data-db-1"]["metadata"]["ownerReferences"]] == [owner]
 
 
-def test_claims_of_pods_that_have_to_go_wait_until_the_others_are_available() -> None:
+def test_pvcs_of_condemned_pods_wait_for_availability() -> None:
     policy = {"whenDeleted": "Retain", "whenScaled": "Delete"}
-    world = Stateful(volumeClaimTemplates=[DISK], replicas=2, persistentVolumeClaimRetentionPolicy=policy)
+    world = StatefulSetHarness(volumeClaimTemplates=[DISK], replicas=2, persistentVolumeClaimRetentionPolicy=policy)
     world.settle(KEY)
     world.finish("db-0", "Running", ready=False)
     world.change(SETS, "db", replicas=1)
@@ -299,24 +299,24 @@ def test_claims_of_pods_that_have_to_go_wait_until_the_others_are_available() ->
         ({"ownerReferences": [{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "uid": "earlier"}]}, []),
     ],
 )
-def test_a_pod_waits_for_an_old_claim_to_go(meta: dict[str, Any], told: list[str]) -> None:
+def test_pod_waits_for_stale_pvc_deletion(meta: dict[str, Any], told: list[str]) -> None:
     """Otherwise it would lose what it writes: the claim goes with its owner, an earlier pod or set."""
-    world = Stateful(volumeClaimTemplates=[DISK])
-    asked: list[str] = []
-    world.controller.watch(asked.append)
+    world = StatefulSetHarness(volumeClaimTemplates=[DISK])
+    requested: list[str] = []
+    world.controller.watch(requested.append)
     world.put(CLAIMS, {"metadata": {"name": "data-db-0", "namespace": "x", **meta}})
     world.step(KEY)
     assert not world.pods
     assert [reason for reason, _ in world.events] == told
-    asked.clear()
+    requested.clear()
     world.drop(CLAIMS, "data-db-0")
-    assert asked == [KEY]
+    assert requested == [KEY]
     world.step(KEY)
     assert list(world.pods) == ["db-0"]
 
 
-def test_an_event_says_whose_claims_have_a_new_policy() -> None:
-    world = Stateful(volumeClaimTemplates=[DISK], replicas=1)
+def test_retention_policy_change_emits_event() -> None:
+    world = StatefulSetHarness(volumeClaimTemplates=[DISK], replicas=1)
     world.settle(KEY)
     world.change(SETS, "db", persistentVolumeClaimRetentionPolicy={"whenDeleted": "Delete", "whenScaled": "Retain"})
     world.events.clear()
@@ -325,9 +325,9 @@ def test_an_event_says_whose_claims_have_a_new_policy() -> None:
 
 
 @pytest.mark.parametrize("more", [{}, {"controller": False}])
-def test_what_others_say_of_themselves_as_owners_of_a_claim_stays(more: dict[str, Any]) -> None:
+def test_foreign_pvc_owner_references_are_kept(more: dict[str, Any]) -> None:
     policy = {"whenDeleted": "Delete", "whenScaled": "Retain"}
-    world = Stateful(volumeClaimTemplates=[DISK], replicas=1, persistentVolumeClaimRetentionPolicy=policy)
+    world = StatefulSetHarness(volumeClaimTemplates=[DISK], replicas=1, persistentVolumeClaimRetentionPolicy=policy)
     other = {"apiVersion": "v1", "kind": "Backup", "name": "b", "uid": "b", **more}
     world.put(CLAIMS, {"metadata": {"name": "data-db-0", "namespace": "x", "ownerReferences": [other]}})
     world.settle(KEY)
@@ -337,25 +337,25 @@ def test_what_others_say_of_themselves_as_owners_of_a_claim_stays(more: dict[str
 
 def test_a_claim_that_has_lost_its_earlier_owner_is_used_again() -> None:
     """The garbage collector only removes the reference if others own the claim, too."""
-    world = Stateful(volumeClaimTemplates=[DISK])
-    asked: list[str] = []
-    world.controller.watch(asked.append)
+    world = StatefulSetHarness(volumeClaimTemplates=[DISK])
+    requested: list[str] = []
+    world.controller.watch(requested.append)
     other = {"apiVersion": "v1", "kind": "Backup", "name": "b", "uid": "b"}
     earlier = {"apiVersion": "v1", "kind": "Pod", "name": "db-0", "uid": "earlier"}
     claim = {"metadata": {"name": "data-db-0", "namespace": "x", "uid": "c", "ownerReferences": [earlier, other]}}
     world.put(CLAIMS, claim)
     world.step(KEY)
     assert not world.pods
-    asked.clear()
+    requested.clear()
     world.put(CLAIMS, {"metadata": {**claim["metadata"], "ownerReferences": [other]}})
-    assert asked == [KEY]
+    assert requested == [KEY]
     world.step(KEY)
     assert list(world.pods) == ["db-0"]
 
 
-def test_a_claim_that_somebody_else_controls_is_left_to_them() -> None:
+def test_pvc_with_other_controller_is_untouched() -> None:
     policy = {"whenDeleted": "Delete", "whenScaled": "Retain"}
-    world = Stateful(volumeClaimTemplates=[DISK], replicas=1, persistentVolumeClaimRetentionPolicy=policy)
+    world = StatefulSetHarness(volumeClaimTemplates=[DISK], replicas=1, persistentVolumeClaimRetentionPolicy=policy)
     other = {"apiVersion": "v1", "kind": "Backup", "name": "b", "uid": "b", "controller": True}
     world.put(CLAIMS, {"metadata": {"name": "data-db-0", "namespace": "x", "ownerReferences": [other]}})
     world.step(KEY)
@@ -365,7 +365,7 @@ def test_a_claim_that_somebody_else_controls_is_left_to_them() -> None:
     assert world.events[-1][0] == "ConflictingController"
 
 
-def test_a_pod_that_lost_its_labels_gets_them_back(stateful: Stateful) -> None:
+def test_a_pod_that_lost_its_labels_gets_them_back(stateful: StatefulSetHarness) -> None:
     labels = stateful.pods["db-0"]["metadata"]["labels"]
     stateful.mark("db-0", labels={"app": "db", "controller-revision-hash": labels["controller-revision-hash"]})
     stateful.settle(KEY)
@@ -373,7 +373,7 @@ def test_a_pod_that_lost_its_labels_gets_them_back(stateful: Stateful) -> None:
 
 
 def test_an_orphan_is_adopted_by_name_and_labels() -> None:
-    world = Stateful(replicas=1)
+    world = StatefulSetHarness(replicas=1)
     for name in ("db-0", "other"):
         world.put(PODS, {"metadata": {"name": name, "namespace": "x", "labels": {"app": "db"}}, "spec": {}})
     plan = world.step(KEY)
@@ -381,7 +381,7 @@ def test_an_orphan_is_adopted_by_name_and_labels() -> None:
     assert not [c for c in creates(plan) if c.path.endswith("/pods")]
 
 
-def test_old_revisions_beyond_the_limit_go(stateful: Stateful) -> None:
+def test_revision_history_is_pruned(stateful: StatefulSetHarness) -> None:
     stateful.change(SETS, "db", revisionHistoryLimit=1)
     for image in ("v2", "v3", "v4"):
         stateful.image(image)
@@ -389,7 +389,7 @@ def test_old_revisions_beyond_the_limit_go(stateful: Stateful) -> None:
     assert sorted(r["revision"] for r in stateful.all(REVISIONS).values()) == [3, 4]
 
 
-def test_one_that_is_being_deleted_moves_nothing(stateful: Stateful) -> None:
+def test_terminating_stateful_set_is_not_reconciled(stateful: StatefulSetHarness) -> None:
     body = stateful.objects[SETS, "db"]
     stateful.put(SETS, {**body, "metadata": {**body["metadata"], "deletionTimestamp": THEN}})
     stateful.drop(PODS, "db-2")
@@ -398,13 +398,13 @@ def test_one_that_is_being_deleted_moves_nothing(stateful: Stateful) -> None:
     assert stateful.state["replicas"] == 2
 
 
-def test_one_that_is_gone_needs_nothing() -> None:
+def test_deleted_stateful_set_is_ignored() -> None:
     assert StatefulSetController(Caches().informers).reconcile(KEY, NOW).is_empty
 
 
 def test_a_strategy_without_details_updates_pods_that_are_gone_at_once() -> None:
     """The apiserver adds no partition to it. Without a grace period, no status is written before a pod is gone."""
-    world = Stateful(updateStrategy={"type": "RollingUpdate"})
+    world = StatefulSetHarness(updateStrategy={"type": "RollingUpdate"})
     world.settle(KEY)
     world.image("v2")
     assert world.rolled() == ["db-2", "db-1", "db-0"]
@@ -412,7 +412,7 @@ def test_a_strategy_without_details_updates_pods_that_are_gone_at_once() -> None
 
 @pytest.mark.parametrize(("policy", "image"), [("OrderedReady", "v1"), ("Parallel", "v2")])
 def test_a_strategy_without_details_does_not_make_a_pod_only_to_delete_it(policy: str, image: str) -> None:
-    world = Stateful(updateStrategy={"type": "RollingUpdate"}, podManagementPolicy=policy)
+    world = StatefulSetHarness(updateStrategy={"type": "RollingUpdate"}, podManagementPolicy=policy)
     world.settle(KEY)
     world.finish("db-0", "Failed")
     world.image("v2")

@@ -15,7 +15,7 @@ from kubeclient.rest import RestClient, WatchEvent
 from tests.manual_clock import ManualClock
 
 
-def test_its_own_notes_do_not_end_the_pause_after_a_failure() -> None:
+def test_own_writes_do_not_reset_backoff() -> None:
     """While a webhook is down for an object on the second page, each round writes two different ones."""
     client, clock, keys = RestClient(KubeConfig("http://memory")), ManualClock(), list[str]()
     informers = InformerFactory(client, clock)
@@ -25,7 +25,7 @@ def test_its_own_notes_do_not_end_the_pause_after_a_failure() -> None:
         keys.clear()
         status = {"resourceVersion": revision, "conditions": [{"type": kind, "status": "True", "message": message}]}
         body = {"metadata": {"name": "m"}, "status": status}
-        informers.of(MIGRATIONS, Migration).apply(WatchEvent("MODIFIED", json.dumps(body).encode()))
+        informers.informer_for(MIGRATIONS, Migration).apply(WatchEvent("MODIFIED", json.dumps(body).encode()))
         return bool(keys)
 
     assert brings_a_round("Running", "", revision="")
@@ -49,5 +49,5 @@ async def test_objects_of_a_version_that_is_switched_off_meanwhile_do_not_pass_f
     migrator = StorageVersionMigrator(InformerFactory(client, clock), client, clock)
     migration = convert({"metadata": meta, "status": {"resourceVersion": "7"}}, Migration)
     with pytest.raises(StatusError):
-        await migrator._rewrite(migration, Resource("a.io", "v1", "dbs", "Db", False, ()))
+        await migrator._migrate_objects(migration, Resource("a.io", "v1", "dbs", "Db", False, ()))
     assert "1/1 not yet migrated" in written[-1]

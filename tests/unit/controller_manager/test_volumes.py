@@ -8,10 +8,10 @@ from controller_manager.volumes.claims import EphemeralVolumeController, ExpandC
 from kubeclient.contracts.volumes import CLAIMS, CLASSES, VOLUMES
 from kubeclient.plan import Create
 from tests.unit.controller_manager.caches import THEN, Caches, actions, events, pod
-from tests.unit.controller_manager.world import PODS, World
+from tests.unit.controller_manager.harness import PODS, ControllerHarness
 
 
-class Storage(World):
+class Storage(ControllerHarness):
     def __init__(self) -> None:
         super().__init__()
         self.controller = PersistentVolumeBinder(self.caches.informers)
@@ -96,7 +96,7 @@ def test_a_volume_that_differs_is_not_taken(other: dict[str, Any]) -> None:
     )
 
 
-def test_a_volume_reserved_by_name_goes_before_a_smaller_one() -> None:
+def test_prebound_pv_outranks_smaller_pv() -> None:
     world = Storage()
     world.volume("small")
     world.volume("mine", "9Gi", claimRef={"namespace": "x", "name": "data"})
@@ -137,7 +137,7 @@ def test_a_selector_chooses_by_label() -> None:
     assert world.bound() == "plain"
 
 
-def test_a_volume_asked_for_by_name() -> None:
+def test_pvc_with_volume_name() -> None:
     world = Storage()
     world.claim(volumeName="wanted")
     world.until_quiet("x/data")
@@ -161,7 +161,7 @@ def test_a_volume_of_another_claim_is_not_given() -> None:
     assert world.events[-1] == ("FailedBinding", 'volume "taken" already bound to a different claim.')
 
 
-def test_a_copy_of_a_claim_is_told_that_its_volume_is_taken() -> None:
+def test_copied_pvc_reports_volume_conflict() -> None:
     """It has the annotation of the original. The apiserver lets nobody take a volume's name from a claim."""
     world = Storage()
     world.volume("taken", phase="Bound", claimRef={"namespace": "x", "name": "other", "uid": "o"})
@@ -193,7 +193,7 @@ def test_a_claim_without_class_gets_the_default_one() -> None:
     assert world.objects[CLAIMS, "data"]["spec"]["storageClassName"] == "old"
 
 
-def test_what_an_outside_provisioner_shall_make_is_told_to_it() -> None:
+def test_pvc_is_handed_to_external_provisioner() -> None:
     world = Storage()
     world.storage_class("disk")
     world.claim(storageClassName="disk")
@@ -203,7 +203,7 @@ def test_what_an_outside_provisioner_shall_make_is_told_to_it() -> None:
     assert world.events[0][0] == "ExternalProvisioning"
 
 
-def test_a_claim_of_an_unknown_class_says_so() -> None:
+def test_unknown_storage_class_is_reported() -> None:
     world = Storage()
     world.claim(storageClassName="gone")
     world.until_quiet("x/data")
@@ -224,7 +224,7 @@ def test_a_class_that_waits_for_a_consumer_binds_nothing_by_itself() -> None:
     assert world.events[-1] == ("WaitForPodScheduled", "waiting for pod user to be scheduled")
 
 
-def test_a_deleted_claim_releases_its_volume_and_nobody_else_gets_it() -> None:
+def test_released_pv_is_not_rebound() -> None:
     world = Storage()
     world.volume("one")
     world.claim()
@@ -239,7 +239,7 @@ def test_a_deleted_claim_releases_its_volume_and_nobody_else_gets_it() -> None:
 
 
 @pytest.mark.parametrize(("policy", "reason"), [("Recycle", "VolumeFailedRecycle"), ("Delete", "VolumeFailedDelete")])
-def test_a_policy_that_nobody_can_carry_out_fails_the_volume(policy: str, reason: str) -> None:
+def test_unsupported_reclaim_policy_fails_pv(policy: str, reason: str) -> None:
     world = Storage()
     gone = {"namespace": "x", "name": "gone", "uid": "g"}
     world.volume("one", phase="Bound", claimRef=gone, persistentVolumeReclaimPolicy=policy)
@@ -248,7 +248,7 @@ def test_a_policy_that_nobody_can_carry_out_fails_the_volume(policy: str, reason
     assert world.events[0][0] == reason
 
 
-def test_a_volume_is_released_if_its_claim_goes_before_it_is_bound() -> None:
+def test_pv_is_released_if_pvc_is_deleted_before_binding() -> None:
     world = Storage()
     world.claim()
     world.volume("one", claimRef={"namespace": "x", "name": "data", "uid": "uid-data"})
@@ -284,7 +284,7 @@ def test_a_volume_that_has_been_given_to_another_claim_meanwhile_is_not_released
     assert world.status(VOLUMES, "one")["phase"] == "Bound"
 
 
-def test_a_drivers_volume_that_a_person_has_made_waits_for_the_driver() -> None:
+def test_static_csi_pv_waits_for_driver() -> None:
     world = Storage()
     gone = {"namespace": "x", "name": "gone", "uid": "g"}
     csi = {"driver": "disk.example.com", "volumeHandle": "v1"}
@@ -293,16 +293,16 @@ def test_a_drivers_volume_that_a_person_has_made_waits_for_the_driver() -> None:
     assert world.status(VOLUMES, "one")["phase"] == "Released"
 
 
-def test_a_volume_made_for_a_claim_that_has_another_goes_again() -> None:
+def test_surplus_provisioned_pv_is_deleted() -> None:
     world = Storage()
     world.volume("one")
     world.claim()
     world.until_quiet("x/data")
     mine = {"namespace": "x", "name": "data", "uid": world.objects[CLAIMS, "data"]["metadata"]["uid"]}
     world.volume("late", phase="Bound", claimRef=mine, persistentVolumeReclaimPolicy="Delete")
-    made = world.objects[VOLUMES, "late"]
+    created = world.objects[VOLUMES, "late"]
     notes = {"pv.kubernetes.io/provisioned-by": "example.com/disk"}
-    world.put(VOLUMES, {**made, "metadata": {**made["metadata"], "annotations": notes}})
+    world.put(VOLUMES, {**created, "metadata": {**created["metadata"], "annotations": notes}})
     world.until_quiet("late")
     assert world.status(VOLUMES, "late")["phase"] == "Released"
     assert world.objects[VOLUMES, "late"]["spec"]["claimRef"] == mine
@@ -329,15 +329,15 @@ def test_a_volume_of_another_mode_than_its_claim_is_reported() -> None:
 def test_a_file_system_that_has_not_grown_yet_keeps_its_size() -> None:
     world = Storage()
     world.volume("one", "2Gi")
-    made = world.objects[VOLUMES, "one"]
+    created = world.objects[VOLUMES, "one"]
     notes = {"volume.alpha.kubernetes.io/pre-resize-capacity": "1Gi"}
-    world.put(VOLUMES, {**made, "metadata": {**made["metadata"], "annotations": notes}})
+    world.put(VOLUMES, {**created, "metadata": {**created["metadata"], "annotations": notes}})
     world.claim()
     world.until_quiet("x/data")
     assert world.status(CLAIMS, "data")["capacity"] == {"storage": "1Gi"}
 
 
-def test_a_claim_that_waits_again_says_nothing_of_its_old_volume() -> None:
+def test_pending_pvc_clears_old_volume_status() -> None:
     world = Storage()
     world.volume("one", volumeAttributesClassName="fast")
     world.claim(volumeAttributesClassName="fast")
@@ -392,22 +392,22 @@ def test_a_pod_gets_the_claims_of_its_ephemeral_volumes() -> None:
         PODS, pod("web", spec={"volumes": [{"name": "scratch", "ephemeral": {"volumeClaimTemplate": template}}]})
     )
     assert keys == ["x/web"]
-    (made,) = actions(controller.reconcile("x/web", 0.0))
-    assert isinstance(made, Create)
-    assert made.announce is not None
-    assert made.announce.failed == ("FailedBinding", "ephemeral volume scratch: create PVC web-scratch: {error}")
-    assert made.body["spec"] == template["spec"]
-    meta = made.body["metadata"]
+    (created,) = actions(controller.reconcile("x/web", 0.0))
+    assert isinstance(created, Create)
+    assert created.events is not None
+    assert created.events.failed == ("FailedBinding", "ephemeral volume scratch: create PVC web-scratch: {error}")
+    assert created.body["spec"] == template["spec"]
+    meta = created.body["metadata"]
     assert (meta["name"], meta["labels"], meta["ownerReferences"][0]["uid"]) == ("web-scratch", {"a": "b"}, "uid-web")
 
     caches.put(CLAIMS, {"metadata": {"name": "web-scratch", "namespace": "x", "creationTimestamp": THEN}})
     strange = "ephemeral volume scratch: PVC x/web-scratch was not created for pod x/web (pod is not owner)"
     assert events(controller.reconcile("x/web", 0.0)) == [("FailedBinding", strange)]
-    caches.put(CLAIMS, made.body | {"metadata": {**meta, "namespace": "x"}})
+    caches.put(CLAIMS, created.body | {"metadata": {**meta, "namespace": "x"}})
     assert controller.reconcile("x/web", 0.0).is_empty
 
 
-def test_a_claim_that_wants_more_is_told_who_has_to_act() -> None:
+def test_pvc_expansion_reports_responsible_resizer() -> None:
     world = Storage()
     world.volume("v")
     world.claim()

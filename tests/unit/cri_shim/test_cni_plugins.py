@@ -13,14 +13,14 @@ NETWORK = NetworkList("net", "1.0.0", ({"type": "bridge"}, {"type": "portmap"}, 
 PORT = {"portMappings": [{"hostPort": 80, "containerPort": 80, "protocol": "tcp", "hostIP": ""}]}
 
 
-def plugins(folder: Path, answer: str = '{"ips": []}', code: int = 0) -> tuple[CniClient, Path]:
+def plugins(directory: Path, answer: str = '{"ips": []}', code: int = 0) -> tuple[CniClient, Path]:
     """Three that note their calls, and do not read their input."""
-    noted = folder / "noted"
+    noted = directory / "noted"
     for name in ("bridge", "portmap", "bandwidth"):
-        program = folder / name
+        program = directory / name
         program.write_text(f"#!/bin/sh\necho $CNI_COMMAND {name} >> {noted}\necho '{answer}'\nexit {code}\n")
         program.chmod(0o755)
-    return CniClient([str(folder)]), noted
+    return CniClient([str(directory)]), noted
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ async def test_plugins_run_where_they_have_something_to_do(
     assert noted.read_text().splitlines() == expected
 
 
-async def test_a_failure_is_told_in_the_plugins_words_and_undone(tmp_path: Path) -> None:
+async def test_plugin_failure_is_reported_and_rolled_back(tmp_path: Path) -> None:
     client, noted = plugins(tmp_path, '{"code": 11, "msg": "no address is left"}', code=1)
     with pytest.raises(CniError, match="cni plugin bridge ADD failed: no address is left"):
         await client.add(NETWORK, Attachment("c", "/netns", "eth0", {}, {}))

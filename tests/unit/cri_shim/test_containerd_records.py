@@ -48,7 +48,7 @@ class Containerd:
         self.snapshots.pop(key, None)
 
 
-async def test_what_a_killed_shim_had_not_finished_is_removed(tmp_path: Path) -> None:
+async def test_incomplete_containers_are_removed_after_kill(tmp_path: Path) -> None:
     containerd: Any = Containerd()
     kept = ContainerdRecords(containerd, str(tmp_path))
     assert await kept.load() == []
@@ -61,7 +61,7 @@ async def test_what_a_killed_shim_had_not_finished_is_removed(tmp_path: Path) ->
     assert (set(containerd.there), set(containerd.snapshots)) == ({"whole"}, {"whole", "of an image"})
 
 
-async def test_so_are_the_image_volumes_of_such_a_container(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_incomplete_container_image_volumes_are_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     containerd: Any = Containerd()
     kept = ContainerdRecords(containerd, str(tmp_path))
     await kept.load()

@@ -19,10 +19,18 @@ from cri_shim.docker import output, translation
 from cri_shim.docker.containers import MAX_CACHED_IMAGES, DockerContainers
 from cri_shim.docker.docker_records import OWNER_LABEL, DockerRecords
 from cri_shim.docker.engine_api import Docker
-from cri_shim.docker.exec_attach import FIRST_POLL_SECONDS, KILLED, CommandOutput, DockerCommands
+from cri_shim.docker.exec_attach import FIRST_POLL_SECONDS, SIGKILL_EXIT_CODE, CommandOutput, DockerCommands
 from cri_shim.docker.images import DockerImages, image_info, pull_failure
 from cri_shim.docker.maintenance import check_docker
-from cri_shim.docker.output import HEAD, MAX_PART, DockerOutput, StreamDemuxer, TtyLogSplitter, nanoseconds, stamped
+from cri_shim.docker.output import (
+    FRAME_HEADER,
+    MAX_PART,
+    DockerOutput,
+    StreamDemuxer,
+    TtyLogSplitter,
+    parse_timestamp_ns,
+    split_timestamp,
+)
 from cri_shim.oci.oci_resources import HostTraits
 from cri_shim.oci.oci_spec import ContainerInputs, ResolvedUser, container_spec
 from cri_shim.records import ContainerRecord, SandboxRecord
@@ -47,7 +55,7 @@ def body(config: cri.ContainerConfig, **more: Any) -> dict[str, Any]:
     return translation.create_body(spec, "/kubepods/pod1", **more)
 
 
-def test_a_container_gets_on_docker_what_its_spec_says() -> None:
+def test_container_spec_is_translated_for_docker() -> None:
     config = cri.ContainerConfig(working_dir="/w")
     config.envs.add(key="B", value=b"2")
     config.mounts.add(host_path="/h", container_path="/c", readonly=True)
@@ -56,11 +64,11 @@ def test_a_container_gets_on_docker_what_its_spec_says() -> None:
     config.linux.security_context.no_new_privs = True
     config.linux.security_context.readonly_rootfs = True
     config.linux.security_context.masked_paths.append("/proc/kcore")
-    made = body(config)
-    host = made["HostConfig"]
-    assert (made["User"], host["GroupAdd"]) == ("7:8", ["8", "9"])
-    assert (made["Entrypoint"], made["Cmd"], made["WorkingDir"]) == (["run", "it"], [], "/w")
-    assert {"A=1", "B=2"} <= set(made["Env"])
+    created = body(config)
+    host = created["HostConfig"]
+    assert (created["User"], host["GroupAdd"]) == ("7:8", ["8", "9"])
+    assert (created["Entrypoint"], created["Cmd"], created["WorkingDir"]) == (["run", "it"], [], "/w")
+    assert {"A=1", "B=2"} <= set(created["Env"])
     bind = {"Type": "bind", "Source": "/h", "Target": "/c", "ReadOnly": True}
     assert host["Mounts"] == [{**bind, "BindOptions": {"Propagation": "rprivate"}}]
     assert (host["Memory"], host["MemorySwap"], host["CpuQuota"]) == (1 << 20, 1 << 20, 5000)
@@ -88,7 +96,7 @@ def test_privileged_containers_use_dockers_mode_only_where_it_works(able: bool) 
     assert [device["PathOnHost"] for device in host["Devices"]] == ([] if able else ["/dev/sda"])
 
 
-def test_what_docker_cannot_do_is_refused() -> None:
+def test_unsupported_features_are_rejected() -> None:
     config = cri.ContainerConfig()
     config.mounts.add(host_path="/h", container_path="/c", readonly=True, recursive_read_only=True)
     with pytest.raises(ValueError, match="mount /c: Docker cannot mount read-only recursively"):
@@ -98,10 +106,10 @@ def test_what_docker_cannot_do_is_refused() -> None:
 def test_containers_join_the_namespaces_of_the_pause_container() -> None:
     sandbox, target = SandboxRecord(id="s", config=b""), ContainerRecord(id="t", sandbox_id="s", config=b"")
     options = cri.NamespaceOption(pid=cri.CONTAINER)
-    joined = translation.namespaces(options, sandbox)
+    joined = translation.namespace_modes(options, sandbox)
     assert joined == {"NetworkMode": "container:s", "UTSMode": "", "IpcMode": "container:s", "PidMode": ""}
     options = cri.NamespaceOption(pid=cri.TARGET, network=cri.NODE, ipc=cri.NODE)
-    joined = translation.namespaces(options, sandbox, target)
+    joined = translation.namespace_modes(options, sandbox, target)
     assert joined == {"NetworkMode": "host", "UTSMode": "host", "IpcMode": "host", "PidMode": "container:t"}
 
 
@@ -117,18 +125,18 @@ def test_the_log_of_a_terminal_is_cut_where_docker_has_cut_it() -> None:
     data = STAMP + b"one\r\n" + long + STAMP + b"rest\r\n" + STAMP + b"\n"
     pieces = [data[start : start + 1000] for start in range(0, len(data), 1000)]
     found = [part for piece in pieces for part in parts.feed(piece)]
-    assert [stamped(entry)[1] for _, entry in found] == [b"one\r\n", b"x" * MAX_PART, b"rest\r\n", b"\n"]
+    assert [split_timestamp(entry)[1] for _, entry in found] == [b"one\r\n", b"x" * MAX_PART, b"rest\r\n", b"\n"]
 
 
-def test_times() -> None:
-    assert nanoseconds("1970-01-01T00:00:01.5Z") == 1_500_000_000
-    assert nanoseconds("1970-01-01T00:00:01Z") == 1_000_000_000
-    assert nanoseconds("0001-01-01T00:00:00Z") == 0
-    assert stamped(STAMP + b"text") == (nanoseconds("2026-01-02T03:04:05.000000007Z"), b"text")
+def test_timestamps() -> None:
+    assert parse_timestamp_ns("1970-01-01T00:00:01.5Z") == 1_500_000_000
+    assert parse_timestamp_ns("1970-01-01T00:00:01Z") == 1_000_000_000
+    assert parse_timestamp_ns("0001-01-01T00:00:00Z") == 0
+    assert split_timestamp(STAMP + b"text") == (parse_timestamp_ns("2026-01-02T03:04:05.000000007Z"), b"text")
 
 
 def test_containers_without_a_group_of_their_pod_are_in_dockers() -> None:
-    reader = CgroupReader(HostTraits(), orphans="/docker")
+    reader = CgroupReader(HostTraits(), default_parent="/docker")
     assert (reader.path("", "c"), reader.path("/kubepods/p", "c")) == ("/docker/c", "/kubepods/p/c")
 
 
@@ -147,33 +155,33 @@ def test_images_have_full_names() -> None:
         ("dial tcp: connection refused", False, False),
     ],
 )
-def test_why_a_pull_has_failed(said: str, missing: bool, denied: bool) -> None:
+def test_pull_failure_reasons(said: str, missing: bool, denied: bool) -> None:
     failure = pull_failure(said)
     assert (failure.not_found, failure.denied) == (missing, denied)
 
 
 async def test_records_survive_and_containers_without_one_are_removed(tmp_path: Path) -> None:
-    asked: list[tuple[str, str]] = []
+    requested: list[tuple[str, str]] = []
 
     async def call(method: str, path: str, *_: object) -> list[dict[str, str]]:
-        asked.append((method, path))
+        requested.append((method, path))
         return [{"Id": "known"}, {"Id": "half"}] if method == "GET" else []
 
     records = DockerRecords(cast(Docker, SimpleNamespace(call=call)), str(tmp_path))
     assert await records.load() == []
-    asked.clear()
+    requested.clear()
     sandbox, container = SandboxRecord(id="known", config=b"c"), ContainerRecord(id="c", sandbox_id="known", config=b"")
     await records.save(sandbox)
     await records.save(container)
     (tmp_path / "records" / "broken.sandbox").write_bytes(b"")
     assert sorted(await records.load(), key=lambda record: record.id) == [container, sandbox]
-    assert asked[1:] == [("DELETE", "/containers/half")]
+    assert requested[1:] == [("DELETE", "/containers/half")]
     records.remove("known")
     assert await records.load() == [container]
 
 
 @pytest.mark.parametrize("forgotten", [True, False])
-async def test_a_name_that_docker_knows_already(tmp_path: Path, forgotten: bool) -> None:
+async def test_container_name_conflict(tmp_path: Path, forgotten: bool) -> None:
     """Either the kubelet asks again after a cancelled creation, or the pod has another sandbox."""
     there = {"k8s_x"}
 
@@ -214,7 +222,7 @@ class Execs:
         return reader, SimpleNamespace(close=lambda: None)
 
 
-async def test_the_exit_code_of_a_command_is_the_one_after_its_end() -> None:
+async def test_exec_exit_code_is_read_after_exit() -> None:
     docker, clock = Execs(), ManualClock()
     container = ContainerRecord(id="c", sandbox_id="s", config=b"", started_at=1)
     commands = DockerCommands(cast(ShimContext, SimpleNamespace(clock=clock)), cast(Docker, docker))
@@ -233,7 +241,7 @@ async def test_the_exit_code_of_a_command_is_the_one_after_its_end() -> None:
         await run()
     docker.state = {"Running": True, "ExitCode": None}
     container.finished_at = 2
-    assert await run() == KILLED
+    assert await run() == SIGKILL_EXIT_CODE
 
 
 async def test_lists_of_images_at_the_same_time_do_not_disturb_each_other() -> None:
@@ -254,13 +262,13 @@ async def test_lists_of_images_at_the_same_time_do_not_disturb_each_other() -> N
     assert [image.id for image in await first] == ["new", "slow"]
 
 
-async def test_who_needs_docker_hears_that_it_does_not_answer(tmp_path: Path) -> None:
+async def test_unresponsive_docker_is_reported(tmp_path: Path) -> None:
     """The kubelet puts the message into events of pods."""
-    wanted = f"Docker is not responding on {tmp_path}/none: No such file or directory"
+    expected = f"Docker is not responding on {tmp_path}/none: No such file or directory"
     with pytest.raises(RpcError) as raised:
         await Docker(f"{tmp_path}/none").call("GET", "/info")
-    assert raised.value.message == wanted
-    with pytest.raises(RpcError, match=f"{wanted}; start Docker, or set its socket in DOCKER_HOST"):
+    assert raised.value.message == expected
+    with pytest.raises(RpcError, match=f"{expected}; start Docker, or set its socket in DOCKER_HOST"):
         await check_docker(f"{tmp_path}/none")
 
 
@@ -278,11 +286,11 @@ async def test_images_of_containers_that_are_no_pods_are_kept_when_the_disk_is_f
 
 
 async def test_a_container_that_only_shows_its_files_is_found_again_after_a_kill(tmp_path: Path) -> None:
-    made: list[dict[str, Any]] = []
+    created: list[dict[str, Any]] = []
 
     async def call(method: str, path: str, *_: object, body: Any = None) -> dict[str, str]:
         if path == "/containers/create":
-            made.append(body)
+            created.append(body)
         return {"Id": "probe"}
 
     async def raw(*_: object) -> bytes:
@@ -294,12 +302,12 @@ async def test_a_container_that_only_shows_its_files_is_found_again_after_a_kill
         cast(ShimContext, None), docker, records, CgroupReader(HostTraits()), all_capabilities=True
     )
     image = image_info({"Id": "i", "Size": 1}, {}, "")
-    assert await containers._accounts_of(image) == (None, None)
-    assert [body["Labels"] for body in made] == [{OWNER_LABEL: str(tmp_path)}]
+    assert await containers._read_account_files(image) == (None, None)
+    assert [body["Labels"] for body in created] == [{OWNER_LABEL: str(tmp_path)}]
     for number in range(2 * MAX_CACHED_IMAGES):
-        await containers._accounts_of(image_info({"Id": f"other-{number}", "Size": 1}, {}, ""))
-        await containers._accounts_of(image)
-    assert len(made) == 2 * MAX_CACHED_IMAGES + 1, "an image in use is not read again"
+        await containers._read_account_files(image_info({"Id": f"other-{number}", "Size": 1}, {}, ""))
+        await containers._read_account_files(image)
+    assert len(created) == 2 * MAX_CACHED_IMAGES + 1, "an image in use is not read again"
     assert len(containers._accounts) == MAX_CACHED_IMAGES
 
 
@@ -310,65 +318,65 @@ async def test_records_that_cannot_be_written_are_an_error_that_callers_expect(t
 
 
 @pytest.mark.parametrize("ends", [False, True])
-async def test_all_output_is_kept_even_if_docker_does_not_tell_it_at_once(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ends: bool
-) -> None:
+async def test_delayed_output_is_not_lost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ends: bool) -> None:
     """While following its log, Docker says the first line and then nothing more, or ends its answer."""
     monkeypatch.setattr(output, "QUIET_SECONDS", 0.01)
     said = [STAMP.replace(b"05.", b"%02d." % second) + b"%d\n" % second for second in (5, 6, 7)]
 
     async def stream(_method: str, _path: str, parameters: dict[str, int]) -> AsyncIterator[bytes]:
         lines = said[:1] if parameters["follow"] else said
-        yield b"".join(HEAD.pack(1, len(line)) + line for line in lines)
+        yield b"".join(FRAME_HEADER.pack(1, len(line)) + line for line in lines)
         if parameters["follow"] and not ends:
             await asyncio.Event().wait()
 
     config = cri.ContainerConfig(log_path="x.log").SerializeToString()
     log = tmp_path / "pod" / "x.log"
     record = ContainerRecord(id="c", sandbox_id="s", config=config, log_path=str(log))
-    made = DockerOutput(cast(Docker, SimpleNamespace(stream=stream)), record)
-    made.open()
+    created = DockerOutput(cast(Docker, SimpleNamespace(stream=stream)), record)
+    created.open()
     os.utime(log, (0, 0))  # the container has begun after its log
-    made.follow()
-    await made.wait_drained()
-    made.close()
+    created.follow()
+    await created.wait_drained()
+    created.close()
     assert [line.split()[-1] for line in log.read_text().splitlines()] == ["5", "6", "7"]
 
 
-async def test_who_has_read_the_log_hears_only_what_it_lacks(tmp_path: Path) -> None:
+async def test_attach_skips_output_already_read_from_log(tmp_path: Path) -> None:
     log = tmp_path / "pod" / "x.log"
     log.parent.mkdir()
     lines = (b"stdout F one", b"stderr P oo", b"stdout F two", b"stdout F three")
     log.write_bytes(b"".join(STAMP + line + b"\n" for line in lines))
     config = cri.ContainerConfig(log_path="x.log").SerializeToString()
-    made = DockerOutput(cast(Docker, None), ContainerRecord(id="c", sandbox_id="s", config=config, log_path=str(log)))
-    made.open()
-    known = made.heard(len(b"".join(STAMP + line + b"\n" for line in lines[:3])))
-    made.close()
+    created = DockerOutput(
+        cast(Docker, None), ContainerRecord(id="c", sandbox_id="s", config=config, log_path=str(log))
+    )
+    created.open()
+    known = created.stream_offsets(len(b"".join(STAMP + line + b"\n" for line in lines[:3])))
+    created.close()
     assert known == {"stdout": len("one\ntwo\n"), "stderr": len("oo")}
 
     reader, heard = asyncio.StreamReader(), []
-    for stream, said in ((1, b"one\n"), (2, b"oops\n"), (1, b"two\nthr"), (1, b"ee\n")):
-        reader.feed_data(HEAD.pack(stream, len(said)) + said)
+    for stream, chunk in ((1, b"one\n"), (2, b"oops\n"), (1, b"two\nthr"), (1, b"ee\n")):
+        reader.feed_data(FRAME_HEADER.pack(stream, len(chunk)) + chunk)
     reader.feed_eof()
 
     async def sink(data: bytes) -> None:
         heard.append(data)
 
-    await CommandOutput(CommandChannels(stdout=sink, stderr=sink), tty=False, known=known).copy(reader)
+    await CommandOutput(CommandChannels(stdout=sink, stderr=sink), tty=False, skip_bytes=known).copy(reader)
     assert heard == [b"ps\n", b"thr", b"ee\n"]
 
 
-async def test_the_last_words_on_a_terminal_are_kept_although_no_line_break_follows(tmp_path: Path) -> None:
+async def test_final_tty_output_without_newline_is_kept(tmp_path: Path) -> None:
     async def stream(*_: object) -> AsyncIterator[bytes]:
         yield STAMP + b"one\r\n" + STAMP.replace(b"05.", b"06.") + b"two"
 
     config, log = cri.ContainerConfig(log_path="x.log", tty=True).SerializeToString(), tmp_path / "pod" / "x.log"
     record = ContainerRecord(id="c", sandbox_id="s", config=config, log_path=str(log))
-    made = DockerOutput(cast(Docker, SimpleNamespace(stream=stream)), record)
-    made.open()
+    created = DockerOutput(cast(Docker, SimpleNamespace(stream=stream)), record)
+    created.open()
     os.utime(log, (0, 0))  # the container has begun after its log
-    made.follow()
-    await made.wait_drained()
-    made.close()
+    created.follow()
+    await created.wait_drained()
+    created.close()
     assert [line.split()[2:] for line in log.read_text().splitlines()] == [["F", "one"], ["P", "two"]]

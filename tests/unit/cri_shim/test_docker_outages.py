@@ -45,10 +45,10 @@ class Engine:
         yield b""
 
 
-async def shim_with(record: ContainerRecord, docker: Any, folder: Path) -> tuple[Containers, DockerEvents]:
-    records = DockerRecords(docker, str(folder))
+async def shim_with(record: ContainerRecord, docker: Any, directory: Path) -> tuple[Containers, DockerEvents]:
+    records = DockerRecords(docker, str(directory))
     records.read()
-    core = ShimContext(ShimSettings(root=str(folder), state=str(folder)), HostTraits(), Store(records), docker)
+    core = ShimContext(ShimSettings(root=str(directory), state=str(directory)), HostTraits(), Store(records), docker)
     core.store.containers[record.id] = record
     core.store.live_sandboxes.add(record.sandbox_id)
     backend = DockerContainers(core, docker, records, CgroupReader(HostTraits()), all_capabilities=True)
@@ -66,9 +66,7 @@ async def test_a_start_that_broke_off_counts_when_docker_is_back(tmp_path: Path)
     assert (record.reason, bool(record.started_at), docker.state["Running"]) == ("", True, False)
 
 
-async def test_a_process_whose_start_was_given_up_is_ended_when_docker_is_back(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_abandoned_start_is_killed_after_docker_returns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The kubelet was told that the start has failed: it starts another one, and would never stop this one."""
     monkeypatch.setattr("cri_shim.docker.containers.RESTART_SECONDS", 0.0)
     record, docker = ContainerRecord(id="c", sandbox_id="s", config=b""), Engine(started=NEVER)
@@ -80,11 +78,11 @@ async def test_a_process_whose_start_was_given_up_is_ended_when_docker_is_back(
     assert (record.reason, docker.state["Running"]) == ("StartError", False)
 
 
-async def test_an_end_is_found_that_was_missed_while_its_container_was_being_stopped(tmp_path: Path) -> None:
+async def test_exit_missed_during_stop_is_detected(tmp_path: Path) -> None:
     """Otherwise it would count as running for ever, and each attempt to stop it would wait a minute for its end."""
     record = ContainerRecord(id="c", sandbox_id="s", config=b"", started_at=1)
     _, events = await shim_with(record, Engine(), tmp_path)
-    running = events._core.store.running("c")
+    running = events._shim.store.transient_state("c")
     async with running.lock:
         await events.reconcile()
     await until(running.exited.is_set)

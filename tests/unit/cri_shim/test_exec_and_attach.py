@@ -33,14 +33,14 @@ from tests.waiting import until
 
 async def test_early_output_waits_until_the_client_listens(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Up to 1.33, kubectl reads before its streams exist: one `kubectl run -i` in 250 lost what was sent at once."""
-    monkeypatch.setattr("cri_shim.streaming.channels.SETTLE_SECONDS", 1000.0)
+    monkeypatch.setattr("cri_shim.streaming.channels.CLIENT_READY_TIMEOUT", 1000.0)
     log, config = tmp_path / "pod" / "0.log", cri.ContainerConfig(stdin_once=True, log_path="0.log").SerializeToString()
     record = ContainerRecord(id="c", sandbox_id="s", config=config, log_path=str(log), started_at=1)
     core: Any = SimpleNamespace(store=SimpleNamespace(container=lambda _: record))
     heard, spoken = OutputBuffer(), asyncio.Event()
     ticket = StreamRequest("attach", "c", RequestedStreams(True, True, False, False))
     attach = asyncio.ensure_future(
-        Processes(core, core).attach(ticket, CommandChannels(stdout=heard.write, spoken=spoken))
+        Processes(core, core).attach(ticket, CommandChannels(stdout=heard.write, client_ready=spoken))
     )
     await asyncio.sleep(0.01)
     assert not attach.done()
@@ -51,7 +51,7 @@ async def test_early_output_waits_until_the_client_listens(tmp_path: Path, monke
     assert (await attach, bytes(heard.data)) == (0, b"short\n")
 
 
-async def test_a_container_may_end_before_its_input() -> None:
+async def test_container_may_exit_before_stdin_closes() -> None:
     """That is no error, after which `kubectl run -i` would print the log, and so all output twice."""
 
     async def close_stdin(container_id: str) -> None:
@@ -66,10 +66,10 @@ async def test_a_container_may_end_before_its_input() -> None:
     await ContainerdCommands(ended, ended)._attach_stdin("c", io, config, CommandChannels(stdin=at_its_end))
 
 
-def commands_on(backend: str, folder: Path, said: bytes, *, stays_open: bool) -> ContainerdCommands | DockerCommands:
+def commands_on(backend: str, directory: Path, said: bytes, *, stays_open: bool) -> ContainerdCommands | DockerCommands:
     """Each command says this and ends at once."""
     runtime, reader = AsyncMock(), asyncio.StreamReader()
-    settings = SimpleNamespace(state=str(folder))
+    settings = SimpleNamespace(state=str(directory))
     core: Any = SimpleNamespace(store=Store(runtime), rng=system_rng(), settings=settings, clock=ManualClock())
     if backend == "docker":
         reader.feed_data(said)
@@ -94,7 +94,7 @@ def commands_on(backend: str, folder: Path, said: bytes, *, stays_open: bool) ->
 
 @pytest.mark.parametrize("stays_open", [False, True])
 @pytest.mark.parametrize("backend", ["containerd", "docker"])
-async def test_a_slow_client_gets_all_output_of_a_command_that_has_ended(
+async def test_slow_client_gets_all_output_after_exit(
     backend: str, stays_open: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only a background process that keeps the output open is not waited for."""
@@ -112,10 +112,12 @@ async def test_a_slow_client_gets_all_output_of_a_command_that_has_ended(
     assert len(heard) == 200_000
 
 
-def attach_to(folder: Path, containerd: Any, channels: CommandChannels) -> tuple[ContainerIO, asyncio.Task[None]]:
+def attach_to(directory: Path, containerd: Any, channels: CommandChannels) -> tuple[ContainerIO, asyncio.Task[None]]:
     """As `kubectl run -i` does."""
     core: Any = SimpleNamespace(store=Store(containerd))
-    io = core.store.running("c").io = ContainerIO(str(folder), ManualClock(), stdin=True, tty=False, log_path="")
+    io = core.store.transient_state("c").io = ContainerIO(
+        str(directory), ManualClock(), stdin=True, tty=False, log_path=""
+    )
     io.prepare()
     io.open()
     config = cri.ContainerConfig(stdin=True, stdin_once=True).SerializeToString()
@@ -124,7 +126,7 @@ def attach_to(folder: Path, containerd: Any, channels: CommandChannels) -> tuple
 
 
 @pytest.mark.parametrize("unread", [0, 1 << 20])
-async def test_the_input_of_a_container_ends_when_its_only_client_is_gone(unread: int, tmp_path: Path) -> None:
+async def test_stdin_closes_when_only_client_disconnects(unread: int, tmp_path: Path) -> None:
     closed = []
 
     async def close_stdin(container_id: str) -> None:
@@ -143,9 +145,7 @@ async def test_the_input_of_a_container_ends_when_its_only_client_is_gone(unread
     assert closed == ["c"]
 
 
-async def test_an_attached_client_that_is_too_slow_gets_no_gap_and_is_told(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_slow_attach_client_gets_error_instead_of_gap(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cri_shim.stdio.container_io.BACKLOG", 3)
     monkeypatch.setattr("cri_shim.stdio.container_io.STALL_SECONDS", 0.0)
     heard, reads = bytearray(), asyncio.Event()

@@ -31,7 +31,7 @@ async def forwarded(connect: Connect) -> AsyncIterator[list[SpdyStream]]:
     await asyncio.gather(near.close(), far.close())
 
 
-async def test_a_client_that_has_said_all_still_gets_the_answer() -> None:
+async def test_half_closed_client_gets_response() -> None:
     ours, pods = socket.socketpair()
     reader, writer = await asyncio.open_connection(sock=pods)
     async with forwarded(lambda port: asyncio.open_connection(sock=ours)) as (error, data):
@@ -43,7 +43,7 @@ async def test_a_client_that_has_said_all_still_gets_the_answer() -> None:
         assert [await data.read(), await data.read(), await error.read()] == [b"answer", b"", b""]
 
 
-async def test_a_client_is_told_that_its_pod_is_gone() -> None:
+async def test_client_is_notified_of_pod_removal() -> None:
     processes = Processes(Mock(store=Store(Mock())), Mock())
     async with forwarded(partial(processes.connect, "removed")) as (error, _):
         assert await error.read() == b"error forwarding port 80: sandbox removed is not running"

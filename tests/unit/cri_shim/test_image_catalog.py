@@ -27,7 +27,7 @@ def catalog(content: Any) -> ImageCatalog:
 
 
 @pytest.mark.parametrize("code", [Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED])
-async def test_an_image_is_not_said_to_be_gone_because_containerd_does_not_answer(code: Code) -> None:
+async def test_containerd_outage_does_not_report_image_missing(code: Code) -> None:
     """The kubelet would forget whose credentials have pulled it, and then let every pod use it."""
     with pytest.raises(RpcError):
         await catalog(Unreadable(code)).list()

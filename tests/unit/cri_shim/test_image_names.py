@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cri_shim.images.image_refs import full_name
+from cri_shim.images.image_refs import resolve_archive_name
 
 
 @pytest.mark.parametrize(
@@ -23,10 +23,10 @@ from cri_shim.images.image_refs import full_name
     ],
 )
 def test_names(written: str, wanted: str, path: str, expected: str) -> None:
-    assert full_name(written, wanted, path) == expected
+    assert resolve_archive_name(written, wanted, path) == expected
 
 
 @pytest.mark.parametrize(("written", "wanted"), [("v 1", ""), ("", "Not/A Name")])
-def test_what_is_no_name_is_refused(written: str, wanted: str) -> None:
+def test_invalid_image_name_is_rejected(written: str, wanted: str) -> None:
     with pytest.raises(ValueError, match="is not a valid image reference"):
-        full_name(written, wanted, "x.tar")
+        resolve_archive_name(written, wanted, "x.tar")

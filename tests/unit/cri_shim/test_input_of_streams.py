@@ -32,7 +32,7 @@ async def all_of(read: Callable[[], Awaitable[bytes]]) -> list[bytes]:
 
 
 @pytest.mark.parametrize("resets", [False, True])
-async def test_none_of_it_is_lost_over_spdy(resets: bool) -> None:
+async def test_no_stdin_is_lost_over_spdy(resets: bool) -> None:
     client = ClientConnection()
     number = client.open_stream({"streamtype": "stdin"})
     for part in PARTS:
@@ -47,9 +47,9 @@ async def test_none_of_it_is_lost_over_spdy(resets: bool) -> None:
     assert await all_of(stream.read) == PARTS
 
 
-async def test_none_of_it_is_lost_over_websocket() -> None:
+async def test_no_stdin_is_lost_over_websocket() -> None:
     messages = one_by_one(*((STDIN, part) for part in PARTS))
-    pipe: Any = SimpleNamespace(subprotocol="v5.channel.k8s.io", receive_on=messages)
+    pipe: Any = SimpleNamespace(subprotocol="v5.channel.k8s.io", receive_channel=messages)
     channels = await websocket_channels(pipe, RequestedStreams(True, False, False, False), "v5.channel.k8s.io")
     await asyncio.gather(*channels.tasks)
     assert channels.stdin is not None

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from cri_shim.stdio.container_io import BACKLOG, EARLY_PIECES, ContainerIO, Subscriber
+from cri_shim.stdio.container_io import BACKLOG, MAX_REPLAY_CHUNKS, ContainerIO, Subscriber
 from cri_shim.stdio.fifos import FifoReader, FifoWriter, make_fifo
 from cri_shim.stdio.log_file import LogFile, log_line
 from tests.manual_clock import ManualClock
@@ -21,17 +21,17 @@ from tests.waiting import until
 
 @pytest.fixture
 async def io(tmp_path: Path) -> AsyncIterator[ContainerIO]:
-    made = ContainerIO(
+    created = ContainerIO(
         str(tmp_path / "io"),
         ManualClock(1_767_323_045),
         stdin=True,
         tty=False,
         log_path=str(tmp_path / "logs" / "c.log"),
     )
-    made.prepare()
-    made.open()
-    yield made
-    made.close()
+    created.prepare()
+    created.open()
+    yield created
+    created.close()
 
 
 class Writers:
@@ -73,7 +73,7 @@ async def test_after_reopening_the_old_file_is_left_alone(io: ContainerIO, tmp_p
     assert (texts(old), texts(log)) == (["stdout F before"], ["stdout F after"])
 
 
-async def test_attached_clients_see_bytes_and_the_end(io: ContainerIO) -> None:
+async def test_attached_clients_get_data_and_eof(io: ContainerIO) -> None:
     subscriber = io.subscribe()
     writers = Writers(io)
     os.write(writers.stdout, b"no newline")
@@ -88,19 +88,19 @@ async def test_attached_clients_see_bytes_and_the_end(io: ContainerIO) -> None:
 def greeting(tmp_path: Path) -> Iterator[ContainerIO]:
     """Its log is `c.log`."""
     log = str(tmp_path / "c.log")
-    made = ContainerIO(
-        str(tmp_path / "io"), ManualClock(0), stdin=False, tty=False, log_path=log, log_own=1, greet=True
+    created = ContainerIO(
+        str(tmp_path / "io"), ManualClock(0), stdin=False, tty=False, log_path=log, log_path_depth=1, replay=True
     )
-    made.prepare()
-    yield made
-    made.close(remove=True)
+    created.prepare()
+    yield created
+    created.close(remove=True)
 
 
 def heard(subscriber: Subscriber) -> list[tuple[str, bytes] | None]:
     return [subscriber.queue.get_nowait() for _ in range(subscriber.queue.qsize())]
 
 
-async def test_the_first_client_hears_what_was_said_before_it_came(greeting: ContainerIO) -> None:
+async def test_first_client_receives_early_output(greeting: ContainerIO) -> None:
     greeting.open()
     writers = Writers(greeting)
     for number in range(20):
@@ -108,13 +108,13 @@ async def test_the_first_client_hears_what_was_said_before_it_came(greeting: Con
         await asyncio.sleep(0.001)
     writers.close()
     await greeting.wait_drained(30)
-    *said, end = heard(greeting.subscribe())
-    numbers = b"".join(item[1] for item in said if item is not None).split()
+    *output, end = heard(greeting.subscribe())
+    numbers = b"".join(item[1] for item in output if item is not None).split()
     assert (sorted(numbers, key=int), end) == ([b"%d" % number for number in range(20)], None)
     assert heard(greeting.subscribe()) == [None]
 
 
-async def test_who_has_read_the_log_hears_only_what_it_lacks(greeting: ContainerIO, tmp_path: Path) -> None:
+async def test_attach_skips_output_already_read_from_log(greeting: ContainerIO, tmp_path: Path) -> None:
     greeting.open()
     writers, log = Writers(greeting), tmp_path / "c.log"
     os.write(writers.stdout, b"one\ntw")
@@ -128,7 +128,7 @@ async def test_who_has_read_the_log_hears_only_what_it_lacks(greeting: Container
     writers.close()
 
 
-async def test_a_last_line_without_an_end_is_heard_once(greeting: ContainerIO, tmp_path: Path) -> None:
+async def test_unterminated_last_line_is_sent_once(greeting: ContainerIO, tmp_path: Path) -> None:
     greeting.open()
     writers = Writers(greeting)
     os.write(writers.stdout, b"one\ntwo")
@@ -138,11 +138,13 @@ async def test_a_last_line_without_an_end_is_heard_once(greeting: ContainerIO, t
 
 
 async def test_early_output_is_bounded(greeting: ContainerIO, tmp_path: Path) -> None:
-    lines = [log_line("stdout" if number % 2 else "stderr", 0, b"%d\n" % number) for number in range(3 * EARLY_PIECES)]
+    lines = [
+        log_line("stdout" if number % 2 else "stderr", 0, b"%d\n" % number) for number in range(3 * MAX_REPLAY_CHUNKS)
+    ]
     (tmp_path / "c.log").write_bytes(log_line("stdout", 0, b"x" * 100_000) + b"".join(lines))
-    said = heard(greeting.subscribe())
-    assert said[-2:] == [("stdout", b"%d\n" % (3 * EARLY_PIECES - 1)), None]
-    assert len(said) == EARLY_PIECES + 1
+    output = heard(greeting.subscribe())
+    assert output[-2:] == [("stdout", b"%d\n" % (3 * MAX_REPLAY_CHUNKS - 1)), None]
+    assert len(output) == MAX_REPLAY_CHUNKS + 1
 
 
 async def test_a_client_that_does_not_read_is_dropped(io: ContainerIO, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -168,14 +170,14 @@ async def test_input_is_written_and_can_be_closed(io: ContainerIO) -> None:
     reader.close()
 
 
-async def test_a_second_life_goes_on_reading_the_same_fifos(tmp_path: Path) -> None:
+async def test_restart_reuses_fifos(tmp_path: Path) -> None:
     log = tmp_path / "c.log"
 
     def life() -> ContainerIO:
-        made = ContainerIO(str(tmp_path / "io"), ManualClock(0), stdin=False, tty=True, log_path=str(log))
-        made.prepare()
-        made.open()
-        return made
+        created = ContainerIO(str(tmp_path / "io"), ManualClock(0), stdin=False, tty=True, log_path=str(log))
+        created.prepare()
+        created.open()
+        return created
 
     first = life()
     writer = os.open(first.stdout_path, os.O_RDWR)
@@ -193,7 +195,7 @@ async def test_a_second_life_goes_on_reading_the_same_fifos(tmp_path: Path) -> N
 FOLLOWER = """
 import asyncio, sys
 from component_base.clock import SystemClock
-from cri_shim.stdio.container_io import BACKLOG, EARLY_PIECES, ContainerIO, Subscriber
+from cri_shim.stdio.container_io import BACKLOG, MAX_REPLAY_CHUNKS, ContainerIO, Subscriber
 
 async def main():
     io = ContainerIO(sys.argv[1], SystemClock(), stdin=False, tty=False, log_path=sys.argv[2])
@@ -210,7 +212,7 @@ def test_killing_the_reader_loses_and_doubles_nothing(tmp_path: Path) -> None:
     """The reader is killed in the middle of lines and writes; each new process continues where the last one stopped."""
     log = tmp_path / "c.log"
     writer = -1
-    said = b"".join(b"%d %s\n" % (number, b"x" * (number % 97)) for number in range(30_000))
+    output = b"".join(b"%d %s\n" % (number, b"x" * (number % 97)) for number in range(30_000))
     lives, at = 6, 0
     for life in range(lives):
         follower = subprocess.Popen(
@@ -221,26 +223,26 @@ def test_killing_the_reader_loses_and_doubles_nothing(tmp_path: Path) -> None:
         assert follower.stdout.readline() == b"reading\n"
         if writer < 0:
             writer = os.open(tmp_path / "io" / "stdout", os.O_RDWR)
-        end = len(said) * (life + 1) // lives
+        end = len(output) * (life + 1) // lives
         while at < end:
-            at += os.write(writer, said[at : min(end, at + 5000)])
+            at += os.write(writer, output[at : min(end, at + 5000)])
         if life < lives - 1:
             follower.kill()
             follower.wait()
         follower.stdout.close()
     os.close(writer)
     assert follower.wait(60) == 0
-    assert b"".join(line.split(b" ", 3)[3] + b"\n" for line in log.read_bytes().splitlines()) == said
+    assert b"".join(line.split(b" ", 3)[3] + b"\n" for line in log.read_bytes().splitlines()) == output
 
 
-async def test_what_was_said_before_a_killed_reader_is_written_by_the_next(tmp_path: Path) -> None:
+async def test_output_survives_killed_reader(tmp_path: Path) -> None:
     """An unfinished line is kept. Except for a torn line, nothing is written twice."""
     log = tmp_path / "c.log"
 
     def life() -> ContainerIO:
-        made = ContainerIO(str(tmp_path / "io"), ManualClock(0), stdin=False, tty=True, log_path=str(log))
-        made.prepare()
-        return made
+        created = ContainerIO(str(tmp_path / "io"), ManualClock(0), stdin=False, tty=True, log_path=str(log))
+        created.prepare()
+        return created
 
     first = life()
     first.open()
@@ -264,7 +266,7 @@ async def test_what_was_said_before_a_killed_reader_is_written_by_the_next(tmp_p
     assert texts(log) == ["stdout F tick"] * 4 + ["stdout P to"]
 
 
-async def test_a_log_that_somebody_has_emptied_is_followed_again(io: ContainerIO, tmp_path: Path) -> None:
+async def test_truncated_log_is_followed_again(io: ContainerIO, tmp_path: Path) -> None:
     """A silent stream remembers a length of the log, which is then in the middle of a line."""
     log, writers = tmp_path / "logs" / "c.log", Writers(io)
     os.write(writers.stderr, b"begun\n")
@@ -299,7 +301,7 @@ async def test_a_full_fifo_makes_the_writer_wait(tmp_path: Path) -> None:
         await writer.write(b"x")
 
 
-async def test_two_clients_may_wait_for_room_in_one_input(io: ContainerIO) -> None:
+async def test_two_clients_may_block_on_stdin(io: ContainerIO) -> None:
     reader, size, received = FifoReader(io.stdin_path), 1 << 20, b""
     async with asyncio.timeout(10), asyncio.TaskGroup() as group:
         for letter in (b"a", b"b"):
@@ -333,7 +335,7 @@ def test_a_full_disk_leaves_whole_lines_and_one_warning(
     assert len(caplog.records) == 1
 
 
-async def test_a_client_that_waits_for_room_learns_that_another_has_closed_the_input(io: ContainerIO) -> None:
+async def test_blocked_client_sees_stdin_closed(io: ContainerIO) -> None:
     writing = asyncio.create_task(io.write_stdin(b"a" * (1 << 20)))
     await asyncio.sleep(0)
     io.close_stdin()

@@ -9,15 +9,15 @@ from cri_shim.orphan_cleanup import remove_leftovers
 from cri_shim.settings import ShimSettings
 
 
-def test_only_what_nobody_knows_is_removed(tmp_path: Path) -> None:
+def test_only_orphans_are_removed(tmp_path: Path) -> None:
     settings = ShimSettings(root=str(tmp_path / "root"), state=str(tmp_path / "state"))
     known = [
         settings.sandbox_root("kept"),
-        settings.io("container"),
+        settings.io_dir("container"),
         settings.container_root("container"),
         settings.netns("kept"),
     ]
-    gone = [settings.sandbox_root("lost"), settings.io("other"), settings.container_root("other")]
+    gone = [settings.sandbox_root("lost"), settings.io_dir("other"), settings.container_root("other")]
     for path in (*known, *gone):
         os.makedirs(path)
     remove_leftovers(settings, {"kept"}, {"container"})

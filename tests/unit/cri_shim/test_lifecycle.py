@@ -70,7 +70,7 @@ async def after_a_restart_of_containerd() -> tuple[ContainerRecord, ContainerdEv
     return record, events, clock
 
 
-async def test_its_exit_may_still_be_heard_of() -> None:
+async def test_late_exit_event_is_accepted() -> None:
     record, events, clock = await after_a_restart_of_containerd()
     assert not record.finished_at
     await events.container_exited("c", 4, Timestamp(seconds=7))
@@ -79,7 +79,7 @@ async def test_its_exit_may_still_be_heard_of() -> None:
     assert (record.exit_code, record.finished_at) == (4, 7_000_000_000)
 
 
-async def test_without_word_of_its_exit_it_has_ended_somehow() -> None:
+async def test_missing_exit_event_still_marks_container_exited() -> None:
     record, _, clock = await after_a_restart_of_containerd()
     clock.advance(2 * LATE_EVENT_SECONDS)
     for _ in range(5):
@@ -93,7 +93,7 @@ async def test_an_exit_missed_while_its_container_was_being_started_is_found() -
     events = events_of(record, ManualClock())
     stopped = pb.Process(status=pb.STOPPED, exit_status=4)
     cast(Any, events)._containerd.tasks = lambda: asyncio.sleep(0, {"c": stopped})
-    running = events._core.store.running("c")
+    running = events._shim.store.transient_state("c")
     running.io = cast(Any, SimpleNamespace(wait_drained=lambda: asyncio.sleep(0), close=lambda remove: None))
     async with running.lock:
         await events.reconcile()
@@ -104,12 +104,12 @@ async def test_an_exit_missed_while_its_container_was_being_started_is_found() -
 
 
 @pytest.mark.parametrize("listed", [{}, {"new": pb.Process(status=pb.CREATED)}])
-async def test_a_container_that_starts_while_others_are_looked_at_goes_on(listed: dict[str, pb.Process]) -> None:
+async def test_container_started_during_resync_keeps_running(listed: dict[str, pb.Process]) -> None:
     """The list of tasks is older than its start."""
     clock, new = ManualClock(), ContainerRecord(id="new", sandbox_id="s", config=b"")
     events = events_of(ContainerRecord(id="old", sandbox_id="s", config=b"", started_at=1), clock)
     events.connected.set()
-    store, containerd = events._core.store, cast(Any, events)._containerd
+    store, containerd = events._shim.store, cast(Any, events)._containerd
     store.containers["new"] = new
     tasks = {"old": pb.Process(status=pb.STOPPED), **listed}
 
@@ -119,7 +119,7 @@ async def test_a_container_that_starts_while_others_are_looked_at_goes_on(listed
     containerd.tasks, containerd.delete_task = lambda: asyncio.sleep(0, dict(tasks)), meanwhile
     containerd.kill = AsyncMock()
     for name in store.containers:
-        store.running(name).io = cast(Any, SimpleNamespace(wait_drained=AsyncMock(), close=lambda remove: None))
+        store.transient_state(name).io = cast(Any, SimpleNamespace(wait_drained=AsyncMock(), close=lambda remove: None))
     await events.reconcile()
     await asyncio.sleep(0)
     clock.advance(2 * LATE_EVENT_SECONDS)
@@ -128,18 +128,18 @@ async def test_a_container_that_starts_while_others_are_looked_at_goes_on(listed
     assert (new.state, containerd.kill.called) == (cri.CONTAINER_RUNNING, False)
 
 
-async def test_a_state_that_stays_unknown_is_asked_for_after_pauses() -> None:
+async def test_unknown_state_is_polled_with_delay() -> None:
     events = events_of(ContainerRecord(id="c", sandbox_id="s", config=b"", started_at=1), ManualClock())
-    asked = cast(Any, events)._containerd.tasks = AsyncMock(return_value={"c": pb.Process(status=pb.UNKNOWN)})
+    requested = cast(Any, events)._containerd.tasks = AsyncMock(return_value={"c": pb.Process(status=pb.UNKNOWN)})
     await events.reconcile()
     for _ in range(20):
         await asyncio.sleep(0)
-    assert asked.call_count == 2
+    assert requested.call_count == 2
 
 
-async def test_a_pod_that_starts_while_others_are_looked_at_goes_on() -> None:
+async def test_pod_started_during_resync_keeps_running() -> None:
     events = events_of(ContainerRecord(id="old", sandbox_id="s", config=b""), ManualClock())
-    store = events._core.store
+    store = events._shim.store
 
     async def listed_too_early() -> dict[str, pb.Process]:
         store.sandboxes["new"] = SandboxRecord(id="new", config=b"", pid=7)
@@ -151,10 +151,10 @@ async def test_a_pod_that_starts_while_others_are_looked_at_goes_on() -> None:
     assert store.live_sandboxes == {"new"}
 
 
-async def test_a_process_whose_start_broke_off_with_containerd_is_ended_when_that_is_back() -> None:
+async def test_interrupted_start_is_killed_after_containerd_returns() -> None:
     """The kubelet was told that the start has failed: it starts another one, and would never stop this one."""
     record = ContainerRecord(id="c", sandbox_id="s", config=b"")
-    core, containerd = events_of(record, ManualClock(1000.0))._core, AsyncMock()
+    core, containerd = events_of(record, ManualClock(1000.0))._shim, AsyncMock()
     core.store.live_sandboxes.add("s")
     containerd.start.side_effect = containerd.signal.side_effect = RpcError(Code.UNAVAILABLE, "connection lost")
     with pytest.raises(RpcError):
@@ -165,7 +165,7 @@ async def test_a_process_whose_start_broke_off_with_containerd_is_ended_when_tha
     assert record.reason == "StartError"
 
 
-async def test_at_the_shims_own_start_nobody_is_waited_for() -> None:
+async def test_shim_startup_does_not_wait() -> None:
     record = ContainerRecord(id="c", sandbox_id="s", config=b"", started_at=1)
     await events_of(record, ManualClock()).reconcile()
     assert record.exit_code == UNKNOWN_EXIT
@@ -190,23 +190,25 @@ async def test_cpu_and_memory_do_not_wait_for_the_disk(tmp_path: Path) -> None:
     assert (huge.writable_layer.HasField("used_bytes"), small.writable_layer.used_bytes.value) == (False, 7)
 
 
-def two_with_logs(folder: Path) -> list[ContainerRecord]:
+def two_with_logs(directory: Path) -> list[ContainerRecord]:
     """Two running containers. Somebody has replaced the log of the first one by a link, which is never followed."""
-    (folder / "pod").mkdir()
-    (folder / "pod" / "bad.log").symlink_to(folder / "elsewhere")
+    (directory / "pod").mkdir()
+    (directory / "pod" / "bad.log").symlink_to(directory / "elsewhere")
     config = cri.ContainerConfig(log_path="x.log").SerializeToString()
     return [
         ContainerRecord(
-            id=name, sandbox_id="s", config=config, started_at=1, log_path=str(folder / "pod" / f"{name}.log")
+            id=name, sandbox_id="s", config=config, started_at=1, log_path=str(directory / "pod" / f"{name}.log")
         )
         for name in ("bad", "good")
     ]
 
 
-def core_of(folder: Path, store: Store) -> ShimContext:
+def core_of(directory: Path, store: Store) -> ShimContext:
     clock = ManualClock()
-    settings = ShimSettings(root=str(folder / "root"), state=str(folder / "state"))
-    parts = SimpleNamespace(store=store, clock=clock, feed=EventBroadcaster(), now_ns=lambda: 1, settings=settings)
+    settings = ShimSettings(root=str(directory / "root"), state=str(directory / "state"))
+    parts = SimpleNamespace(
+        store=store, clock=clock, broadcaster=EventBroadcaster(), now_ns=lambda: 1, settings=settings
+    )
     return cast(ShimContext, parts)
 
 
@@ -222,18 +224,18 @@ async def test_a_log_that_cannot_be_opened_keeps_no_other_container_from_being_f
     containers = ContainerdContainers(core, containerd, cast(Any, None), cast(Any, None))
     pipes = []
     for name in known:
-        folder = tmp_path / "state" / "io" / name
-        folder.mkdir(parents=True)
+        directory = tmp_path / "state" / "io" / name
+        directory.mkdir(parents=True)
         for stream in ("stdout", "stderr"):
-            os.mkfifo(folder / stream)
-            pipes.append(os.open(folder / stream, os.O_RDWR))  # as containerd's shim does
+            os.mkfifo(directory / stream)
+            pipes.append(os.open(directory / stream, os.O_RDWR))  # as containerd's shim does
             os.write(pipes[-1], b"said\n")
     await ContainerdEvents(core, containerd, containers, containerd).reconcile()
     assert "the output of container bad is lost" in caplog.text
     for pipe in pipes:
         os.close(pipe)
     for name in known:
-        io = store.running(name).io
+        io = store.transient_state(name).io
         assert isinstance(io, ContainerIO)
         async with asyncio.timeout(10):
             await io.drained.wait()  # all is read, so that no container stands still
@@ -252,7 +254,7 @@ class Engine:
         yield b""
 
 
-async def test_the_same_on_docker_where_outputs_that_broke_off_are_closed(
+async def test_docker_log_failure_does_not_block_other_containers(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     docker: Any = Engine()
@@ -265,7 +267,7 @@ async def test_the_same_on_docker_where_outputs_that_broke_off_are_closed(
     opened = []
     for _ in range(3):
         await events.reconcile()
-        io = store.running("good").io
+        io = store.transient_state("good").io
         assert io is not None
         await io.wait_drained()
         opened.append(len(os.listdir("/proc/self/fd")))
@@ -273,15 +275,13 @@ async def test_the_same_on_docker_where_outputs_that_broke_off_are_closed(
     assert opened[1:] == opened[:1] * 2
 
 
-async def test_the_shim_ends_when_it_can_follow_its_containers_no_more(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_shim_exits_when_container_monitoring_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def follow() -> None:
         raise RuntimeError("a mistake")
 
-    events = SimpleNamespace(follow=follow, connected=asyncio.Event())
+    events = SimpleNamespace(watch=follow, connected=asyncio.Event())
     core = core_of(tmp_path, Store(cast(Any, None)))
-    opened = SimpleNamespace(core=core, events=events)
+    opened = SimpleNamespace(shim=core, events=events)
     monkeypatch.setattr(factory, "open_containerd", lambda *_: asyncio.sleep(0, opened))
     values = __main__.parse_flags([f"--listen=unix://{tmp_path}/cri.sock"])
     async with asyncio.timeout(10):
@@ -296,7 +296,7 @@ async def test_no_signal_meets_a_task_that_is_being_deleted() -> None:
     cast(Any, events)._containerd.delete_task = lambda _: deleted.wait()
     backend = AsyncMock()
     # The signal is sent, but the container does not end of it; then it ends by itself, as the time is over.
-    stop = asyncio.create_task(Containers(events._core, backend, backend).stop("c", 0.001))
+    stop = asyncio.create_task(Containers(events._shim, backend, backend).stop("c", 0.001))
     await asyncio.sleep(0)
     exited = asyncio.create_task(events.container_exited("c", 0, Timestamp(seconds=7)))
     await asyncio.sleep(0.05)
@@ -309,7 +309,7 @@ async def test_a_start_that_fails_after_its_caller_has_left_is_recorded_and_not_
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     record = ContainerRecord(id="c", sandbox_id="s", config=b"")
-    core, backend, failed = events_of(record, ManualClock())._core, AsyncMock(), asyncio.Event()
+    core, backend, failed = events_of(record, ManualClock())._shim, AsyncMock(), asyncio.Event()
     core.store.live_sandboxes.add("s")
 
     async def fail(_: ContainerRecord) -> None:
@@ -346,8 +346,8 @@ async def test_the_exit_code_outlives_a_shim_that_is_killed_while_it_deletes_the
 async def test_a_start_that_failed_is_on_record_although_containerd_is_away() -> None:
     """Otherwise the next shim would call the container new, though its pod has failed with it."""
     record, kept = ContainerRecord(id="c", sandbox_id="s", config=b""), AsyncMock()
-    core, containerd = events_of(record, ManualClock(1000.0))._core, AsyncMock()
-    cast(Any, core.store)._kept = kept
+    core, containerd = events_of(record, ManualClock(1000.0))._shim, AsyncMock()
+    cast(Any, core.store)._record_files = kept
     core.store.live_sandboxes.add("s")
     containerd.start.side_effect = containerd.signal.side_effect = RpcError(Code.UNAVAILABLE, "connection lost")
     with pytest.raises(RpcError):

@@ -22,7 +22,7 @@ def test_a_plain_file_is_no_namespace(tmp_path: Path) -> None:
 
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="namespaces need root")
-async def test_a_pinned_namespace_is_told_from_what_an_unmount_leaves(tmp_path: Path) -> None:
+async def test_pinned_namespace_differs_from_unmounted_file(tmp_path: Path) -> None:
     path = str(tmp_path / "netns")
     await linux_syscalls.create_namespaces({"net": path})
     assert linux_syscalls.is_pinned(path)

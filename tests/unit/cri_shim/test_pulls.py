@@ -36,8 +36,8 @@ class Registry:
     async def close(self) -> None:
         self.pulls -= 1
 
-    async def manifest(self, wanted: str) -> Manifest:
-        body = json.dumps({"config": {"digest": f"sha256:{wanted}", "size": 1}, "layers": [LAYER]}).encode()
+    async def manifest(self, tag_or_digest: str) -> Manifest:
+        body = json.dumps({"config": {"digest": f"sha256:{tag_or_digest}", "size": 1}, "layers": [LAYER]}).encode()
         return Manifest("application/vnd.oci.image.manifest.v1+json", digest_of(body), body)
 
     @asynccontextmanager
@@ -75,10 +75,10 @@ class Registry:
 
 @pytest.fixture
 def registry(monkeypatch: pytest.MonkeyPatch) -> Registry:
-    made = Registry()
+    created = Registry()
 
-    monkeypatch.setattr("cri_shim.images.registry_client.RegistryClient", made)
-    return made
+    monkeypatch.setattr("cri_shim.images.registry_client.RegistryClient", created)
+    return created
 
 
 def puller(registry: Registry) -> ImagePuller:

@@ -9,22 +9,22 @@ from cri_shim.records import ContainerRecord, RecordFiles, SandboxRecord
 
 
 async def test_a_full_disk_leaves_no_half_file(tmp_path: Path) -> None:
-    files, folder = RecordFiles(str(tmp_path)), tmp_path / "records"
+    files, directory = RecordFiles(str(tmp_path)), tmp_path / "records"
     assert files.read() == []
-    (folder / "s.part").symlink_to("/dev/full")
+    (directory / "s.part").symlink_to("/dev/full")
     with pytest.raises(RpcError, match="No space left on device"):
         await files.save(SandboxRecord(id="s", config=b""))
-    assert list(folder.iterdir()) == []
+    assert list(directory.iterdir()) == []
 
 
-async def test_files_that_are_not_whole_are_no_records_and_go_at_the_start(tmp_path: Path) -> None:
-    files, folder = RecordFiles(str(tmp_path)), tmp_path / "records"
+async def test_partial_records_are_removed_at_startup(tmp_path: Path) -> None:
+    files, directory = RecordFiles(str(tmp_path)), tmp_path / "records"
     files.read()
     whole = ContainerRecord(id="whole", sandbox_id="s", config=b"")
     await files.save(whole)
-    (folder / "killed.part").write_bytes(b"x")
-    (folder / "empty.sandbox").write_bytes(b"")
+    (directory / "killed.part").write_bytes(b"x")
+    (directory / "empty.sandbox").write_bytes(b"")
     assert files.has("whole")
     assert not files.has("killed")
     assert files.read() == [whole]
-    assert [path.name for path in folder.iterdir()] == ["whole.container"]
+    assert [path.name for path in directory.iterdir()] == ["whole.container"]

@@ -82,7 +82,7 @@ async def test_a_token_is_fetched_once_and_used(server: SmallServer) -> None:
     assert tokens[0][1]["authorization"] == "Basic " + base64.b64encode(b"me:secret").decode()
 
 
-async def test_a_refused_login_is_denied_not_retried(server: SmallServer) -> None:
+async def test_denied_login_is_not_retried(server: SmallServer) -> None:
     server.handler = lambda path, headers: (401, {"WWW-Authenticate": 'Basic realm="x"'}, b"")
     client = client_of(server, Credentials("me", "wrong"))
     with pytest.raises(RegistryError) as refused:
@@ -94,7 +94,7 @@ async def test_a_refused_login_is_denied_not_retried(server: SmallServer) -> Non
 
 
 @pytest.mark.parametrize("heeds_ranges", [True, False])
-async def test_a_blob_goes_on_where_it_stopped(server: SmallServer, heeds_ranges: bool) -> None:
+async def test_blob_download_resumes(server: SmallServer, heeds_ranges: bool) -> None:
     blob = bytes(range(256)) * 100
 
     def handler(path: str, headers: dict[str, str]) -> Answer:
@@ -111,7 +111,7 @@ async def test_a_blob_goes_on_where_it_stopped(server: SmallServer, heeds_ranges
     await client.close()
 
 
-async def test_a_manifest_that_is_not_what_was_asked_for(server: SmallServer) -> None:
+async def test_manifest_mismatch(server: SmallServer) -> None:
     server.handler = lambda path, headers: (200, {}, MANIFEST)
     client = client_of(server)
     with pytest.raises(RegistryError, match="has digest"):
@@ -140,9 +140,7 @@ async def test_credentials_are_not_carried_to_another_host(server: SmallServer) 
     await listening.wait_closed()
 
 
-async def test_a_registry_in_an_excluded_range_is_asked_without_the_proxy(
-    server: SmallServer, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_no_proxy_cidr_bypasses_proxy(server: SmallServer, monkeypatch: pytest.MonkeyPatch) -> None:
     def transport(verify: object, proxy: str | None) -> httpx.MockTransport:
         return httpx.MockTransport(lambda request: httpx.Response(200, content=MANIFEST if proxy is None else b"{}"))
 

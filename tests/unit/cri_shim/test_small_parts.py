@@ -17,14 +17,14 @@ import pytest
 from component_base.rpc import RpcError
 from cri_shim import views
 from cri_shim.cgroups import CgroupReader, expand_slice
-from cri_shim.cni import Attachment, CniError, addresses, load_network_list, parse_network_list, plugin_input
+from cri_shim.cni import Attachment, CniError, load_network_list, parse_network_list, plugin_input, pod_ips
 from cri_shim.containerd_config import containerd_config
 from cri_shim.containers.inputs import image_volumes
 from cri_shim.containers.rootfs import layer_directories, read_file
 from cri_shim.containers.users import resolve_user
-from cri_shim.image_service import ImageService, image_message
-from cri_shim.images.built_in import pause_program
-from cri_shim.images.dockerfile_build import named_images, registries_conf
+from cri_shim.image_service import ImageService, to_cri_image
+from cri_shim.images.built_in import pause_binary
+from cri_shim.images.dockerfile_build import referenced_images, registries_conf
 from cri_shim.images.image_build import FileEntry as File
 from cri_shim.images.image_build import build_image, digest_of, layer_tar, oci_archive
 from cri_shim.images.image_catalog import ImageInfo, choose_platform
@@ -32,8 +32,8 @@ from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.registry_types import RegistryError
 from cri_shim.oci.oci_resources import HostTraits
 from cri_shim.records import ContainerRecord, RecordFiles, SandboxRecord
-from cri_shim.sandboxes.sandbox_files import resolver_text
-from cri_shim.sandboxes.sandboxes import bandwidth, cni_attachment
+from cri_shim.sandboxes.sandbox_files import render_resolv_conf
+from cri_shim.sandboxes.sandboxes import bandwidth_limits, cni_attachment
 from cri_shim.stats import parse_network
 from cri_shim.stdio.log_file import MAX_LINE, LogFramer, timestamp
 from skiff_pb.containerd import containerd_pb2 as pb
@@ -53,9 +53,9 @@ def test_lines_are_framed_and_cut() -> None:
     assert framer.feed(b"o\n", NOW) == timestamp(NOW) + b" stdout F two\n"
     long = framer.feed(b"x" * (MAX_LINE + 1) + b"\n", NOW).splitlines()
     assert [line.split(b" ")[2] for line in long] == [b"P", b"F"]
-    assert framer.end(NOW) == b""
+    assert framer.flush(NOW) == b""
     assert framer.feed(b"rest", NOW) == b""
-    assert framer.end(NOW) == timestamp(NOW) + b" stdout P rest\n"
+    assert framer.flush(NOW) == timestamp(NOW) + b" stdout P rest\n"
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def test_references_in_full(text: str, full: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "UPPER", "a:b:c/d", "x@sha256:short", "a//b", "x:", ":1"])
-def test_what_is_no_reference(text: str) -> None:
+def test_invalid_image_references(text: str) -> None:
     with pytest.raises(ValueError, match="not a valid image reference"):
         parse_reference(text)
 
@@ -114,9 +114,9 @@ def test_a_number_is_an_id_and_never_a_name() -> None:
 
 
 @pytest.mark.parametrize("user", [str(2**32), "9" * 5000, "\N{ARABIC-INDIC DIGIT ZERO}", "\N{SUPERSCRIPT ONE}"])
-def test_what_is_no_id_is_a_name_everywhere(user: str) -> None:
+def test_non_numeric_id_is_a_name(user: str) -> None:
     """Also for the kubelet, which does not know who that is and refuses it under `runAsNonRoot`."""
-    seen = image_message(ImageInfo("sha256:1", {"config": {"User": user}}, "", 0))
+    seen = to_cri_image(ImageInfo("sha256:1", {"config": {"User": user}}, "", 0))
     assert (seen.HasField("uid"), seen.username) == (False, user)
     with pytest.raises(ValueError, match="not in the image's /etc/passwd"):
         resolve_user(cri.LinuxContainerSecurityContext(), user, PASSWD, GROUP)
@@ -130,16 +130,16 @@ async def test_malformed_images_are_listed_so_that_they_can_be_collected() -> No
         return [*odd, ImageInfo("good", {}, "", 1)]
 
     images = cast(Any, SimpleNamespace(images=SimpleNamespace(list=listed), image_root="", load_command=""))
-    answer = await ImageService(images).list_images(cri.ListImagesRequest(), cast(Any, None))
-    assert [image.id for image in answer.images] == ["odd", "huge", "surrogate", "good"]
+    response = await ImageService(images).list_images(cri.ListImagesRequest(), cast(Any, None))
+    assert [image.id for image in response.images] == ["odd", "huge", "surrogate", "good"]
 
 
-def test_an_unknown_user_is_refused() -> None:
+def test_unknown_user_is_rejected() -> None:
     with pytest.raises(ValueError, match="not in the image's /etc/passwd"):
         resolve_user(cri.LinuxContainerSecurityContext(), "nobody-here", PASSWD, GROUP)
 
 
-def test_a_group_without_a_user_is_refused() -> None:
+def test_group_without_user_is_rejected() -> None:
     context = cri.LinuxContainerSecurityContext()
     context.run_as_group.value = 0
     with pytest.raises(ValueError, match="run_as_group is given without run_as_user"):
@@ -196,7 +196,7 @@ def test_network_lists_are_read_and_checked(tmp_path: Path) -> None:
             parse_network_list(broken, "x")
 
 
-def test_plugins_get_what_they_can_use() -> None:
+def test_cni_plugins_get_supported_capabilities() -> None:
     config = cri.PodSandboxConfig()
     config.metadata.name, config.metadata.namespace = "p", "ns"
     config.port_mappings.add(host_port=80, container_port=8080, protocol=cri.UDP)
@@ -213,11 +213,11 @@ def test_plugins_get_what_they_can_use() -> None:
 
 
 def test_bandwidth_is_read_from_annotations() -> None:
-    limits = bandwidth({"kubernetes.io/ingress-bandwidth": "10M", "kubernetes.io/egress-bandwidth": "fast"})
+    limits = bandwidth_limits({"kubernetes.io/ingress-bandwidth": "10M", "kubernetes.io/egress-bandwidth": "fast"})
     assert limits == {"ingressRate": 10_000_000, "ingressBurst": 10_000_000}
-    assert bandwidth({"kubernetes.io/egress-bandwidth": "1Gi"})["egressRate"] == 2**30
+    assert bandwidth_limits({"kubernetes.io/egress-bandwidth": "1Gi"})["egressRate"] == 2**30
     for unreasonable in ("10", "-10M", "2P", "9" * 400):  # upstream's bounds
-        assert bandwidth({"kubernetes.io/egress-bandwidth": unreasonable}) == {}
+        assert bandwidth_limits({"kubernetes.io/egress-bandwidth": unreasonable}) == {}
 
 
 def test_only_addresses_inside_the_pod_are_its_own() -> None:
@@ -227,13 +227,13 @@ def test_only_addresses_inside_the_pod_are_its_own() -> None:
         {"address": "10.0.0.5/24", "interface": 1},
         {"address": "::5/64"},
     ]
-    assert addresses({"interfaces": interfaces, "ips": ips}) == ["10.0.0.5", "::5"]
+    assert pod_ips({"interfaces": interfaces, "ips": ips}) == ["10.0.0.5", "::5"]
 
 
 def test_resolver_text() -> None:
     config = cri.DNSConfig(servers=["10.96.0.10"], searches=["a", "b"], options=["ndots:5"])
-    assert resolver_text(config) == "search a b\nnameserver 10.96.0.10\noptions ndots:5\n"
-    assert resolver_text(cri.DNSConfig()) is None
+    assert render_resolv_conf(config) == "search a b\nnameserver 10.96.0.10\noptions ndots:5\n"
+    assert render_resolv_conf(cri.DNSConfig()) is None
 
 
 def write_tree(root: Path, files: dict[str, str]) -> None:
@@ -295,7 +295,7 @@ def test_signal_names(text: str, number: int) -> None:
     assert views.signal_number(text) == number
 
 
-def test_unknown_signals_are_refused() -> None:
+def test_unknown_signals_are_rejected() -> None:
     with pytest.raises(ValueError, match="not a signal"):
         views.signal_number("SIGNOTHING")
 
@@ -363,16 +363,16 @@ def test_no_layer_writes_through_a_link_of_another_one(tmp_path: Path) -> None:
     os.mkfifo(high / "data" / "pipe")
     mount = pb.Mount(type="overlay", options=[f"lowerdir={high}:{low}"])
     (bind,) = image_volumes(str(tmp_path / "own"), {"Volumes": {"/data": {}}}, cri.ContainerConfig(), [mount])
-    made = Path(bind.source)
-    found = {str(path.relative_to(made)): path.read_text() for path in made.rglob("*") if path.is_file()}
+    created = Path(bind.source)
+    found = {str(path.relative_to(created)): path.read_text() for path in created.rglob("*") if path.is_file()}
     assert found == {"kept": "low", "changed": "high", "folder/file": "high"}
     assert list(host.iterdir()) == []
 
 
 @pytest.mark.skipif(os.uname().machine != "x86_64", reason="this host has no x86_64 processor")
-def test_the_pause_program_waits_and_ends_on_a_signal(tmp_path: Path) -> None:
+def test_pause_binary_exits_on_signal(tmp_path: Path) -> None:
     path = tmp_path / "pause"
-    path.write_bytes(pause_program("x86_64"))
+    path.write_bytes(pause_binary("x86_64"))
     path.chmod(0o755)
     with subprocess.Popen([str(path)]) as process:
         with pytest.raises(subprocess.TimeoutExpired):
@@ -410,7 +410,7 @@ def test_the_same_files_give_the_same_image() -> None:
         (f"sha256:{'a' * 64}", "corp.example/base@sha256:1", RegistryError("refused", denied=True), False),
     ],
 )
-async def test_what_no_registry_has_is_taken_as_loaded(
+async def test_image_without_registry_counts_as_loaded(
     name: str, digest: str, failure: RegistryError, works: bool
 ) -> None:
     class Kept:
@@ -425,7 +425,7 @@ async def test_what_no_registry_has_is_taken_as_loaded(
             raise failure
 
     kept = Kept()
-    opened = SimpleNamespace(core=SimpleNamespace(now_ns=lambda: 1), images=kept, load_command="", shared=None)
+    opened = SimpleNamespace(shim=SimpleNamespace(now_ns=lambda: 1), images=kept, load_command="", shared_images=None)
     service = ImageService(cast(Any, opened))
     request = cri.PullImageRequest(image=cri.ImageSpec(image=name))
     if works:
@@ -459,8 +459,8 @@ def test_the_images_that_a_dockerfile_needs() -> None:
         COPY --chown=1:1 --from=builder /a /a
         COPY --from=nginx /b /b
     """
-    wanted = {"golang:1.27", "tools:2", "gcr.io/distroless/static:latest", "builder", "nginx"}
-    assert named_images(text, {"GO": "1.27"}) == wanted
+    expected = {"golang:1.27", "tools:2", "gcr.io/distroless/static:latest", "builder", "nginx"}
+    assert referenced_images(text, {"GO": "1.27"}) == expected
 
 
 def test_builds_use_the_nodes_mirrors() -> None:

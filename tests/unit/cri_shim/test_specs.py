@@ -19,7 +19,7 @@ from cri_shim.oci.oci_spec import (
     ContainerInputs,
     ResolvedUser,
     container_spec,
-    environment,
+    merge_environment,
     process_args,
     sandbox_spec,
 )
@@ -104,7 +104,7 @@ def test_systemd_is_given_slice_and_scope() -> None:
     assert cgroups_path(parent, "c1", traits) == "kubepods-pod1.slice:cri-skiff:c1"
 
 
-def test_what_the_kernel_would_refuse_is_not_asked_for() -> None:
+def test_settings_unsupported_by_kernel_are_omitted() -> None:
     bound = replace(V1, oom_score_floor=0, capabilities=frozenset(ALL_CAPABILITIES) - {"CAP_SYS_RESOURCE"})
     assert oom_score_adj(-998, bound) == 0
     assert oom_score_adj(1000, bound) == 1000
@@ -116,7 +116,7 @@ def test_what_the_kernel_would_refuse_is_not_asked_for() -> None:
     assert "CAP_SYS_RESOURCE" not in caps
 
 
-def test_hugepages_and_swap_follow_what_the_host_counts() -> None:
+def test_hugepages_and_swap_follow_host_support() -> None:
     resources = cri.LinuxContainerResources(memory_limit_in_bytes=100, memory_swap_limit_in_bytes=150)
     resources.hugepage_limits.add(page_size="2MB", limit=4 << 20)
     assert linux_resources(resources, V1)["hugepageLimits"] == [{"pageSize": "2MB", "limit": 4 << 20}]
@@ -139,7 +139,7 @@ def test_command_and_args_replace_entrypoint_and_cmd(command: list[str], args: l
     assert process_args(cri.ContainerConfig(command=command, args=args), image) == expected
 
 
-def test_a_container_without_any_command_is_refused() -> None:
+def test_missing_command_is_rejected() -> None:
     with pytest.raises(ValueError, match="no command specified"):
         spec_of(cri.ContainerConfig(), image_config={})
 
@@ -147,7 +147,7 @@ def test_a_container_without_any_command_is_refused() -> None:
 def test_the_pods_environment_wins_over_the_images() -> None:
     config = cri.ContainerConfig(tty=True)
     config.envs.add(key="A", value=b"pod")
-    entries = environment(config, {"Env": ["A=image", "PATH=/image/bin"]}, "web-0")
+    entries = merge_environment(config, {"Env": ["A=image", "PATH=/image/bin"]}, "web-0")
     assert "A=pod" in entries
     assert "PATH=/image/bin" in entries
     assert {"HOSTNAME=web-0", "TERM=xterm"} <= set(entries)
@@ -189,7 +189,7 @@ def test_privileged_opens_devices_paths_and_system_calls() -> None:
     assert set(spec["process"]["capabilities"]["effective"]) == set(ALL_CAPABILITIES)
 
 
-def test_a_device_is_made_and_allowed_with_its_permissions() -> None:
+def test_device_is_created_with_permissions() -> None:
     full = {"path": "/dev/full", "type": "c", "major": 1, "minor": 7}
     spec = spec_of(cri.ContainerConfig(), devices=[(full, "/dev/mine", "r")])
     assert spec["linux"]["devices"][0]["path"] == "/dev/mine"
@@ -297,7 +297,7 @@ def test_process_namespaces(mode: cri.NamespaceMode) -> None:
     assert found.get("pid") == expected[mode]
 
 
-def test_the_hosts_network_means_its_name_too() -> None:
+def test_host_network_shares_hostname() -> None:
     config = cri.ContainerConfig()
     config.linux.security_context.namespace_options.network = cri.NODE
     found = namespaces(spec_of(config))
@@ -350,8 +350,8 @@ def test_only_what_the_host_has_is_left_on_its_namespaces() -> None:
 def test_sysctls_never_change_the_host() -> None:
     everything = ("net", "uts", "ipc")
     given = {"net.core.somaxconn": "1", "kernel/shmmax": "2", "fs.mqueue.msg_max": "3"}
-    wanted = {"net/core/somaxconn": "1", "kernel/shmmax": "2", "fs/mqueue/msg_max": "3"}
-    assert sysctl_files(given, everything) == wanted
+    expected = {"net/core/somaxconn": "1", "kernel/shmmax": "2", "fs/mqueue/msg_max": "3"}
+    assert sysctl_files(given, everything) == expected
     for name, kinds in (("vm.swappiness", everything), ("net.core.somaxconn", ("ipc",)), ("kernel.sem", ("net",))):
         with pytest.raises(ValueError, match="not in a separate kernel namespace"):
             sysctl_files({name: "1"}, kinds)
@@ -403,7 +403,7 @@ def test_a_promised_user_namespace_is_not_left_out() -> None:
             sandbox_spec("s1", pod, "/run/netns/n1", replace(V1, user_namespaces=True), no_profile)
 
 
-def test_a_pod_with_users_of_its_own() -> None:
+def test_pod_with_user_namespace() -> None:
     able, pod = replace(V1, user_namespaces=True), pod_config()
     options = pod.linux.security_context.namespace_options
     options.pid = cri.CONTAINER
@@ -431,8 +431,8 @@ def test_the_default_apparmor_profile_is_loaded_once_and_named(tmp_path: Path, m
     parser.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     (tmp_path / "code").write_text("0")
-    assert apparmor_profile.load_default() == apparmor_profile.NAME
-    assert f"profile {apparmor_profile.NAME} " in (tmp_path / "loaded").read_text()
+    assert apparmor_profile.load_default() == apparmor_profile.PROFILE_NAME
+    assert f"profile {apparmor_profile.PROFILE_NAME} " in (tmp_path / "loaded").read_text()
     (tmp_path / "code").write_text("1")
     assert apparmor_profile.load_default() == ""
     enabled = tmp_path / "module" / "apparmor" / "parameters" / "enabled"
@@ -442,7 +442,7 @@ def test_the_default_apparmor_profile_is_loaded_once_and_named(tmp_path: Path, m
     assert apparmor_profile.is_enabled(str(tmp_path))
 
 
-def test_devices_that_drivers_describe(tmp_path: Path) -> None:
+def test_cdi_devices(tmp_path: Path) -> None:
     general = {"env": ["ALL=1"], "mounts": [{"hostPath": "/opt/x", "containerPath": "/x", "options": ["rbind"]}]}
     node = {"path": "/dev/x0", "hostPath": "/dev/null", "permissions": "rw"}
     one = {"name": "x0", "containerEdits": {"env": ["ONE=2", "PATH=/x"], "deviceNodes": [node], "additionalGids": [44]}}

@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 from websockets.asyncio.client import connect
 from websockets.typing import Subprotocol
 
-from component_base.task_groups import side_tasks
-from cri_shim.core import BACKLOG, EventBroadcaster
+from component_base.task_groups import background_tasks
+from cri_shim.core import EVENT_QUEUE_SIZE, EventBroadcaster
 from cri_shim.streaming.channels import (
     STDOUT,
     CommandChannels,
@@ -45,7 +45,7 @@ from tests.manual_clock import ManualClock
 from tests.waiting import until
 
 
-def test_the_dictionary_is_the_standards() -> None:
+def test_spdy_dictionary_matches_standard() -> None:
     # The adler32 of SPDY/3's dictionary, as all implementations compute it.
     assert zlib.adler32(DICTIONARY) == 0xE3C6A7C2
     assert len(DICTIONARY) == 1423
@@ -73,7 +73,7 @@ def test_bytes_may_come_one_at_a_time() -> None:
     assert [type(event) for event in events] == [StreamOpened, StreamData]
 
 
-def test_pings_are_answered_and_ids_checked() -> None:
+def test_pings_are_acknowledged_and_ids_checked() -> None:
     client, server = pair()
     client.ping(1)
     assert server.receive(client.take_output()) == []
@@ -85,7 +85,7 @@ def test_pings_are_answered_and_ids_checked() -> None:
     assert struct.unpack_from(">HH", server.take_output()) == (0x8003, 3)
 
 
-def test_header_bombs_and_giant_frames_end_the_connection() -> None:
+def test_header_bombs_and_huge_frames_close_connection() -> None:
     client, server = pair()
     client.open_stream({"x": "y" * (MAX_HEADER_BLOCK + 1)})
     with pytest.raises(SpdyError, match="limit"):
@@ -96,7 +96,7 @@ def test_header_bombs_and_giant_frames_end_the_connection() -> None:
 
 @given(st.binary(max_size=200), st.integers(1, 12), st.integers(0, 255))
 @settings(max_examples=300, deadline=None)
-def test_no_bytes_break_the_machine(body: bytes, kind: int, flags: int) -> None:
+def test_arbitrary_bytes_do_not_crash_parser(body: bytes, kind: int, flags: int) -> None:
     server = SpdyConnection()
     frame = struct.pack(">HHI", 0x8003, kind, flags << 24 | len(body)) + body
     try:
@@ -158,7 +158,7 @@ async def _run(channels: CommandChannels) -> None:
         await task
 
 
-async def test_a_peer_that_leaves_ends_every_stream() -> None:
+async def test_disconnect_closes_all_streams() -> None:
     client, server = sessions()
     async with asyncio.TaskGroup() as group:
         group.create_task(server.run())
@@ -172,7 +172,7 @@ async def test_a_peer_that_leaves_ends_every_stream() -> None:
         reading.cancel()
 
 
-async def test_a_forwarded_connection_ends_with_its_client_even_if_the_pod_keeps_it_open() -> None:
+async def test_forwarded_connection_closes_with_client() -> None:
     client, server = sessions()
     held: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
     pod = await asyncio.start_server(lambda _, writer: held.put_nowait(writer), "127.0.0.1", 0)
@@ -203,12 +203,12 @@ async def test_an_upload_that_the_pod_does_not_take_leaves_the_other_connections
         for number in "12":
             await client.open({"streamtype": "error", "port": number, "requestid": number})
             data = await client.open({"streamtype": "data", "port": number, "requestid": number})
-            said = b""
+            output = b""
             while piece := await data.read():
-                said += piece
+                output += piece
             for _ in range(200):
                 await data.write(b"more")
-        assert said == b"port 2"
+        assert output == b"port 2"
         await client.close()
         await serving
     reading.cancel()
@@ -255,7 +255,7 @@ async def test_a_forwarded_connection_that_its_client_resets_is_closed_in_the_po
     pods.close()
 
 
-def test_how_a_command_ended_for_each_version() -> None:
+def test_exit_status_per_protocol_version() -> None:
     assert json.loads(status_bytes(0, None, "v4.channel.k8s.io"))["status"] == "Success"
     failed = json.loads(status_bytes(3, None, "v5.channel.k8s.io"))
     assert failed["message"] == "command terminated with non-zero exit code: exit status 3"
@@ -285,10 +285,10 @@ def test_sizes_are_checked_and_the_newest_kept() -> None:
 
 
 class NoBackend:
-    async def exec(self, ticket: StreamRequest, channels: CommandChannels) -> int:
+    async def exec(self, request: StreamRequest, channels: CommandChannels) -> int:
         raise AssertionError
 
-    async def attach(self, ticket: StreamRequest, channels: CommandChannels) -> int:
+    async def attach(self, request: StreamRequest, channels: CommandChannels) -> int:
         raise AssertionError
 
     async def connect(self, sandbox_id: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
@@ -299,33 +299,33 @@ async def ask(url: str, headers: str = "") -> bytes:
     host, _, path = url.removeprefix("http://").partition("/")
     reader, writer = await asyncio.open_connection(*host.split(":"))
     writer.write(f"GET /{path} HTTP/1.1\r\nHost: x\r\n{headers}\r\n".encode())
-    answer = await reader.read()
+    response = await reader.read()
     writer.close()
-    return answer
+    return response
 
 
 async def test_tokens_are_for_one_use_one_kind_and_one_minute() -> None:
     clock = ManualClock()
     server = StreamingServer(NoBackend(), clock)
     base = await server.start("127.0.0.1", 0)
-    wanted = RequestedStreams(False, True, False, False)
+    expected = RequestedStreams(False, True, False, False)
     assert b" 404 " in await ask(f"{base}/exec/guess")
-    url = server.issue("exec", "c", wanted, ["true"])
+    url = server.issue_url("exec", "c", expected, ["true"])
     assert b" 404 " in await ask(url.replace("/exec/", "/attach/"))
-    url = server.issue("exec", "c", wanted, ["true"])
+    url = server.issue_url("exec", "c", expected, ["true"])
     assert b" 400 " in await ask(url)
     assert b" 404 " in await ask(url)
-    url = server.issue("exec", "c", wanted, ["true"])
+    url = server.issue_url("exec", "c", expected, ["true"])
     clock.advance(TOKEN_LIFETIME)
     assert b" 404 " in await ask(url)
-    url = server.issue("exec", "c", wanted, ["true"])
+    url = server.issue_url("exec", "c", expected, ["true"])
     unknown = "Connection: Upgrade\r\nUpgrade: SPDY/3.1\r\nX-Stream-Protocol-Version: v99\r\n"
     assert b" 403 " in await ask(url, unknown)
     await server.stop()
 
 
 class Brief(NoBackend):
-    async def exec(self, ticket: StreamRequest, channels: CommandChannels) -> int:
+    async def exec(self, request: StreamRequest, channels: CommandChannels) -> int:
         assert channels.stdout is not None
         await channels.stdout(b"x" * 100_000)
         return 3
@@ -351,7 +351,7 @@ async def channels(url: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter
 async def test_long_output_reaches_clients_that_take_no_message_over_64_kib() -> None:
     server = StreamingServer(Brief(), ManualClock())
     await server.start("127.0.0.1", 0)
-    url = server.issue("exec", "c", RequestedStreams(False, True, False, False), ["cat", "orders.csv"])
+    url = server.issue_url("exec", "c", RequestedStreams(False, True, False, False), ["cat", "orders.csv"])
     version, received = Subprotocol("v4.channel.k8s.io"), bytearray()
     async with connect(url.replace("http", "ws", 1), subprotocols=[version], max_size=64 << 10) as client:
         async for message in client:
@@ -361,11 +361,11 @@ async def test_long_output_reaches_clients_that_take_no_message_over_64_kib() ->
     await server.stop()
 
 
-async def test_a_forwarded_port_that_the_pod_has_closed_ends_the_session() -> None:
+async def test_closed_forwarded_port_closes_session() -> None:
     server = StreamingServer(Brief(), ManualClock())
     await server.start("127.0.0.1", 0)
     reader, writer = await channels(
-        server.issue("portforward", "c", RequestedStreams(False, False, False, False), ports=[80])
+        server.issue_url("portforward", "c", RequestedStreams(False, False, False, False), ports=[80])
     )
     writer.write(b"\x82\x84" + bytes(4) + b"\0hi\n")
     assert (await reader.read()).endswith(b"\0hi\n\x88\x02\x03\xe8")
@@ -385,8 +385,8 @@ def test_a_forwarded_port_that_was_reset_leaves_the_others() -> None:
     async def forward() -> None:
         server = StreamingServer(Two(), ManualClock())
         await server.start("127.0.0.1", 0)
-        wanted = RequestedStreams(False, False, False, False)
-        reader, writer = await channels(server.issue("portforward", "c", wanted, ports=[1, 2]))
+        expected = RequestedStreams(False, False, False, False)
+        reader, writer = await channels(server.issue_url("portforward", "c", expected, ports=[1, 2]))
         await reader.readuntil(b"\x03\x02\0")
         writers[0].transport.abort()
         await writers[0].wait_closed()
@@ -399,26 +399,24 @@ def test_a_forwarded_port_that_was_reset_leaves_the_others() -> None:
 
 
 @pytest.mark.parametrize("protocol", ["websocket", "spdy"])
-def test_a_command_that_always_has_more_to_say_ends_with_its_client(
-    protocol: str, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_endless_command_stops_on_disconnect(protocol: str, caplog: pytest.LogCaptureFixture) -> None:
     """`kubectl exec pod -- yes | head`."""
     ended = []
 
     class Endless(NoBackend):
-        async def exec(self, ticket: StreamRequest, channels: CommandChannels) -> int:
+        async def exec(self, request: StreamRequest, channels: CommandChannels) -> int:
             assert channels.stdout is not None
             try:
                 while True:
                     await channels.stdout(b"y\n")
                     await asyncio.sleep(0)
             finally:
-                ended.append(ticket.command)
+                ended.append(request.command)
 
     async def leave() -> None:
         server = StreamingServer(Endless(), ManualClock())
         await server.start("127.0.0.1", 0)
-        url = server.issue("exec", "c", RequestedStreams(False, True, False, False), ["yes"])
+        url = server.issue_url("exec", "c", RequestedStreams(False, True, False, False), ["yes"])
         if protocol == "websocket":
             reader, writer = await channels(url)
             await reader.readuntil(b"y\n")
@@ -441,21 +439,21 @@ def test_a_command_that_always_has_more_to_say_ends_with_its_client(
     assert not caplog.records
 
 
-async def test_a_client_that_is_still_sending_learns_how_its_command_ended() -> None:
+async def test_sending_client_receives_exit_status() -> None:
     server = StreamingServer(Brief(), ManualClock())
     await server.start("127.0.0.1", 0)
     reader, writer = await channels(
-        server.issue("exec", "c", RequestedStreams(True, True, False, False), ["head", "-c", "1"])
+        server.issue_url("exec", "c", RequestedStreams(True, True, False, False), ["head", "-c", "1"])
     )
     typed = b"\x82\xff" + (100_001).to_bytes(8, "big") + bytes(4) + b"\0" + b"y" * 100_000
     for _ in range(50):
         writer.write(typed)
         await writer.drain()
-    answer = b""
-    while not answer.endswith(b"\x88\x02\x03\xe8"):
-        answer += (piece := await reader.read(65536))
+    response = b""
+    while not response.endswith(b"\x88\x02\x03\xe8"):
+        response += (piece := await reader.read(65536))
         assert piece
-    assert b"exit status 3" in answer
+    assert b"exit status 3" in response
     writer.close()
     await server.stop()
 
@@ -471,10 +469,10 @@ async def test_slow_listeners_of_events_are_cut_off() -> None:
     async with asyncio.TaskGroup() as group:
         group.create_task(listen())
         await asyncio.sleep(0)
-        for number in range(BACKLOG + 1):
+        for number in range(EVENT_QUEUE_SIZE + 1):
             feed.publish(cri.ContainerEventResponse(container_id=str(number)))
-        assert not feed.wanted
-    assert len(seen) == BACKLOG - 1
+        assert not feed.has_subscribers
+    assert len(seen) == EVENT_QUEUE_SIZE - 1
 
 
 async def test_a_groups_failure_is_raised_as_itself() -> None:
@@ -482,7 +480,7 @@ async def test_a_groups_failure_is_raised_as_itself() -> None:
         raise ValueError("the one")
 
     async def run() -> None:
-        async with side_tasks() as start:
+        async with background_tasks() as start:
             start(fail())
             await asyncio.sleep(1)
 
@@ -490,7 +488,7 @@ async def test_a_groups_failure_is_raised_as_itself() -> None:
         await run()
 
 
-async def test_side_tasks_end_with_their_block() -> None:
-    async with side_tasks() as start:
+async def test_background_tasks_stop_with_their_block() -> None:
+    async with background_tasks() as start:
         endless = start(asyncio.Event().wait())
     assert endless.cancelled()

@@ -46,7 +46,7 @@ class Journal:
     def load(self, chunks: Iterable[bytes]) -> object:
         return list(chunks)
 
-    def become(self, loaded: object) -> None:
+    def install(self, loaded: object) -> None:
         assert isinstance(loaded, list)
         head, *rest = loaded
         self.applied_index = int(head)
@@ -82,17 +82,17 @@ class Wire:
     def is_connected(self, member: int) -> bool:
         return member in self._wires.nodes and not {member, self._member} & self._wires.cut
 
-    def is_lost(self, member: int) -> bool:
+    def is_host_down(self, member: int) -> bool:
         return not self.is_connected(member)
 
-    def is_reached(self, member: int) -> bool:
+    def is_reachable(self, member: int) -> bool:
         return self.is_connected(member)
 
     async def promote(self, leader: int, member_id: int) -> None:
         await self._wires.nodes[leader].promote_member(member_id)
 
 
-class Crew:
+class MemberGroup:
     """An async context manager; `pass_time` advances the clock and lets all members work."""
 
     def __init__(self, size: int, policy: SnapshotPolicy | None = None) -> None:
@@ -120,9 +120,9 @@ class Crew:
         options = NodeOptions(name=f"m{member}", client_urls=(f"http://m{member}:2",), snapshots=self.policy)
         persist = replica.persist
 
-        def counted(ready: Ready, meanwhile: Callable[[], None] | None = None) -> None:
+        def counted(ready: Ready, during_write: Callable[[], None] | None = None) -> None:
             self.syncs[member] += 1
-            persist(ready, meanwhile)
+            persist(ready, during_write)
 
         replica.persist = counted  # type: ignore[method-assign]
         node = RaftNode(replica, Wire(self.wires, member), self.clock, rng, options)
@@ -136,7 +136,7 @@ class Crew:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
 
-    async def __aenter__(self) -> Crew:
+    async def __aenter__(self) -> MemberGroup:
         for member in range(1, self.size + 1):
             self.start(member)
         await self.pass_time(3.0)
@@ -163,7 +163,7 @@ class Crew:
         if self.tasks[node.member_id].done():
             return False
         raw = node._raw
-        return raw.has_ready() or raw._outstanding is not None or node._snapshotter._turn.locked()
+        return raw.has_ready() or raw._outstanding is not None or node._snapshotter._lock.locked()
 
     @property
     def leader(self) -> RaftNode:

@@ -34,7 +34,7 @@ def written(writer: Writer) -> bytes:
 
 
 @pytest.mark.parametrize("items", CASES, ids=["empty", "one", "leaves", "branches", "large"])
-def test_what_is_written_is_read(items: list[tuple[bytes, bytes]]) -> None:
+def test_backup_round_trip(items: list[tuple[bytes, bytes]]) -> None:
     writer = Writer({b"z": lambda: items, b"a": lambda: [(b"1", b"2")]})
     data = written(writer)
     assert len(data) == writer.size
@@ -71,13 +71,13 @@ class Store:
         assert not isinstance(result, Exception), result
 
     def put(self, key: bytes, value: bytes = b"v", lease: int = 0) -> None:
-        self.do(requests.entry(rpc_pb2.PutRequest(key=key, value=value, lease=lease)))
+        self.do(requests.encode_request(rpc_pb2.PutRequest(key=key, value=value, lease=lease)))
 
     def delete(self, key: bytes, range_end: bytes = b"") -> None:
-        self.do(requests.entry(rpc_pb2.DeleteRangeRequest(key=key, range_end=range_end)))
+        self.do(requests.encode_request(rpc_pb2.DeleteRangeRequest(key=key, range_end=range_end)))
 
     def compact(self, revision: int) -> None:
-        self.do(requests.entry(rpc_pb2.CompactionRequest(revision=revision)))
+        self.do(requests.encode_request(rpc_pb2.CompactionRequest(revision=revision)))
 
 
 def saved(machine: StoreMachine) -> bytes:
@@ -92,15 +92,15 @@ def saved(machine: StoreMachine) -> bytes:
 
 def filled() -> Store:
     store = Store()
-    store.do(requests.entry(requests.LeaseGrant(7, 600)))
+    store.do(requests.encode_request(requests.LeaseGrant(7, 600)))
     for number in range(30):
         store.put(b"k%02d" % (number % 12), b"%d" % number, lease=7 if number == 28 else 0)
     store.delete(b"k03")
     store.delete(b"k05", b"k08")
     store.put(b"k06", b"back")
-    store.do(requests.entry(requests.AuthChange("RoleAdd", rpc_pb2.AuthName(name="r").SerializeToString())))
+    store.do(requests.encode_request(requests.AuthChange("RoleAdd", rpc_pb2.AuthName(name="r").SerializeToString())))
     add = rpc_pb2.AuthUserAddRequest(name="u", hashedPassword="scrypt$hash")
-    store.do(requests.entry(requests.AuthChange("UserAdd", add.SerializeToString())))
+    store.do(requests.encode_request(requests.AuthChange("UserAdd", add.SerializeToString())))
     return store
 
 
@@ -108,18 +108,18 @@ def filled() -> Store:
 def test_the_state_comes_back_whole(compacted: int) -> None:
     """Also if the newest change at the compacted revision was a deletion."""
     store = filled()
-    store.do(requests.entry(requests.Alarm(5, rpc_pb2.NOSPACE, True)))
+    store.do(requests.encode_request(requests.Alarm(5, rpc_pb2.NOSPACE, True)))
     if compacted:
         store.compact(compacted)
     machine = store.machine
     found = load(Reader(saved(machine)[:-32]), 9)
-    assert (found.space.revision, found.space.compacted) == (machine.space.revision, compacted)
-    assert found.space.records(b"", b"") == machine.space.records(b"", b"")
-    for revision in range(max(2, compacted), machine.space.revision + 1):
-        for key in {record.key for record in machine.space.changes_since(0)}:
-            assert found.space.at(key, revision) == machine.space.at(key, revision), (key, revision)
-    assert found.space.history(max(2, compacted), 99) == machine.space.history(max(2, compacted), 99)
-    assert list(hash_steps(found.space, 34))[-1] == list(hash_steps(machine.space, 34))[-1]
+    assert (found.keyspace.revision, found.keyspace.compacted) == (machine.keyspace.revision, compacted)
+    assert found.keyspace.records(b"", b"") == machine.keyspace.records(b"", b"")
+    for revision in range(max(2, compacted), machine.keyspace.revision + 1):
+        for key in {record.key for record in machine.keyspace.changes_since(0)}:
+            assert found.keyspace.get_at(key, revision) == machine.keyspace.get_at(key, revision), (key, revision)
+    assert found.keyspace.history(max(2, compacted), 99) == machine.keyspace.history(max(2, compacted), 99)
+    assert list(hash_steps(found.keyspace, 34))[-1] == list(hash_steps(machine.keyspace, 34))[-1]
     assert found.leases.rows() == machine.leases.rows()
     assert found.leases.leases[7].keys == machine.leases.leases[7].keys
     assert (found.alarms, found.accounts.dump()) == (machine.alarms, machine.accounts.dump())
@@ -130,7 +130,7 @@ def test_writes_and_compaction_meanwhile_are_not_in_it() -> None:
     store = filled()
     store.compact(20)
     image = DatabaseImage(store.machine)
-    revision, records = store.machine.space.revision, store.machine.space.records(b"", b"")
+    revision, records = store.machine.keyspace.revision, store.machine.keyspace.records(b"", b"")
     for number in range(50):
         store.put(b"k%02d" % number, b"later")
     store.compact(70)
@@ -142,25 +142,25 @@ def test_writes_and_compaction_meanwhile_are_not_in_it() -> None:
     data = first + b"".join(chunks)
     image.close()
     found = load(Reader(data), 1)
-    assert (found.space.revision, found.space.compacted) == (revision, 20)
-    assert found.space.records(b"", b"") == records
+    assert (found.keyspace.revision, found.keyspace.compacted) == (revision, 20)
+    assert found.keyspace.records(b"", b"") == records
     store.put(b"k", b"v")
-    store.machine.space.prune(1000)
-    assert not store.machine.space.must_prune, "history goes again once the image is closed"
+    store.machine.keyspace.prune(1000)
+    assert not store.machine.keyspace.must_prune, "history goes again once the image is closed"
 
 
 @pytest.mark.parametrize("compacted", [0, 5, 34])
-def test_a_raised_revision_is_compacted_and_goes_on(compacted: int) -> None:
+def test_bumped_revision_is_compacted_and_advances(compacted: int) -> None:
     bumped = filled()
-    revision, records = bumped.machine.space.revision, bumped.machine.space.records(b"", b"")
+    revision, records = bumped.machine.keyspace.revision, bumped.machine.keyspace.records(b"", b"")
     if compacted:
         bumped.compact(compacted)
-    bumped.do(requests.entry(requests.BumpRevision(revision + 1000)))
-    space = bumped.machine.space
+    bumped.do(requests.encode_request(requests.BumpRevision(revision + 1000)))
+    space = bumped.machine.keyspace
     assert (space.revision, space.compacted) == (revision + 1000, revision + 1000)
     assert space.records(b"", b"") == records
     bumped.put(b"new")
-    again = load(Reader(saved(bumped.machine)[:-32]), 1).space
+    again = load(Reader(saved(bumped.machine)[:-32]), 1).keyspace
     assert (again.revision, again.compacted, again.live[b"new"].mod) == (
         revision + 1001,
         revision + 1000,
@@ -168,10 +168,10 @@ def test_a_raised_revision_is_compacted_and_goes_on(compacted: int) -> None:
     )
     through_the_log = StoreMachine()
     through_the_log.restore(bumped.machine.snapshot())
-    assert through_the_log.space.revision == revision + 1001
+    assert through_the_log.keyspace.revision == revision + 1001
     bumped.compact(revision + 1001)
-    assert bumped.machine.space.at(b"k00", revision + 1001) is not None
-    bumped.do(requests.entry(requests.BumpRevision(1, 500)))
+    assert bumped.machine.keyspace.get_at(b"k00", revision + 1001) is not None
+    bumped.do(requests.encode_request(requests.BumpRevision(1, 500)))
     assert space.revision == revision + 1501, "also if the clock is behind"
 
 
@@ -180,17 +180,17 @@ def run(*arguments: str, monkeypatch: pytest.MonkeyPatch) -> None:
     main()
 
 
-def test_a_data_directory_is_made(
+def test_restore_creates_data_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     store = filled()
-    file, folder = tmp_path / "saved", tmp_path / "m1"
+    file, directory = tmp_path / "saved", tmp_path / "m1"
     file.write_bytes(saved(store.machine))
     cluster = "--initial-cluster=m1=http://localhost:1,m2=http://localhost:2"
     own = ["--name=m1", "--initial-advertise-peer-urls=http://localhost:1", cluster]
-    run("restore", str(file), f"--data-dir={folder}", *own, monkeypatch=monkeypatch)
+    run("restore", str(file), f"--data-dir={directory}", *own, monkeypatch=monkeypatch)
     assert "restored revision 34 with 9 keys" in capsys.readouterr().out
-    storage = Storage(DiskFileSystem(), str(folder))
+    storage = Storage(DiskFileSystem(), str(directory))
     restart = storage.open()
     assert restart.snapshot is not None
     assert len(restart.meta.configuration.voters) == 2
@@ -198,9 +198,9 @@ def test_a_data_directory_is_made(
     machine = StoreMachine()
     machine.restore(storage.chunks(restart.snapshot))
     storage.close()
-    assert machine.space.records(b"", b"") == store.machine.space.records(b"", b"")
+    assert machine.keyspace.records(b"", b"") == store.machine.keyspace.records(b"", b"")
     with pytest.raises(SystemExit):
-        run("restore", str(file), f"--data-dir={folder}", *own, monkeypatch=monkeypatch)
+        run("restore", str(file), f"--data-dir={directory}", *own, monkeypatch=monkeypatch)
     assert "exists already and is not empty" in capsys.readouterr().err
 
 
@@ -215,7 +215,7 @@ def test_a_data_directory_is_made(
         (lambda data: data, ["--name=x", "--initial-cluster=a=http://localhost:1"], "does not name this member"),
     ],
 )
-def test_what_is_wrong_is_said_in_one_sentence(
+def test_invalid_backup_gives_short_error(
     spoil: object,
     flags: list[str],
     sentence: str,
@@ -228,13 +228,13 @@ def test_what_is_wrong_is_said_in_one_sentence(
     file.write_bytes(spoil(saved(filled().machine)))
     with pytest.raises(SystemExit):
         run("restore", str(file), f"--data-dir={tmp_path / 'new'}", *flags, monkeypatch=monkeypatch)
-    said = capsys.readouterr().err
-    assert sentence in said
-    assert said.count("\n") == 1
+    output = capsys.readouterr().err
+    assert sentence in output
+    assert output.count("\n") == 1
     assert not (tmp_path / "new").exists()
 
 
-def test_a_file_without_checksum_is_taken_when_asked_for(
+def test_checksum_can_be_skipped(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "db"
@@ -248,7 +248,7 @@ def test_a_permission_of_an_unknown_type_is_saved_too() -> None:
     """As in etcd, it can be granted, and allows nothing."""
     store = filled()
     grant = rpc_pb2.AuthRoleGrantPermissionRequest(name="r", perm=rpc_pb2.Permission(permType=3, key=b"k"))  # type: ignore[arg-type]
-    store.do(requests.entry(requests.AuthChange("RoleGrantPermission", grant.SerializeToString())))
+    store.do(requests.encode_request(requests.AuthChange("RoleGrantPermission", grant.SerializeToString())))
     assert load(Reader(saved(store.machine)[:-32]), 9).accounts.dump() == store.machine.accounts.dump()
 
 
@@ -256,7 +256,7 @@ def test_the_alarms_of_several_members_are_sorted_by_their_bytes() -> None:
     """As in every bucket: etcd searches and checks them so."""
     store = Store()
     for member in (255, 256):
-        store.do(requests.entry(requests.Alarm(member, rpc_pb2.NOSPACE, True)))
+        store.do(requests.encode_request(requests.Alarm(member, rpc_pb2.NOSPACE, True)))
     keys = [key for key, _ in Reader(saved(store.machine)[:-32]).items(b"alarm")]
     assert len(keys) == 2
     assert keys == sorted(keys)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcd_raft.member.batches import ENTRY_BYTES, Batch, batch_of, entries_of
+from etcd_raft.member.batches import ENTRY_BYTES, Batch, pack_entries, unpack_entry
 from etcd_raft.raft.messages import EntryKind, LogEntry
 
 MEMBER = 0xFEDCBA9876543210
@@ -13,21 +13,21 @@ REQUESTS = st.lists(st.tuples(st.integers(1, 2**64 - 1), st.binary(max_size=40))
 
 
 def found_in(entries: list[tuple[bytes, EntryKind]]) -> list[Batch]:
-    return [batch_of(LogEntry(index, 1, data, kind)) for index, (data, kind) in enumerate(entries, 1)]
+    return [unpack_entry(LogEntry(index, 1, data, kind)) for index, (data, kind) in enumerate(entries, 1)]
 
 
 @given(REQUESTS)
 def test_requests_come_out_as_they_went_in(waiting: list[tuple[int, bytes]]) -> None:
-    found = found_in(entries_of(MEMBER, waiting))
+    found = found_in(pack_entries(MEMBER, waiting))
     assert [pair for batch in found for pair in zip(batch.requests, batch.datas, strict=True)] == waiting
     assert all(batch.member == MEMBER for batch in found)
     assert len(found) == bool(waiting), "small ones share one entry"
 
 
-def test_an_entry_ends_once_it_holds_much() -> None:
+def test_entry_size_is_bounded() -> None:
     waiting = [(n, bytes(ENTRY_BYTES // 2)) for n in range(1, 6)]
-    assert [len(batch.requests) for batch in found_in(entries_of(MEMBER, waiting))] == [2, 2, 1]
+    assert [len(batch.requests) for batch in found_in(pack_entries(MEMBER, waiting))] == [2, 2, 1]
 
 
-def test_the_entry_that_opens_a_term_asks_for_nothing() -> None:
-    assert batch_of(LogEntry(7, 2)).datas == []
+def test_initial_term_entry_has_no_requests() -> None:
+    assert unpack_entry(LogEntry(7, 2)).datas == []

@@ -14,10 +14,10 @@ from etcd_raft.raft.rawnode import RawNode
 class Network:
     is_up = True
 
-    def is_lost(self, member: int) -> bool:
+    def is_host_down(self, member: int) -> bool:
         return not self.is_up
 
-    def is_reached(self, member: int) -> bool:
+    def is_reachable(self, member: int) -> bool:
         return self.is_up
 
 
@@ -36,7 +36,7 @@ def test_a_member_that_joined_a_running_cluster_notices_that_it_is_alone() -> No
         contact.tick()
         if leader := contact.lost_leader:
             member.report_unreachable(leader)
-    assert contact.is_cut_off
+    assert contact.is_partitioned
     network.is_up = True
     contact.tick()
-    assert not contact.is_cut_off
+    assert not contact.is_partitioned

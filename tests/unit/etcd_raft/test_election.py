@@ -32,8 +32,8 @@ def test_a_vote_is_given_once_a_term() -> None:
     for sender in (2, 3):
         node.step(Message(MessageType.VOTE, 1, sender, term=5, log_term=1, index=1))
     net.settle()
-    answers = {m.to: m.reject for m in net.sent if m.kind is MessageType.VOTE_RESPONSE}
-    assert answers == {2: False, 3: True}
+    responses = {m.to: m.reject for m in net.sent if m.kind is MessageType.VOTE_RESPONSE}
+    assert responses == {2: False, 3: True}
     assert node.vote == 2
 
 
@@ -45,7 +45,7 @@ def test_a_vote_survives_a_restart() -> None:
     assert [m.reject for m in net.sent] == [True]
 
 
-def test_the_vote_is_answered_only_after_it_is_durable() -> None:
+def test_vote_is_persisted_before_response() -> None:
     node = founded(1, (1, 2, 3))
     node.step(Message(MessageType.VOTE, 1, 2, term=5, log_term=1, index=1))
     ready = node.ready()
@@ -99,7 +99,7 @@ def test_a_leader_without_a_majority_steps_down() -> None:
     assert not net.propose(1, b"lost")
 
 
-def test_the_majority_elects_anew_and_the_old_leader_follows() -> None:
+def test_majority_reelects_and_old_leader_follows() -> None:
     net = trio()
     net.elect(1)
     net.isolate(1)
@@ -111,7 +111,7 @@ def test_the_majority_elects_anew_and_the_old_leader_follows() -> None:
     assert net.nodes[1].leader == new
 
 
-def test_a_higher_term_in_any_answer_deposes() -> None:
+def test_higher_term_response_deposes_leader() -> None:
     net = trio()
     net.elect(1)
     net.nodes[1].step(Message(MessageType.APPEND_RESPONSE, 1, 2, term=99))
@@ -119,7 +119,7 @@ def test_a_higher_term_in_any_answer_deposes() -> None:
     assert net.nodes[1].term == 99
 
 
-def test_a_stale_leader_learns_of_the_new_term_from_the_answer() -> None:
+def test_stale_leader_learns_term_from_response() -> None:
     net = trio()
     net.elect(1)
     net.isolate(1)
@@ -136,7 +136,7 @@ def test_a_learner_never_campaigns() -> None:
     assert net.nodes[4].term == 1
 
 
-def test_leadership_moves_on_request() -> None:
+def test_leadership_transfer() -> None:
     net = trio()
     net.elect(1)
     net.propose(1, b"a")
@@ -146,7 +146,7 @@ def test_leadership_moves_on_request() -> None:
     assert net.propose(3, b"b")
 
 
-def test_a_follower_passes_the_request_to_move_on() -> None:
+def test_follower_forwards_transfer_request() -> None:
     net = trio()
     net.elect(1)
     net.nodes[2].transfer_leader(2)
@@ -154,7 +154,7 @@ def test_a_follower_passes_the_request_to_move_on() -> None:
     assert net.leader() == 2
 
 
-def test_a_transfer_to_a_dead_member_ends_and_proposals_go_on() -> None:
+def test_transfer_to_dead_member_aborts() -> None:
     net = trio()
     net.elect(1)
     net.isolate(3)
@@ -182,7 +182,7 @@ def test_vote_arithmetic(voters: tuple[int, ...], votes: dict[int, bool], result
     assert vote_result(voters, votes) is result
 
 
-def test_what_a_majority_has_is_committed() -> None:
+def test_quorum_match_commits() -> None:
     assert committed_index((1, 2, 3), {1: 9, 2: 5, 3: 1}) == 5
     assert committed_index((1, 2, 3, 4), {1: 9, 2: 5, 3: 1}) == 1
     assert committed_index((), {}) == 0
@@ -215,7 +215,7 @@ def test_members_that_lose_their_leader_at_once_do_not_split_the_votes() -> None
     assert net.leader() == 2
 
 
-def test_a_broken_connection_to_a_leader_that_lives_deposes_nobody() -> None:
+def test_broken_connection_does_not_depose_live_leader() -> None:
     net = trio()
     net.elect(1)
     term = net.nodes[1].term

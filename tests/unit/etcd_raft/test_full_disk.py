@@ -9,16 +9,16 @@ import pytest
 from etcd_raft.interfaces import EtcdError
 from etcd_raft.raft.core import HANDLERS
 from etcd_raft.raft.messages import Message, MessageType, Role
-from tests.unit.etcd_raft.members import Crew
+from tests.unit.etcd_raft.members import MemberGroup
 
 
 def no_room(*_: object) -> None:
     raise OSError(errno.ENOSPC, "No space left on device")
 
 
-async def test_a_snapshot_without_room_leaves_no_file_behind() -> None:
+async def test_snapshot_on_full_disk_leaves_no_file() -> None:
     """Such a file stayed open, too, and a leader sends its snapshot again with each heartbeat."""
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         crew.disks[1].before = lambda kind: no_room() if kind == "write" else None
         with pytest.raises(EtcdError, match="No space left"):
             await crew.leader.write_snapshot()
@@ -29,7 +29,7 @@ async def test_a_snapshot_that_a_new_member_needs_is_tried_again_although_nothin
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Nothing can be written before the second voter has caught up."""
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         leader, tries = crew.leader, list[str]()
         for _ in range(20):
             await leader.propose(bytes(10_000))

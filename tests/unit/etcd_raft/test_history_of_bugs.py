@@ -16,27 +16,27 @@ from etcd_raft.store.machine import StoreMachine
 from etcd_raft.wal.records import Identity
 from skiff_pb.etcd import rpc_pb2
 from tests.sim.disk import SimulatedDisk
-from tests.unit.etcd_raft.members import Crew
+from tests.unit.etcd_raft.members import MemberGroup
 from tests.unit.etcd_raft.mvcc.store_client import PREFIX_END, Reader, StoreClient
 
 
 def test_etcd_13766_a_crash_between_applying_and_saving_leaves_members_alike() -> None:
     """The applied changes and the applied index were saved separately, so after a crash some entries were skipped."""
     whole, part = StoreClient(), StoreClient()
-    puts = [requests.entry(rpc_pb2.PutRequest(key=b"k%d" % n, value=b"v")) for n in range(6)]
+    puts = [requests.encode_request(rpc_pb2.PutRequest(key=b"k%d" % n, value=b"v")) for n in range(6)]
     whole.apply(*puts)
     part.apply(*puts[:3])
     restored = StoreMachine()
     restored.restore(part.store.snapshot())
     assert restored.applied_index == 3
     restored.apply([AppliedEntry(n + 1, 1, puts[n]) for n in range(restored.applied_index, 6)])
-    assert restored.space.revision == whole.revision
-    assert restored.space.live == whole.store.space.live
+    assert restored.keyspace.revision == whole.revision
+    assert restored.keyspace.live == whole.store.keyspace.live
 
 
-async def test_etcd_14370_a_lone_member_answers_only_what_is_on_disk() -> None:
+async def test_etcd_14370_single_member_acks_only_durable_writes() -> None:
     """With a single member, the answer was sent before the sync, and a power cut lost the write."""
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         syncs = crew.disks[1].syncs
         await crew.leader.propose(b"kept")
         assert crew.disks[1].syncs > syncs
@@ -87,13 +87,13 @@ def test_etcd_17780_the_revision_never_decreases_although_its_change_is_compacte
     client.put(b"k")
     client.delete(b"k")
     client.compact(4)
-    client.store.space.prune(100)
+    client.store.keyspace.prune(100)
     restored = StoreMachine()
     restored.restore(client.store.snapshot())
-    assert restored.space.revision == 4
+    assert restored.keyspace.revision == 4
     assert StoreClient(restored).txn(success=[]).succeeded
     StoreClient(restored).put(b"k")
-    assert restored.space.revision == 5
+    assert restored.keyspace.revision == 5
 
 
 def _deleted_at_5() -> StoreClient:
@@ -108,7 +108,7 @@ def _deleted_at_5() -> StoreClient:
 def test_etcd_18089_a_watch_from_the_compacted_revision_sees_its_deletion() -> None:
     client = _deleted_at_5()
     client.compact(5)
-    client.store.space.prune(100)
+    client.store.keyspace.prune(100)
     reader = Reader(client.store)
     reader.watch(b"k", start=5)
     reader.catch_up()
@@ -118,7 +118,7 @@ def test_etcd_18089_a_watch_from_the_compacted_revision_sees_its_deletion() -> N
 def test_etcd_19179_the_same_after_a_crash_in_the_middle_of_compaction() -> None:
     client = _deleted_at_5()
     client.compact(5)
-    client.store.space.prune(1)
+    client.store.keyspace.prune(1)
     restored = StoreMachine()
     restored.restore(client.store.snapshot())
     reader = Reader(restored)
@@ -127,7 +127,7 @@ def test_etcd_19179_the_same_after_a_crash_in_the_middle_of_compaction() -> None
     assert reader.events == [("DELETE", b"k", 5), ("PUT", b"k", 6)]
 
 
-def test_etcd_20221_a_watch_from_the_future_hears_nothing_of_before_when_a_snapshot_is_installed() -> None:
+def test_etcd_20221_future_watch_skips_old_events_after_snapshot() -> None:
     behind, ahead = StoreClient(), StoreClient()
     behind.put(b"k", b"0")
     for n in range(8):
@@ -150,12 +150,12 @@ def test_pysyncobj_202_term_and_vote_survive_the_restart_of_everybody() -> None:
     storage = Storage(disk, "/data", 64 * 1024)
     replica = _replica(storage, storage.create(Identity(1, 1), founders))
     _work(replica)
-    replica.raw.step(Message(MessageType.VOTE, 1, 2, term=7, log_term=9, index=9))
+    replica.raft.step(Message(MessageType.VOTE, 1, 2, term=7, log_term=9, index=9))
     _work(replica)
     disk.crash(seeded(1))
     storage = Storage(disk, "/data", 64 * 1024)
     again = _replica(storage, storage.open(founders))
-    assert (again.raw.term, again.raw.vote) == (7, 2)
+    assert (again.raft.term, again.raft.vote) == (7, 2)
 
 
 def _replica(storage: Storage, restart: object) -> Replica:

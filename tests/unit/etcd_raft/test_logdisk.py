@@ -7,12 +7,12 @@ from etcd_raft.member.wal_writer import DiskLatencyTracker
 
 def write(pace: DiskLatencyTracker, count: int, in_loop: float, in_thread: float) -> int:
     """For this many writes of this duration, how many of them the event loop did itself."""
-    made = 0
+    created = 0
     for _ in range(count):
-        is_quick = pace.is_quick
-        pace.took(in_loop if is_quick else in_thread, is_quick)
-        made += is_quick
-    return made
+        is_quick = pace.is_fast
+        pace.observe(in_loop if is_quick else in_thread, is_quick)
+        created += is_quick
+    return created
 
 
 def test_a_quick_disk_is_found_out_although_threads_wait_for_the_interpreter() -> None:
@@ -36,6 +36,6 @@ def test_a_very_slow_disk_is_left_to_the_thread() -> None:
 def test_after_a_stall_the_loop_soon_writes_again() -> None:
     pace = DiskLatencyTracker()
     write(pace, 100, in_loop=0.0005, in_thread=0.001)
-    pace.took(0.2, True)
-    assert not pace.is_quick
+    pace.observe(0.2, True)
+    assert not pace.is_fast
     assert write(pace, 200, in_loop=0.0005, in_thread=0.001) > 100

@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from etcd_raft.raft.membership import Change, ChangeKind, Configuration, MembershipError, changed, encode_change
+from etcd_raft.raft.membership import (
+    Change,
+    ChangeKind,
+    Configuration,
+    MembershipError,
+    apply_conf_change,
+    encode_change,
+)
 from etcd_raft.raft.messages import EntryKind, LogEntry, Message, MessageType, Role, SnapshotMeta
 from tests.unit.etcd_raft.network import Network, founded, trio
 
@@ -57,7 +64,7 @@ def test_no_change_before_the_terms_first_commit() -> None:
     assert not fresh.change(1, Change(ChangeKind.REMOVE, 3))
 
 
-def test_a_leader_that_removes_itself_steps_down_and_the_rest_goes_on() -> None:
+def test_self_removed_leader_steps_down() -> None:
     net = trio()
     net.elect(1)
     assert net.change(1, Change(ChangeKind.REMOVE, 1))
@@ -68,7 +75,7 @@ def test_a_leader_that_removes_itself_steps_down_and_the_rest_goes_on() -> None:
     assert net.propose(net.leader(), b"x")
 
 
-def test_removing_a_dead_member_frees_what_waited_for_it() -> None:
+def test_removing_dead_member_unblocks_commits() -> None:
     net = Network(*(founded(m, (1, 2)) for m in (1, 2)))
     net.elect(1)
     net.propose(1, b"a")
@@ -94,12 +101,12 @@ def test_a_change_waits_durably_before_it_is_acted_upon() -> None:
     assert ready.hard_state.commit == ready.committed[-1].index
 
 
-def test_senseless_changes_are_refused() -> None:
+def test_invalid_changes_are_rejected() -> None:
     one = Configuration(frozenset({1}))
     for change in (Change(ChangeKind.REMOVE, 1), Change(ChangeKind.ADD_LEARNER, 1), Change(ChangeKind.ADD_VOTER, 0)):
         with pytest.raises(MembershipError):
-            changed(one, change)
-    assert changed(one, Change(ChangeKind.REMOVE, 9)) == one
+            apply_conf_change(one, change)
+    assert apply_conf_change(one, Change(ChangeKind.REMOVE, 9)) == one
 
 
 def test_a_change_that_waited_for_the_disk_does_not_undo_a_later_snapshot() -> None:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from component_base.http2.host import GrpcServer
+from component_base.http2.server import GrpcServer
 from etcd_raft.front.monitoring import HEALTHY, UNHEALTHY, Monitoring
 from etcd_raft.interfaces import unavailable
 from etcd_raft.store.machine import StoreMachine
@@ -49,7 +49,7 @@ async def served(source: Source, alarms: Sequence[str] = ()) -> tuple[GrpcServer
 
 
 async def hosted(monitoring: Monitoring) -> tuple[GrpcServer, int]:
-    host = GrpcServer([], plain=monitoring.answer)
+    host = GrpcServer([], http_handler=monitoring.handle)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     return host, port
@@ -66,7 +66,7 @@ async def test_a_healthy_member(source: Source) -> None:
     await host.stop(0)
 
 
-async def test_what_makes_a_member_unhealthy(source: Source) -> None:
+async def test_unhealthy_conditions(source: Source) -> None:
     host, port = await served(source, ["NOSPACE"])
     assert await get(port, "GET /health") == (503, '{"health":"false","reason":"ALARM NOSPACE"}')
     assert (await get(port, "GET /health?exclude=NOSPACE"))[0] == 200
@@ -82,18 +82,18 @@ async def test_what_makes_a_member_unhealthy(source: Source) -> None:
     await host.stop(0)
 
 
-async def test_checks_are_told_one_by_one_to_who_asks(source: Source) -> None:
+async def test_verbose_health_lists_checks(source: Source) -> None:
     host, port = await served(source, ["NOSPACE"])
-    told = "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\n[+]non_learner ok\nok\n"
-    assert await get(port, "GET /readyz?verbose") == (200, told)
+    reported = "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\n[+]non_learner ok\nok\n"
+    assert await get(port, "GET /readyz?verbose") == (200, reported)
     assert await get(port, "GET /livez?verbose") == (200, "[+]serializable_read ok\nok\n")
     source.has_quorum, source.is_learner = False, True
-    told = (
+    reported = (
         "[+]data_corruption ok\n[+]serializable_read ok\n"
         "[-]linearizable_read failed: etcdserver: request timed out\n"
         "[-]non_learner failed: not supported for learner\n\n"
     )
-    assert await get(port, "GET /readyz") == (503, told)
+    assert await get(port, "GET /readyz") == (503, reported)
     assert await get(port, "GET /readyz?exclude=linearizable_read&exclude=non_learner") == (200, "ok\n")
     assert await get(port, "GET /readyz/data_corruption") == (200, "ok\n")
     assert (await get(port, "GET /readyz/non_learner"))[0] == 503
@@ -110,7 +110,7 @@ async def test_a_corrupt_member_is_not_ready(source: Source) -> None:
     await host.stop(0)
 
 
-async def test_what_is_published_for_debugging(source: Source) -> None:
+async def test_debug_endpoints(source: Source) -> None:
     host, port = await served(source)
     before = [gauge.counts[()] for gauge in (HEALTHY, UNHEALTHY)]
     found = json.loads((await get(port, "GET /debug/vars"))[1])
@@ -129,7 +129,7 @@ async def test_what_is_published_for_debugging(source: Source) -> None:
     await host.stop(0)
 
 
-async def test_noise_is_shrugged_off(source: Source) -> None:
+async def test_garbage_input_is_tolerated(source: Source) -> None:
     host, port = await served(source)
     _, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(b"\x16\x03\x01" * 9000)

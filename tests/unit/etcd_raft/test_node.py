@@ -11,16 +11,16 @@ from functools import partial
 import pytest
 
 from etcd_raft.interfaces import EtcdError
-from etcd_raft.member.batches import entries_of
+from etcd_raft.member.batches import pack_entries
 from etcd_raft.member.node import RaftNode
 from etcd_raft.member.snapshotting import SnapshotPolicy
 from etcd_raft.member.wal_writer import StoppedError
 from etcd_raft.raft.messages import LogEntry, Message, MessageType
-from tests.unit.etcd_raft.members import Crew, Wire
+from tests.unit.etcd_raft.members import MemberGroup, Wire
 
 
-async def test_a_lone_member_answers_with_one_sync_for_a_put() -> None:
-    async with Crew(1) as crew:
+async def test_single_member_put_needs_one_fsync() -> None:
+    async with MemberGroup(1) as crew:
         node = crew.leader
         before = crew.syncs[1]
         assert await node.propose(b"a") == 1
@@ -29,17 +29,17 @@ async def test_a_lone_member_answers_with_one_sync_for_a_put() -> None:
         assert crew.syncs[1] == before + 1
 
 
-async def test_a_lone_member_applies_while_the_disk_writes_and_answers_afterwards() -> None:
-    async with Crew(1) as crew:
+async def test_single_member_applies_during_fsync_and_responds_after() -> None:
+    async with MemberGroup(1) as crew:
         node, lines, seen = with_quick_disk(crew), crew.machines[1].lines, list[tuple[str, int, bool]]()
-        asked = asyncio.ensure_future(node.propose(b"a"))
-        crew.disks[1].before = lambda kind: seen.append((kind, len(lines), asked.done()))
-        assert await asked == 1
+        requested = asyncio.ensure_future(node.propose(b"a"))
+        crew.disks[1].before = lambda kind: seen.append((kind, len(lines), requested.done()))
+        assert await requested == 1
         assert seen == [("write", 0, False), ("sync", 1, False), ("write", 1, False)]  # WAL, then watermark
 
 
-async def test_nobody_sees_what_a_lone_member_has_applied_but_could_not_write() -> None:
-    async with Crew(1) as crew:
+async def test_unpersisted_write_is_never_visible() -> None:
+    async with MemberGroup(1) as crew:
         node, hidden = with_quick_disk(crew), list[str]()
 
         def fail(kind: str) -> None:
@@ -48,7 +48,7 @@ async def test_nobody_sees_what_a_lone_member_has_applied_but_could_not_write() 
                 raise OSError(errno.EIO, "Input/output error")
 
         crew.disks[1].before = fail
-        node.hide = lambda: hidden.append("hidden")
+        node.disconnect_clients = lambda: hidden.append("hidden")
         with pytest.raises(EtcdError):
             await node.propose(b"a")
         assert crew.machines[1].lines == [b"a"]
@@ -57,22 +57,22 @@ async def test_nobody_sees_what_a_lone_member_has_applied_but_could_not_write() 
             await crew.tasks[1]
 
 
-def with_quick_disk(crew: Crew) -> RaftNode:
+def with_quick_disk(crew: MemberGroup) -> RaftNode:
     for _ in range(10):
-        crew.leader._disk.pace.took(0.0, in_loop=True)
+        crew.leader._wal_writer.latency.observe(0.0, in_loop=True)
     return crew.leader
 
 
-async def test_what_waits_together_is_synced_together() -> None:
-    async with Crew(1) as crew:
+async def test_pending_proposals_share_fsync() -> None:
+    async with MemberGroup(1) as crew:
         node, before = crew.leader, crew.syncs[1]
-        answers = await asyncio.gather(*(node.propose(b"%d" % n) for n in range(500)))
-        assert sorted(map(int, map(str, answers))) == list(range(1, 501))
+        responses = await asyncio.gather(*(node.propose(b"%d" % n) for n in range(500)))
+        assert sorted(map(int, map(str, responses))) == list(range(1, 501))
         assert crew.syncs[1] - before <= 3
 
 
-async def test_what_others_forward_shares_one_append() -> None:
-    async with Crew(3) as crew:
+async def test_forwarded_proposals_share_append() -> None:
+    async with MemberGroup(3) as crew:
         leader, followers = crew.leader, [node for node in crew.wires.nodes.values() if not node.is_leader]
         before = crew.syncs[leader.member_id]
         asking = [asyncio.ensure_future(node.propose(b"%d" % n)) for n in range(20) for node in followers]
@@ -81,8 +81,8 @@ async def test_what_others_forward_shares_one_append() -> None:
         assert crew.syncs[leader.member_id] - before <= 4
 
 
-async def test_what_comes_while_a_batch_is_under_way_is_the_next_one() -> None:
-    async with Crew(3) as crew:
+async def test_proposals_during_batch_form_next_batch() -> None:
+    async with MemberGroup(3) as crew:
         leader = crew.leader
         first = leader.raft_index
         asking = []
@@ -96,7 +96,7 @@ async def test_what_comes_while_a_batch_is_under_way_is_the_next_one() -> None:
 
 
 async def test_a_leader_whose_host_is_lost_is_replaced_before_a_whole_time_out() -> None:
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         lost = crew.leader
         crew.wires.cut = {lost.member_id}
         await crew.pass_time(0.8)
@@ -104,9 +104,9 @@ async def test_a_leader_whose_host_is_lost_is_replaced_before_a_whole_time_out()
 
 
 async def test_a_leader_that_is_only_busy_keeps_the_lead(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Wire, "is_lost", lambda self, member: False)
-    monkeypatch.setattr(Wire, "is_reached", lambda self, member: True)
-    async with Crew(3) as crew:
+    monkeypatch.setattr(Wire, "is_host_down", lambda self, member: False)
+    monkeypatch.setattr(Wire, "is_reachable", lambda self, member: True)
+    async with MemberGroup(3) as crew:
         busy = crew.leader
         crew.wires.cut = {busy.member_id}
         await crew.pass_time(0.8)
@@ -115,16 +115,16 @@ async def test_a_leader_that_is_only_busy_keeps_the_lead(monkeypatch: pytest.Mon
         assert crew.leader is busy
 
 
-async def test_a_leader_without_the_others_sends_its_clients_away_at_once() -> None:
+async def test_leader_without_quorum_rejects_immediately() -> None:
     """They may reach the others, which elect a new leader."""
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         alone = crew.leader
         crew.wires.cut = {alone.member_id}
-        asked = [asyncio.ensure_future(alone.propose(b"x")), asyncio.ensure_future(alone.read_index())]
+        requested = [asyncio.ensure_future(alone.propose(b"x")), asyncio.ensure_future(alone.read_index())]
         await crew.pass_time(0.4)
-        asked += [asyncio.ensure_future(alone.propose(b"y")), asyncio.ensure_future(alone.read_index())]
+        requested += [asyncio.ensure_future(alone.propose(b"y")), asyncio.ensure_future(alone.read_index())]
         await crew.pass_time(0.1)
-        for one in asked:
+        for one in requested:
             with pytest.raises(EtcdError, match="possibly due to connection lost"):
                 await one
         assert not alone.is_leader
@@ -134,16 +134,16 @@ async def test_a_leader_without_the_others_sends_its_clients_away_at_once() -> N
 
 
 async def test_requests_wait_for_members_that_start_for_the_first_time() -> None:
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         await crew.leader.add_member(("http://m2:1",))
-        asked = asyncio.ensure_future(crew.leader.propose(b"x"))
+        requested = asyncio.ensure_future(crew.leader.propose(b"x"))
         await crew.pass_time(0.9)
-        assert not asked.done()
-        asked.cancel()
+        assert not requested.done()
+        requested.cancel()
 
 
 async def test_a_lost_request_does_not_hold_up_those_behind_it() -> None:
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         follower = crew.follower()
         crew.wires.cut = {crew.leader.member_id}
         lost = asyncio.ensure_future(follower.propose(b"lost"))
@@ -156,28 +156,28 @@ async def test_a_lost_request_does_not_hold_up_those_behind_it() -> None:
         lost.cancel()
 
 
-async def test_what_is_forwarded_while_the_lead_passes_on_is_not_lost() -> None:
-    async with Crew(3) as crew:
+async def test_forwarded_proposal_survives_leader_transfer() -> None:
+    async with MemberGroup(3) as crew:
         leader, asking = crew.leader, crew.follower()
         heir = next(n for n in crew.wires.nodes.values() if n not in (leader, asking))
         for is_reached in (False, True):
             # The chosen successor may hear of it late, or take over at once.
             crew.wires.cut = set() if is_reached else {heir.member_id}
             leader._raw.transfer_leader(heir.member_id)
-            asked = asyncio.ensure_future(asking.propose(b"x"))
+            requested = asyncio.ensure_future(asking.propose(b"x"))
             await crew.pass_time(1.5)
-            assert asked.done()
-            await asked
+            assert requested.done()
+            await requested
 
 
-async def test_what_was_forwarded_long_ago_is_not_written_any_more() -> None:
+async def test_stale_forwarded_proposal_is_dropped() -> None:
     """The client has been told that the request failed."""
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         leader, asking = crew.leader, crew.follower()
         crew.wires.cut = {m for m in (1, 2, 3) if m != leader.member_id}
         own = asyncio.ensure_future(leader.propose(b"own"))
         await crew.settle()
-        late = [LogEntry(0, 0, data, kind) for data, kind in entries_of(asking.member_id, [(1, b"late")])]
+        late = [LogEntry(0, 0, data, kind) for data, kind in pack_entries(asking.member_id, [(1, b"late")])]
         leader.deliver([Message(MessageType.PROPOSE, leader.member_id, asking.member_id, entries=tuple(late))])
         await crew.pass_time(8.0)
         with pytest.raises(EtcdError, match="timed out"):
@@ -188,9 +188,9 @@ async def test_what_was_forwarded_long_ago_is_not_written_any_more() -> None:
         assert crew.machines[asking.member_id].lines == [b"own"]
 
 
-async def test_what_was_lost_with_its_leader_is_refused_once_the_next_one_leads() -> None:
+async def test_lost_proposal_fails_after_new_election() -> None:
     """Before the time-out of a request has passed, since the client may ask again at once."""
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         follower = crew.follower()
         crew.wires.cut = {crew.leader.member_id}
         lost = asyncio.ensure_future(follower.propose(b"lost"))
@@ -204,14 +204,14 @@ async def test_what_was_lost_with_its_leader_is_refused_once_the_next_one_leads(
 
 
 async def test_an_idle_member_leaves_the_disk_alone() -> None:
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         before = crew.disks[1].syncs
         await crew.pass_time(5.0)
         assert crew.disks[1].syncs == before
 
 
 async def test_a_member_without_others_wakes_rarely_until_one_joins(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         sleep, pauses = crew.clock.sleep, list[float]()
 
         async def noted(seconds: float) -> None:
@@ -229,7 +229,7 @@ async def test_a_member_without_others_wakes_rarely_until_one_joins(monkeypatch:
 
 
 async def test_any_member_may_propose_and_read() -> None:
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         follower = crew.follower()
         proposal = asyncio.ensure_future(follower.propose(b"x"))
         await crew.pass_time(0.5)
@@ -241,7 +241,7 @@ async def test_any_member_may_propose_and_read() -> None:
 
 
 async def test_reads_do_not_wait_for_writes_of_others() -> None:
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         node = crew.leader
         writing = [asyncio.ensure_future(node.propose(bytes(100))) for _ in range(50)]
         await asyncio.sleep(0)
@@ -249,8 +249,8 @@ async def test_reads_do_not_wait_for_writes_of_others() -> None:
         await asyncio.gather(*writing)
 
 
-async def test_without_a_majority_requests_time_out_in_etcds_words() -> None:
-    async with Crew(3) as crew:
+async def test_timeout_without_quorum_matches_etcd() -> None:
+    async with MemberGroup(3) as crew:
         leader = crew.leader
         crew.wires.cut = {m for m in (1, 2, 3) if m != leader.member_id}
         put = asyncio.ensure_future(leader.propose(b"x"))
@@ -264,14 +264,14 @@ async def test_without_a_majority_requests_time_out_in_etcds_words() -> None:
         assert not leader.is_leader
 
 
-async def test_too_large_a_request_is_refused() -> None:
-    async with Crew(1) as crew:
+async def test_oversized_request_is_rejected() -> None:
+    async with MemberGroup(1) as crew:
         with pytest.raises(EtcdError, match="etcdserver: request is too large"):
             await crew.leader.propose(bytes(2 << 20))
 
 
 async def test_a_restarted_member_applies_its_log_again() -> None:
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         for n in range(30):
             await crew.leader.propose(b"%d" % n)
         await crew.stop(1)
@@ -283,7 +283,7 @@ async def test_a_restarted_member_applies_its_log_again() -> None:
 
 
 async def test_names_and_client_urls_are_published_once() -> None:
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         await crew.pass_time(2.0)
         assert [(m.name, m.client_urls) for m in crew.leader.members()] == [
             (f"m{n}", (f"http://m{n}:2",)) for n in (1, 2, 3)
@@ -293,8 +293,8 @@ async def test_names_and_client_urls_are_published_once() -> None:
         assert crew.leader.raft_index == index
 
 
-async def test_snapshots_are_written_and_old_entries_go() -> None:
-    async with Crew(1, SnapshotPolicy(entries=20)) as crew:
+async def test_snapshot_truncates_log() -> None:
+    async with MemberGroup(1, SnapshotPolicy(entries=20)) as crew:
         for n in range(200):
             await crew.leader.propose(b"%d" % n)
             if n % 10 == 0:
@@ -309,7 +309,7 @@ async def test_snapshots_are_written_and_old_entries_go() -> None:
 
 
 async def test_a_defragmentation_replaces_the_log_by_a_snapshot() -> None:
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         for _ in range(20):
             await crew.leader.propose(bytes(1000))
         assert crew.leader.stored_bytes > 20_000
@@ -322,9 +322,9 @@ async def test_a_defragmentation_replaces_the_log_by_a_snapshot() -> None:
         assert 0 < node.stored_bytes < 1000, "a restart knows what is on the disk"
 
 
-async def test_a_defragmentation_goes_on_when_its_client_is_gone() -> None:
+async def test_defragment_survives_client_disconnect() -> None:
     """Otherwise the event loop would write the log while the thread still writes the snapshot's marker."""
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         node, marking, may_go_on = with_quick_disk(crew), threading.Event(), threading.Event()
 
         def wait_on_the_thread(kind: str) -> None:
@@ -333,9 +333,9 @@ async def test_a_defragmentation_goes_on_when_its_client_is_gone() -> None:
                 assert may_go_on.wait(10)
 
         crew.disks[1].before = wait_on_the_thread
-        asked = asyncio.ensure_future(node.write_snapshot())
+        requested = asyncio.ensure_future(node.write_snapshot())
         assert await asyncio.to_thread(marking.wait, 10)
-        asked.cancel()
+        requested.cancel()
         await asyncio.sleep(0.01)
         put = asyncio.ensure_future(node.propose(b"a"))
         await asyncio.sleep(0.01)
@@ -350,8 +350,8 @@ async def test_a_defragmentation_goes_on_when_its_client_is_gone() -> None:
         assert crew.machines[1].lines == [b"a"]
 
 
-async def test_a_defragmentation_without_room_on_the_disk_is_refused() -> None:
-    async with Crew(1) as crew:
+async def test_defragment_fails_on_full_disk() -> None:
+    async with MemberGroup(1) as crew:
 
         def fail(kind: str) -> None:
             raise OSError(errno.ENOSPC, "No space left on device")
@@ -362,15 +362,15 @@ async def test_a_defragmentation_without_room_on_the_disk_is_refused() -> None:
 
 
 async def test_followers_keep_the_log_since_one_of_them_may_lead_next() -> None:
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         for _ in range(20):
             await crew.leader.propose(bytes(10_000))
         await crew.pass_time(0.5)
-        assert all(node._replica.raw.log.held_bytes > 200_000 for node in crew.wires.nodes.values())
+        assert all(node._replica.raft.log.held_bytes > 200_000 for node in crew.wires.nodes.values())
 
 
 async def test_after_a_restart_only_the_end_of_a_long_log_is_in_memory() -> None:
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         lines = [b"%d " % n * 500 for n in range(300)]
         for line in lines:
             await crew.leader.propose(line)
@@ -378,7 +378,7 @@ async def test_after_a_restart_only_the_end_of_a_long_log_is_in_memory() -> None
         for member in (1, 2, 3):
             await crew.stop(member)
         for member in (1, 2, 3):
-            log = crew.start(member)._replica.raw.log
+            log = crew.start(member)._replica.raft.log
             assert log.held_bytes < 200_000 < sum(map(len, lines))
             assert crew.machines[member].lines == lines[: len(crew.machines[member].lines)] != []
         await crew.pass_time(3.0)
@@ -392,7 +392,7 @@ def _note(heard: list[tuple[int, bool, int]], member: int, leads: bool, term: in
 
 
 async def test_leadership_is_announced_with_everything_applied() -> None:
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         heard: list[tuple[int, bool, int]] = []
         for node in crew.wires.nodes.values():
             node.on_leadership(partial(_note, heard, node.member_id))
@@ -404,7 +404,7 @@ async def test_leadership_is_announced_with_everything_applied() -> None:
 
 
 async def test_a_member_is_added_as_learner_promoted_and_removed() -> None:
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         leader = crew.leader
         for n in range(20):
             await leader.propose(b"%d" % n)
@@ -433,9 +433,9 @@ async def test_a_member_is_added_as_learner_promoted_and_removed() -> None:
         assert caught.value.code == 5
 
 
-async def test_a_member_on_an_old_copy_of_its_folder_stops_with_a_sentence() -> None:
+async def test_stale_data_directory_stops_member() -> None:
     """The leader knows how far the member had come, and would never send the missing entries again."""
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         old = crew.follower().member_id
         await crew.stop(old)
         copy = deepcopy(crew.disks[old])
@@ -457,8 +457,8 @@ async def test_a_member_on_an_old_copy_of_its_folder_stops_with_a_sentence() -> 
             await node.propose(b"x")
 
 
-async def test_a_removed_member_stops_with_a_sentence() -> None:
-    async with Crew(3) as crew:
+async def test_removed_member_exits_with_error() -> None:
+    async with MemberGroup(3) as crew:
         await crew.pass_time(2.0)
         leader = crew.leader
         task = crew.tasks[leader.member_id]
@@ -476,7 +476,7 @@ async def test_while_a_member_is_down_only_that_one_can_be_replaced() -> None:
     """If two of three members answer, the cluster cannot afford a fourth that does not, nor the loss of one of the
     two.
     """
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         dead = crew.follower().member_id
         await crew.stop(dead)
         leader = crew.leader
@@ -492,14 +492,14 @@ async def test_while_a_member_is_down_only_that_one_can_be_replaced() -> None:
 
 
 async def test_removing_a_started_member_must_leave_a_majority() -> None:
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         await crew.pass_time(1.0)
         with pytest.raises(EtcdError, match="not enough started members"):
             await crew.leader.remove_member(1)
 
 
 async def test_a_disk_that_fails_stops_the_member() -> None:
-    async with Crew(1) as crew:
+    async with MemberGroup(1) as crew:
         node, task = crew.leader, crew.tasks[1]
 
         def fail(kind: str) -> None:
@@ -516,9 +516,9 @@ async def test_a_disk_that_fails_stops_the_member() -> None:
 
 
 async def test_the_lead_is_handed_over_before_a_planned_stop() -> None:
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         old = crew.leader
-        handing = asyncio.ensure_future(old.hand_over())
+        handing = asyncio.ensure_future(old.transfer_leadership_before_stop())
         await crew.pass_time(0.5)
         await handing
         assert crew.leader is not old
@@ -526,17 +526,17 @@ async def test_the_lead_is_handed_over_before_a_planned_stop() -> None:
             await old.transfer_leader(old.member_id)
 
 
-async def test_a_member_that_joined_while_we_were_away_is_answered() -> None:
+async def test_responds_to_member_added_during_downtime() -> None:
     """Found by simulation: the leader could not learn where the logs of returning members ended."""
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         node = crew.follower()
-        node.meet(99, ("http://m99:1",))
+        node.add_unknown_peer(99, ("http://m99:1",))
         assert [m.id for m in node._transport.peers if m.peer_urls == ("http://m99:1",)] == [99]  # type: ignore[attr-defined]
-        node.meet(node.leader_id, ("http://elsewhere:1",))
+        node.add_unknown_peer(node.leader_id, ("http://elsewhere:1",))
         assert all(m.peer_urls != ("http://elsewhere:1",) for m in node._transport.peers)  # type: ignore[attr-defined]
 
 
-class Asker:
+class Requester:
     """A `Waiter` that records its result."""
 
     def __init__(self) -> None:
@@ -546,19 +546,19 @@ class Asker:
     def cancelled(self) -> bool:
         return self.has_left
 
-    def applied(self, result: object) -> None:
+    def on_applied(self, result: object) -> None:
         self.told.append(result)
 
-    def failed(self, refusal: EtcdError) -> None:
-        self.told.append(refusal.message)
+    def on_failed(self, error: EtcdError) -> None:
+        self.told.append(error.message)
 
 
-async def test_a_proposal_without_a_task_is_told_once() -> None:
-    async with Crew(1) as crew:
-        asker, gone = Asker(), Asker()
+async def test_proposal_callback_runs_once() -> None:
+    async with MemberGroup(1) as crew:
+        asker, gone = Requester(), Requester()
         gone.has_left = True
-        crew.leader.begin(b"dropped", gone)
-        crew.leader.begin(b"kept", asker)
+        crew.leader.propose_nowait(b"dropped", gone)
+        crew.leader.propose_nowait(b"kept", asker)
         await crew.leader.propose(b"behind them")
         assert asker.told == [1], "what nobody waits for any more was not proposed"
         assert gone.told == []
@@ -566,18 +566,18 @@ async def test_a_proposal_without_a_task_is_told_once() -> None:
 
 
 async def test_a_proposal_without_a_task_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Wire, "is_reached", lambda self, member: True)  # the hosts are there, their members hang
-    async with Crew(3) as crew:
+    monkeypatch.setattr(Wire, "is_reachable", lambda self, member: True)  # the hosts are there, their members hang
+    async with MemberGroup(3) as crew:
         node = crew.leader
         for other in [member for member in crew.wires.nodes if member != node.member_id]:
             await crew.stop(other)
-        asker, gone = Asker(), Asker()
-        node.begin(b"never", asker)
-        node.begin(b"never", gone)
+        asker, gone = Requester(), Requester()
+        node.propose_nowait(b"never", asker)
+        node.propose_nowait(b"never", gone)
         gone.has_left = True
         await crew.pass_time(20.0)
         assert asker.told == ["etcdserver: request timed out"]
         assert gone.told == []
         assert node.pending_proposals == 0
         with pytest.raises(EtcdError, match="too large"):
-            node.begin(bytes(2_000_000), asker)
+            node.propose_nowait(bytes(2_000_000), asker)

@@ -26,11 +26,11 @@ MEGABYTE = Message(MessageType.APPEND, 2, 1, 3, entries=(LogEntry(1, 3, bytes(1 
 
 @pytest.fixture
 async def pair() -> AsyncIterator[Pair]:
-    made = Pair(silence=SECONDS)
-    made.has_threads = True
-    async with made:
-        await until(lambda: made.transport.is_connected(2))
-        yield made
+    created = Pair(silence=SECONDS)
+    created.has_threads = True
+    async with created:
+        await until(lambda: created.transport.is_connected(2))
+        yield created
     await until(lambda: "peers" not in [thread.name for thread in threading.enumerate()])
 
 
@@ -53,7 +53,7 @@ async def test_messages_are_coded_on_the_second_thread_and_the_node_stays_on_the
     assert seen == {(name, "peers") for name in there} | {(name, "MainThread") for name in here}
 
 
-def test_all_that_waits_shares_a_wake_up() -> None:
+def test_queued_messages_share_wakeup() -> None:
     loop, done = Mock(), list[int]()
     mailbox = Mailbox(loop, 1 << 20, Mock())
     for number in range(3):
@@ -92,7 +92,7 @@ async def test_the_node_drops_messages_while_the_thread_hangs(pair: Pair) -> Non
     assert (pair.sender.unreachable, pair.sender.snapshots) == ([2], [(2, False)])
 
 
-async def test_nothing_is_delivered_that_was_read_behind_a_refused_envelope(pair: Pair) -> None:
+async def test_delivery_stops_after_rejected_envelope(pair: Pair) -> None:
     inbox: Any = pair.back.to_node
     pair.transport.send([Message(MessageType.HEARTBEAT, 2, sender=0)])
     eventually(lambda: inbox._waiting)
@@ -102,10 +102,10 @@ async def test_nothing_is_delivered_that_was_read_behind_a_refused_envelope(pair
     assert not pair.receiver.received
 
 
-async def test_a_thread_that_fails_ends_the_member(
+async def test_thread_failure_stops_member(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("component_base.metrics_text._sources", [])
+    monkeypatch.setattr("component_base.metrics_text._collectors", [])
     monkeypatch.setattr(wire, "encode", Mock(side_effect=MemoryError))
     one, other = (MemberProcess.make(name, tmp_path, None, "--peer-thread=on") for name in "ab")
     chosen = settings.parse(one.arguments(f"a={one.peer_url},b={other.peer_url}")[3:])

@@ -74,32 +74,32 @@ def promising(member: int) -> RaftConfig:
 def test_a_confirmed_round_is_a_lease_for_most_of_an_election_timeout() -> None:
     net = Network(*(founded(m, (1, 2, 3), config=promising(m)) for m in (1, 2, 3)))
     for node in net.nodes.values():
-        node.silence = 10
+        node.ticks_since_leader = 10
     lease = LeaderLease(net.nodes[1], tick_seconds=0.1)
-    lease.asked(4.0)
+    lease.on_round_started(4.0)
     net.elect(1)
-    lease.confirmed()
-    assert not lease.holds(4.1), "it did not lead when it asked"
-    lease.asked(5.0)
-    lease.confirmed()
-    assert lease.holds(5.7)
-    assert not lease.holds(5.8)
+    lease.on_round_confirmed()
+    assert not lease.is_valid(4.1), "it did not lead when it asked"
+    lease.on_round_started(5.0)
+    lease.on_round_confirmed()
+    assert lease.is_valid(5.7)
+    assert not lease.is_valid(5.8)
     net.drop = lambda message: message.kind is MessageType.TIMEOUT_NOW
     net.nodes[1].transfer_leader(2)
     net.tick(11)
     assert net.leader() == 1
-    assert not lease.holds(5.7), "the word that lets the other lead at once may still arrive"
+    assert not lease.is_valid(5.7), "the word that lets the other lead at once may still arrive"
 
 
 @pytest.mark.parametrize("kind", [MessageType.VOTE, MessageType.PRE_VOTE])
-def test_who_may_have_promised_a_leader_something_does_not_vote_until_that_has_ended(kind: MessageType) -> None:
+def test_no_vote_during_possible_leader_lease(kind: MessageType) -> None:
     """Also after a restart, and after the connection to the leader broke."""
     started = founded(2, (1, 2, 3), config=promising(2))
     net = Network(started)
-    asked = Message(kind, 2, 3, term=9, log_term=1, index=1)
+    requested = Message(kind, 2, 3, term=9, log_term=1, index=1)
 
     def answers() -> list[bool]:
-        started.step(asked)
+        started.step(requested)
         net.settle()
         return [
             message.reject

@@ -13,10 +13,10 @@ from etcd_raft.raft.messages import Message, MessageType
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import KeyRecord
-from etcd_raft.store.mvcc.shelving import RecentRecords
 from etcd_raft.store.mvcc.sorting import sorted_in_steps
+from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.spill_files import SpillFiles
-from tests.unit.etcd_raft.members import Crew
+from tests.unit.etcd_raft.members import MemberGroup
 from tests.unit.etcd_raft.mvcc.store_client import StoreClient
 from tests.waiting import until
 
@@ -50,7 +50,7 @@ def test_loading_lets_other_threads_run_before_each_step_of_sorting() -> None:
     assert pauses["made"] == 2  # one run, one range
 
 
-async def give_snapshot(crew: Crew, member: int) -> None:
+async def give_snapshot(crew: MemberGroup, member: int) -> None:
     """One of an empty store, with an entry that the member has missed."""
     leader, follower = crew.leader, crew.wires.nodes[member]
     crew.wires.cut.add(member)
@@ -69,19 +69,19 @@ async def test_another_thread_frees_the_files_of_the_old_state(tmp_path: Path) -
     machine.restore(client.store.snapshot())
     freed_by = []
     weakref.finalize(next(iter(shelf._maps)), lambda: freed_by.append(threading.current_thread()))
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         crew.follower()._replica.state_machine = machine
         await give_snapshot(crew, crew.follower().member_id)
         await until(lambda: freed_by)
     assert freed_by != [threading.current_thread()]
 
 
-async def test_a_member_says_what_it_waits_for() -> None:
-    async with Crew(3) as crew:
+async def test_member_reports_wait_reason() -> None:
+    async with MemberGroup(3) as crew:
         follower = crew.follower()
-        assert follower.waits_for().startswith(f"catching up: member {crew.leader.member_id:x} leads")
+        assert follower.not_ready_reason().startswith(f"catching up: member {crew.leader.member_id:x} leads")
         follower._replica.state_machine = StoreMachine()
         await give_snapshot(crew, follower.member_id)
-        assert follower.waits_for().startswith("catching up: loading a snapshot")
+        assert follower.not_ready_reason().startswith("catching up: loading a snapshot")
         await crew.pass_time(3.0)
-        assert follower.waits_for().startswith("waiting for a leader")
+        assert follower.not_ready_reason().startswith("waiting for a leader")

@@ -24,7 +24,7 @@ def test_proposals_reach_everybody_in_order() -> None:
     assert net.data(1) == net.data(2) == net.data(3) == expected
 
 
-def test_a_follower_forwards_and_a_leaderless_one_refuses() -> None:
+def test_follower_forwards_or_rejects_without_leader() -> None:
     net = trio()
     assert not net.propose(2, b"x")
     net.elect(1)
@@ -43,7 +43,7 @@ def test_nothing_commits_without_a_majority() -> None:
     assert net.data(1) == net.data(2) == [b"x"]
 
 
-def test_a_commit_index_alone_is_passed_on_without_an_answer() -> None:
+def test_commit_notice_needs_no_response() -> None:
     net = trio()
     net.elect(1)
     net.sent.clear()
@@ -53,7 +53,7 @@ def test_a_commit_index_alone_is_passed_on_without_an_answer() -> None:
     assert net.count(MessageType.APPEND_RESPONSE) == 2
 
 
-def test_a_notice_that_got_lost_is_made_up_for_by_the_next_heartbeat() -> None:
+def test_heartbeat_replaces_lost_commit_notice() -> None:
     net = trio()
     net.elect(1)
     net.drop = lambda message: message.is_notice
@@ -64,7 +64,7 @@ def test_a_notice_that_got_lost_is_made_up_for_by_the_next_heartbeat() -> None:
     assert net.data(2) == net.data(3) == [b"x"]
 
 
-def test_a_notice_shows_what_a_follower_lacks() -> None:
+def test_commit_notice_reveals_missing_entries() -> None:
     net = trio()
     net.elect(1)
     net.drop = lambda message: message.to == 3 and bool(message.entries)
@@ -139,8 +139,8 @@ def test_an_append_that_does_not_fit_is_rejected_with_a_hint() -> None:
         Message(MessageType.APPEND, 1, 2, term=3, log_term=3, index=9, entries=(LogEntry(10, 3, b"z"),), commit=10)
     )
     net.settle()
-    answer = net.sent[-1]
-    assert (answer.reject, answer.index, answer.reject_hint, answer.log_term) == (True, 9, 2, 1)
+    response = net.sent[-1]
+    assert (response.reject, response.index, response.reject_hint, response.log_term) == (True, 9, 2, 1)
     assert node.log.committed == 1
 
 
@@ -157,7 +157,7 @@ def test_duplicated_and_reordered_appends_change_nothing() -> None:
     assert log_of(net, 2) == before
 
 
-def test_a_heartbeat_never_commits_what_the_follower_has_not_acknowledged() -> None:
+def test_heartbeat_commits_only_acknowledged_entries() -> None:
     net = trio()
     net.elect(1)
     net.isolate(3)
@@ -170,7 +170,7 @@ def test_a_heartbeat_never_commits_what_the_follower_has_not_acknowledged() -> N
     assert net.data(3) == [b"a", b"b"]
 
 
-def test_the_window_bounds_what_is_in_flight() -> None:
+def test_window_limits_inflight_messages() -> None:
     config = RaftConfig(member_id=1, max_inflight=4)
     net = Network(founded(1, (1, 2, 3), config=config), founded(2, (1, 2, 3)), founded(3, (1, 2, 3)))
     net.elect(1)
@@ -219,7 +219,7 @@ def test_a_follower_behind_the_compaction_gets_a_snapshot() -> None:
     assert node.progress[3].state is ProgressState.REPLICATE
 
 
-def test_who_lacks_what_memory_no_longer_holds_waits_for_a_new_snapshot() -> None:
+def test_follower_behind_memory_log_waits_for_snapshot() -> None:
     config = RaftConfig(member_id=1, log_bytes=100)
     net = Network(founded(1, (1, 2, 3), config=config), founded(2, (1, 2, 3)), founded(3, (1, 2, 3)))
     net.elect(1)
@@ -241,7 +241,7 @@ def test_who_lacks_what_memory_no_longer_holds_waits_for_a_new_snapshot() -> Non
     assert net.nodes[3].log.committed == node.log.committed
 
 
-def test_who_leads_nobody_keeps_no_log_in_memory() -> None:
+def test_leader_without_followers_keeps_no_memory_log() -> None:
     config = RaftConfig(member_id=1, log_bytes=1000)
     net = Network(founded(1, (1,), config=config))
     net.elect(1)

@@ -38,7 +38,7 @@ def roster() -> MemberRoster:
         (change(ChangeKind.UPDATE, 4, "http://new:1"), "etcdserver: member not found"),
     ],
 )
-def test_contradictions_are_refused_in_etcds_words(roster: MemberRoster, wanted: Change, words: str) -> None:
+def test_conflict_errors_match_etcd(roster: MemberRoster, wanted: Change, words: str) -> None:
     with pytest.raises(MembershipError, match=f"^{words}$"):
         roster.check(wanted)
 
@@ -56,7 +56,7 @@ def test_sensible_changes_pass(roster: MemberRoster, wanted: Change) -> None:
     roster.check(wanted)
 
 
-def test_changes_keep_what_they_do_not_mention(roster: MemberRoster) -> None:
+def test_changes_keep_unspecified_fields(roster: MemberRoster) -> None:
     roster.apply(change(ChangeKind.ADD_VOTER, 3))
     assert roster.get(3) == member(3)
     roster.apply(Change(ChangeKind.UPDATE, 3, encode_context(ConfChangeContext(0, 0, "named", (), ("http://c:1",)))))
@@ -68,7 +68,7 @@ def test_changes_keep_what_they_do_not_mention(roster: MemberRoster) -> None:
     assert roster.get(3) is None, "ids are never used twice"
 
 
-def test_it_travels_in_snapshots(roster: MemberRoster) -> None:
+def test_membership_is_included_in_snapshots(roster: MemberRoster) -> None:
     copy = MemberRoster.decode(roster.encode())
     assert copy.members() == roster.members()
     assert copy.removed == roster.removed
@@ -83,26 +83,26 @@ def test_ids_are_computed_not_drawn() -> None:
 
 def test_adding_and_removing_keep_a_majority_of_started_members() -> None:
     everybody = {1, 2, 3}
-    changes.check_add([member(1)], is_learner=False, answering=everybody)
-    changes.check_add([member(1), member(2, "")], is_learner=True, answering=everybody)
+    changes.check_add([member(1)], is_learner=False, reachable=everybody)
+    changes.check_add([member(1), member(2, "")], is_learner=True, reachable=everybody)
     with pytest.raises(EtcdError, match="not enough started members"):
-        changes.check_add([member(1), member(2, "")], is_learner=False, answering=everybody)
+        changes.check_add([member(1), member(2, "")], is_learner=False, reachable=everybody)
     changes.check_remove([member(1), member(2, "")], 2, everybody)
     changes.check_remove([member(1), member(2), member(3)], 3, everybody)
     with pytest.raises(EtcdError, match="not enough started members"):
         changes.check_remove([member(1), member(2, "")], 1, everybody)
 
 
-def test_adding_and_removing_keep_a_majority_of_members_that_answer() -> None:
+def test_membership_changes_keep_reachable_quorum() -> None:
     three, third_is_down = [member(1), member(2), member(3)], {1, 2}
     changes.check_remove(three, 3, third_is_down)
-    changes.check_add(three, is_learner=True, answering=third_is_down)
+    changes.check_add(three, is_learner=True, reachable=third_is_down)
     with pytest.raises(EtcdError, match=r"^UNAVAILABLE: etcdserver: unhealthy cluster$") as caught:
         changes.check_remove(three, 2, third_is_down)
     assert caught.value.code == 14
     with pytest.raises(EtcdError, match="unhealthy cluster"):
-        changes.check_add(three, is_learner=False, answering=third_is_down)
-    changes.check_add([*three, member(4), member(5)], is_learner=False, answering={1, 2, 3, 4})
+        changes.check_add(three, is_learner=False, reachable=third_is_down)
+    changes.check_add([*three, member(4), member(5)], is_learner=False, reachable={1, 2, 3, 4})
 
 
 @pytest.mark.parametrize(

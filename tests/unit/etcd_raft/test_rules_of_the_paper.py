@@ -15,7 +15,7 @@ def append(term: int, index: int, log_term: int, *entries: LogEntry, commit: int
     return Message(MessageType.APPEND, 1, 2, term, log_term, index, entries, commit)
 
 
-def test_figure_2_append_entries_1_an_older_term_is_refused() -> None:
+def test_figure_2_append_entries_1_rejects_older_term() -> None:
     node = founded(1, (1, 2, 3), hard_state=HardState(term=5, vote=0, commit=1))
     net = Network(node)
     node.step(append(4, 1, 1, LogEntry(2, 4, b"x")))
@@ -24,7 +24,7 @@ def test_figure_2_append_entries_1_an_older_term_is_refused() -> None:
     assert answer(net, MessageType.APPEND_RESPONSE).term == 5
 
 
-def test_figure_2_append_entries_2_what_does_not_fit_behind_the_previous_entry_is_refused() -> None:
+def test_figure_2_append_entries_2_rejects_log_mismatch() -> None:
     node = founded(1, (1, 2, 3))
     net = Network(node)
     node.step(append(2, 7, 2, LogEntry(8, 2, b"x")))
@@ -33,7 +33,7 @@ def test_figure_2_append_entries_2_what_does_not_fit_behind_the_previous_entry_i
     assert node.log.last_index == 1
 
 
-def test_figure_2_append_entries_3_and_4_a_conflicting_entry_goes_with_all_behind_it() -> None:
+def test_figure_2_append_entries_3_and_4_conflict_truncates_log() -> None:
     node = founded(1, (1, 2, 3), [LogEntry(2, 1, b"a"), LogEntry(3, 1, b"b"), LogEntry(4, 1, b"c")])
     net = Network(node)
     node.step(append(2, 2, 1, LogEntry(3, 2, b"B")))
@@ -78,7 +78,7 @@ def test_figure_2_all_servers_a_higher_term_makes_a_follower() -> None:
     assert net.nodes[1].term == 99
 
 
-def test_figure_2_candidates_an_append_of_their_term_ends_the_candidacy() -> None:
+def test_figure_2_candidate_steps_down_on_append() -> None:
     net = trio()
     net.isolate(1)
     net.nodes[1].campaign()
@@ -89,7 +89,7 @@ def test_figure_2_candidates_an_append_of_their_term_ends_the_candidacy() -> Non
     assert (node.role, node.leader) == (Role.FOLLOWER, 2)
 
 
-def test_figure_2_leaders_a_new_one_speaks_at_once() -> None:
+def test_figure_2_new_leader_sends_heartbeat() -> None:
     net = trio()
     net.elect(1)
     assert {m.to for m in net.sent if m.kind is MessageType.APPEND and m.sender == 1} == {2, 3}
@@ -111,7 +111,7 @@ def test_thesis_3_6_2_a_new_leader_commits_an_entry_of_its_own_term_first() -> N
     assert log.term(log.committed) == net.nodes[1].term
 
 
-def test_thesis_3_10_whoever_is_handed_the_lead_asks_for_votes_without_a_wait() -> None:
+def test_thesis_3_10_transfer_target_campaigns_immediately() -> None:
     net = trio()
     net.elect(1)
     term = net.nodes[1].term

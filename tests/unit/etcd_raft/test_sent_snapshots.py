@@ -13,14 +13,14 @@ from etcd_raft.raft.messages import Message, MessageType, SnapshotMeta
 from etcd_raft.wal.records import Identity
 from etcd_raft.wal.snapshots import SnapshotHeader
 from tests.manual_clock import ManualClock
-from tests.unit.etcd_raft.members import Crew
+from tests.unit.etcd_raft.members import MemberGroup
 from tests.unit.etcd_raft.network import Network, founded
 from tests.unit.etcd_raft.test_full_disk import no_room
 from tests.unit.etcd_raft.test_transport import CLUSTER, Pair
 from tests.waiting import until
 
 
-async def test_a_follower_without_room_is_not_sent_a_snapshot_with_each_heartbeat(
+async def test_snapshots_to_full_follower_back_off(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """The leader sends the next one when it has heard of the last."""
@@ -38,9 +38,9 @@ async def test_a_follower_without_room_is_not_sent_a_snapshot_with_each_heartbea
 
 
 @pytest.mark.parametrize("is_gone", [False, True])
-async def test_a_snapshot_that_cannot_be_read_is_written_anew(is_gone: bool) -> None:
+async def test_unreadable_snapshot_is_rewritten(is_gone: bool) -> None:
     """Also without new entries, for which the follower's vote may be needed."""
-    async with Crew(1) as crew, Pair() as pair:
+    async with MemberGroup(1) as crew, Pair() as pair:
         leader, disk = crew.leader, crew.disks[1]
         await leader.propose(b"state")
         await leader.write_snapshot()
@@ -120,7 +120,7 @@ def test_a_follower_that_makes_nothing_of_its_snapshot_does_not_keep_the_log_for
 
 
 async def test_a_file_stays_while_it_is_sent() -> None:
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         leader, slow = crew.leader, crew.follower().member_id
 
         async def write() -> SnapshotMeta:

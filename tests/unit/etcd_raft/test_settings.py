@@ -37,7 +37,7 @@ def test_the_defaults_are_etcds() -> None:
     assert found.request_seconds == 7.0
 
 
-def test_the_line_that_skiff_uses(tmp_path: Path) -> None:
+def test_flags_passed_by_skiff(tmp_path: Path) -> None:
     for name in ("server.crt", "server.key", "ca.crt", "peer.crt", "peer.key"):
         (tmp_path / name).write_text("x")
     found = settings.parse(
@@ -66,7 +66,7 @@ def test_the_line_that_skiff_uses(tmp_path: Path) -> None:
     assert [one.target for one in found.listen_client] == ["unix:///run/etcd.sock", "127.0.0.1:2379", "10.0.0.1:2379"]
 
 
-def test_an_authority_means_that_certificates_are_demanded(tmp_path: Path) -> None:
+def test_trusted_ca_requires_client_certificates(tmp_path: Path) -> None:
     flags = [f"--{flag}-file={tmp_path / 'any'}" for flag in ("cert", "key", "trusted-ca")]
     (tmp_path / "any").write_text("x")
     found = settings.parse(["--listen-client-urls=https://127.0.0.1:2379", *flags])
@@ -109,16 +109,16 @@ def test_an_authority_means_that_certificates_are_demanded(tmp_path: Path) -> No
         (["--peer-client-cert-auth", "--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=b"], "give one of them"),
     ],
 )
-def test_what_cannot_be_meant(arguments: list[str], sentence: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_flags(arguments: list[str], sentence: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         settings.parse(arguments)
     assert ended.value.code == 2
-    said = capsys.readouterr().err
-    assert sentence in said
-    assert len(said.strip().splitlines()) == 1
+    output = capsys.readouterr().err
+    assert sentence in output
+    assert len(output.strip().splitlines()) == 1
 
 
-def test_plaintext_beyond_the_host_must_be_asked_for() -> None:
+def test_remote_plaintext_requires_opt_in() -> None:
     found = settings.parse(["--listen-client-urls=http://0.0.0.0:2379", "--allow-plaintext"])
     assert found.listen_client[0].host == "0.0.0.0"
 
@@ -157,11 +157,11 @@ def test_keepalive_has_etcds_defaults_and_a_zero_means_grpcs() -> None:
 
 def test_retention_by_revisions_and_by_time() -> None:
     by_revision = Retention(CompactionSchedule(revisions=100))
-    assert [by_revision.look(r) for r in (50, 150, 1000)] == [0, 50, 900]
+    assert [by_revision.observe(r) for r in (50, 150, 1000)] == [0, 50, 900]
     hourly = CompactionSchedule(seconds=3600.0)
     assert hourly.period == 360.0
     by_time = Retention(hourly)
-    looks = [by_time.look(revision) for revision in range(100, 112)]
+    looks = [by_time.observe(revision) for revision in range(100, 112)]
     assert looks == [0] * 10 + [100, 101]
 
 
@@ -187,14 +187,14 @@ def test_flags_of_etcds_deployments_are_accepted() -> None:
     )
     assert found.verbosity == 4
     assert [str(address) for address in found.listen_metrics] == ["http://localhost:2378"]
-    assert (found.checks_at_start, found.corruption_check_seconds) == (True, 4 * 3600.0)
+    assert (found.initial_corrupt_check, found.corruption_check_seconds) == (True, 4 * 3600.0)
     assert (found.progress_notify_seconds, found.values["max-txn-ops"]) == (5.0, 10_000)
 
 
 def test_the_flags_that_kubeadm_gives_to_etcd_3_6() -> None:
     found = settings.parse(["--feature-gates=InitialCorruptCheck=true", "--watch-progress-notify-interval=5s"])
-    assert (found.checks_at_start, found.progress_notify_seconds) == (True, 5.0)
-    assert not settings.parse(["--feature-gates=InitialCorruptCheck=false,LeaseCheckpoint=true"]).checks_at_start
+    assert (found.initial_corrupt_check, found.progress_notify_seconds) == (True, 5.0)
+    assert not settings.parse(["--feature-gates=InitialCorruptCheck=false,LeaseCheckpoint=true"]).initial_corrupt_check
 
 
 def test_versions_and_ciphers_of_tls(tmp_path: Path) -> None:
@@ -215,28 +215,28 @@ def test_versions_and_ciphers_of_tls(tmp_path: Path) -> None:
 
 
 def test_names_that_certificates_must_have() -> None:
-    authority = pki.CertificateAuthority.create("ca")
-    pair = authority.issue("etcd-peer", usages=pki.Usage.SERVER, ips=["127.0.0.1"], dns=["*.etcd.example"])
+    ca = pki.CertificateAuthority.create("ca")
+    pair = ca.issue("etcd-peer", usages=pki.Usage.SERVER, ips=["127.0.0.1"], dns=["*.etcd.example"])
     der = ssl.PEM_cert_to_DER_cert(pair.certificate.decode())
-    assert CertificatePolicy().admits(None)
-    assert CertificatePolicy("etcd-peer").admits(der)
-    assert not CertificatePolicy("other").admits(der)
-    assert not CertificatePolicy("etcd-peer").admits(None)
-    assert CertificatePolicy(hosts=("x", "m1.etcd.example")).admits(der)
-    assert CertificatePolicy(hosts=("127.0.0.1",)).admits(der)
-    assert not CertificatePolicy(hosts=("etcd.example", "a.b.etcd.example")).admits(der)
+    assert CertificatePolicy().allows(None)
+    assert CertificatePolicy("etcd-peer").allows(der)
+    assert not CertificatePolicy("other").allows(der)
+    assert not CertificatePolicy("etcd-peer").allows(None)
+    assert CertificatePolicy(hosts=("x", "m1.etcd.example")).allows(der)
+    assert CertificatePolicy(hosts=("127.0.0.1",)).allows(der)
+    assert not CertificatePolicy(hosts=("etcd.example", "a.b.etcd.example")).allows(der)
 
 
 def test_a_revoked_certificate_is_turned_away(tmp_path: Path) -> None:
-    authority, file = pki.CertificateAuthority.create("ca"), tmp_path / "list.crl"
-    good, bad = authority.issue("m").certificate, authority.issue("m").certificate
+    ca, file = pki.CertificateAuthority.create("ca"), tmp_path / "list.crl"
+    good, bad = ca.issue("m").certificate, ca.issue("m").certificate
     file.write_bytes(revocation_list(bad).public_bytes(Encoding.PEM))
-    admission = settings.parse([f"--client-crl-file={file}"]).client_admission
+    admission = settings.parse([f"--client-crl-file={file}"]).client_cert_policy
 
     def is_admitted(certificate: bytes) -> bool:
-        return admission.admits(ssl.PEM_cert_to_DER_cert(certificate.decode()))
+        return admission.allows(ssl.PEM_cert_to_DER_cert(certificate.decode()))
 
-    assert (is_admitted(good), is_admitted(bad), admission.admits(None)) == (True, False, True)
+    assert (is_admitted(good), is_admitted(bad), admission.allows(None)) == (True, False, True)
     file.write_bytes(revocation_list(good, bad).public_bytes(Encoding.DER))
     assert (is_admitted(good), is_admitted(bad)) == (False, False)
     file.write_bytes(b"half a list")
@@ -245,6 +245,6 @@ def test_a_revoked_certificate_is_turned_away(tmp_path: Path) -> None:
     assert not is_admitted(good)
 
 
-def test_writes_are_on_the_disk_before_they_are_answered_unless_tests_want_otherwise() -> None:
-    assert settings.parse([]).syncs
-    assert not settings.parse(["--unsafe-no-fsync"]).syncs
+def test_fsync_is_on_by_default() -> None:
+    assert settings.parse([]).fsync
+    assert not settings.parse(["--unsafe-no-fsync"]).fsync

@@ -12,13 +12,13 @@ import pytest
 from etcd_raft.interfaces import EtcdError
 from etcd_raft.member.node import RaftNode
 from etcd_raft.raft.messages import Message, MessageType
-from tests.unit.etcd_raft.members import Crew
+from tests.unit.etcd_raft.members import MemberGroup
 
 
-async def test_a_read_is_served_by_an_answer_that_comes_after_the_round_was_repeated(
+async def test_late_confirmation_serves_read(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         follower, carry, late = crew.follower(), crew.wires.carry, list[Message]()
 
         def hold_answers(messages: Iterable[Message]) -> None:
@@ -44,8 +44,8 @@ async def test_a_read_is_served_by_an_answer_that_comes_after_the_round_was_repe
         await asyncio.gather(first, second)
 
 
-async def test_an_answer_for_an_earlier_run_of_a_member_serves_no_read() -> None:
-    async with Crew(3) as crew:
+async def test_confirmation_from_previous_run_serves_no_read() -> None:
+    async with MemberGroup(3) as crew:
         follower, leader = crew.follower(), crew.leader
         crew.wires.cut = {leader.member_id}
         read = asyncio.ensure_future(follower.read_index())
@@ -60,7 +60,7 @@ async def test_an_answer_for_an_earlier_run_of_a_member_serves_no_read() -> None
 
 
 @contextmanager
-def stalled_disk(crew: Crew, node: RaftNode) -> Iterator[None]:
+def stalled_disk(crew: MemberGroup, node: RaftNode) -> Iterator[None]:
     """The member's next write of its log, on the thread for slow disks, does not end before this block."""
     may_go_on, is_busy = threading.Event(), crew._is_busy
 
@@ -68,7 +68,7 @@ def stalled_disk(crew: Crew, node: RaftNode) -> Iterator[None]:
         assert may_go_on.wait(60)
 
     for in_loop in (True, False):
-        node._disk.pace.took(100.0, in_loop)
+        node._wal_writer.latency.observe(100.0, in_loop)
     crew.disks[node.member_id].before = stall
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(crew, "_is_busy", lambda other: other is not node and is_busy(other))
@@ -79,7 +79,7 @@ def stalled_disk(crew: Crew, node: RaftNode) -> Iterator[None]:
 
 
 async def test_writes_through_a_follower_outlast_a_slow_sync_of_the_leader() -> None:
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         leader, follower = crew.leader, crew.follower()
         with stalled_disk(crew, leader):
             own = asyncio.ensure_future(leader.propose(b"own"))
@@ -93,7 +93,7 @@ async def test_writes_through_a_follower_outlast_a_slow_sync_of_the_leader() -> 
 
 async def test_a_leader_whose_disk_hangs_hands_the_lead_over() -> None:
     """Its heartbeats do not wait for the disk, so the others would never elect another one."""
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         hanging, follower = crew.leader, crew.follower()
         with stalled_disk(crew, hanging):
             own = asyncio.ensure_future(hanging.propose(b"own"))
@@ -112,14 +112,14 @@ async def test_a_leader_whose_disk_hangs_hands_the_lead_over() -> None:
 
 async def test_a_learner_that_is_behind_gets_no_vote_during_an_election() -> None:
     """Only a leader knows how far it has come."""
-    async with Crew(3) as crew:
+    async with MemberGroup(3) as crew:
         follower = crew.follower()
         learner = await crew.leader.add_member(["http://m9:1"], is_learner=True)
         await crew.settle()
         follower.peer_unreachable(follower.leader_id)
         assert follower.leader_id == 0
-        asked = asyncio.ensure_future(follower.promote_member(learner.id))
+        requested = asyncio.ensure_future(follower.promote_member(learner.id))
         await crew.pass_time(3.0)
         assert [member.id for member in crew.leader.members() if member.is_learner] == [learner.id]
         with pytest.raises(EtcdError, match="no leader"):
-            await asked
+            await requested

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from etcd_raft.member.snapshotting import LEAD, SnapshotPolicy, Snapshotter
+from etcd_raft.member.snapshotting import MIN_SPEED_FACTOR, SnapshotPolicy, Snapshotter
 from tests.manual_clock import ManualClock
-from tests.unit.etcd_raft.members import Crew
+from tests.unit.etcd_raft.members import MemberGroup
 
 SLICES, SLICE_BYTES, BURST = 20, 1000, 5
 
@@ -26,12 +26,12 @@ class Rests(ManualClock):
 
 
 @pytest.fixture
-async def crew() -> AsyncIterator[Crew]:
-    async with Crew(1) as one:
+async def crew() -> AsyncIterator[MemberGroup]:
+    async with MemberGroup(1) as one:
         yield one
 
 
-def beside_writes(crew: Crew, logged: int, rests: Rests) -> Snapshotter:
+def beside_writes(crew: MemberGroup, logged: int, rests: Rests) -> Snapshotter:
     """The log grows by so many bytes during each slice."""
     replica = crew.leader._replica
 
@@ -41,17 +41,17 @@ def beside_writes(crew: Crew, logged: int, rests: Rests) -> Snapshotter:
             yield bytes(SLICE_BYTES)
 
     crew.machines[1].snapshot = slices  # type: ignore[method-assign]
-    return Snapshotter(replica, SnapshotPolicy(burst_bytes=BURST * SLICE_BYTES), crew.leader._disk, rests)
+    return Snapshotter(replica, SnapshotPolicy(burst_bytes=BURST * SLICE_BYTES), crew.leader._wal_writer, rests)
 
 
-@pytest.mark.parametrize(("logged", "count"), [(0, 0), (1, SLICES - BURST), (SLICE_BYTES // LEAD, 0)])
-async def test_it_rests_while_clients_write_but_stays_ahead_of_the_log(crew: Crew, logged: int, count: int) -> None:
+@pytest.mark.parametrize(("logged", "count"), [(0, 0), (1, SLICES - BURST), (SLICE_BYTES // MIN_SPEED_FACTOR, 0)])
+async def test_snapshot_is_throttled_but_outpaces_log(crew: MemberGroup, logged: int, count: int) -> None:
     assert await beside_writes(crew, logged, rests := Rests()).write() == ""
     assert rests.count == count
 
 
 @pytest.mark.parametrize("reason", ["a client waits", "a follower waits", "the leader sent a newer one"])
-async def test_it_stops_resting(crew: Crew, reason: str) -> None:
+async def test_snapshot_throttling_stops(crew: MemberGroup, reason: str) -> None:
     replica, snapshotter = crew.leader._replica, beside_writes(crew, 1, rests := Rests())
     writing = asyncio.ensure_future(snapshotter.write())
     async with asyncio.timeout(60):
@@ -59,14 +59,14 @@ async def test_it_stops_resting(crew: Crew, reason: str) -> None:
     if reason == "a client waits":
         await snapshotter.write(is_awaited=True)
     elif reason == "a follower waits":
-        replica.raw.wants_snapshot = True
+        replica.raft.wants_snapshot = True
     else:
         replica.snapshot_index = replica.applied_index + 1
     assert await writing == ""
     assert rests.count == 1
 
 
-async def test_it_rests_again_after_a_defragmentation(crew: Crew) -> None:
+async def test_throttling_resumes_after_defragment(crew: MemberGroup) -> None:
     snapshotter = beside_writes(crew, 1, rests := Rests())
     await snapshotter.write(is_awaited=True)
     assert rests.count == 0

@@ -74,7 +74,7 @@ def test_an_unmarked_snapshot_does_not_count() -> None:
     assert Storage(disk, "/data", 4096).open().snapshot is None
 
 
-def test_old_segments_go_but_two_snapshots_stay() -> None:
+def test_purge_keeps_two_snapshots() -> None:
     disk = SimulatedDisk()
     storage = filled(disk, 300)
     for index in (100, 200, 300):
@@ -117,7 +117,7 @@ def test_snapshots_that_were_received_and_not_installed_push_out_none_that_count
     assert len(disk.list("/data/member/snap")) == 2, "they have gone"
 
 
-def test_a_damaged_snapshot_is_passed_over_for_the_one_before() -> None:
+def test_corrupt_snapshot_falls_back_to_previous() -> None:
     disk = SimulatedDisk()
     storage = filled(disk, 300)
     for index in (100, 200, 300):
@@ -142,7 +142,7 @@ def test_a_start_reads_no_segment_that_the_newest_snapshot_replaces() -> None:
     assert len(disk.list("/data/member/snap")) == 2, "the older one stays, in case the newest gets damaged"
 
 
-def test_a_received_snapshot_replaces_what_another_leader_has_written_behind_it() -> None:
+def test_received_snapshot_replaces_conflicting_entries() -> None:
     disk = SimulatedDisk()
     storage = filled(disk, 300)
     index = int(disk.list("/data/member/wal")[-1][17:33], 16) - 1  # the last segment begins with the next entry
@@ -152,7 +152,7 @@ def test_a_received_snapshot_replaces_what_another_leader_has_written_behind_it(
     assert Storage(disk, "/data", 4096).open().entries == ()
 
 
-def test_when_both_snapshots_are_damaged_the_member_says_so() -> None:
+def test_two_corrupt_snapshots_are_reported() -> None:
     disk = SimulatedDisk()
     storage = filled(disk, 300)
     for index in (100, 200, 300):
@@ -163,7 +163,7 @@ def test_when_both_snapshots_are_damaged_the_member_says_so() -> None:
         Storage(disk, "/data", 4096).open()
 
 
-def test_a_crash_during_bootstrap_is_made_good() -> None:
+def test_recovers_from_bootstrap_crash() -> None:
     """The log exists, but its first members were never written: it must be possible to create it again."""
     disk = SimulatedDisk()
     storage = Storage(disk, "/data", 4096)

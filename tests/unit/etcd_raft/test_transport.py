@@ -10,7 +10,7 @@ import pytest
 
 from component_base.clock import SystemClock
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import GrpcServer
+from component_base.http2.server import GrpcServer
 from component_base.rpc import RpcError, RpcService
 from etcd_raft.interfaces import Member
 from etcd_raft.raft.membership import Configuration
@@ -66,14 +66,14 @@ class FakeNode:
     def snapshot_unreadable(self) -> None:
         pass
 
-    def removed_elsewhere(self) -> None:
+    def on_removal_reported(self) -> None:
         self.was_removed = True
 
     @property
     def peer_urls(self) -> Sequence[str]:
         return (f"http://m{self.member_id}:1",)
 
-    def meet(self, member: int, urls: Sequence[str]) -> None:
+    def add_unknown_peer(self, member: int, urls: Sequence[str]) -> None:
         self.met[member] = tuple(urls)
 
 
@@ -120,7 +120,7 @@ class Pair:
         self.back = PeerTransport(CLUSTER, 2, None, self.to_files, SystemClock())
         self.receiving = PeerThread(self.back)
         if self.has_threads:
-            self.transport.before_peers = lambda: self.sending.start(GrpcServer([]), [])
+            self.transport.on_first_peer = lambda: self.sending.start(GrpcServer([]), [])
             self.receiving.start(self.host, services)
             await asyncio.sleep(0)  # the first host stops
 
@@ -175,14 +175,14 @@ async def test_messages_arrive_whole_and_in_order() -> None:
         await until(lambda: pair.transport.is_connected(2))
 
 
-async def test_who_connects_says_where_it_is_reached_before_it_has_anything_else_to_say() -> None:
+async def test_peer_announces_address_on_connect() -> None:
     async with Pair() as pair:
         await until(lambda: pair.receiver.met)
         assert pair.receiver.met == {1: ("http://m1:1",)}
         assert not pair.receiver.received
 
 
-async def test_a_removed_member_that_has_nothing_to_say_learns_of_it() -> None:
+async def test_idle_member_learns_of_removal() -> None:
     """A learner never opens a connection first."""
     async with Pair() as pair:
         pair.receiver.removed.add(1)
@@ -192,10 +192,10 @@ async def test_a_removed_member_that_has_nothing_to_say_learns_of_it() -> None:
 async def test_a_peer_that_comes_back_is_reached_again() -> None:
     async with Pair() as pair:
         pair.transport.send([heartbeat(1)])
-        await until(lambda: pair.receiver.received and pair.transport.is_reached(2))
+        await until(lambda: pair.receiver.received and pair.transport.is_reachable(2))
         await pair.stop_listening()
         await until(lambda: pair.sender.unreachable)
-        assert not pair.transport.is_reached(2)
+        assert not pair.transport.is_reachable(2)
         await pair.listen()
         count = len(pair.receiver.received)
 
@@ -206,14 +206,14 @@ async def test_a_peer_that_comes_back_is_reached_again() -> None:
         await until(again)
 
 
-async def test_members_of_another_cluster_are_refused() -> None:
+async def test_other_cluster_is_rejected() -> None:
     async with Pair(cluster_of_receiver=99) as pair:
         pair.transport.send([heartbeat(1)])
         await until(lambda: pair.sender.unreachable)
         assert pair.receiver.received == []
 
 
-async def test_a_removed_member_is_told() -> None:
+async def test_removed_member_is_notified() -> None:
     async with Pair() as pair:
         pair.receiver.removed.add(1)
         pair.transport.send([heartbeat(1)])
@@ -221,7 +221,7 @@ async def test_a_removed_member_is_told() -> None:
         assert pair.receiver.received == []
 
 
-async def test_a_snapshot_travels_beside_the_stream() -> None:
+async def test_snapshot_is_sent_separately_from_stream() -> None:
     async with Pair() as pair:
         meta = SnapshotMeta(50, 3, Configuration(frozenset({1, 2})))
         writer = pair.from_files.store.create(SnapshotHeader(Identity(CLUSTER, 1), meta, b"roster"))
@@ -292,12 +292,12 @@ async def test_promotions_reach_the_leader() -> None:
         assert pair.receiver.promoted == [0xABC]
 
 
-async def test_the_kernel_is_asked_about_a_host_while_a_receipt_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_missing_receipt_triggers_tcp_liveness_check(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcd_raft.transport.receiving.RECEIPT_SECONDS", float("inf"))
     async with Pair(silence=600.0) as pair:
         monkeypatch.setattr(
             "etcd_raft.transport.outgoing.is_peer_unreachable", lambda one: one.getpeername()[1] == pair.port
         )
-        await until(lambda: pair.transport.is_reached(2))
-        await until(lambda: pair.transport.is_lost(2))
-        assert not pair.transport.is_reached(2)
+        await until(lambda: pair.transport.is_reachable(2))
+        await until(lambda: pair.transport.is_host_down(2))
+        assert not pair.transport.is_reachable(2)

@@ -18,7 +18,7 @@ from component_base.rng import seeded
 from etcd_raft.raft.messages import EntryKind, HardState, LogEntry, SnapshotMeta
 from etcd_raft.wal import records
 from etcd_raft.wal.filesystem import DiskFileSystem
-from etcd_raft.wal.log import AHEAD_BYTES, READ_BYTES, WriteAheadLog
+from etcd_raft.wal.log import READ_BYTES, ZERO_FILL_BYTES, WriteAheadLog
 from etcd_raft.wal.records import CorruptionError, Identity, SnapshotMarker
 from etcd_raft.wal.snapshots import SnapshotHeader, SnapshotStore
 from tests.sim.disk import SimulatedDisk
@@ -42,7 +42,7 @@ def new_log(disk: SimulatedDisk, segment_bytes: int = 4096) -> WriteAheadLog:
     return WriteAheadLog.create(disk, "/wal", ME, segment_bytes)
 
 
-def test_what_was_appended_comes_back() -> None:
+def test_append_round_trip() -> None:
     disk = SimulatedDisk()
     log = new_log(disk)
     log.append(HardState(1, 2, 0), [entry(1), LogEntry(2, 1, b"m", EntryKind.MEMBERSHIP)])
@@ -52,7 +52,7 @@ def test_what_was_appended_comes_back() -> None:
     assert found.identity == ME
     assert found.hard_state == HardState(2, 0, 3)
     assert found.entries == (entry(1), LogEntry(2, 1, b"m", EntryKind.MEMBERSHIP), entry(3))
-    assert found.cut_bytes == 0
+    assert found.torn_bytes == 0
 
 
 def test_later_entries_replace_earlier_ones() -> None:
@@ -77,7 +77,7 @@ def test_few_appends_write_to_blocks_that_were_never_written() -> None:
     disk = SimulatedDisk()
     log = new_log(disk, 1 << 20)
     (inode,) = disk.names.values()
-    new, reached = 0, AHEAD_BYTES
+    new, reached = 0, ZERO_FILL_BYTES
     write = inode.write
 
     def counted(offset: int, data: bytes) -> None:
@@ -156,7 +156,7 @@ def test_a_torn_tail_is_cut_and_written_over(cut: int) -> None:
 
 
 @pytest.mark.parametrize("victim", [0, 1])
-def test_damage_before_an_intact_frame_is_refused(victim: int) -> None:
+def test_mid_log_corruption_is_rejected(victim: int) -> None:
     disk = SimulatedDisk()
     log = new_log(disk)
     starts = []
@@ -165,12 +165,12 @@ def test_damage_before_an_intact_frame_is_refused(victim: int) -> None:
         log.append(None, [entry(n, data=b"payload")])
     name = "/wal/" + disk.list("/wal")[0]
     disk.names[name].now[starts[victim] + 30] ^= 0x40
-    said = rf"offset {starts[victim]}: checksum mismatch in data that was durable .*offset {starts[victim + 1]}\)"
-    with pytest.raises(CorruptionError, match=said):
+    output = rf"offset {starts[victim]}: checksum mismatch in data that was durable .*offset {starts[victim + 1]}\)"
+    with pytest.raises(CorruptionError, match=output):
         WriteAheadLog.open(disk, "/wal", 4096)
 
 
-def test_damage_in_an_older_segment_and_a_missing_segment_are_refused() -> None:
+def test_corrupt_or_missing_old_segment_is_rejected() -> None:
     disk = SimulatedDisk()
     log = new_log(disk, 512)
     for n in range(1, 30):
@@ -187,7 +187,7 @@ def test_damage_in_an_older_segment_and_a_missing_segment_are_refused() -> None:
         WriteAheadLog.open(disk, "/wal", 512)
 
 
-def test_a_failed_disk_ends_the_log() -> None:
+def test_disk_failure_closes_wal() -> None:
     disk = SimulatedDisk()
     log = new_log(disk)
 
@@ -205,7 +205,7 @@ def test_a_failed_disk_ends_the_log() -> None:
 
 @settings(max_examples=150, deadline=None)
 @given(seed=st.integers(0, 1 << 32), appends=st.lists(st.integers(0, 1500), min_size=1, max_size=12))
-def test_whatever_a_crash_keeps_the_acknowledged_comes_back(seed: int, appends: list[int]) -> None:
+def test_acknowledged_entries_survive_any_crash(seed: int, appends: list[int]) -> None:
     """Crashes during a random change; everything for which `append` had returned must exist afterwards."""
     rng, disk = seeded(seed), SimulatedDisk()
     log = new_log(disk, 1024)
@@ -228,7 +228,7 @@ def test_whatever_a_crash_keeps_the_acknowledged_comes_back(seed: int, appends: 
     log, found = WriteAheadLog.open(disk, "/wal", 1024)
     expected = [entry(i, data=bytes([i]) * s) for i, s in enumerate(appends, 1)]
     assert len(found.entries) >= acknowledged
-    bare = [one for one in found.entries if one.index <= found.bare]
+    bare = [one for one in found.entries if one.index <= found.last_stub_index]
     assert [*log.reread(bare), *found.entries[len(bare) :]] == expected[: len(found.entries)]
     log.append(HardState(9, 0, 0), [entry(len(found.entries) + 1, 9)])
     assert WriteAheadLog.open(disk, "/wal", 1024)[1].entries[-1].term == 9
@@ -255,15 +255,15 @@ def test_on_a_real_disk(tmp_path: os.PathLike[str]) -> None:
     assert WriteAheadLog.open(DiskFileSystem(), directory, 8192)[1].entries[-1].index == 199
 
 
-def test_without_syncs_nobody_waits_for_the_disk(tmp_path: os.PathLike[str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_disabled_fsync_does_not_wait_for_disk(tmp_path: os.PathLike[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "fdatasync", None)
-    log = WriteAheadLog.create(DiskFileSystem(syncs=False), os.path.join(tmp_path, "wal"), ME, 8192)
+    log = WriteAheadLog.create(DiskFileSystem(fsync=False), os.path.join(tmp_path, "wal"), ME, 8192)
     log.append(HardState(1, 0, 1), [entry(1)])
     log.close()
-    assert len(WriteAheadLog.open(DiskFileSystem(syncs=False), os.path.join(tmp_path, "wal"), 8192)[1].entries) == 1
+    assert len(WriteAheadLog.open(DiskFileSystem(fsync=False), os.path.join(tmp_path, "wal"), 8192)[1].entries) == 1
 
 
-def test_a_file_closed_twice_closes_nobody_elses(tmp_path: os.PathLike[str]) -> None:
+def test_double_close_does_not_close_reused_fd(tmp_path: os.PathLike[str]) -> None:
     """The second file gets the number of the first."""
     disk = DiskFileSystem()
     first = disk.create(os.path.join(tmp_path, "first"))
@@ -288,7 +288,7 @@ def test_a_finished_snapshot_cannot_be_given_up(tmp_path: os.PathLike[str]) -> N
 
 
 @pytest.mark.parametrize("killed_at", ["sync", "sync_directory"])
-def test_what_a_start_has_found_survives_a_power_cut(killed_at: str) -> None:
+def test_recovered_entries_survive_power_loss(killed_at: str) -> None:
     """A killed process leaves its last change in the kernel's cache. The next one tells the leader that it has it."""
 
     def kill(kind: str) -> None:
@@ -310,7 +310,7 @@ def test_what_a_start_has_found_survives_a_power_cut(killed_at: str) -> None:
         assert len(WriteAheadLog.open(disk, "/wal", 1024)[1].entries) == 2
 
 
-def test_who_removes_a_file_does_not_wait_until_it_is_freed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_file_removal_does_not_block(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     closed: Future[tuple[int, int]] = Future()
 
     def close(descriptor: int, really: Callable[[int], None] = os.close) -> None:

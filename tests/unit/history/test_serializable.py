@@ -12,7 +12,7 @@ from hypothesis import given, settings
 
 from skiff_pb.etcd import rpc_pb2
 from tests.history.model import Model
-from tests.history.operations import Change, Chronicle, Operation, Violation
+from tests.history.operations import Change, CommitLog, Operation, Violation
 from tests.history.serializable import check
 
 
@@ -34,8 +34,8 @@ def _header(revision: int) -> rpc_pb2.ResponseHeader:
     return rpc_pb2.ResponseHeader(revision=revision)
 
 
-def told(*changes: Sequence[Change] | Change) -> Chronicle:
-    chronicle = Chronicle()
+def told(*changes: Sequence[Change] | Change) -> CommitLog:
+    chronicle = CommitLog()
     for number, change in enumerate(changes, start=2):
         chronicle.tell("m", number, [change] if isinstance(change, Change) else change)
     return chronicle
@@ -44,7 +44,7 @@ def told(*changes: Sequence[Change] | Change) -> Chronicle:
 A1, A2 = Change(b"a", b"1"), Change(b"a", b"2")
 
 
-def test_writes_and_reads_in_their_order_are_right() -> None:
+def test_sequential_history_is_valid() -> None:
     check(
         [
             put(b"a", b"1", 0, 1, 2),
@@ -57,7 +57,7 @@ def test_writes_and_reads_in_their_order_are_right() -> None:
     )
 
 
-def test_a_write_whose_answer_was_lost_may_have_happened_or_not() -> None:
+def test_unacknowledged_write_has_either_outcome() -> None:
     check([put(b"a", b"1", 0, None), put(b"b", b"x", 0, None)], told(A1))
 
 
@@ -88,12 +88,12 @@ def test_a_write_whose_answer_was_lost_may_have_happened_or_not() -> None:
         "without its lease",
     ],
 )
-def test_wrong_histories_are_refused(operations: list[Operation], chronicle: Chronicle, complaint: str) -> None:
+def test_invalid_histories_are_rejected(operations: list[Operation], chronicle: CommitLog, complaint: str) -> None:
     with pytest.raises(Violation, match=complaint):
         check(operations, chronicle)
 
 
-def test_a_transaction_that_took_the_wrong_branch_is_refused() -> None:
+def test_wrong_transaction_branch_is_rejected() -> None:
     compare = rpc_pb2.Compare(key=b"a", target=rpc_pb2.Compare.VERSION, version=0)
     success = [rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"a", value=b"2"))]
     request = rpc_pb2.TxnRequest(compare=[compare], success=success)
@@ -103,7 +103,7 @@ def test_a_transaction_that_took_the_wrong_branch_is_refused() -> None:
         check([put(b"a", b"1", 0, 1, 2), Operation("c", request, 2, 3, response)], told(A1, A2))
 
 
-def test_the_end_of_a_lease_takes_all_its_keys_and_needs_a_reason() -> None:
+def test_lease_expiry_deletes_all_keys_and_needs_cause() -> None:
     first, second, gone = Change(b"a", b"1", 7), Change(b"b", b"1", 7), [Change(b"a", None), Change(b"b", None)]
     puts = [put(b"a", b"1", 0, 1, 2, lease=7), put(b"b", b"1", 2, 3, 3, lease=7)]
     check(puts, told(first, second, gone))
@@ -113,7 +113,7 @@ def test_the_end_of_a_lease_takes_all_its_keys_and_needs_a_reason() -> None:
         check(puts, told(first, second, gone), lambda revision, lease: f"lease {lease} too early")
 
 
-def test_members_have_to_tell_the_same_story() -> None:
+def test_members_must_report_same_history() -> None:
     chronicle = told(A1)
     with pytest.raises(Violation, match="m2 has another revision 2"):
         chronicle.tell("m2", 2, [A2])
@@ -124,7 +124,7 @@ def test_members_have_to_tell_the_same_story() -> None:
 # The reference: is there an order of the operations that respects real time and gives these answers?
 
 
-def some_order_explains(operations: Sequence[Operation], chronicle: Chronicle) -> bool:
+def some_order_explains(operations: Sequence[Operation], chronicle: CommitLog) -> bool:
     known = [o for o in operations if o.response is not None]
     unknown = [o for o in operations if o.response is None]
     return any(
@@ -135,7 +135,7 @@ def some_order_explains(operations: Sequence[Operation], chronicle: Chronicle) -
     )
 
 
-def _explains(order: Sequence[Operation], chronicle: Chronicle) -> bool:
+def _explains(order: Sequence[Operation], chronicle: CommitLog) -> bool:
     for earlier, later in itertools.combinations(order, 2):
         if later.end is not None and later.end < earlier.start:
             return False
@@ -161,9 +161,9 @@ def _same(response: Any, expected: Any) -> bool:
 
 
 @st.composite
-def histories(draw: st.DrawFn) -> tuple[list[Operation], Chronicle]:
+def histories(draw: st.DrawFn) -> tuple[list[Operation], CommitLog]:
     """A few operations executed in some order; some have wrong times or wrong answers."""
-    model, chronicle, operations = Model(), Chronicle(), []
+    model, chronicle, operations = Model(), CommitLog(), []
     for number in range(draw(st.integers(1, 4))):
         request: Any
         if draw(st.booleans()):
@@ -187,7 +187,7 @@ def histories(draw: st.DrawFn) -> tuple[list[Operation], Chronicle]:
 
 @settings(max_examples=300, deadline=None)
 @given(histories())
-def test_the_checker_agrees_with_a_search_through_all_orders(history: tuple[list[Operation], Chronicle]) -> None:
+def test_the_checker_agrees_with_a_search_through_all_orders(history: tuple[list[Operation], CommitLog]) -> None:
     operations, chronicle = history
     try:
         check(operations, chronicle)

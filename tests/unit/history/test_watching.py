@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from skiff_pb.etcd import rpc_pb2
-from tests.history.operations import Change, Chronicle, Violation, WatchRecord
+from tests.history.operations import Change, CommitLog, Violation, WatchRecord
 from tests.history.watching import check
 
 A, B, C = Change(b"a", b"1"), Change(b"b", b"1"), Change(b"c", b"1")
@@ -14,8 +14,8 @@ STORY = [[A], [B, C], [Change(b"a", b"2")], [Change(b"a", None)]]
 
 
 @pytest.fixture
-def chronicle() -> Chronicle:
-    found = Chronicle()
+def chronicle() -> CommitLog:
+    found = CommitLog()
     for number, changes in enumerate(STORY, start=2):
         found.tell("m", number, changes)
     return found
@@ -63,7 +63,7 @@ E2, E3B, E3C, E4, E5 = (2, A), (3, B), (3, C), (4, STORY[2][0]), (5, STORY[3][0]
     ],
     ids=["all", "notice", "from now on", "fragments", "future", "compacted", "broken off"],
 )
-def test_right_streams_are_accepted(right: WatchRecord, chronicle: Chronicle) -> None:
+def test_valid_streams_are_accepted(right: WatchRecord, chronicle: CommitLog) -> None:
     check([right], chronicle, [4])
 
 
@@ -90,12 +90,12 @@ def test_right_streams_are_accepted(right: WatchRecord, chronicle: Chronicle) ->
         ("bookmarkable", record(created(), events(E2, revision=1))),
     ],
 )
-def test_each_broken_promise_is_noticed(promise: str, wrong: WatchRecord, chronicle: Chronicle) -> None:
+def test_each_broken_promise_is_noticed(promise: str, wrong: WatchRecord, chronicle: CommitLog) -> None:
     with pytest.raises(Violation, match=f"not {promise}"):
         check([wrong], chronicle, [4])
 
 
-def test_previous_values_are_those_before_the_event(chronicle: Chronicle) -> None:
+def test_previous_values_are_those_before_the_event(chronicle: CommitLog) -> None:
     response = events(E4)
     response.events[0].prev_kv.CopyFrom(
         rpc_pb2.KeyValue(key=b"a", value=b"1", create_revision=2, mod_revision=2, version=1)

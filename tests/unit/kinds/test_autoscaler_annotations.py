@@ -46,7 +46,7 @@ def test_an_autoscaler_with_a_rule_for_growing_alone_may_still_shrink() -> None:
         ("conditions", [{"type": "AbleToScale", "status": True}]),
     ],
 )
-def test_what_clients_could_not_decode_is_not_stored(name: str, value: Any) -> None:
+def test_undecodable_annotation_is_not_stored(name: str, value: Any) -> None:
     """Their lists of all autoscalers would fail."""
     assert stored(sent(name, value)) == stored(sent("metrics", []))
 
@@ -59,7 +59,7 @@ def test_what_clients_could_not_decode_is_not_stored(name: str, value: Any) -> N
         ("metrics", [{"type": "Resource"}], "spec.metrics[0].resource"),
     ],
 )
-def test_what_is_incomplete_is_refused(name: str, value: Any, path: str) -> None:
+def test_incomplete_annotation_is_rejected(name: str, value: Any, path: str) -> None:
     assert [one.path for one in validation.validate_create(V1, sent(name, value))] == [path]
 
 

@@ -154,7 +154,7 @@ def test_events_change_names_only() -> None:
     assert EVENTS.convert(new, EVENTS.storage_api_version) == event
 
 
-def test_what_is_empty_in_old_events_is_absent_in_new_ones() -> None:
+def test_empty_event_fields_are_omitted_on_conversion() -> None:
     event = {"apiVersion": "v1", "kind": "Event", "reportingComponent": "", "reportingInstance": "", "reason": "Pulled"}
     new = {"apiVersion": "events.k8s.io/v1", "kind": "Event", "reason": "Pulled"}
     assert EVENTS.convert(event, EVENTS.api_version) == new

@@ -60,11 +60,11 @@ def test_local_time_across_the_change_to_summer_time() -> None:
         ("@nonsense", "unrecognized descriptor: @nonsense"),
     ],
 )
-def test_refusals(schedule: str, words: str) -> None:
+def test_invalid_schedules(schedule: str, words: str) -> None:
     with pytest.raises(ValueError) as refused:
         cron.parse(schedule)
     assert str(refused.value) == words
 
 
-def test_time_ends_with_the_year_9999() -> None:
+def test_schedule_stops_at_year_9999() -> None:
     assert cron.parse("* * * * *").next(253_402_300_799.0) is None

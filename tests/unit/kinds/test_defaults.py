@@ -46,9 +46,9 @@ def test_a_bare_pod() -> None:
     }
 
 
-def test_no_pod_ends_before_it_is_asked_to() -> None:
-    for asked, kept in ((-5, 1), (0, 0)):
-        body = {"spec": {"containers": [], "terminationGracePeriodSeconds": asked}}
+def test_grace_period_is_never_negative() -> None:
+    for requested, kept in ((-5, 1), (0, 0)):
+        body = {"spec": {"containers": [], "terminationGracePeriodSeconds": requested}}
         assert completed("v1", "pods", body)["spec"]["terminationGracePeriodSeconds"] == kept
 
 
@@ -67,7 +67,7 @@ def test_no_pod_ends_before_it_is_asked_to() -> None:
         ("a" * 256, "IfNotPresent"),
     ],
 )
-def test_images_which_may_move_are_always_pulled(image: str, policy: str) -> None:
+def test_mutable_tags_default_to_pull_always(image: str, policy: str) -> None:
     spec = completed("v1", "pods", {"spec": {"containers": [{"name": "c", "image": image}]}})["spec"]
     assert spec["containers"][0]["imagePullPolicy"] == policy
 
@@ -343,7 +343,7 @@ def test_a_webhook() -> None:
     }
 
 
-def test_a_definition_gets_the_names_which_follow_from_its_kind() -> None:
+def test_crd_names_default_from_kind() -> None:
     version, plural = "apiextensions.k8s.io/v1", "customresourcedefinitions"
     names = {"plural": "widgets", "kind": "Widget"}
     spec = completed(version, plural, {"spec": {"names": names, "versions": []}})["spec"]

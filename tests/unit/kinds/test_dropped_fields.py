@@ -8,7 +8,7 @@ import pytest
 from apimachinery.schema import definitions
 from kinds import write_strategy
 
-DROPPED = orjson.loads(definitions.data("dropped.json"))
+DROPPED = orjson.loads(definitions.read_data_file("dropped.json"))
 
 
 def nested(names: list[str], value: Any) -> Any:
@@ -18,8 +18,8 @@ def nested(names: list[str], value: Any) -> Any:
 
 
 @pytest.mark.parametrize("kind", DROPPED)
-def test_it_goes_and_its_neighbour_stays(kind: str) -> None:
+def test_only_disabled_field_is_dropped(kind: str) -> None:
     for *above, last in (path.split(".") for path in DROPPED[kind]):
         obj = nested(above, {last: "x", "neighbour": "y"})
-        write_strategy._drop([obj], write_strategy._disabled()[kind])
+        write_strategy._drop_fields([obj], write_strategy._disabled_fields()[kind])
         assert obj == nested(above, {"neighbour": "y"})

@@ -19,7 +19,7 @@ STORED = [orjson.loads(line) for line in Path(__file__).with_name("earlier_objec
 
 
 @pytest.mark.parametrize("stored", STORED, ids=lambda obj: obj["kind"])
-def test_what_an_earlier_version_stored_can_be_read_and_written(stored: dict[str, object]) -> None:
+def test_legacy_objects_are_readable_and_writable(stored: dict[str, object]) -> None:
     group, version = split_api_version(str(stored["apiVersion"]))
     info = find_kind(group, version, str(stored["kind"]))
     assert info is not None

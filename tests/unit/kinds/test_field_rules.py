@@ -16,7 +16,7 @@ from kinds.parts.field_rules import NEW, TypeValidator
 from kinds.resources import require
 
 _API = "io.k8s.api."
-PUBLISHED = orjson.loads(definitions.data("rules.json"))["rules"]
+PUBLISHED = orjson.loads(definitions.read_data_file("rules.json"))["rules"]
 
 
 def lines() -> list[tuple[list[str], str, str]]:
@@ -46,7 +46,7 @@ def test_every_line_names_a_field() -> None:
     assert missing == []
 
 
-def test_no_line_repeats_what_upstream_publishes() -> None:
+def test_rules_do_not_duplicate_upstream_schema() -> None:
     same = [
         (name, field)
         for names, field, words in lines()
@@ -57,7 +57,7 @@ def test_no_line_repeats_what_upstream_publishes() -> None:
 
 
 @pytest.mark.parametrize("name", sorted({name for names, _, _ in lines() for name in names} | PUBLISHED.keys()))
-def test_every_word_is_known(name: str) -> None:
+def test_all_rule_keywords_are_known(name: str) -> None:
     known = types().by_name
     TypeValidator(known.get(_API + name) or known[name])({}, Path("x"))
 
@@ -82,11 +82,11 @@ def test_every_word_is_known(name: str) -> None:
         ("resource.v1.DeviceClaim", NEW, {"requests": [{"name": "a"}] * 33}, ["TOO_MANY x.requests"]),
     ],
 )
-def test_what_the_words_mean(name: str, old: Any, new: Any, found: list[str]) -> None:
+def test_rule_keyword_semantics(name: str, old: Any, new: Any, found: list[str]) -> None:
     assert [f"{error.kind.name} {error.path}" for error in TypeValidator(name)(new, Path("x"), old)] == found
 
 
-def test_a_status_is_judged_by_lines_alone() -> None:
+def test_status_is_validated_by_field_rules_only() -> None:
     """The kind has no function for its status."""
     info = require("policy/v1", "poddisruptionbudgets")
     old = {"metadata": {"name": "a", "namespace": "b", "resourceVersion": "1"}, "spec": {}, "status": {}}
@@ -96,7 +96,7 @@ def test_a_status_is_judged_by_lines_alone() -> None:
     ]
 
 
-def test_of_a_final_field_only_its_change_is_told() -> None:
+def test_immutable_field_reports_only_change() -> None:
     info = require("scheduling.k8s.io/v1", "priorityclasses")
     old = {"metadata": {"name": "a", "resourceVersion": "1"}, "value": 1, "preemptionPolicy": "Never"}
     found = validation.validate_update(info, {**old, "preemptionPolicy": "x"}, old)

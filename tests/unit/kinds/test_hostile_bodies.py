@@ -122,16 +122,18 @@ def as_yaml(info: ResourceInfo, sample: dict[str, Any], body: bytes) -> None:
 
 
 def patch(info: ResourceInfo, sample: dict[str, Any], body: bytes) -> None:
-    decode_patched.retyped(info, strategic.apply(sample, strategic.decode(body)[0], info), dict)
+    decode_patched.decode_patched_object(info, strategic.apply(sample, strategic.decode(body)[0], info), dict)
 
 
 def merge(info: ResourceInfo, sample: dict[str, Any], body: bytes) -> None:
-    decode_patched.retyped(info, merge_patch.apply(sample, merge_patch.decode(body)[0]), dict)
+    decode_patched.decode_patched_object(info, merge_patch.apply(sample, merge_patch.decode(body)[0]), dict)
 
 
 def operations(info: ResourceInfo, sample: dict[str, Any], body: bytes) -> None:
     try:
-        decode_patched.retyped(info, json_patch.apply(sample, json_patch.decode(b"[" + body + b"]")[0]), dict)
+        decode_patched.decode_patched_object(
+            info, json_patch.apply(sample, json_patch.decode(b"[" + body + b"]")[0]), dict
+        )
     except json_patch.PatchError as error:
         raise error.status() from None
 
@@ -143,7 +145,7 @@ def server_side(info: ResourceInfo, sample: dict[str, Any], body: bytes) -> None
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_mutated_objects_are_taken_or_refused(seed: int) -> None:
+def test_mutated_objects_are_accepted_or_rejected(seed: int) -> None:
     rng = random.Random(seed)
     taken = refused = 0
     for _ in range(150):
@@ -175,7 +177,7 @@ def nested_yaml(depth: int) -> list[bytes]:
 
 
 @pytest.mark.parametrize("data", nested_yaml(100_000), ids=range(6))
-def test_yaml_is_refused_before_it_is_followed_into_its_depth(data: bytes) -> None:
+def test_deep_yaml_is_rejected_before_recursion(data: bytes) -> None:
     """libyaml's composer recurses in C: some hundred thousand levels end the process."""
     with pytest.raises(StatusError, match="exceeded max"):  # PyYAML has a limit as well
         decode(CONFIG_MAPS, data, "application/yaml")
@@ -224,10 +226,10 @@ def many_constraints() -> None:
 def many_merged_elements() -> None:
     containers = [{"name": f"c{n}", "image": "i"} for n in range(MANY)]
     patch = {"spec": {"containers": [{"name": f"c{n}", "image": "j"} for n in range(MANY)]}}
-    made = strategic.apply(big("Pod", {"containers": containers}), patch, PODS)
-    assert {one["image"] for one in made["spec"]["containers"]} == {"j"}
+    created = strategic.apply(big("Pod", {"containers": containers}), patch, PODS)
+    assert {one["image"] for one in created["spec"]["containers"]} == {"j"}
     deleting = {"spec": {"containers": [{"name": f"c{n}", "$patch": "delete"} for n in range(1, MANY)]}}
-    assert strategic.apply(made, deleting, PODS)["spec"]["containers"] == [{"name": "c0", "image": "j"}]
+    assert strategic.apply(created, deleting, PODS)["spec"]["containers"] == [{"name": "c0", "image": "j"}]
 
 
 def many_warnings() -> None:
@@ -264,7 +266,7 @@ def many_conditions() -> None:
 
 
 def many_spaces() -> None:
-    jsonpath.compiled(f".items[?({' ' * MANY})]")
+    jsonpath.compile_path(f".items[?({' ' * MANY})]")
     assert jsonpath.find(f".items[?(@.a{' ' * MANY}=={' ' * MANY}1)].a", {"items": [{"a": 1}, {"a": 2}]}) == [1]
 
 

@@ -30,12 +30,12 @@ def test_all_true_is_a_match() -> None:
     assert evaluate("object.metadata.name == 'web'", "request.operation == 'CREATE'") == MatchResult(True)
 
 
-def test_none_is_a_match() -> None:
+def test_no_conditions_match() -> None:
     assert not conditions()
     assert evaluate() == MatchResult(True)
 
 
-def test_a_false_one_decides_even_beside_errors() -> None:
+def test_false_condition_overrides_errors() -> None:
     assert evaluate("object.spec.x == 1", "false") == MatchResult(False)
 
 
@@ -47,7 +47,7 @@ def test_errors_follow_the_failure_policy() -> None:
     assert both.error.startswith(f"[expression '{text}' resulted in error: no such key: spec, compilation error: ")
 
 
-def test_a_result_that_is_no_bool_is_refused() -> None:
+def test_non_boolean_result_is_rejected() -> None:
     assert evaluate("'a'").error == "compilation error: must evaluate to bool but got string"
 
 
@@ -60,21 +60,21 @@ def test_too_costly_conditions() -> None:
     assert enough.error.startswith("validation failed due to running out of cost budget")
 
 
-def test_the_authorizer_is_asked() -> None:
-    asked: list[AuthorizationCheck] = []
+def test_authorizer_is_called() -> None:
+    requested: list[AuthorizationCheck] = []
 
     def ask(question: AuthorizationCheck) -> AuthorizerDecision:
-        asked.append(question)
+        requested.append(question)
         return AuthorizerDecision(question.name == "web", "because")
 
     authorizer = Authorizer("jane", ask, lambda namespace, name: f"account {namespace}/{name}")
     text = "authorizer.group('apps').resource('deployments').namespace('n').name(object.metadata.name).check('get')"
     assert evaluate(f"{text}.allowed()", authorizer=authorizer) == MatchResult(True)
-    assert asked == [AuthorizationCheck("jane", "get", "", "apps", "deployments", "", "n", "web")]
+    assert requested == [AuthorizationCheck("jane", "get", "", "apps", "deployments", "", "n", "web")]
     assert evaluate(f"{text}.reason() == 'because'", authorizer=authorizer).matches
     account = "authorizer.serviceAccount('n', 'robot').path('/healthz').check('get')"
     assert evaluate(f"!{account}.allowed() && !{account}.errored()", authorizer=authorizer).matches
-    assert asked[-1] == AuthorizationCheck("account n/robot", "get", "/healthz")
+    assert requested[-1] == AuthorizationCheck("account n/robot", "get", "/healthz")
     assert (
         "Invalid service account name"
         in evaluate("authorizer.serviceAccount('n', '').path('/x').check('get').allowed()", authorizer=authorizer).error
@@ -84,7 +84,7 @@ def test_the_authorizer_is_asked() -> None:
     assert not evaluate("authorizer.requestResource.check('create').allowed()", **known).matches
 
 
-def test_an_open_question_stops_the_evaluation() -> None:
+def test_pending_authorization_stops_evaluation() -> None:
     def ask(question: AuthorizationCheck) -> AuthorizerDecision:
         raise DecisionNeededError(question)
 

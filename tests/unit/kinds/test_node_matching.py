@@ -2,7 +2,7 @@
 
 import pytest
 
-from kinds.podspec.node_matching import NodeSelectorTerm, Requirement, holds, node_matches, term_matches
+from kinds.podspec.node_matching import NodeSelectorTerm, Requirement, node_matches, requirement_matches, term_matches
 
 LABELS = {"zone": "a", "cores": "8", "odd": "x"}
 
@@ -31,7 +31,7 @@ LABELS = {"zone": "a", "cores": "8", "odd": "x"}
     ],
 )
 def test_a_requirement_holds(key: str, operator: str, values: list[str], expected: bool) -> None:
-    assert holds(Requirement(key, operator, values), LABELS) is expected
+    assert requirement_matches(Requirement(key, operator, values), LABELS) is expected
 
 
 def test_every_requirement_of_a_term_must_hold_and_an_empty_term_matches_nothing() -> None:

@@ -55,7 +55,7 @@ def test_bundles(name: str, signer: str, text: str, complaints: list[str]) -> No
     assert all(complaint in one for complaint, one in zip(complaints, found, strict=True))
 
 
-def test_a_bundle_keeps_its_signer_and_what_was_valid_once() -> None:
+def test_bundle_signer_is_immutable_and_content_ratcheted() -> None:
     body = {"metadata": {"name": "any"}, "spec": {"trustBundle": "from an older server"}}
     assert updated(BUNDLES, body, {"metadata": {"labels": {"a": "b"}}}) == []
     assert len(updated(BUNDLES, body, {"spec": {"trustBundle": "new"}})) == 1
@@ -89,7 +89,7 @@ def test_requests(spec: Obj, complaint: str) -> None:
     assert all(complaint in one for one in found)
 
 
-def test_a_request_asks_for_a_day_and_never_changes() -> None:
+def test_request_defaults_to_one_day_and_is_immutable() -> None:
     assert new(REQUESTS, asked())["spec"]["maxExpirationSeconds"] == 86400
     assert updated(REQUESTS, asked(), {"metadata": {"labels": {"a": "b"}}}) == []
     assert "field is immutable" in updated(REQUESTS, asked(), {"spec": {"podUID": "9"}})[0]
@@ -124,14 +124,14 @@ def test_certificates(change: Obj, complaint: str) -> None:
 
 
 @pytest.mark.parametrize(("seconds", "complaint"), [(3599, "must be >= 1 hour"), (86401, "must be <= spec.max")])
-def test_a_certificate_lives_as_long_as_asked(seconds: int, complaint: str) -> None:
+def test_certificate_lifetime_matches_request(seconds: int, complaint: str) -> None:
     old = new(REQUESTS, asked())
     old["metadata"]["resourceVersion"] = "1"
     (found,) = answered(old, SIGNER.status(old, NOW, seconds))
     assert complaint in found
 
 
-def test_an_answer_is_the_last_one() -> None:
+def test_issued_status_is_final() -> None:
     old = new(REQUESTS, asked())
     old["metadata"]["resourceVersion"] = "1"
     issued = SIGNER.status(old, NOW)
@@ -146,7 +146,7 @@ def test_an_answer_is_the_last_one() -> None:
     assert "immutable after" in answered({**old, "status": denied}, issued)[0]
 
 
-def test_what_tables_show() -> None:
+def test_table_columns() -> None:
     obj = new(REQUESTS, asked(unverifiedUserAnnotations={"example.com/a": "b"}))
     assert table.row(REQUESTS, obj, NOW) == ["x", "p", "default", "n", NAME, "Pending", "example.com/a=b"]
     assert table.row(REQUESTS, {**obj, "status": SIGNER.status(obj, NOW)}, NOW)[5] == "Issued"

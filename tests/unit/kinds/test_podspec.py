@@ -69,7 +69,7 @@ def test_overhead_counts_towards_limits_only_where_there_is_one() -> None:
     assert shown(resources.requests({"spec": spec}, with_overhead=False)) == {}
 
 
-def test_a_shrinking_pod_holds_what_it_had_until_it_is_resized() -> None:
+def test_shrinking_pod_holds_resources_until_resized() -> None:
     pod = {
         "spec": {"containers": [container(requests={"cpu": "1"})]},
         "status": {
@@ -97,7 +97,7 @@ def test_a_shrinking_pod_holds_what_it_had_until_it_is_resized() -> None:
         ),
     ],
 )
-def test_classes(containers: list[Obj], expected: str) -> None:
+def test_qos_classes(containers: list[Obj], expected: str) -> None:
     assert resources.compute_qos({"containers": containers}) == expected
 
 
@@ -119,7 +119,7 @@ def test_the_recorded_class_stays() -> None:
     assert resources.qos_class({"status": {"qosClass": "Guaranteed"}, "spec": {"containers": []}}) == "Guaranteed"
 
 
-def test_init_steps_need_their_own_beside_the_sidecars_before_them() -> None:
+def test_init_requests_include_earlier_sidecars() -> None:
     steps = [({"cpu": 1}, True), ({"cpu": 5}, False), ({"cpu": 2}, True), ({"cpu": 1}, False)]
     assert resources.aggregate_containers([{"cpu": 1, "memory": 7}], steps) == {"cpu": 6, "memory": 7}
     assert resources.aggregate_containers([{"cpu": 4}], steps) == {"cpu": 7}

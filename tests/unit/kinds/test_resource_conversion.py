@@ -26,7 +26,7 @@ CHOICE = {"name": "r", "firstAvailable": [{"name": "a", "deviceClassName": "c"}]
         ({"driver": "d", "allNodes": True}, {"driver": "d", "allNodes": True}),
     ],
 )
-def test_both_ways(old: dict[str, Any], new: dict[str, Any]) -> None:
+def test_conversion_round_trip(old: dict[str, Any], new: dict[str, Any]) -> None:
     assert to_v1({"spec": old}) == {"spec": new} == to_v1({"spec": new})
     assert to_v1beta1({"spec": new}) == {"spec": old}
     if "driver" not in old:

@@ -59,7 +59,7 @@ def test_profiles_in_annotations_are_put_where_kubelets_look() -> None:
     ]
 
 
-def test_a_gated_pod_says_why_it_waits() -> None:
+def test_gated_pod_reports_scheduling_gated() -> None:
     pod = new(POD, {"spec": {"containers": [{"name": "c"}], "schedulingGates": [{"name": "g"}]}})
     (condition,) = pod["status"]["conditions"]
     assert (condition["type"], condition["status"], condition["reason"]) == ("PodScheduled", "False", "SchedulingGated")
@@ -151,7 +151,7 @@ def test_resizing_touches_resources_alone() -> None:
     assert done["metadata"]["generation"] == 2
 
 
-def test_a_resize_that_adds_a_container_is_judged_as_it_was_sent() -> None:
+def test_resize_adding_container_is_validated_as_sent() -> None:
     old = new(POD, {"spec": {"containers": [{"name": "c", "image": "i:1"}]}})
     more = [*old["spec"]["containers"], {"name": "d", "image": "i:1"}]
     done = changed(POD, old, {"spec/containers": more, "status": {}}, "resize")
@@ -166,7 +166,7 @@ def test_a_debug_container_is_added_through_its_subresource_alone() -> None:
     assert done["spec"]["restartPolicy"] == "Always"
 
 
-def test_a_definition_remembers_in_which_version_objects_were_stored() -> None:
+def test_crd_tracks_stored_versions() -> None:
     info = require("apiextensions.k8s.io/v1", "customresourcedefinitions")
     versions = [{"name": "v1", "storage": True}, {"name": "v2", "storage": False}]
     crd = new(info, {"spec": {"names": {"kind": "W", "plural": "ws"}, "versions": versions}})
@@ -183,7 +183,7 @@ def test_a_local_api_service_is_available_at_once() -> None:
     assert not remote["status"].get("conditions")
 
 
-def test_what_was_asked_of_a_signer_stays_as_it_was() -> None:
+def test_csr_spec_is_immutable() -> None:
     info = require("certificates.k8s.io/v1", "certificatesigningrequests")
     old = new(info, {"spec": {"request": "cg==", "signerName": "a.b/c", "usages": ["client auth"]}})
     assert changed(info, old, {"spec/signerName": "d.e/f"})["spec"]["signerName"] == "a.b/c"
@@ -194,7 +194,7 @@ def test_what_was_asked_of_a_signer_stays_as_it_was() -> None:
 
 
 @pytest.mark.parametrize("info", RESOURCES, ids=lambda info: f"{info.api_version}.{info.plural}")
-def test_every_kind_is_written_without_trouble(info: ResourceInfo) -> None:
+def test_every_kind_is_writable(info: ResourceInfo) -> None:
     old = new(info, {})
     for subresource in ("", "status"):
         done = changed(info, old, {}, subresource)

@@ -6,7 +6,7 @@ import pytest
 
 from apimachinery.schema import field_tags, type_of
 from kinds.resources import RESOURCES
-from kinds.runtime_config import served
+from kinds.runtime_config import served_resources
 
 
 @pytest.mark.parametrize(
@@ -22,13 +22,13 @@ from kinds.runtime_config import served
     ],
 )
 def test_the_more_exact_name_counts(switches: dict[str, bool], there: set[str]) -> None:
-    assert {info.version for info in served(switches) if info.group == "coordination.k8s.io"} == there
+    assert {info.version for info in served_resources(switches) if info.group == "coordination.k8s.io"} == there
 
 
 def test_every_kind_that_can_be_switched_on_has_a_type_with_numbers_for_protobuf() -> None:
-    added = [info for info in served({"api/all": True}) if info not in RESOURCES]
+    added = [info for info in served_resources({"api/all": True}) if info not in RESOURCES]
     assert {"podgroups", "clustertrustbundles", "mutatingadmissionpolicies"} < {info.plural for info in added}
     for info in added:
         node = type_of(*info.gvk)
         assert node is not None
-        assert field_tags.of(node.name), info
+        assert field_tags.for_type(node.name), info

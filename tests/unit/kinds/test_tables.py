@@ -8,7 +8,7 @@ import pytest
 
 from apimachinery import jsonpath, timestamps
 from kinds import table
-from kinds.core.pod.columns import conditions
+from kinds.core.pod.columns import row_conditions
 from kinds.parts import ages
 from kinds.resources import RESOURCES, find, require
 
@@ -46,7 +46,7 @@ def ago(seconds: float) -> str:
     ],
 )
 def test_ages(seconds: float, text: str) -> None:
-    assert ages.human(seconds) == text
+    assert ages.human_duration(seconds) == text
 
 
 def test_only_the_newest_of_several_default_storage_classes_is_marked() -> None:
@@ -56,8 +56,8 @@ def test_only_the_newest_of_several_default_storage_classes_is_marked() -> None:
     listed = [{"metadata": {"name": name, "creationTimestamp": ago(age), **marked}} for name, age in ages.items()]
     rows = [(one, table.row(info, one, NOW)) for one in listed]
     assert [cells[0] for _, cells in rows] == ["old (default)", "b (default)", "a (default)"]
-    assert info.strategy.settle_rows is not None
-    info.strategy.settle_rows(rows)
+    assert info.strategy.adjust_rows is not None
+    info.strategy.adjust_rows(rows)
     assert [cells[0] for _, cells in rows] == ["old", "b", "a (default)"]
 
 
@@ -185,8 +185,8 @@ def test_wide_columns_of_a_pod() -> None:
 
 
 def test_completed_pods_carry_a_row_condition() -> None:
-    assert conditions(pod({"phase": "Running"})) is None
-    assert conditions(pod({"phase": "Failed"})) == [
+    assert row_conditions(pod({"phase": "Running"})) is None
+    assert row_conditions(pod({"phase": "Failed"})) == [
         {"type": "Completed", "status": "True", "reason": "Failed", "message": "The pod failed."}
     ]
 
@@ -363,7 +363,7 @@ def test_rows(resource: str, obj: dict[str, Any], cells: list[Any]) -> None:
     ("wanted", "measured", "cell"),
     [("averageValue", "value", "<unknown>/5 (avg)"), ("value", "averageValue", "<nil>/5")],
 )
-def test_what_an_autoscaler_has_not_measured_is_not_shown_as_zero(wanted: str, measured: str, cell: str) -> None:
+def test_unknown_hpa_metric_is_not_zero(wanted: str, measured: str, cell: str) -> None:
     spec = {"metrics": [{"type": "External", "external": {"target": {wanted: "5"}}}]}
     status = {"currentMetrics": [{"type": "External", "external": {"current": {measured: "9"}}}]}
     obj = {"metadata": {"name": "x"}, "spec": spec, "status": status}
@@ -422,7 +422,7 @@ def test_json_path(path: str, found: list[Any]) -> None:
 
 
 @pytest.mark.parametrize("path", ["spec", "....n", ".spec['size',]"])
-def test_json_path_refuses_nonsense(path: str) -> None:
+def test_json_path_rejects_invalid_syntax(path: str) -> None:
     with pytest.raises(ValueError, match="invalid JSONPath"):
         jsonpath.find(path, WIDGET)
 
@@ -444,7 +444,7 @@ def test_custom_columns() -> None:
     assert heads[-1]["priority"] == 1
 
 
-def test_custom_kinds_without_columns_show_their_age() -> None:
+def test_crd_without_columns_shows_age() -> None:
     assert [head["name"] for head in table.custom_columns(None)] == ["Name", "Age"]
     assert table.custom_row(None, WIDGET, NOW) == ["w", "5m3s"]
 

@@ -288,7 +288,7 @@ def test_accepts_pods(body: Obj) -> None:
         ),
     ],
 )
-def test_refuses_pods(body: Obj, complaints: list[str]) -> None:
+def test_rejects_invalid_pods(body: Obj, complaints: list[str]) -> None:
     assert created(POD, body) == complaints
 
 
@@ -344,7 +344,7 @@ def test_pod_updates_may_change_nothing_else() -> None:
         ),
     ],
 )
-def test_refuses_pod_updates(body: Obj, change: Obj, complaint: str) -> None:
+def test_rejects_invalid_pod_updates(body: Obj, change: Obj, complaint: str) -> None:
     assert complaint in updated(POD, body, change)
 
 
@@ -369,7 +369,7 @@ def test_resize_changes_amounts_only() -> None:
     ]
 
 
-def test_a_refused_resize_names_the_init_container_and_what_may_change() -> None:
+def test_resize_error_names_init_container_and_mutable_fields() -> None:
     def starting(**requests: str) -> Obj:
         return pod(initContainers=[{"name": "i", "image": "i", "resources": {"requests": requests}}])
 
@@ -458,7 +458,7 @@ def test_accepts_services(body: Obj) -> None:
         ({**service(), "metadata": {"name": "a.b"}}, ['metadata.name: Invalid value: "a.b": must not contain dots']),
     ],
 )
-def test_refuses_services(body: Obj, complaints: list[str]) -> None:
+def test_rejects_invalid_services(body: Obj, complaints: list[str]) -> None:
     assert created(SERVICE, body) == complaints
 
 
@@ -543,7 +543,7 @@ def test_selectors_of_workloads_are_fixed() -> None:
         ),
     ],
 )
-def test_refuses_deployments(spec: Obj, complaints: list[str]) -> None:
+def test_rejects_invalid_deployments(spec: Obj, complaints: list[str]) -> None:
     assert created(DEPLOYMENT, workload(**spec)) == complaints
 
 
@@ -580,11 +580,11 @@ def test_the_template_of_a_suspended_job_may_change_when_its_pods_are_gone() -> 
         ({"startTime": "2026-01-01T00:00:00Z", "conditions": [{"type": "Suspended", "status": "True"}]}, True),
     ):
         old["status"] = status
-        wanted = merged(copy.deepcopy(old), change)
-        assert (validation.validate_update(info, wanted, old) == []) is is_free, status
+        expected = merged(copy.deepcopy(old), change)
+        assert (validation.validate_update(info, expected, old) == []) is is_free, status
 
 
-def test_every_built_in_kind_can_be_judged_when_empty() -> None:
+def test_every_kind_validates_empty_object() -> None:
     for info in RESOURCES:
         created(info, {})
         updated(info, {}, {})

@@ -156,11 +156,11 @@ def test_accepts(plural: str, body: Obj) -> None:
         ),
     ],
 )
-def test_refuses(plural: str, body: Obj, complaints: list[str]) -> None:
+def test_rejects_invalid_device_objects(plural: str, body: Obj, complaints: list[str]) -> None:
     assert created(require(VERSION, plural), body) == complaints
 
 
-def test_what_is_wanted_and_who_offers_are_fixed() -> None:
+def test_claim_spec_and_slice_owner_are_immutable() -> None:
     assert "spec: Invalid value" in updated(CLAIMS, {"spec": SPEC}, {"spec": {"devices": {"requests": [ONE]}}})[0]
     change = {"spec": {"driver": "e.io"}}
     assert updated(SLICES, offered(), change) == ['spec.driver: Invalid value: "e.io": field is immutable']
@@ -237,6 +237,6 @@ def test_ranges_of_shared_capacity(default: str, span: Obj, complaints: list[str
         ('has(device.attributes["y.dev"].size)', False),
     ],
 )
-def test_what_an_expression_chooses(text: str, chosen: bool) -> None:
+def test_device_selector_evaluation(text: str, chosen: bool) -> None:
     assert selectors.selector_error(text) == ""
-    assert selectors.selects(text, "x.dev", {"fast": {"bool": True}, "size": {"int": 2}}, {}, False) is chosen
+    assert selectors.device_matches(text, "x.dev", {"fast": {"bool": True}, "size": {"int": 2}}, {}, False) is chosen

@@ -62,7 +62,7 @@ def definition(schema: Obj | None = None, **version: Any) -> Obj:
         {"ruled": {"type": "object", "x-kubernetes-validations": [{"rule": "self == oldSelf", "message": "fixed"}]}},
     ],
 )
-def test_accepts_definitions(schema: Obj) -> None:
+def test_accepts_valid_crds(schema: Obj) -> None:
     scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
     body = definition(schema, subresources={"status": {}, "scale": scale})
     assert created(CRD, body) == []
@@ -111,7 +111,7 @@ def test_accepts_definitions(schema: Obj) -> None:
         ),
     ],
 )
-def test_refuses_schemas(schema: Obj, place: str, complaint: str) -> None:
+def test_rejects_invalid_schemas(schema: Obj, place: str, complaint: str) -> None:
     assert created(CRD, definition(schema)) == [f"{SCHEMA_PATH}.properties[spec].properties{place}: {complaint}"]
 
 
@@ -130,7 +130,7 @@ _AT_ROOT = "fields are allowed at the root of the schema if the status subresour
         *((name, [], False) for name in ("required", "x-kubernetes-validations")),
     ],
 )
-def test_what_may_stand_at_the_root_of_a_schema_with_a_status(field: str, value: Any, is_refused: bool) -> None:
+def test_allowed_root_keywords_with_status(field: str, value: Any, is_refused: bool) -> None:
     """Upstream tells an empty list from none, while the definition is judged."""
     choices: tuple[Obj, ...] = ({}, {"status": {}})
     for subresources in choices:
@@ -146,7 +146,7 @@ def test_what_may_stand_at_the_root_of_a_schema_with_a_status(field: str, value:
         )
 
 
-def test_mistakes_at_the_root_are_told_in_the_order_of_the_fields() -> None:
+def test_root_errors_are_in_field_order() -> None:
     for more, place in (({"enum": ["a"]}, ".type"), ({"id": "x"}, "")):
         body = definition(subresources={"status": {}})
         body["spec"]["versions"][0]["schema"]["openAPIV3Schema"] |= {"type": "string", **more}
@@ -204,12 +204,12 @@ def test_versions_with_schemas_of_their_own_are_named() -> None:
         ),
     ],
 )
-def test_refuses_definitions(change: Obj, complaint: str) -> None:
+def test_rejects_invalid_crds(change: Obj, complaint: str) -> None:
     found = created(CRD, merged(definition(), change))
     assert any(one.startswith(complaint) for one in found)
 
 
-def test_refuses_columns_and_paths() -> None:
+def test_rejects_invalid_columns_and_paths() -> None:
     columns = [{"name": "a", "type": "text", "jsonPath": "spec.a"}]
     scale = {"specReplicasPath": ".status.replicas", "statusReplicasPath": ".status.replicas"}
     body = definition(
@@ -257,7 +257,7 @@ def test_a_stored_version_has_to_stay() -> None:
     )
 
 
-def test_scope_is_fixed_once_a_definition_is_established() -> None:
+def test_established_crd_scope_is_immutable() -> None:
     old = new(CRD, definition())
     old["metadata"]["resourceVersion"] = "1"
     changed = copy.deepcopy(old)
@@ -315,7 +315,8 @@ def test_accepts_webhooks() -> None:
         (
             {"clientConfig": {"url": "https://a b/"}},
             [
-                "clientConfig.url: Required value: url must be a valid URL: invalid space in host name; desired format: "
+                "clientConfig.url: Required value: url must be a valid URL: "
+                "invalid space in host name; desired format: "
                 "https://host[/path]"
             ],
         ),
@@ -340,7 +341,7 @@ def test_accepts_webhooks() -> None:
         ),
     ],
 )
-def test_refuses_webhooks(fields: Obj, complaints: list[str]) -> None:
+def test_rejects_invalid_webhooks(fields: Obj, complaints: list[str]) -> None:
     assert created(VALIDATING, hook(**fields)) == [f"webhooks[0].{one}" for one in complaints]
 
 
@@ -358,7 +359,7 @@ def test_expressions_have_to_parse() -> None:
     )
 
 
-def test_expressions_have_to_fit_what_they_are_for() -> None:
+def test_expression_result_types_are_checked() -> None:
     spec = {"matchConstraints": {"resourceRules": [RULE]}}
     (unknown,) = created(POLICY, {"spec": {**spec, "validations": [{"expression": "objject.x == 1"}]}})
     assert unknown.startswith(

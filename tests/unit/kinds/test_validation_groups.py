@@ -253,7 +253,7 @@ def test_accepts(version: str, plural: str, body: Obj) -> None:
         ),
     ],
 )
-def test_refuses(version: str, plural: str, body: Obj, complaints: list[str]) -> None:
+def test_rejects_invalid_objects(version: str, plural: str, body: Obj, complaints: list[str]) -> None:
     assert created(require(version, plural), body) == complaints
 
 
@@ -320,15 +320,15 @@ def test_refuses(version: str, plural: str, body: Obj, complaints: list[str]) ->
         ),
     ],
 )
-def test_refuses_changes(version: str, plural: str, body: Obj, change: Obj, complaint: str) -> None:
+def test_rejects_invalid_updates(version: str, plural: str, body: Obj, change: Obj, complaint: str) -> None:
     assert complaint in updated(require(version, plural), body, change)
 
 
 @pytest.mark.parametrize("plural", ["flowschemas", "prioritylevelconfigurations"])
-def test_finalizers_of_flow_control_belong_to_somebody(plural: str) -> None:
+def test_flow_control_finalizers_must_be_qualified(plural: str) -> None:
     info = require("flowcontrol.apiserver.k8s.io/v1", plural)
-    wanted = 'Invalid value: "x": name is neither a standard finalizer name nor is it fully qualified'
-    assert f"metadata.finalizers[0]: {wanted}" in created(info, {"metadata": {"finalizers": ["x"]}})
+    expected = 'Invalid value: "x": name is neither a standard finalizer name nor is it fully qualified'
+    assert f"metadata.finalizers[0]: {expected}" in created(info, {"metadata": {"finalizers": ["x"]}})
 
 
 @pytest.mark.parametrize(

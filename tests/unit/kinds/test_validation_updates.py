@@ -25,7 +25,7 @@ def daemon_set(strategy: Obj) -> Obj:
         ({"maxUnavailable": 0, "maxSurge": "200%"}, "maxSurge"),
     ],
 )
-def test_the_bounds_of_a_daemon_set_are_judged_only_while_it_rolls(bounds: Obj, field: str) -> None:
+def test_daemon_set_bounds_apply_only_to_rolling_update(bounds: Obj, field: str) -> None:
     resting = daemon_set({"type": "OnDelete", "rollingUpdate": bounds})
     assert created(DAEMON_SET, resting) == []
     (complaint,) = updated(DAEMON_SET, resting, {"spec": {"updateStrategy": {"type": "RollingUpdate"}}})

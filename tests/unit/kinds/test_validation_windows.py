@@ -17,14 +17,14 @@ _of_volumes = TypeValidator("core.v1.PersistentVolumeSpec", in_tree_volumes.PART
     "user", ["ContainerAdministrator", r"NT AUTHORITY\NETWORK SERVICE", r"example.com\joe", "x" * 104]
 )
 def test_users(user: str) -> None:
-    assert [*windows.options({"runAsUserName": user}, SPEC)] == []
+    assert [*windows.validate_options({"runAsUserName": user}, SPEC)] == []
 
 
 @pytest.mark.parametrize(
     "user", ["", "a\tb", r"a\b\c", r".x\joe", "a\\", "x" * 105, ". .", "a:b", "a\tb\\joe", "x" * 257 + r"\joe"]
 )
 def test_names_that_no_user_can_have(user: str) -> None:
-    assert [one.path for one in windows.options({"runAsUserName": user}, SPEC)] == ["spec.runAsUserName"]
+    assert [one.path for one in windows.validate_options({"runAsUserName": user}, SPEC)] == ["spec.runAsUserName"]
 
 
 def pod(*of_containers: bool | None, of_pod: bool | None = None, host_network: bool = True) -> Obj:
@@ -45,7 +45,7 @@ def pod(*of_containers: bool | None, of_pod: bool | None = None, host_network: b
     ],
 )
 def test_all_containers_run_on_the_host_or_none(spec: Obj, fields: list[str]) -> None:
-    assert [one.path for one in windows.host_processes(spec, each_container(spec, SPEC), SPEC)] == fields
+    assert [one.path for one in windows.validate_host_process(spec, each_container(spec, SPEC), SPEC)] == fields
 
 
 @pytest.mark.parametrize(

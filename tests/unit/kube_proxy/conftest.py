@@ -15,16 +15,16 @@ from tests.unit.kube_proxy.tenants import Tenants
 
 @pytest.fixture
 async def outside() -> AsyncIterator[Outside]:
-    folder = Path(tempfile.mkdtemp(prefix="http-"))
-    made = Outside(folder)
+    directory = Path(tempfile.mkdtemp(prefix="http-"))
+    created = Outside(directory)
     try:
-        yield made
+        yield created
     finally:
-        await made.client.aclose()
-        await made.process.stop()
-        for server in made.servers.values():
+        await created.client.aclose()
+        await created.process.stop()
+        for server in created.servers.values():
             server.server.shutdown()
-        shutil.rmtree(folder)
+        shutil.rmtree(directory)
 
 
 @pytest.fixture

@@ -51,7 +51,7 @@ class Server:
     def __init__(self, name: str, context: ssl.SSLContext | None = None) -> None:
         self.seen: list[dict[str, Any]] = []
         self.connections: list[socket.socket] = []
-        asked: Counter[str] = Counter()
+        requested: Counter[str] = Counter()
 
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
@@ -68,8 +68,8 @@ class Server:
                 seen = {"name": name, "path": self.path, "method": self.command, "headers": headers, "body": text}
                 outer.seen.append(seen)
                 status = 200
-                if asked[query.get("id", "")] < int(query.get("fails", 0)):
-                    asked[query["id"]] += 1
+                if requested[query.get("id", "")] < int(query.get("fails", 0)):
+                    requested[query["id"]] += 1
                     time.sleep(float(query.get("delay", 0)))
                     status = int(query["status"])
                 if not status:
@@ -112,14 +112,14 @@ class Server:
 class Outside:
     """A node's proxy, and a client of it."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         clock, client = SystemClock(), MemoryApi().client()
-        self.folder = folder
+        self.directory = directory
         self.http, self.https = free_ports(2)
         self.informers = InformerFactory(client, clock)
         self.secrets = route_secrets_informer(client, clock)
-        self.process = HaproxyProcess(folder)
-        place = HaproxySetup(str(folder), 1, *worker_identity())
+        self.process = HaproxyProcess(directory)
+        place = HaproxySetup(str(directory), 1, *worker_identity())
         self.proxy = HttpProxy(self.secrets, self.informers, self.process, place, clock)
         self.servers: dict[str, Server] = {}
         self.revision = 0
@@ -145,7 +145,7 @@ class Outside:
             "endpoints": [{"addresses": [address], "conditions": {"ready": True}}],
             "ports": [{"name": "", "port": port, "protocol": "TCP"}],
         }
-        self.apply(self.informers.of(SLICES, EndpointSlice), piece)
+        self.apply(self.informers.informer_for(SLICES, EndpointSlice), piece)
 
     def publish(self, *sites: VirtualHost, name: str = "x.web", event: str = "MODIFIED", **fields: Any) -> None:
         """On the ports for http and https."""
@@ -192,8 +192,8 @@ class Outside:
                 await asyncio.sleep(0.01)
 
     async def who(self, host: str, path: str = "/") -> str:
-        answer = await self.get(host, path)
-        return str(answer.json()["name"]) if answer.status_code == 200 else str(answer.status_code)
+        response = await self.get(host, path)
+        return str(response.json()["name"]) if response.status_code == 200 else str(response.status_code)
 
 
 def to(service: str | RouteBackend, path: str = "", kind: str = "prefix", **fields: Any) -> RouteRule:

@@ -36,11 +36,11 @@ class Node:
         self.name = name
         self._one_node = one_node
         network = NetworkConfig(name)
-        self.draft = table.prepare(network)
+        self.draft = table.base_table(network)
         self.pods = PodIPTracker(self.draft, network)
-        self.pods.peers.label("x", {NAMESPACE: "x"})
-        self.pods.peers.label("y", {NAMESPACE: "y"})
-        self.pods.peers.label("z", {NAMESPACE: "z"})
+        self.pods.peers.set_namespace_labels("x", {NAMESPACE: "x"})
+        self.pods.peers.set_namespace_labels("y", {NAMESPACE: "y"})
+        self.pods.peers.set_namespace_labels("z", {NAMESPACE: "z"})
 
     def has(self, pod_name: str) -> bool:
         return self._one_node or node_of(pod_name) == self.name
@@ -59,7 +59,7 @@ class Node:
             if "/" in name:
                 self.put_pod(name, dict(labels))
             else:
-                self.pods.peers.label(name, {NAMESPACE: name, **labels})
+                self.pods.peers.set_namespace_labels(name, {NAMESPACE: name, **labels})
 
     def lets_through(self, packet: Packet) -> bool:
         return all(verdict(self.draft.rules, chain, packet) != "drop" for chain in ("ingress", "egress"))

@@ -13,18 +13,18 @@ from msgspec.structs import replace
 
 from component_base.pki import CertificateAuthority, Usage
 from controller_manager.gateway import controller as gateways
-from controller_manager.gateway.kinds import ROOT
+from controller_manager.gateway.kinds import API_PATH
 from controller_manager.ingress.controller import IngressController
 from controller_manager.ingress.routing import CLASSES, INGRESSES
 from kube_proxy.views import EndpointSlice
 from kubeclient.contracts import routes
 from tests.unit.controller_manager.caches import VIEWS
-from tests.unit.controller_manager.world import World, merge
+from tests.unit.controller_manager.harness import ControllerHarness, merge
 from tests.unit.kube_proxy.outside import SLICES, Outside, Server
 from tests.waiting import SECONDS
 
 SECRETS, SERVICES, NAMESPACES = "/api/v1/secrets", "/api/v1/services", "/api/v1/namespaces"
-GATEWAYS, SETS, ROUTES = f"{ROOT}/gateways", f"{ROOT}/listenersets", f"{ROOT}/httproutes"
+GATEWAYS, SETS, ROUTES = f"{API_PATH}/gateways", f"{API_PATH}/listenersets", f"{API_PATH}/httproutes"
 CA = CertificateAuthority.create("tenants")
 Annotations = dict[str, str] | None
 
@@ -41,7 +41,7 @@ def listener(hostname: str = "", allowed: str = "Same", secret: str = "", **sele
     return {"name": hostname + secret, "hostname": hostname, "allowedRoutes": {"namespaces": namespaces}, **port}
 
 
-class Tenants(World):
+class Tenants(ControllerHarness):
     """Each namespace has a Service of its own name. Objects are given as `namespace/name`, with unique names."""
 
     def __init__(self, outside: Outside, is_shared: bool = True) -> None:
@@ -53,7 +53,7 @@ class Tenants(World):
         self.restart()
         self.put(CLASSES, {"metadata": {"name": "skiff"}, "spec": {"controller": routes.INGRESS_CONTROLLER}})
         spec = {"controllerName": routes.GATEWAY_CONTROLLER}
-        self.put(f"{ROOT}/gatewayclasses", {"metadata": {"name": "skiff"}, "spec": spec})
+        self.put(f"{API_PATH}/gatewayclasses", {"metadata": {"name": "skiff"}, "spec": spec})
 
     def put(self, collection: str, body: dict[str, Any]) -> dict[str, Any]:
         """Drops null fields, as the apiserver does."""
@@ -65,18 +65,21 @@ class Tenants(World):
         gateway = gateways.GatewayController(
             informers, self.caches.api.client(), self.caches.clock, is_shared=self._is_shared
         )
-        paths = {name: f"{ROOT}/{name}" for name in gateways.ALWAYS_WATCHED | gateways.MORE}
+        paths = {name: f"{API_PATH}/{name}" for name in gateways.ALWAYS_WATCHED | gateways.WATCHED_ON_DEMAND}
         task: Any = None
         for name, path in (paths | {gateways.CONFIG_MAPS: gateways.CONFIG_MAPS}).items():
-            gateway._late[name], gateway.running[name] = informers.of(path, VIEWS[path]), task
-            gateway._late[name].synced.set()
-        gateway._watched = gateway.running.keys()
+            gateway._dynamic_informers[name], gateway.watch_tasks[name] = (
+                informers.informer_for(path, VIEWS[path]),
+                task,
+            )
+            gateway._dynamic_informers[name].synced.set()
+        gateway._watched = gateway.watch_tasks.keys()
         self._controllers = {"ingresses": IngressController(informers), "gateways": gateway}
         self._due = dict.fromkeys(self._controllers, self.now)
         for controller in self._controllers.values():
             controller.watch(lambda key: self._due.update({key: self.now}))
-        for informer in gateway._late.values():
-            gateway._hear(informer)
+        for informer in gateway._dynamic_informers.values():
+            gateway._add_handler(informer)
         self.is_down = False
 
     def reconcile(self) -> None:
@@ -138,7 +141,7 @@ class Tenants(World):
         return {reason for reason, _ in self.events}
 
     def published(self) -> dict[str, dict[str, Any]]:
-        return {name: secret for name, secret in self.all(SECRETS).items() if secret.get("type") == routes.TYPE}
+        return {name: secret for name, secret in self.all(SECRETS).items() if secret.get("type") == routes.SECRET_TYPE}
 
     def downgrade(self, annotation: str) -> None:
         """Leaves what an earlier version stored: the same routes, without claims and without `annotation`."""
@@ -170,7 +173,7 @@ class Tenants(World):
                 "endpoints": [{"addresses": ["127.0.0.1"]}],
                 "ports": ports,
             }
-            outside.apply(outside.informers.of(SLICES, EndpointSlice), body)
+            outside.apply(outside.informers.informer_for(SLICES, EndpointSlice), body)
         for number, secret in enumerate(self.published().values()):
             document = routes.unpack(secret["data"])
             listeners = tuple(

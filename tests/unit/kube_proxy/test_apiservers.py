@@ -25,7 +25,7 @@ def listing(*addresses: str, name: str = "kubernetes", namespace: str = "default
     )
 
 
-def test_the_file_follows_the_masters_that_are_alive(tmp_path: Path) -> None:
+def test_file_tracks_live_apiservers(tmp_path: Path) -> None:
     path = tmp_path / "apiservers"
     note = ApiServersFile(path)
     note(None, listing("10.0.0.9", name="kubernetes", namespace="other"))
@@ -37,7 +37,7 @@ def test_the_file_follows_the_masters_that_are_alive(tmp_path: Path) -> None:
     assert path.read_text() == "https://10.0.0.2:6443\nhttps://[fd00::3]:6443\n"
 
 
-def test_the_last_list_stays_when_no_master_is_left(tmp_path: Path) -> None:
+def test_last_list_is_kept_without_apiservers(tmp_path: Path) -> None:
     path = tmp_path / "apiservers"
     note = ApiServersFile(path)
     note(None, listing("10.0.0.1"))

@@ -200,12 +200,16 @@ async def test_annotations_and_paths_never_become_configuration(tenants: Tenants
     tenants.ingress("b/other", "b.test/")
     tenants.is_down = False
     assert await tenants.who("b.test/", "a.test/x%22MARKER") == ["b", "403"]
-    assert "MARKER" not in (tenants.outside.folder / "haproxy.cfg").read_text()
+    assert "MARKER" not in (tenants.outside.directory / "haproxy.cfg").read_text()
 
 
 def test_booleans_are_spelled_as_for_ingress_nginx() -> None:
     annotations = NginxAnnotations("a/b", nginx(use_regex="True", force_ssl_redirect="1"), False, lambda key: {}, set())
-    assert (annotations.is_expression("/"), annotations.moves(False), annotations.complaints) == (True, True, [])
+    assert (annotations.is_regex_path("/"), annotations.redirects_to_https(False), annotations.warnings) == (
+        True,
+        True,
+        [],
+    )
 
 
 def fetch(
@@ -299,7 +303,7 @@ def test_a_typo_does_not_let_clients_set_the_headers_of_auth_url(headers: str, i
     given = nginx(auth_url="http://auth.a.svc/", auth_response_headers=headers)
     annotations = NginxAnnotations("a/app", given, True, lambda key: {}, set())
     assert annotations.is_closed is is_closed
-    filters = annotations.rule("", "prefix", RouteBackend("a", "app", ""), False).filters
+    filters = annotations.build_rule("", "prefix", RouteBackend("a", "app", ""), False).filters
     assert filters
     assert filters.admission
     assert filters.admission.auth
@@ -309,7 +313,7 @@ def test_a_typo_does_not_let_clients_set_the_headers_of_auth_url(headers: str, i
 @pytest.mark.parametrize("family", ["0.0.0.0/0", "::/0"])
 def test_allowing_one_address_family_does_not_allow_the_other(family: str) -> None:
     annotations = NginxAnnotations("a/app", nginx(allowlist_source_range=family), True, lambda key: {}, set())
-    filters = annotations.rule("", "prefix", RouteBackend("a", "app", ""), False).filters
+    filters = annotations.build_rule("", "prefix", RouteBackend("a", "app", ""), False).filters
     assert filters
     assert filters.admission
     assert filters.admission.allowed == (family,)

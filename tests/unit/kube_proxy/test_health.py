@@ -6,7 +6,7 @@ import socket
 import httpx
 import pytest
 
-from kube_proxy.health import ServiceHealthServer, proxy_health
+from kube_proxy.health import ServiceHealthServer, create_healthz_app
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from tests.integration.ports import free_ports
 from tests.manual_clock import ManualClock
@@ -14,7 +14,7 @@ from tests.manual_clock import ManualClock
 
 async def test_a_node_that_leaves_gets_no_new_traffic_but_its_proxy_lives() -> None:
     clock, state = ManualClock(1000.0), {"healthy": True, "leaving": False}
-    app = proxy_health(lambda: state["healthy"], lambda: state["leaving"], clock)
+    app = create_healthz_app(lambda: state["healthy"], lambda: state["leaving"], clock)
 
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://x") as client:
         seen = (await client.get("/healthz")).json()
@@ -40,17 +40,17 @@ async def test_a_load_balancer_sends_requests_while_any_port_of_the_service_has_
     async with httpx.AsyncClient() as client:
         for ports, code, count in (([web, web, admin], 200, 1), ([admin], 503, 0)):
             await health.update(ports)
-            answer = await client.get(f"http://127.0.0.1:{number}/")
-            assert (answer.status_code, answer.json()["localEndpoints"]) == (code, count)
-            assert answer.headers["X-Load-Balancing-Endpoint-Weight"] == str(count)
+            response = await client.get(f"http://127.0.0.1:{number}/")
+            assert (response.status_code, response.json()["localEndpoints"]) == (code, count)
+            assert response.headers["X-Load-Balancing-Endpoint-Weight"] == str(count)
     await health.stop()
 
 
 async def test_both_ip_families_may_open_and_close_ports_at_once(caplog: pytest.LogCaptureFixture) -> None:
     ports = [ServicePort("x", f"s{n}", "", "tcp", 80, "10.96.0.5", health_check_node_port=n) for n in free_ports(4)]
     health = ServiceHealthServer(lambda: True, "127.0.0.1")
-    for wanted in (ports, []):
-        await asyncio.gather(*(health.update(wanted, v6) for v6 in (False, True)))
+    for expected in (ports, []):
+        await asyncio.gather(*(health.update(expected, v6) for v6 in (False, True)))
     assert not caplog.records
     for port in ports:
         socket.create_server(("127.0.0.1", port.health_check_node_port)).close()

@@ -20,10 +20,10 @@ import pytest
 from component_base.pki import CertificateAuthority, Usage
 from kube_proxy.http import haproxy
 from kube_proxy.http.process import HaproxyProcess, InvalidConfigError, ProxyError, worker_identity
-from kube_proxy.http.tables import text
+from kube_proxy.http.tables import safe_token
 from kube_proxy.views import EndpointSlice
 from kubeclient.contracts.routes import (
-    ABSENT,
+    MISSING_BACKEND,
     ProxyListener,
     RouteBackend,
     RoutesDocument,
@@ -36,7 +36,7 @@ from tests.waiting import SECONDS, until
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 
 
-async def test_hosts_and_paths_are_matched_as_the_specification_says(outside: Outside) -> None:
+async def test_host_and_path_matching_follows_spec(outside: Outside) -> None:
     routes = {
         "foo.com": (
             ("/a", "prefix", "prefix"),
@@ -55,7 +55,7 @@ async def test_hosts_and_paths_are_matched_as_the_specification_says(outside: Ou
         )
         for host, found in routes.items()
     ]
-    sites.append(VirtualHost("", (to(ABSENT, "/any/gone"),)))
+    sites.append(VirtualHost("", (to(MISSING_BACKEND, "/any/gone"),)))
     for found in routes.values():
         for _, service, _ in found:
             outside.serve(service, service)
@@ -85,10 +85,10 @@ async def test_hosts_and_paths_are_matched_as_the_specification_says(outside: Ou
         ("foo.com", "/a%00"): "400",
         ("foo.com/a", "/secret"): "400",
     }
-    assert {asked: await outside.who(*asked) for asked in expected} == expected
+    assert {requested: await outside.who(*requested) for requested in expected} == expected
 
 
-async def test_applications_learn_who_asks_and_not_what_the_client_claims(outside: Outside) -> None:
+async def test_forwarded_headers_cannot_be_spoofed(outside: Outside) -> None:
     outside.serve("web", "web")
     outside.publish(WEB)
     await outside.proxy.sync()
@@ -110,13 +110,13 @@ async def test_applications_learn_who_asks_and_not_what_the_client_claims(outsid
     }
 
 
-async def test_new_endpoints_are_told_to_the_running_process(outside: Outside) -> None:
+async def test_endpoints_update_without_reload(outside: Outside) -> None:
     outside.serve("web", "one")
     outside.publish(WEB)
     await outside.proxy.sync()
     assert await outside.who("foo.com") == "one"
     loads = []
-    outside.process.load = lambda: loads.append(1) or asyncio.sleep(0)  # type: ignore[method-assign,func-returns-value]
+    outside.process.start_or_reload = lambda: loads.append(1) or asyncio.sleep(0)  # type: ignore[method-assign,func-returns-value]
     outside.serve("web", "two")
     await outside.proxy.sync()
     assert await outside.who("foo.com") == "two"
@@ -126,7 +126,7 @@ async def test_new_endpoints_are_told_to_the_running_process(outside: Outside) -
     assert not loads
 
 
-async def test_new_routes_to_known_services_are_told_to_the_running_process(outside: Outside) -> None:
+async def test_routes_to_known_services_update_without_reload(outside: Outside) -> None:
     outside.serve("web", "web")
     outside.serve("new", "new")
     outside.publish(VirtualHost("a.com", (to("new", "/new"), to("web"))), VirtualHost("", (to("web", "/any"),)))
@@ -136,8 +136,8 @@ async def test_new_routes_to_known_services_are_told_to_the_running_process(outs
         ((to("web", "/web", "exact"), to("new")), {"/": "new", "/web": "web", "/web/": "new", "/any": "new"}),
         ((to("web", "/new"),), {"/": "404", "/new/x": "web", "/web": "404", "/any": "web"}),
     ]
-    load, loads = outside.process.load, []
-    outside.process.load = lambda: loads.append(1) or load()  # type: ignore[method-assign,func-returns-value]
+    load, loads = outside.process.start_or_reload, []
+    outside.process.start_or_reload = lambda: loads.append(1) or load()  # type: ignore[method-assign,func-returns-value]
     for rules, expected in steps:
         outside.publish(VirtualHost("b.com", rules), name="x.b")
         await outside.proxy.sync()
@@ -150,7 +150,7 @@ async def test_new_routes_to_known_services_are_told_to_the_running_process(outs
     assert await outside.who("b.com", "/a;b/c") == "new"
 
 
-async def test_who_waits_for_an_answer_while_endpoints_change_gets_the_next_one_from_the_new(outside: Outside) -> None:
+async def test_next_request_uses_new_endpoints(outside: Outside) -> None:
     outside.serve("web", "one")
     outside.publish(WEB)
     await outside.proxy.sync()
@@ -166,13 +166,13 @@ async def test_endpoints_change_while_new_files_are_read(outside: Outside, monke
     outside.serve("web", "one")
     outside.publish(WEB)
     await outside.proxy.sync()
-    load, may_load = outside.process.load, asyncio.Event()
+    load, may_load = outside.process.start_or_reload, asyncio.Event()
 
     async def slow() -> None:
         await may_load.wait()
         await load()
 
-    monkeypatch.setattr(outside.process, "load", slow)
+    monkeypatch.setattr(outside.process, "start_or_reload", slow)
     outside.publish(WEB, VirtualHost("*.foo.com", (to("web"),)))
     loading = asyncio.ensure_future(outside.proxy.sync())
     await asyncio.sleep(0)
@@ -198,16 +198,16 @@ async def test_a_connection_that_was_idle_during_changes_of_files_is_led_to_the_
         for names in (range(6), range(6, 9), range(9, 12)):  # six need more places, and new files for them
             outside.serve("web", *(str(names[number % len(names)]) for number in range(6)))
             await outside.proxy.sync()
-        answer = await idle.get(address)
-        assert answer.status_code == 200, answer.text
-        assert int(answer.json()["name"]) in range(9, 12)
+        response = await idle.get(address)
+        assert response.status_code == 200, response.text
+        assert int(response.json()["name"]) in range(9, 12)
 
 
 async def test_no_change_of_files_is_lost_if_another_has_just_been(outside: Outside) -> None:
     outside.publish(WEB)
     await outside.proxy.sync()
     for _ in range(8):
-        await outside.process.load()
+        await outside.process.start_or_reload()
 
 
 async def test_a_web_socket_outlives_a_change_of_the_routes(outside: Outside) -> None:
@@ -215,8 +215,8 @@ async def test_a_web_socket_outlives_a_change_of_the_routes(outside: Outside) ->
         await reader.readuntil(b"\r\n\r\n")
         accepted = b"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
         writer.write(b"HTTP/1.1 101 Switching Protocols\r\n" + accepted + b"\r\n\r\n")
-        while said := await reader.read(100):
-            writer.write(said)
+        while output := await reader.read(100):
+            writer.write(output)
         writer.close()
 
     server = await asyncio.start_server(echo, "127.0.0.1", 0)
@@ -226,8 +226,8 @@ async def test_a_web_socket_outlives_a_change_of_the_routes(outside: Outside) ->
     await outside.proxy.sync()
     assert await outside.who("foo.com") == "404"
     reader, writer = await asyncio.open_connection("127.0.0.1", outside.http)
-    asked = b"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=="
-    writer.write(b"GET /chat HTTP/1.1\r\nHost: foo.com\r\nSec-WebSocket-Version: 13\r\n" + asked + b"\r\n\r\n")
+    requested = b"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=="
+    writer.write(b"GET /chat HTTP/1.1\r\nHost: foo.com\r\nSec-WebSocket-Version: 13\r\n" + requested + b"\r\n\r\n")
     assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 101 ")
     outside.publish(WEB)
     await outside.proxy.sync()
@@ -256,9 +256,7 @@ async def test_open_connections_do_not_keep_any_number_of_old_workers(
     writer.close()
 
 
-async def test_idle_clients_do_not_keep_others_from_an_answer(
-    outside: Outside, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_idle_clients_do_not_block_others(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
     """A POST takes another connection within the proxy."""
     monkeypatch.setattr(haproxy, "MAX_CLIENTS", 10)
     outside.serve("web", "web")
@@ -291,7 +289,7 @@ async def test_grpc_calls_pass_with_their_streams_and_trailers(outside: Outside)
     async with grpc.aio.insecure_channel(f"127.0.0.1:{outside.http}") as channel:
         method: Any = channel.unary_stream("/test.Counter/Count")
         call = method(b"n")
-        assert [answer async for answer in call] == [b"n0", b"n1", b"n2"]
+        assert [response async for response in call] == [b"n0", b"n1", b"n2"]
         assert ("total", "3") in tuple(await call.trailing_metadata())
         method = channel.unary_unary("/test.Counter/Fail")
         assert await method(b"").code() == grpc.StatusCode.NOT_FOUND
@@ -300,15 +298,15 @@ async def test_grpc_calls_pass_with_their_streams_and_trailers(outside: Outside)
 
 async def test_each_host_has_its_certificate(outside: Outside) -> None:
     outside.serve("web", "web")
-    authority = CertificateAuthority.create("test")
+    ca = CertificateAuthority.create("test")
     certificates = []
     for host in ("foo.com", "bar.com"):
-        pair = authority.issue(host, dns=[host], usages=Usage.SERVER)
+        pair = ca.issue(host, dns=[host], usages=Usage.SERVER)
         certificates.append(SiteCertificate((pair.certificate + pair.key).decode(), (host,)))
     outside.publish(WEB, certificates=tuple(certificates))
     await outside.proxy.sync()
     assert await outside.who("foo.com") == "web"
-    context = ssl.create_default_context(cadata=authority.certificate_pem.decode())
+    context = ssl.create_default_context(cadata=ca.certificate_pem.decode())
     context.set_alpn_protocols(["h2"])
     for host in ("foo.com", "bar.com"):
         _, writer = await asyncio.open_connection("127.0.0.1", outside.https, ssl=context, server_hostname=host)
@@ -318,7 +316,7 @@ async def test_each_host_has_its_certificate(outside: Outside) -> None:
         await asyncio.open_connection("127.0.0.1", outside.https, ssl=context, server_hostname="other.com")
 
 
-async def test_it_runs_only_while_there_are_routes_and_outlives_its_service(outside: Outside) -> None:
+async def test_haproxy_runs_only_with_routes_and_outlives_proxy(outside: Outside) -> None:
     await outside.proxy.sync()
     assert outside.runs() == 0
     outside.serve("web", "web")
@@ -326,24 +324,24 @@ async def test_it_runs_only_while_there_are_routes_and_outlives_its_service(outs
     await outside.proxy.sync()
     pid = outside.runs()
     assert pid
-    assert HaproxyProcess(outside.folder).pid == pid, "the next service finds it"
+    assert HaproxyProcess(outside.directory).pid == pid, "the next service finds it"
     outside.publish(WEB, event="DELETED")
     await outside.proxy.sync()
     assert outside.runs() == 0
-    assert not list(outside.folder.glob("*.pem")), "no private keys are left"
+    assert not list(outside.directory.glob("*.pem")), "no private keys are left"
 
 
 async def test_host_names_instead_of_addresses_are_no_endpoints(outside: Outside) -> None:
     outside.serve("web", "web")
     named: Any = {"metadata": {"name": "named", "namespace": "x", "labels": {"kubernetes.io/service-name": "web"}}}
     named |= {"addressType": "FQDN", "endpoints": [{"addresses": ["db.example.com"]}], "ports": [{"port": 80}]}
-    outside.apply(outside.informers.of(SLICES, EndpointSlice), named)
+    outside.apply(outside.informers.informer_for(SLICES, EndpointSlice), named)
     outside.publish(WEB)
     await outside.proxy.sync()
     assert await outside.who("foo.com") == "web"
 
 
-async def test_documents_that_haproxy_cannot_have_keep_no_other_away(outside: Outside) -> None:
+async def test_invalid_documents_do_not_block_others(outside: Outside) -> None:
     outside.serve("web", "web")
     outside.publish(WEB, name="x.host", certificates=(SiteCertificate("x", ("a b",)),))
     outside.publish(WEB, name="x.key", certificates=(SiteCertificate("x", ("foo.com",)),))
@@ -356,9 +354,7 @@ async def test_documents_that_haproxy_cannot_have_keep_no_other_away(outside: Ou
     await outside.until("foo.com", "web")
 
 
-async def test_no_document_is_blamed_while_haproxy_refuses_all_files(
-    outside: Outside, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_no_document_is_blamed_for_global_failure(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
     """As when the host is short of memory, or its libraries are being upgraded."""
 
     async def refuse(process: HaproxyProcess) -> None:
@@ -367,7 +363,7 @@ async def test_no_document_is_blamed_while_haproxy_refuses_all_files(
     outside.serve("web", "web")
     outside.publish(WEB)
     with monkeypatch.context() as patch:
-        patch.setattr(HaproxyProcess, "check", refuse)
+        patch.setattr(HaproxyProcess, "validate_config", refuse)
         with pytest.raises(InvalidConfigError):
             await outside.proxy.sync()
     await outside.proxy.sync()
@@ -375,7 +371,7 @@ async def test_no_document_is_blamed_while_haproxy_refuses_all_files(
     assert await outside.who("foo.com") == "web"
 
 
-async def test_a_port_that_another_program_uses_keeps_no_other_away(outside: Outside) -> None:
+async def test_port_conflict_does_not_block_other_ports(outside: Outside) -> None:
     outside.serve("web", "web")
     with socket.create_server(("127.0.0.1", 0)) as other:
         (taken,) = other.getsockname()[1:]
@@ -391,12 +387,10 @@ async def test_a_port_that_another_program_uses_keeps_no_other_away(outside: Out
     assert await outside.who("foo.com") == "web"
 
 
-async def test_what_is_told_before_a_port_turns_out_to_be_taken_does_not_stay(
-    outside: Outside, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_port_conflict_reverts_runtime_updates(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
     outside.servers = {name: Server(name) for name in "abc"}
     names = sorted("abc", key=lambda name: outside.servers[name].port)
-    load, loads = outside.process.load, 0
+    load, loads = outside.process.start_or_reload, 0
 
     async def late() -> None:
         nonlocal loads
@@ -411,25 +405,25 @@ async def test_what_is_told_before_a_port_turns_out_to_be_taken_does_not_stay(
         for sites in ((WEB,), (WEB, VirtualHost("a.com"))):
             outside.listen(*(ProxyListener(port, sites=sites) for port in (other.getsockname()[1], outside.http)))
             await outside.proxy.sync()
-            monkeypatch.setattr(outside.process, "load", late)
+            monkeypatch.setattr(outside.process, "start_or_reload", late)
         outside.serve("web", *names[1:])
         for _ in range(2):
             await outside.proxy.sync()
     assert {await outside.who("foo.com") for _ in range(12)} == set(names[1:])
 
 
-async def test_what_nobody_expected_is_tried_again(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unexpected_error_is_retried(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kube_proxy.http.service.RETRY_SECONDS", 0.01)
-    answers = iter([KeyError("odd")])
+    responses = iter([KeyError("odd")])
 
     def check(document: RoutesDocument) -> None:
-        for error in answers:
+        for error in responses:
             raise error
 
-    monkeypatch.setattr(haproxy, "check", check)
+    monkeypatch.setattr(haproxy, "validate_document", check)
     outside.serve("web", "web")
     outside.publish(WEB)
-    for informer in (outside.secrets, outside.informers.of(SLICES, EndpointSlice)):
+    for informer in (outside.secrets, outside.informers.informer_for(SLICES, EndpointSlice)):
         informer.synced.set()
     running = asyncio.ensure_future(outside.proxy.run(outside.informers))
     assert await outside.who("foo.com") == "web"
@@ -438,28 +432,30 @@ async def test_what_nobody_expected_is_tried_again(outside: Outside, monkeypatch
 
 @pytest.mark.skipif(not {0, 1} <= os.sched_getaffinity(0), reason="this host has no two cores")
 async def test_on_a_small_host_each_thread_has_a_core_of_its_own(outside: Outside) -> None:
-    made = haproxy.files([], lambda backend: (), haproxy.HaproxySetup(str(outside.folder), 2, *worker_identity()))
-    outside.process.write({**made.texts, haproxy.CONFIG: made.config()})
-    await outside.process.load()
-    threads = os.listdir(f"/proc/{await outside.process.worker()}/task")
+    created = haproxy.build_config(
+        [], lambda backend: (), haproxy.HaproxySetup(str(outside.directory), 2, *worker_identity())
+    )
+    outside.process.write_files({**created.files, haproxy.CONFIG_FILE: created.render()})
+    await outside.process.start_or_reload()
+    threads = os.listdir(f"/proc/{await outside.process.worker_pid()}/task")
     assert sorted(min(os.sched_getaffinity(int(one))) for one in threads) == [0, 1]
 
 
-async def test_what_haproxy_refuses_is_told_in_its_words(outside: Outside) -> None:
-    outside.process.write({haproxy.CONFIG: "odd\n"})
+async def test_haproxy_error_is_quoted(outside: Outside) -> None:
+    outside.process.write_files({haproxy.CONFIG_FILE: "odd\n"})
     with pytest.raises(ProxyError, match="unknown keyword 'odd'"):
-        await outside.process.check()
+        await outside.process.validate_config()
 
 
-def test_a_new_endpoint_is_told_before_the_old_one_ends() -> None:
+def test_new_endpoint_is_added_before_old_is_removed() -> None:
     """Otherwise clients get status 503 in between, if a Service has only one. If others stay, the old one leaves first:
     with several endpoints that are gone, all attempts of a request could meet those."""
     new, old = ["s1 addr 10.0.0.2 port 80", "s1 state ready"], ["s0 state maint"]
     for other, expected in ("", new + old), ("10.0.0.3:80", old + new):
         servers = [{"web": ("10.0.0.1:80", "", other)}, {"web": ("", "10.0.0.2:80", other)}]
         before = haproxy.HaproxyConfig(servers=servers[0])
-        told = haproxy.commands(before, replace(before, servers=servers[1])) or []
-        assert [line.partition("/")[2] for line in told] == expected
+        reported = haproxy.runtime_commands(before, replace(before, servers=servers[1])) or []
+        assert [line.partition("/")[2] for line in reported] == expected
 
 
 def test_targets_keep_their_places() -> None:
@@ -475,16 +471,14 @@ def test_targets_keep_their_places() -> None:
     )
 
 
-async def test_what_the_last_worker_was_to_hear_does_not_stay_with_the_next(
-    outside: Outside, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_pending_updates_do_not_leak_to_next_worker(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
     """A roll-out goes on while new files are read, and the next worker takes the socket over just before a command."""
     outside.servers = {name: Server(name) for name in "abcde"}
     names = sorted("abcde", key=lambda name: outside.servers[name].port)
     outside.serve("web", *names[:2])
     outside.publish(WEB)
     await outside.proxy.sync()
-    tell, before, is_late = outside.process.tell, await outside.process.worker(), False
+    tell, before, is_late = outside.process.send_commands, await outside.process.worker_pid(), False
 
     async def check() -> None:
         nonlocal is_late
@@ -494,28 +488,28 @@ async def test_what_the_last_worker_was_to_hear_does_not_stay_with_the_next(
             await asyncio.sleep(0 if is_late else 0.2)
 
     async def late(commands: Sequence[str]) -> None:
-        while is_late and await outside.process.worker() in ("", before):  # noqa: ASYNC110 - another process
+        while is_late and await outside.process.worker_pid() in ("", before):  # noqa: ASYNC110 - another process
             await asyncio.sleep(0.01)
         await tell(commands)
 
-    monkeypatch.setattr(outside.process, "check", check)
-    monkeypatch.setattr(outside.process, "tell", late)
+    monkeypatch.setattr(outside.process, "validate_config", check)
+    monkeypatch.setattr(outside.process, "send_commands", late)
     outside.publish(WEB, VirtualHost("*.a.com", (to("web"),)))
     await outside.proxy.sync()
     assert {await outside.who("foo.com") for _ in range(12)} == set(names[3:])
 
 
 @pytest.mark.parametrize("value", ["a b", "a\nb", "a\tb", "a\x00", "x" * 10_000])
-def test_no_value_can_be_more_than_a_word(value: str) -> None:
+def test_values_cannot_inject_configuration(value: str) -> None:
     with pytest.raises(ValueError, match="not a valid token"):
-        text(value)
+        safe_token(value)
 
 
 async def test_no_request_fails_while_endpoints_and_routes_change(
     outside: Outside, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As in a roll-out: a pod closes its port and its connections before the proxy knows of it."""
-    for informer in (outside.secrets, outside.informers.of(SLICES, EndpointSlice)):
+    for informer in (outside.secrets, outside.informers.informer_for(SLICES, EndpointSlice)):
         informer.synced.set()
     outside.serve("web", "0", "1")
     outside.publish(VirtualHost("foo.com", (to("web"),)))
@@ -537,8 +531,8 @@ async def test_no_request_fails_while_endpoints_and_routes_change(
         async with httpx.AsyncClient(trust_env=False) as client:
             while not is_over:
                 try:
-                    answer = await client.get(f"http://127.0.0.1:{outside.http}/", headers={"host": "foo.com"})
-                    statuses["" if answer.status_code == 200 else f"{answer.status_code} {answer.text}"] += 1
+                    response = await client.get(f"http://127.0.0.1:{outside.http}/", headers={"host": "foo.com"})
+                    statuses["" if response.status_code == 200 else f"{response.status_code} {response.text}"] += 1
                 except httpx.TransportError as error:
                     statuses[repr(error)] += 1
 

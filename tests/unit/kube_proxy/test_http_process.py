@@ -21,16 +21,16 @@ from tests.waiting import until
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 
 
-async def test_the_worker_ends_with_a_master_that_is_killed(outside: Outside) -> None:
+async def test_worker_exits_when_haproxy_master_is_killed(outside: Outside) -> None:
     outside.publish(WEB)
     await outside.proxy.sync()
-    worker = int(await outside.process.worker())
+    worker = int(await outside.process.worker_pid())
     os.kill(outside.runs(), signal.SIGKILL)
-    await outside.process.ended()
+    await outside.process.wait_for_exit()
     await until(lambda: not start_ticks(worker))
 
 
-async def test_a_process_whose_id_cannot_be_noted_is_ended(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_process_is_killed_if_pid_cannot_be_saved(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kube_proxy.http.process.write_file", Mock(side_effect=OSError(errno.ENOSPC, "full")))
     outside.publish(WEB)
     with pytest.raises(OSError, match="full"):
@@ -50,16 +50,16 @@ async def test_a_process_is_found_whose_service_was_killed_before_it_noted_the_i
     """By the next service, or by `skiff down`."""
     outside.publish(WEB)
     await outside.proxy.sync()
-    child, noted = outside.process._child, outside.folder / HTTP_PROXY_PID
+    child, noted = outside.process._child, outside.directory / HTTP_PROXY_PID
     assert child is not None
     noted.unlink()
-    following = HaproxyProcess(outside.folder)
+    following = HaproxyProcess(outside.directory)
     try:
         if is_stopped:
-            await asyncio.to_thread(teardown.end_http_proxy, Mock(http_proxy=outside.folder))
+            await asyncio.to_thread(teardown.stop_http_proxy, Mock(http_proxy=outside.directory))
             assert child.poll() is not None
         else:
-            await following.load()
+            await following.start_or_reload()
             assert following.pid == child.pid == int(noted.read_text().split()[0])
     finally:
         child.terminate()

@@ -56,7 +56,7 @@ async def test_the_first_rule_whose_conditions_are_met_serves_a_request(outside:
         to("wrong", "/(", "regex"),
         to("path", "/path"),
     )
-    asked: dict[tuple[str, str, tuple[str, ...]], str] = {
+    requested: dict[tuple[str, str, tuple[str, ...]], str] = {
         ("GET", "/", ("version", "two")): "header",
         ("GET", "/", ("version", "two", "color", "blue")): "both",
         ("POST", "/path", ("version", "two")): "method",
@@ -70,11 +70,11 @@ async def test_the_first_rule_whose_conditions_are_met_serves_a_request(outside:
         ("GET", "/(", ()): "404",
     }
     found = {}
-    for method, path, headers in asked:
+    for method, path, headers in requested:
         sent = dict(zip(headers[::2], headers[1::2], strict=True))
-        answer = await outside.get("foo.com", path, method, **sent)
-        found[method, path, headers] = str(answer.json()["name"] if answer.is_success else answer.status_code)
-    assert found == asked
+        response = await outside.get("foo.com", path, method, **sent)
+        found[method, path, headers] = str(response.json()["name"] if response.is_success else response.status_code)
+    assert found == requested
 
 
 async def test_an_open_connection_is_served_after_the_time_for_its_requests_has_changed(outside: Outside) -> None:
@@ -86,7 +86,7 @@ async def test_an_open_connection_is_served_after_the_time_for_its_requests_has_
             assert (await client.get(f"http://127.0.0.1:{outside.http}/")).status_code == 200
 
 
-async def test_shares_get_requests_by_their_weight(outside: Outside) -> None:
+async def test_weighted_backends(outside: Outside) -> None:
     shares = [WeightedBackend(RouteBackend("x", name), weight) for name, weight in (("a", 70), ("b", 30), ("c", 0))]
     await serve(
         outside,
@@ -118,8 +118,8 @@ async def test_headers_hosts_and_paths_are_changed(outside: Outside) -> None:
         to("web", "/swap/([^/]*)/(.*)", "regex", filters=groups),
     )
     given = {"x-set": "old", "x_set": "old", "x-add": "one", "x-gone": "gone", "x_gone": "gone"}
-    answer = await outside.get("foo.com", "/headers", **given)
-    seen = answer.json()["headers"]
+    response = await outside.get("foo.com", "/headers", **given)
+    seen = response.json()["headers"]
     assert {key: seen.get(key) for key in (*given, "x-inner", "host")} == {
         "x-set": "new",
         "x_set": None,
@@ -129,7 +129,7 @@ async def test_headers_hosts_and_paths_are_changed(outside: Outside) -> None:
         "x-inner": "yes",
         "host": "in.side",
     }
-    assert (answer.headers.get("x-new"), answer.headers.get("x-old")) == ("n", None)
+    assert (response.headers.get("x-new"), response.headers.get("x-old")) == ("n", None)
     paths = {
         "/prefix/one/two%20x?q=1": "/two%20x?q=1",
         "/prefix/one": "/",
@@ -158,13 +158,13 @@ async def test_a_line_break_in_a_value_begins_no_other_header(outside: Outside) 
         to("web", "/header", filters=RouteFilters(request=header, response=header)),
         to("web", "/path", filters=RouteFilters(path=path)),
     )
-    for path_asked in ("/header", "/path"):
-        answer = await outside.get("foo.com", path_asked)
-        assert "x-other" not in {**answer.headers, **answer.json()["headers"]}
+    for path_requested in ("/header", "/path"):
+        response = await outside.get("foo.com", path_requested)
+        assert "x-other" not in {**response.headers, **response.json()["headers"]}
 
 
-async def test_redirects_name_what_changes(outside: Outside) -> None:
-    wanted = {
+async def test_redirect_filters(outside: Outside) -> None:
+    expected = {
         "/scheme": (Redirect(scheme="https"), "https://foo.com/scheme"),
         "/host": (Redirect(301, host="bar.com"), "http://bar.com:8080/host"),
         "/port": (Redirect(port=80), "http://foo.com/port"),
@@ -172,24 +172,24 @@ async def test_redirects_name_what_changes(outside: Outside) -> None:
         "/prefix": (Redirect(303, path=PathRewrite("prefix", "/new")), "http://foo.com:8080/new"),
         "/full": (Redirect(307, path=PathRewrite("full", "/new")), "http://foo.com:8080/new"),
     }
-    rules = tuple(RouteRule(path, filters=RouteFilters(redirect=one)) for path, (one, _) in wanted.items())
+    rules = tuple(RouteRule(path, filters=RouteFilters(redirect=one)) for path, (one, _) in expected.items())
     outside.listen(ProxyListener(outside.http, sites=(VirtualHost("", rules),), outside_port=8080))
     await outside.proxy.sync()
-    for path, (one, place) in wanted.items():
-        answer = await outside.get("foo.com", f"{path}?q=1")
-        assert (answer.status_code, answer.headers["location"]) == (one.code, f"{place}?q=1")
+    for path, (one, place) in expected.items():
+        response = await outside.get("foo.com", f"{path}?q=1")
+        assert (response.status_code, response.headers["location"]) == (one.code, f"{place}?q=1")
 
 
-async def test_browsers_learn_which_sites_may_ask(outside: Outside) -> None:
+async def test_cors_filter(outside: Outside) -> None:
     strict = Cors(("https://www.foo.com", "https://*.bar.com"), ("GET", "PUT"), ("x-a", "x-b"), ("x-c",), True, 60)
     rules = [
         to("web", path, filters=RouteFilters(cors=one)) for path, one in (("/s", strict), ("/o", Cors(("*",), ("*",))))
     ]
     await serve(outside, *rules)
-    asked = {"access-control-request-method": "PUT", "access-control-request-headers": "x-a"}
-    answer = await outside.get("foo.com", "/s", "OPTIONS", origin="https://a.b.bar.com", **asked)
-    allowed = {key[15:]: value for key, value in answer.headers.items() if key.startswith("access-control-")}
-    assert answer.status_code == 204
+    requested = {"access-control-request-method": "PUT", "access-control-request-headers": "x-a"}
+    response = await outside.get("foo.com", "/s", "OPTIONS", origin="https://a.b.bar.com", **requested)
+    allowed = {key[15:]: value for key, value in response.headers.items() if key.startswith("access-control-")}
+    assert response.status_code == 204
     assert allowed == {
         "allow-origin": "https://a.b.bar.com",
         "allow-methods": "GET, PUT",
@@ -198,27 +198,27 @@ async def test_browsers_learn_which_sites_may_ask(outside: Outside) -> None:
         "allow-credentials": "true",
         "max-age": "60",
     }
-    refused = await outside.get("foo.com", "/s", "OPTIONS", origin="https://foobar.com", **asked)
+    refused = await outside.get("foo.com", "/s", "OPTIONS", origin="https://foobar.com", **requested)
     assert "access-control-allow-origin" not in refused.headers
     for asker in ({}, {"origin": "https://foobar.com"}, {"origin": "https://www.foo.com"}):
         simple = await outside.get("foo.com", "/s", **asker)
         assert simple.headers["vary"] == "Accept, Origin", "caches keep an answer for each"
     assert simple.json()["name"] == "web"
     assert simple.headers["access-control-allow-origin"] == "https://www.foo.com"
-    open_to_all = await outside.get("foo.com", "/o", "OPTIONS", origin="https://x.com:1", **asked)
+    open_to_all = await outside.get("foo.com", "/o", "OPTIONS", origin="https://x.com:1", **requested)
     assert open_to_all.headers["access-control-allow-methods"] == "PUT"
     assert "access-control-allow-credentials" not in open_to_all.headers
 
 
-async def test_mirrors_get_copies_and_nobody_waits_for_them(outside: Outside) -> None:
+async def test_request_mirroring_does_not_block(outside: Outside) -> None:
     copies = tuple(Mirror(RouteBackend("x", name), share) for name, share in (("one", 100_000), ("two", 50_000)))
     for name in ("one", "two"):
         outside.serve(name, name)
     changes = HeaderChanges(set=(("x-set", "new"),))
     await serve(outside, to("web", filters=RouteFilters(request=changes, mirrors=copies)))
     assert await outside.stream("foo.com", "POST", 50_000) == 200, "too large for a copy"
-    answers = await asyncio.gather(*(outside.get("foo.com", "/m?n=1", "POST", content="text") for _ in range(40)))
-    assert {answer.json()["name"] for answer in answers} == {"web"}
+    responses = await asyncio.gather(*(outside.get("foo.com", "/m?n=1", "POST", content="text") for _ in range(40)))
+    assert {response.json()["name"] for response in responses} == {"web"}
     seen = outside.servers["one"].seen
     async with asyncio.timeout(SECONDS):
         while len(seen) < 40:  # noqa: ASYNC110 - they come later
@@ -229,7 +229,7 @@ async def test_mirrors_get_copies_and_nobody_waits_for_them(outside: Outside) ->
     assert 5 < len(outside.servers["two"].seen) < 35
 
 
-async def test_times_and_attempts_are_limited(outside: Outside) -> None:
+async def test_timeouts_and_retries(outside: Outside) -> None:
     error, again = Retry((500,), 9), Retry((), 2)
     short: dict[str, Any] = {"backend_timeout": 0.3}
     cases: tuple[tuple[dict[str, Any], str, int], ...] = (
@@ -248,8 +248,8 @@ async def test_times_and_attempts_are_limited(outside: Outside) -> None:
         ({"retry": error, "backend_timeout": 0.4, "request_timeout": 9}, "fails=2&delay=0.2&status=500", 200),
     )
     await serve(outside, *(to("web", f"/{number}", **fields) for number, (fields, _, _) in enumerate(cases)))
-    asked = [outside.get("foo.com", f"/{number}?id={number}&{query}") for number, (_, query, _) in enumerate(cases)]
-    assert [answer.status_code for answer in await asyncio.gather(*asked)] == [status for _, _, status in cases]
+    requested = [outside.get("foo.com", f"/{number}?id={number}&{query}") for number, (_, query, _) in enumerate(cases)]
+    assert [response.status_code for response in await asyncio.gather(*requested)] == [status for _, _, status in cases]
 
 
 async def test_a_request_that_may_have_changed_something_is_not_sent_again(outside: Outside) -> None:

@@ -14,9 +14,9 @@ from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.events import RequestReceived
 
-from component_base.hosts import has_address
+from component_base.hosts import is_local_ip
 from component_base.pki import CertificateAuthority, Usage
-from kube_proxy.http.tables import PATHS, tables
+from kube_proxy.http.tables import PATH_MAP_FILE, build_routing_tables
 from kube_proxy.http.tls import matches_san
 from kubeclient.contracts.routes import (
     INVALID_BACKEND,
@@ -45,8 +45,8 @@ def pem(host: str, authority: CertificateAuthority = AUTHORITY, usage: Usage = U
 
 
 def identity(context: ssl.SSLContext, text: str) -> ssl.SSLContext:
-    with tempfile.TemporaryDirectory() as folder:
-        path = Path(folder) / "pem"
+    with tempfile.TemporaryDirectory() as directory:
+        path = Path(directory) / "pem"
         path.write_text(text)
         context.load_cert_chain(path)
     return context
@@ -64,13 +64,13 @@ async def ask(
     names: Any = writer.get_extra_info("peercert")["subjectAltName"]
     writer.write(text or f"GET {path} HTTP/1.1\r\nHost: {host or name}\r\nConnection: close\r\n\r\n".encode())
     try:
-        answer = (await reader.read()).decode()
+        response = (await reader.read()).decode()
     except ssl.SSLError as error:
         return names[0][1], error.reason
     writer.close()
-    if '"name": "' in answer:
-        return names[0][1], answer.partition('"name": "')[2].partition('"')[0]
-    return names[0][1], answer.partition("\r\n")[0].removeprefix("HTTP/1.1 ")[:3]
+    if '"name": "' in response:
+        return names[0][1], response.partition('"name": "')[2].partition('"')[0]
+    return names[0][1], response.partition("\r\n")[0].removeprefix("HTTP/1.1 ")[:3]
 
 
 def listener(outside: Outside, host: str, **fields: Any) -> ProxyListener:
@@ -91,7 +91,7 @@ async def test_a_connection_for_one_listener_gets_nothing_of_another(outside: Ou
         ("unknown.org", "example.org"): ("any.org", "web"),
         ("unknown.org", "second.org"): ("any.org", "421"),
     }
-    assert {asked: await ask(outside, *asked) for asked in found} == found
+    assert {requested: await ask(outside, *requested) for requested in found} == found
 
 
 async def test_ports_with_the_same_certificate_have_clients_of_their_own(outside: Outside) -> None:
@@ -107,11 +107,11 @@ async def test_ports_with_the_same_certificate_have_clients_of_their_own(outside
     assert await ask(outside, "a.org") == ("a.org", "web")
 
 
-async def test_clients_show_certificates_where_a_listener_asks_for_them(outside: Outside) -> None:
+async def test_listener_requires_client_certificates(outside: Outside) -> None:
     outside.serve("web", "web")
     check = ClientCertValidation(CLIENTS.certificate_pem.decode())
     open_to_all = ClientCertValidation(CLIENTS.certificate_pem.decode(), required=False)
-    known, strange = (pem("me", authority, Usage.CLIENT) for authority in (CLIENTS, STRANGERS))
+    known, strange = (pem("me", ca, Usage.CLIENT) for ca in (CLIENTS, STRANGERS))
     strict = listener(outside, "strict.org", clients=check)
     outside.listen(strict, listener(outside, "open.org"))
     await outside.proxy.sync()
@@ -230,8 +230,8 @@ async def test_an_application_gets_web_sockets_over_http_1(outside: Outside) -> 
     await outside.proxy.sync()
     assert (await outside.get("foo.com")).status_code == 200
     reader, writer = await asyncio.open_connection("127.0.0.1", outside.http)
-    asked = b"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
-    for extra, status in ((b"", b"200"), (asked, b"101")):
+    requested = b"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
+    for extra, status in ((b"", b"200"), (requested, b"101")):
         writer.write(b"GET / HTTP/1.1\r\nHost: foo.com\r\n" + extra + b"\r\n")
         assert (await reader.readuntil(b"\r\n\r\n")).split()[1] == status
     writer.close()
@@ -243,7 +243,7 @@ async def test_hosts_with_listeners_of_their_own_need_no_lua_and_stay_apart(outs
     hosts = "one.org", "two.org"
     outside.listen(*(listener(outside, host, sites=(VirtualHost(host, (to("web"),)),)) for host in hosts))
     await outside.proxy.sync()
-    found = (outside.process.folder / PATHS).read_text()
+    found = (outside.process.directory / PATH_MAP_FILE).read_text()
     assert [line.partition(":")[2] for line in found.splitlines()] == [f"{host}/ x:web::http" for host in hosts]
     for host, expected in (("one.org", "web"), ("ONE.org:443", "web"), ("two.org", "421"), ("other.org", "421")):
         assert await ask(outside, "one.org", host) == ("one.org", expected)
@@ -253,7 +253,7 @@ def test_https_needs_no_lua_if_http_is_redirected_to_it() -> None:
     filters = RouteFilters(redirect=Redirect(308, "https", only_plain=True))
     rule = RouteRule(shares=(WeightedBackend(RouteBackend("x", "web")),), filters=filters)
     document = RoutesDocument((ProxyListener(80, sites=(VirtualHost("one.org", (rule,)),), tls_port=443),))
-    assert tables([document], "/").files[PATHS] == "443:one.org/ x:web::http\n"
+    assert build_routing_tables([document], "/").files[PATH_MAP_FILE] == "443:one.org/ x:web::http\n"
 
 
 def test_a_certificate_needs_one_of_the_names() -> None:
@@ -264,7 +264,7 @@ def test_a_certificate_needs_one_of_the_names() -> None:
         assert not matches_san([name], found)
 
 
-@pytest.mark.skipif(not has_address("::1"), reason="this host has no IPv6")
+@pytest.mark.skipif(not is_local_ip("::1"), reason="this host has no IPv6")
 async def test_an_application_with_several_names_may_have_an_ipv6_address(outside: Outside) -> None:
     context = identity(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem("inner.org"))
     tls = BackendTls("inner.org", AUTHORITY.certificate_pem.decode(), names=("other.org", "inner.org"))

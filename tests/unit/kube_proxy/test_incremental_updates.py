@@ -14,7 +14,7 @@ import pytest
 from kube_proxy.nft import Nft, NftError
 from kube_proxy.rules import transaction
 from kube_proxy.rules.base import TABLE, NetworkConfig
-from kube_proxy.rules.desired_table import TableChange, difference
+from kube_proxy.rules.desired_table import TableChange, diff_rulesets
 from kube_proxy.rules.ruleset import Ruleset
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
@@ -44,7 +44,7 @@ def listed(place: Place, family: str) -> list[str]:
 
 
 def apply(place: Place, change: TableChange, network: NetworkConfig) -> None:
-    place.do(lambda: asyncio.run(Nft().apply(transaction.update(change, network))))
+    place.do(lambda: asyncio.run(Nft().apply(transaction.update_script(change, network))))
 
 
 @pytest.mark.parametrize("v6", [False, True])
@@ -70,20 +70,20 @@ def test_services_that_come_change_and_go_leave_what_nft_would_have_written(plac
             external_local=rng.random() < 0.3,
             node_port=rng.choice([0, 30000 + number]),
             affinity_seconds=rng.choice([0, 0, 60]),
-            by_client=rng.random() < 0.3,
+            hash_by_client=rng.random() < 0.3,
             endpoints=tuple(ends[: rng.randrange(5)]),
         )
 
-    place.run("nft", "-f", "-", text=written.whole(rules.draft.rules, network))
-    rules.draft.sent()
+    place.run("nft", "-f", "-", text=written.whole(rules.desired.rules, network))
+    rules.desired.mark_synced()
     for _ in range(40):
         number = rng.randrange(2, 9)
         rules.put(f"x/s{number}", [some(number)] if rng.random() < 0.8 else [])
-        change = rules.draft.changes()
+        change = rules.desired.changes()
         apply(place, change, network)
-        rules.draft.sent()
+        rules.desired.mark_synced()
     found = listed(place, network.family)
-    place.run("nft", "-f", "-", text=written.whole(rules.draft.rules, network))
+    place.run("nft", "-f", "-", text=written.whole(rules.desired.rules, network))
     assert found == listed(place, network.family)
 
 
@@ -92,7 +92,7 @@ def test_what_the_kernel_refuses_changes_nothing(place: Place) -> None:
     place.run("nft", "-f", "-", text=written.whole(old, NetworkConfig("n1")))
     before = listed(place, "ip")
     for rule in ("jump nowhere", "ip saddr @unknown accept", "jump b"):  # it finds the endless loop last of all
-        change = difference(old, Ruleset({**old.chains, "b": (rule,), "c": ("drop",)}))
+        change = diff_rulesets(old, Ruleset({**old.chains, "b": (rule,), "c": ("drop",)}))
         with pytest.raises(NftError, match="Error"):
             apply(place, change, NetworkConfig("n1"))
         assert listed(place, "ip") == before
@@ -101,7 +101,7 @@ def test_what_the_kernel_refuses_changes_nothing(place: Place) -> None:
 def test_a_change_may_be_larger_than_the_systems_buffers(place: Place) -> None:
     network = NetworkConfig("n1")
     many = {f"10.{one >> 8}.{one & 255}.1": "" for one in range(20_000)}
-    wanted = Ruleset({}, {"some": "set some { type ipv4_addr ; }"}, {"some": many})
+    expected = Ruleset({}, {"some": "set some { type ipv4_addr ; }"}, {"some": many})
     place.run("nft", "-f", "-", text=written.whole(Ruleset(), network))
-    apply(place, difference(Ruleset(), wanted), network)
+    apply(place, diff_rulesets(Ruleset(), expected), network)
     assert len(listed(place, "ip")) > len(many)

@@ -18,7 +18,7 @@ import pytest
 from component_base.clock import SystemClock
 from component_base.tasks import first_of, wait_at_most
 from kube_proxy import conntrack
-from kube_proxy.load_balancer_ips import HELD_LABEL, LoadBalancerIPs
+from kube_proxy.load_balancer_ips import ADDRESS_LABEL, LoadBalancerIPs
 from kube_proxy.nft import Nft, TableWriter
 from kube_proxy.routes import RouteTable
 from kube_proxy.rules.base import TABLE, NetworkConfig
@@ -60,7 +60,7 @@ def arrives(sender: socket.socket, address: str, receiver: socket.socket, open_a
     return first == b"probe"
 
 
-def test_what_listens_on_the_nodes_loopback_is_not_for_pods(places: tuple[Place, Place]) -> None:
+def test_node_loopback_is_unreachable_from_pods(places: tuple[Place, Place]) -> None:
     node, pod = places
     switch = Path("/proc/sys/net/ipv4/conf/cbr0/route_localnet")
     node.do(lambda: switch.write_text("1"))  # as the CNI plugin portmap writes it for the first host port
@@ -115,7 +115,7 @@ def test_clients_keep_their_endpoint_when_the_proxy_starts_again(places: tuple[P
         rules = ServiceRules(NETWORK)
         rules.put("x/web", [web])
         writer = TableWriter(Nft(), NETWORK, TABLE)
-        node.do(lambda: asyncio.run(writer.write(writer.take(rules.draft))))
+        node.do(lambda: asyncio.run(writer.write(writer.take_pending(rules.desired))))
 
     def remembered() -> list[str]:
         listed = node.do(lambda: subprocess.run(["nft", "list", "sets"], capture_output=True, text=True, check=True))
@@ -187,7 +187,7 @@ def test_source_ranges_and_the_clients_address_hold_for_a_load_balancer(
         client.close()
 
 
-def test_a_nodes_open_connections_to_itself_go_on(places: tuple[Place, Place]) -> None:
+def test_open_node_local_connections_survive(places: tuple[Place, Place]) -> None:
     """As those of its services to the apiserver, which is also the endpoint of Service kubernetes."""
     node, _ = places
     server = node.do(lambda: socket.create_server((NODE, 6443)))
@@ -216,7 +216,7 @@ def test_addresses_that_no_service_has_do_not_leave_by_the_default_route(places:
             arrives(on_node, FREE_SERVICE_ADDRESS, on_pod, POD)
 
 
-def test_a_node_answers_for_an_address_of_the_pool_until_another_does(places: tuple[Place, Place]) -> None:
+def test_pool_ip_announcement_fails_over(places: tuple[Place, Place]) -> None:
     node, pod = places
     address, other = "10.244.1.200", "10.244.1.100"
     node.run("ip", "address", "add", f"{other}/32", "dev", "lo")  # by somebody else
@@ -229,7 +229,7 @@ def test_a_node_answers_for_an_address_of_the_pool_until_another_does(places: tu
         assert arrives(on_node, address, on_pod, POD)
 
 
-def test_the_same_for_an_ipv6_address(places: tuple[Place, Place]) -> None:
+def test_ipv6_pool_ip_announcement_fails_over(places: tuple[Place, Place]) -> None:
     node, pod = places
     for place, device, own in ((node, "cbr0", "fd00::1"), (pod, "eth0", "fd00::2")):
         place.run("ip", "address", "add", f"{own}/64", "dev", device, "nodad")
@@ -246,7 +246,7 @@ def test_the_same_for_an_ipv6_address(places: tuple[Place, Place]) -> None:
 
 
 @pytest.mark.skipif(not Path("/dev/net/tun").exists(), reason="this host has no tunnels")
-def test_an_address_is_announced_beside_a_tunnel_and_by_the_next_process_if_the_first_one_could_not(
+def test_ip_announcement_tolerates_tunnel_and_retries_on_restart(
     places: tuple[Place, Place],
 ) -> None:
     node, pod = places
@@ -257,7 +257,9 @@ def test_an_address_is_announced_beside_a_tunnel_and_by_the_next_process_if_the_
     pod.run("ip", "link", "set", "tun0", "up")
     with node.open() as on_node, pod.open() as on_pod:
         node.run("ip", "neighbour", "add", address, "lladdr", "02:00:00:00:00:01", "dev", "cbr0", "nud", "stale")
-        pod.run("ip", "address", "add", f"{address}/32", "dev", "lo", "label", HELD_LABEL)  # all that the first one did
+        pod.run(
+            "ip", "address", "add", f"{address}/32", "dev", "lo", "label", ADDRESS_LABEL
+        )  # all that the first one did
         pod.do(lambda: LoadBalancerIPs().reconcile([address]))
         assert arrives(on_node, address, on_pod, POD)
 
@@ -274,10 +276,10 @@ def test_routes_of_others_stay_and_one_bad_address_stops_no_other_route(places: 
     node.run("ip", "route", "add", "10.244.3.0/24", "via", POD)
     node.run("ip", "route", "add", "10.244.4.0/24", "via", POD, "metric", "100")
     before, table = present(), RouteTable()
-    wanted = {"10.244.2.0/24": "odd", **{f"10.244.{number}.0/24": "10.244.1.9" for number in (3, 4, 5)}}
-    node.do(lambda: table.reconcile(wanted))
+    expected = {"10.244.2.0/24": "odd", **{f"10.244.{number}.0/24": "10.244.1.9" for number in (3, 4, 5)}}
+    node.do(lambda: table.reconcile(expected))
     assert present() - before == {"10.244.5.0/24 via 10.244.1.9 dev cbr0 proto 157"}
-    assert len(table.troubles) == 3
+    assert len(table.errors) == 3
     node.do(lambda: table.reconcile({"10.244.5.0/24": "10.244.1.8"}))
     assert present() - before == {"10.244.5.0/24 via 10.244.1.8 dev cbr0 proto 157"}
     node.do(lambda: table.reconcile({}))

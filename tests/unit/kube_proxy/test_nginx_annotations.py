@@ -20,7 +20,7 @@ import pytest_asyncio
 from msgspec.structs import replace
 
 from component_base.pki import CertificateAuthority, Usage
-from controller_manager.ingress.routing import Ingress, Objects, route
+from controller_manager.ingress.routing import Ingress, ObjectLookups, translate_ingresses
 from controller_manager.views import Secret, Service
 from kubeclient.contracts.nginx import PREFIX
 from kubeclient.contracts.routes import (
@@ -248,11 +248,11 @@ def manifest(number: int, wanted: dict[str, Any], service: str = "") -> Ingress:
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def site() -> AsyncIterator[Outside]:
     """One proxy with the Ingresses of all cases, each with a host of its own."""
-    ingresses = [manifest(number, wanted) for number, (wanted, _) in enumerate(CASES)]
+    ingresses = [manifest(number, expected) for number, (expected, _) in enumerate(CASES)]
     ingresses.append(manifest(len(CASES), {"backend-protocol": "GRPC"}, "rpc"))
-    for number, (wanted, _) in enumerate(CASES):
-        if "second" in wanted:
-            ingresses.append(manifest(number, wanted["second"], "new"))
+    for number, (expected, _) in enumerate(CASES):
+        if "second" in expected:
+            ingresses.append(manifest(number, expected["second"], "new"))
     service = msgspec.convert(
         {"metadata": {"name": "x"}, "spec": {"ports": [{"port": 80, "protocol": "TCP"}]}}, Service
     )
@@ -264,58 +264,60 @@ async def site() -> AsyncIterator[Outside]:
     def secret(key: str) -> Secret | None:
         return msgspec.convert({"metadata": {"name": key}, "data": secrets[key]}, Secret) if key in secrets else None
 
-    outcomes = route(ingresses, Objects(lambda key: None if key == "x/none" else service, secret, lambda data: ""))
-    made = Outside(Path(tempfile.mkdtemp(prefix="http-")))
-    made.serve("web", "web")
-    made.serve("new", "new")
-    made.serve("auth", "auth")
-    made.serve("pair", "one", "two")
+    outcomes = translate_ingresses(
+        ingresses, ObjectLookups(lambda key: None if key == "x/none" else service, secret, lambda data: "")
+    )
+    created = Outside(Path(tempfile.mkdtemp(prefix="http-")))
+    created.serve("web", "web")
+    created.serve("new", "new")
+    created.serve("auth", "auth")
+    created.serve("pair", "one", "two")
     pair = CertificateAuthority.create("test").issue("secure", dns=["secure"], usages=Usage.SERVER)
     context = identity(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), (pair.certificate + pair.key).decode())
-    made.servers["secure"] = Server("secure", context)
-    made.serve("secure", "secure")
+    created.servers["secure"] = Server("secure", context)
+    created.serve("secure", "secure")
     grpc_server = grpc.aio.server()
     handlers: dict[str, Any] = {"Echo": grpc.unary_unary_rpc_method_handler(echo)}
     grpc_server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("test.Echo", handlers)])
-    made.endpoint("rpc", grpc_server.add_insecure_port("127.0.0.1:0"))
+    created.endpoint("rpc", grpc_server.add_insecure_port("127.0.0.1:0"))
     await grpc_server.start()
     for key, outcome in outcomes.items():
-        ports = {"port": made.http, "tls_port": made.https}
-        made.listen(*(replace(one, **ports) for one in outcome.document.listeners), name=key)
-    await made.proxy.sync()
-    yield made
+        ports = {"port": created.http, "tls_port": created.https}
+        created.listen(*(replace(one, **ports) for one in outcome.document.listeners), name=key)
+    await created.proxy.sync()
+    yield created
     await grpc_server.stop(0)
-    await made.client.aclose()
-    await made.process.stop()
-    for server in made.servers.values():
+    await created.client.aclose()
+    await created.process.stop()
+    for server in created.servers.values():
         server.server.shutdown()
-    shutil.rmtree(made.folder)
+    shutil.rmtree(created.directory)
 
 
 @pytest.mark.asyncio(loop_scope="module")
-@pytest.mark.parametrize("number", range(len(CASES)), ids=[",".join(wanted) for wanted, _ in CASES])
-async def test_annotations_do_what_their_names_say(site: Outside, number: int) -> None:
-    for asked, headers, expected in CASES[number][1]:
-        method, _, rest = asked.rpartition(" ") if asked.startswith("OPTIONS") else ("GET", "", asked)
+@pytest.mark.parametrize("number", range(len(CASES)), ids=[",".join(expected) for expected, _ in CASES])
+async def test_annotation_behavior(site: Outside, number: int) -> None:
+    for requested, headers, expected in CASES[number][1]:
+        method, _, rest = requested.rpartition(" ") if requested.startswith("OPTIONS") else ("GET", "", requested)
         body = ""
-        if asked.startswith("POST"):
-            method, rest, body = asked.split(" ")
+        if requested.startswith("POST"):
+            method, rest, body = requested.split(" ")
         host = f"{number}.com"
         if rest.startswith("//"):
             host, rest = rest[2:].split("/")[0], "/" + rest[2:].split("/", 1)[1]
         scheme, port = ("https", site.https) if rest.startswith("https:") else ("http", site.http)
         url = f"{scheme}://127.0.0.1:{port}{rest.removeprefix('https:')}"
-        answer = await site.client.request(method, url, headers={"host": host, **headers}, content=body)
-        seen: dict[str, Any] = {"status": answer.status_code, **answer.headers}
-        if answer.status_code == 200:
-            told = answer.json()
-            seen |= {**told, **{f"> {name}": value for name, value in told["headers"].items()}}
+        response = await site.client.request(method, url, headers={"host": host, **headers}, content=body)
+        seen: dict[str, Any] = {"status": response.status_code, **response.headers}
+        if response.status_code == 200:
+            reported = response.json()
+            seen |= {**reported, **{f"> {name}": value for name, value in reported["headers"].items()}}
         for name, value in expected.items():
             if isinstance(value, re.Pattern):
                 assert value.match(seen[name])
             else:
                 assert seen.get(name) == (value.replace("HOST", host) if isinstance(value, str) else value), (
-                    asked,
+                    requested,
                     seen,
                 )
 
@@ -329,8 +331,8 @@ async def test_backend_protocol_grpc_leads_calls_to_a_server_without_tls(site: O
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_bodies_that_do_not_tell_their_length_are_counted(site: Outside) -> None:
-    host = f"{next(number for number, (wanted, _) in enumerate(CASES) if 'proxy-body-size' in wanted)}.com"
+async def test_chunked_bodies_count_toward_limit(site: Outside) -> None:
+    host = f"{next(number for number, (expected, _) in enumerate(CASES) if 'proxy-body-size' in expected)}.com"
     assert await site.stream(host, "DELETE", 0) == 200
     assert await site.stream(host, "POST", 1000) == 200
     assert await site.stream(host, "POST", 50_000) in (400, 0)
@@ -338,7 +340,7 @@ async def test_bodies_that_do_not_tell_their_length_are_counted(site: Outside) -
 
 @pytest.mark.asyncio(loop_scope="module")
 async def test_affinity_leads_a_client_to_the_same_pod_also_after_others_have_changed(site: Outside) -> None:
-    number = next(number for number, (wanted, _) in enumerate(CASES) if "affinity" in wanted)
+    number = next(number for number, (expected, _) in enumerate(CASES) if "affinity" in expected)
 
     async def names() -> set[str]:
         return {await site.who(f"{number}.com") for _ in range(8)}
@@ -353,7 +355,7 @@ async def test_affinity_leads_a_client_to_the_same_pod_also_after_others_have_ch
 
 
 @pytest.mark.asyncio(loop_scope="module")
-async def test_an_endless_answer_fills_no_memory(site: Outside) -> None:
+async def test_endless_response_uses_bounded_memory(site: Outside) -> None:
     """A Service that is asked for a decision or a page may belong to anybody, and the proxy serves all."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -381,8 +383,8 @@ async def test_an_endless_answer_fills_no_memory(site: Outside) -> None:
         assert (await site.get("pages.com", "/?id=endless&fails=1&status=404")).status_code == 404
 
 
-def test_the_documentation_names_what_is_tested() -> None:
+def test_documented_annotations_match_tests() -> None:
     table = Path("docs/traffic.md").read_text().partition("| annotation |")[2].partition("\n\n")[0]
     named = {name for row in table.splitlines()[2:] for name in re.findall(r"`([a-z-]+)`", row.split("|")[1])}
-    tested = {name for wanted, _ in CASES for name in (*wanted, *wanted.get("second", ()))} - OURS
+    tested = {name for expected, _ in CASES for name in (*expected, *expected.get("second", ()))} - OURS
     assert named == tested

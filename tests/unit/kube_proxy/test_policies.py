@@ -29,7 +29,7 @@ from tests.unit.kube_proxy.reachability import (
 
 @pytest.mark.parametrize("one_node", [True, False], ids=["one node", "two nodes"])
 @pytest.mark.parametrize("case", CASES, ids=str)
-def test_who_reaches_whom(case: Case, one_node: bool) -> None:
+def test_reachability_matrix(case: Case, one_node: bool) -> None:
     nodes = [Node(name, one_node) for name in (("n0",) if one_node else ("n0", "n1"))]
     for node in nodes:
         for name in case.pods.split():
@@ -64,7 +64,7 @@ def specified(policies: dict[str, Any], labels: dict[str, dict[str, str]], packe
 
     def is_peer(peer: Any, other: str, home: str) -> bool:
         if "ipBlock" in peer:
-            spans = matches.blocks([msgspec.convert(peer["ipBlock"], IPBlock)], "ip saddr", v6=False)
+            spans = matches.ip_block_matches([msgspec.convert(peer["ipBlock"], IPBlock)], "ip saddr", v6=False)
             return any(not text or other in text for text in spans)
         space = names[other].partition("/")[0]
         inside = selects(peer["namespaceSelector"], labels[space]) if "namespaceSelector" in peer else space == home
@@ -102,7 +102,7 @@ def specified(policies: dict[str, Any], labels: dict[str, dict[str, str]], packe
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_any_order_of_changes_ends_where_the_reference_says(seed: int) -> None:
+def test_any_change_order_matches_reference(seed: int) -> None:
     """Policies, labels and pods come, change and go at random; rules that are kept up to date equal new ones."""
     pods = [f"{space}/{name}" for space in "xyz" for name in "abc"]
     peers = [pod(pod="a"), pod(tier="t"), namespace("In", "y"), namespace("NotIn", "x") | pod(pod="b")]
@@ -128,9 +128,9 @@ def test_any_order_of_changes_ends_where_the_reference_says(seed: int) -> None:
                 for unused in some(list(directions)):
                     directions.pop(unused, None)
                 space = rng.choice("xy")
-                made = policy(key, rng.choice([{}, {"pod": "a"}, {"tier": "t"}]), at=space, **directions)
-                policies[f"{space}/{key}"] = made
-                node.take(Step({}, [made]))
+                created = policy(key, rng.choice([{}, {"pod": "a"}, {"tier": "t"}]), at=space, **directions)
+                policies[f"{space}/{key}"] = created
+                node.take(Step({}, [created]))
             case 2 if policies:
                 gone = rng.choice(sorted(policies))
                 del policies[gone]
@@ -160,7 +160,7 @@ def test_a_new_pod_of_a_deployment_changes_elements_only() -> None:
     node = Node("n0", one_node=True)
     node.put_pod("x/a", {"app": "web"})
     node.take(Step({}, [policy(f"p{n}", {"app": "web"}, [{"from": [pod(app="web")]}]) for n in range(50)]))
-    node.draft.sent()
+    node.draft.mark_synced()
     node.put_pod("x/b", {"app": "web"})
     change = node.draft.changes()
     assert len(change.elements) == 3
@@ -172,7 +172,7 @@ def test_a_policy_costs_nothing_on_nodes_without_its_pods() -> None:
     node = Node("n0", one_node=False)
     node.put_pod("x/a")
     node.put_pod("x/b")  # on another node
-    node.draft.sent()
+    node.draft.mark_synced()
     node.take(Step({}, [policy("p", {"pod": "b"}, [{"from": [pod(pod="a")]}])]))
     assert not node.draft.changes()
     node.put_pod("x/c", {"pod": "b"})
@@ -183,13 +183,13 @@ def test_an_address_given_away_again_belongs_to_its_new_pod() -> None:
     node = Node("n0", one_node=True)
     node.put_pod("x/a")
     node.take(Step({}, [policy("p", ingress=[{"from": [pod(pod="a")]}])]))
-    old = node.pods._known["x"]["a"]
+    old = node.pods._pods["x"]["a"]
     labels = {"pod": "b"}
     node.pods.put(msgspec.structs.replace(old, metadata=msgspec.structs.replace(old.metadata, name="b", labels=labels)))
     assert not any(address("x/a") in elements for name, elements in node.draft.rules.elements.items() if "pods" in name)
     dying = msgspec.structs.replace(old.metadata, deletionTimestamp="2026-01-01T00:00:00Z")
     node.pods.put(msgspec.structs.replace(old, metadata=dying))
-    assert [*node.pods._known["x"]] == ["b"]
+    assert [*node.pods._pods["x"]] == ["b"]
 
 
 def test_another_node_cannot_claim_the_address_of_a_pod_here() -> None:
@@ -197,7 +197,7 @@ def test_another_node_cannot_claim_the_address_of_a_pod_here() -> None:
     node = Node("n0", one_node=False)
     node.put_pod("x/a")
     node.take(Step({}, [policy("p", ingress=[{"from": [pod(pod="a")]}])]))
-    ours = node.pods._known["x"]["a"]
+    ours = node.pods._pods["x"]["a"]
     claim = msgspec.structs.replace(ours, metadata=msgspec.structs.replace(ours.metadata, name="b"), nodeName="n1")
     node.pods.put(claim)
     assert address("x/a") in node.draft.rules.elements["isolated-ingress"]
@@ -205,13 +205,13 @@ def test_another_node_cannot_claim_the_address_of_a_pod_here() -> None:
 
 def test_cidrs_of_the_other_family_and_broken_ones_match_nothing() -> None:
     blocks = [IPBlock("fd00::/8"), IPBlock("nonsense")]
-    assert matches.blocks(blocks, "ip saddr", v6=False) == []
-    assert matches.blocks(blocks, "ip6 saddr", v6=True) == [
+    assert matches.ip_block_matches(blocks, "ip saddr", v6=False) == []
+    assert matches.ip_block_matches(blocks, "ip6 saddr", v6=True) == [
         "ip6 saddr { fd00::-fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff }"
     ]
-    assert matches.blocks([IPBlock("0.0.0.0/0")], "ip saddr", v6=False) == [""]
+    assert matches.ip_block_matches([IPBlock("0.0.0.0/0")], "ip saddr", v6=False) == [""]
     beside = IPBlock("10.0.0.0/31", ["10.0.0.2/32", "10.0.0.4/32"])
-    assert matches.blocks([beside], "ip saddr", v6=False) == ["ip saddr { 10.0.0.0-10.0.0.1 }"]
+    assert matches.ip_block_matches([beside], "ip saddr", v6=False) == ["ip saddr { 10.0.0.0-10.0.0.1 }"]
 
 
 def test_a_direction_that_is_named_twice_leaves_nothing_behind() -> None:
@@ -243,6 +243,6 @@ def test_one_policy_more_changes_few_rules_even_if_there_are_many() -> None:
     node = Node("n0", one_node=True)
     node.put_pod("x/a")
     node.take(Step({}, [policy(f"p{number}", ingress=[{"from": [pod(pod="a")]}]) for number in range(200)]))
-    node.draft.sent()
+    node.draft.mark_synced()
     node.take(Step({}, [policy("another", ingress=[{"from": [pod(pod="a")]}])]))
     assert sum(map(len, node.draft.changes().chains.values())) < 50

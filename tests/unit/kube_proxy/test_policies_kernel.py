@@ -86,8 +86,8 @@ class Cluster:
         """As the proxy does it: only what is new."""
         change = rules.draft.changes()
         if change:
-            self.nft("\n".join(transaction.steps(change, f"ip {TABLE}")) + "\n")
-            rules.draft.sent()
+            self.nft("\n".join(transaction.change_commands(change, f"ip {TABLE}")) + "\n")
+            rules.draft.mark_synced()
 
     def connected(self, pairs: list[tuple[str, str]], protocol: str, port: int) -> dict[tuple[str, str], bool]:
         """Whose first packets arrive. The node's own packet, which always arrives, is the last one to each pod."""
@@ -131,13 +131,13 @@ def cluster() -> Iterator[Cluster]:
 def rules(cluster: Cluster) -> Iterator[Node]:
     node = Node("n0", one_node=True)
     cluster.nft(written.whole(node.draft.rules, NetworkConfig("n0"), TABLE))
-    node.draft.sent()
+    node.draft.mark_synced()
     yield node
-    cluster.nft(transaction.remove(NetworkConfig("n0"), TABLE))
+    cluster.nft(transaction.delete_script(NetworkConfig("n0"), TABLE))
 
 
 @pytest.mark.parametrize("case", CASES, ids=str)
-def test_who_reaches_whom(cluster: Cluster, rules: Node, case: Case) -> None:
+def test_reachability_matrix(cluster: Cluster, rules: Node, case: Case) -> None:
     for name in case.pods.split():
         rules.put_pod(name)
     for step in case.steps:

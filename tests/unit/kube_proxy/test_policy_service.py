@@ -17,7 +17,7 @@ from kube_proxy.nft import Nft, NftError
 from kube_proxy.policies import announcements
 from kube_proxy.policies.service import (
     NAMESPACES,
-    PODS,
+    POD_ADDRESSES,
     POLICIES,
     RESYNC_SECONDS,
     RETRY_SECONDS,
@@ -69,7 +69,7 @@ class World:
         self.api.put(f"{POLICIES}/{name}", policy(name, labels, ingress=[{"from": [pod(app="friend")]}]))
 
     def put(self, name: str, ip: str, node: str = "n1", **labels: str) -> None:
-        self.api.put(f"{PODS}/{name}", address(name, ip, node, **labels))
+        self.api.put(f"{POD_ADDRESSES}/{name}", address(name, ip, node, **labels))
 
     async def after(self, seconds: float = 1.0) -> None:
         await settled()
@@ -77,8 +77,8 @@ class World:
         await settled()
 
     def announce(self, name: str, ip: str, **labels: str) -> asyncio.Task[bool]:
-        told = msgspec.convert(address(name, ip, **labels), PodAddress)
-        return asyncio.create_task(self.service.announce(told))
+        reported = msgspec.convert(address(name, ip, **labels), PodAddress)
+        return asyncio.create_task(self.service.announce(reported))
 
 
 @pytest.fixture
@@ -96,11 +96,11 @@ async def test_without_policies_there_is_no_table_and_no_watch_of_pods(world: Wo
     assert not await world.announce("a", "10.244.0.2")
     await world.after(100)
     assert world.kernel.texts == []
-    assert world.api.log.count(f"GET {PODS}") == 1  # the question whether that is allowed
+    assert world.api.log.count(f"GET {POD_ADDRESSES}") == 1  # the question whether that is allowed
     assert f"GET {NAMESPACES}" not in world.api.log
 
 
-async def test_the_first_policy_brings_the_table_and_the_last_one_takes_it_along(world: World) -> None:
+async def test_table_exists_only_while_policies_exist(world: World) -> None:
     world.put("a", "10.244.0.2")
     world.deny()
     await world.after()
@@ -123,16 +123,16 @@ async def test_an_announced_pod_waits_for_its_rules_which_stay_until_the_apiserv
     world.put("a", "")
     world.deny()
     await world.after()
-    answer = world.announce("a", "10.244.0.2")
+    response = world.announce("a", "10.244.0.2")
     await world.after()
-    assert await answer
+    assert await response
     assert "isolated-ingress { 10.244.0.2 : goto" in world.kernel.texts[-1]
     written = len(world.kernel.texts)
     world.put("a", "", note="its address is still to come")
     world.put("a", "10.244.0.2", note="its address is still to come")
     await world.after()
     assert len(world.kernel.texts) == written
-    world.api.remove(f"{PODS}/a")
+    world.api.remove(f"{POD_ADDRESSES}/a")
     await world.after()
     assert "delete element ip network-policies isolated-ingress { 10.244.0.2 }" in world.kernel.texts[-1]
 
@@ -167,7 +167,7 @@ async def test_a_pod_gets_its_address_when_another_no_longer_shows_it(world: Wor
     world.deny(app="web")
     await world.after()
     if is_deleted:
-        world.api.remove(f"{PODS}/waits")
+        world.api.remove(f"{POD_ADDRESSES}/waits")
     else:
         world.put("waits", "10.244.0.3")
     await world.after()
@@ -184,16 +184,16 @@ async def test_an_announced_address_counts_more_than_an_old_one_in_the_first_lis
     assert "isolated-ingress { 10.244.0.2 : goto" in world.kernel.texts[0]
 
 
-async def test_what_the_kernel_refuses_or_loses_is_written_as_a_whole(world: World) -> None:
+async def test_rejected_or_lost_rules_trigger_full_sync(world: World) -> None:
     world.put("a", "10.244.0.2")
     world.kernel.refuse = 1
     world.deny()
     await world.after()
-    answer = world.announce("b", "10.244.0.3")
+    response = world.announce("b", "10.244.0.3")
     await settled()
-    assert not answer.done()
+    assert not response.done()
     await world.after(RETRY_SECONDS)
-    assert await answer
+    assert await response
     assert "delete table" in world.kernel.texts[0]
     world.kernel.has_rules = False
     await world.after(RESYNC_SECONDS)
@@ -225,8 +225,8 @@ async def test_an_odd_pod_does_not_freeze_the_policies_of_others() -> None:
     task = asyncio.create_task(world.service.run())
     await world.after()
 
-    assert world.service._pods is not None
-    put, taken = world.service._pods.put, list[str]()
+    assert world.service._tracker is not None
+    put, taken = world.service._tracker.put, list[str]()
 
     def take(pod: PodAddress) -> None:
         if pod.metadata.name == "odd" and not taken:
@@ -234,7 +234,7 @@ async def test_an_odd_pod_does_not_freeze_the_policies_of_others() -> None:
         taken.append(pod.metadata.name)
         put(pod)
 
-    world.service._pods.put = take  # type: ignore[method-assign]
+    world.service._tracker.put = take  # type: ignore[method-assign]
     world.put("odd", "10.244.0.2")
     world.put("a", "10.244.0.3")
     await world.after()
@@ -244,7 +244,7 @@ async def test_an_odd_pod_does_not_freeze_the_policies_of_others() -> None:
     task.cancel()
 
 
-async def test_an_apiserver_that_tells_nothing_does_not_keep_pods_from_starting(
+async def test_silent_apiserver_does_not_block_pod_start(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     world = World()
@@ -263,7 +263,7 @@ async def test_an_apiserver_that_tells_nothing_does_not_keep_pods_from_starting(
     task.cancel()
 
 
-async def test_the_first_pod_of_a_new_cluster_waits_until_the_node_has_its_rights(
+async def test_first_pod_waits_for_node_permissions(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     world = World()
@@ -296,50 +296,50 @@ async def test_the_kubelet_and_the_proxy_understand_each_other(tmp_path: Path) -
     server = spawn(announcements.serve(path, announce), "announcements")
     await settled()
     kubelet = NetworkPolicyGate(path, "n1", ManualClock())
-    made = msgspec.convert(POD, Pod)
-    assert await kubelet.announce(made, "sandbox", ["10.244.0.2"])
-    assert not await kubelet.announce(made, "sandbox", ["10.244.0.2"])
-    wanted = {**address("a", "10.244.0.2", app="web"), "ports": [{"name": "http", "port": 80}]}
-    wanted["metadata"]["uid"] = "1"
-    assert heard == [msgspec.convert(wanted, PodAddress)]
+    created = msgspec.convert(POD, Pod)
+    assert await kubelet.wait_for_policies(created, "sandbox", ["10.244.0.2"])
+    assert not await kubelet.wait_for_policies(created, "sandbox", ["10.244.0.2"])
+    expected = {**address("a", "10.244.0.2", app="web"), "ports": [{"name": "http", "port": 80}]}
+    expected["metadata"]["uid"] = "1"
+    assert heard == [msgspec.convert(expected, PodAddress)]
     assert path.stat().st_mode & 0o777 == 0o600
     server.cancel()
 
 
-async def test_without_an_answer_no_container_starts(tmp_path: Path) -> None:
+async def test_no_container_starts_without_proxy_response(tmp_path: Path) -> None:
     clock = ManualClock()
     kubelet = NetworkPolicyGate(tmp_path / "nobody", "n1", clock)
-    answer = asyncio.create_task(kubelet.announce(msgspec.convert(POD, Pod), "sandbox", ["10.244.0.2"]))
+    response = asyncio.create_task(kubelet.wait_for_policies(msgspec.convert(POD, Pod), "sandbox", ["10.244.0.2"]))
     for _ in range(2):
         await settled()
         clock.advance(10)
     with pytest.raises(PolicyTimeoutError, match="does not confirm the pod's NetworkPolicies"):
-        await answer
-    assert not await NetworkPolicyGate(None, "n1", clock).announce(msgspec.convert(POD, Pod), "sandbox", [])
+        await response
+    assert not await NetworkPolicyGate(None, "n1", clock).wait_for_policies(msgspec.convert(POD, Pod), "sandbox", [])
 
 
 @pytest.mark.parametrize("node", ["n1", "n2"])
-async def test_the_end_of_an_earlier_pod_of_the_same_name_leaves_an_announced_one_isolated(
-    world: World, node: str
-) -> None:
+async def test_old_pod_deletion_keeps_same_name_pod_isolated(world: World, node: str) -> None:
     """As in a StatefulSet, while this watch lags behind the kubelet's."""
     old, new = address("a", "10.244.7.7", node), address("a", "10.244.0.2", app="web")
     old["metadata"]["uid"], new["metadata"]["uid"] = "old", "new"
-    world.api.put(f"{PODS}/a", old)
+    world.api.put(f"{POD_ADDRESSES}/a", old)
     world.deny(app="web")
     await world.after()
-    answer = asyncio.create_task(world.service.announce(msgspec.convert(new, PodAddress)))
+    response = asyncio.create_task(world.service.announce(msgspec.convert(new, PodAddress)))
     await world.after()
-    assert await answer
+    assert await response
     assert "isolated-ingress { 10.244.0.2 : goto" in world.kernel.texts[-1]
     written = len(world.kernel.texts)
-    world.api.put(f"{PODS}/a", {**old, "metadata": {**old["metadata"], "deletionTimestamp": "2026-01-01T00:00:00Z"}})
+    world.api.put(
+        f"{POD_ADDRESSES}/a", {**old, "metadata": {**old["metadata"], "deletionTimestamp": "2026-01-01T00:00:00Z"}}
+    )
     await world.after()
-    world.api.remove(f"{PODS}/a")
+    world.api.remove(f"{POD_ADDRESSES}/a")
     await world.after()
-    world.api.put(f"{PODS}/a", {**new, "addresses": []})
+    world.api.put(f"{POD_ADDRESSES}/a", {**new, "addresses": []})
     await world.after()
     assert world.kernel.texts[written:] == []
-    world.api.remove(f"{PODS}/a")
+    world.api.remove(f"{POD_ADDRESSES}/a")
     await world.after()
     assert "delete element ip network-policies isolated-ingress { 10.244.0.2 }" in world.kernel.texts[-1]

@@ -15,8 +15,8 @@ from component_base.flags import FlagError
 from kube_proxy import views
 from kube_proxy.__main__ import flags
 from kube_proxy.rules import base, service_map, transaction
-from kube_proxy.rules.desired_table import difference
-from kube_proxy.rules.service_map import Endpoint, ServicePort, categorize_endpoints, service_ports, usable
+from kube_proxy.rules.desired_table import diff_rulesets
+from kube_proxy.rules.service_map import Endpoint, ServicePort, categorize_endpoints, service_ports, usable_endpoints
 from kubeclient.contracts.routes import NAMESPACE
 from kubeclient.views import LABEL_SERVICE_NAME, EndpointConditions, SlicePort
 from kubeclient.views import ServicePort as Port
@@ -43,7 +43,7 @@ def test_cluster_address_leads_to_every_ready_endpoint() -> None:
 
 
 @pytest.mark.parametrize("slip", ["primry", "primary,10.0.0.0/8", "10.0.0.0/33"])
-def test_a_slip_in_the_ranges_for_node_ports_is_told_at_the_start(slip: str) -> None:
+def test_invalid_node_port_cidr_fails_startup(slip: str) -> None:
     assert flags().parse_or_raise(["--nodeport-addresses=10.0.0.1"])["nodeport-addresses"] == ("10.0.0.1/32",)
     with pytest.raises(FlagError, match=r"^--nodeport-addresses: "):
         flags().parse_or_raise([f"--nodeport-addresses={slip}"])
@@ -77,7 +77,7 @@ def test_the_example_for_newcomers_prints_the_rules_of_one_service() -> None:
     assert "endpoints-tcp { 10.96.0.5 . 80 . 0 : 10.244.1.2 . 8080 }" in ran.stdout
 
 
-def test_service_without_endpoints_is_refused_and_not_translated() -> None:
+def test_service_without_endpoints_gets_reject_rule() -> None:
     rules = written.build([replace(WEB, endpoints=(), node_port=30080)], NETWORK)
     assert rules.elements[base.SERVICE_IPS] == {}
     assert rules.elements[base.NO_ENDPOINT_IPS] == {"10.96.0.5 . tcp . 80": "goto reject-chain"}
@@ -121,21 +121,23 @@ def test_a_node_reaches_an_address_that_it_holds_only_from_within_the_source_ran
 
 def test_unchanged_services_cost_no_transaction() -> None:
     rules = written.build([WEB], NETWORK)
-    assert transaction.update(difference(rules, written.build([WEB], NETWORK)), NETWORK) == ""
+    assert transaction.update_script(diff_rulesets(rules, written.build([WEB], NETWORK)), NETWORK) == ""
 
 
 def test_an_update_names_only_the_service_that_changed() -> None:
     others = [replace(WEB, name=f"other-{n}", cluster_ip=f"10.96.1.{n}") for n in range(200)]
     old = written.build([WEB, *others], NETWORK)
     new = written.build([replace(WEB, endpoints=(HERE,)), *others], NETWORK)
-    change = transaction.update(difference(old, new), NETWORK)
+    change = transaction.update_script(diff_rulesets(old, new), NETWORK)
     assert "other-" not in change
     assert len(change.splitlines()) < 10
 
 
 def test_a_changed_affinity_timeout_never_redefines_a_set() -> None:
     old = written.build([replace(WEB, affinity_seconds=90)], NETWORK)
-    change = transaction.update(difference(old, written.build([replace(WEB, affinity_seconds=60)], NETWORK)), NETWORK)
+    change = transaction.update_script(
+        diff_rulesets(old, written.build([replace(WEB, affinity_seconds=60)], NETWORK)), NETWORK
+    )
     added = [line.split()[4] for line in change.splitlines() if line.startswith("add set")]
     deleted = [line.split()[4] for line in change.splitlines() if line.startswith("delete set")]
     assert len(added) == len(deleted) == 2
@@ -202,8 +204,8 @@ def test_slices_of_a_service_are_joined_and_duplicates_counted_once() -> None:
 
 
 def test_endpoints_of_gateways_can_count_several_times() -> None:
-    notes = views.SliceMeta("b", NAMESPACE, annotations=views.SliceAnnotations(shares="3"))
-    odd = views.SliceMeta("c", "default", annotations=views.SliceAnnotations(shares="9" * 5000))
+    notes = views.SliceMeta("b", NAMESPACE, annotations=views.SliceAnnotations(weight="3"))
+    odd = views.SliceMeta("c", "default", annotations=views.SliceAnnotations(weight="9" * 5000))
     slices = [structs.replace(piece(f"10.0.0.{one}"), metadata=meta) for one, meta in ((1, odd), (2, notes))]
     rules = written.build(service_ports(service(), slices, "node-1"), NETWORK)
     targets = Counter(one.partition(" ")[0] for one in rules.elements["endpoints-tcp"].values())
@@ -233,10 +235,10 @@ def test_an_address_belongs_to_the_pod_that_is_not_ending(order: int) -> None:
     assert [(one.ready, one.terminating) for one in flat.endpoints] == [(True, False)]
 
 
-def test_an_ending_endpoint_serves_if_nobody_says_otherwise_and_there_is_no_other() -> None:
+def test_terminating_endpoint_is_used_as_fallback() -> None:
     ending = views.SliceEndpoint(("10.0.0.1",), EndpointConditions(ready=False, terminating=True))
     [flat] = service_ports(service(), [structs.replace(piece(), endpoints=(ending,))], "node-1")
-    assert [one.ip for one in usable(flat.endpoints)] == ["10.0.0.1"]
+    assert [one.ip for one in usable_endpoints(flat.endpoints)] == ["10.0.0.1"]
 
 
 @pytest.mark.parametrize(

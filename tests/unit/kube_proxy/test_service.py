@@ -54,11 +54,11 @@ class World:
         self.informers = InformerFactory(MemoryApi().client(), clock)
         self.kernel = Recorder()
         self.service = Proxier(
-            self.informers, self.kernel, None, NetworkConfig("n1", cluster_cidr="10.244.0.0/16"), clock, held=held
+            self.informers, self.kernel, None, NetworkConfig("n1", cluster_cidr="10.244.0.0/16"), clock, lb_ips=held
         )
 
     def put(self, path: str, body: dict[str, Any], event: str = "MODIFIED") -> None:
-        self.informers.of(path, VIEWS[path]).apply(WatchEvent(event, json.dumps(body).encode()))
+        self.informers.informer_for(path, VIEWS[path]).apply(WatchEvent(event, json.dumps(body).encode()))
 
     def web(self, *addresses: str, changed_at: str = "") -> None:
         meta = {"name": "web", "namespace": "x"}
@@ -84,7 +84,7 @@ def world() -> World:
     return World()
 
 
-async def test_the_first_transaction_replaces_what_was_left_behind(world: World) -> None:
+async def test_first_transaction_replaces_stale_rules(world: World) -> None:
     world.web("10.244.0.2")
     assert not world.service.is_healthy
     await world.service.sync()
@@ -94,7 +94,7 @@ async def test_the_first_transaction_replaces_what_was_left_behind(world: World)
     assert world.service.is_healthy
 
 
-async def test_later_ones_carry_only_the_change_and_none_is_empty(world: World) -> None:
+async def test_later_transactions_are_incremental(world: World) -> None:
     world.web("10.244.0.2")
     await world.service.sync()
     await world.service.sync()
@@ -112,15 +112,15 @@ def test_an_external_address_has_one_spelling() -> None:
     assert [one.external_ips for one in service_ports(service, [], "n1", True)] == [("2001:db8::9",)]
 
 
-async def test_it_tells_how_long_changes_take_to_the_kernel(world: World) -> None:
+async def test_network_programming_latency_is_reported(world: World) -> None:
     distribution = PROGRAMMING_SECONDS.distributions.setdefault(("IPv4",), Distribution(PROGRAMMING_SECONDS.buckets))
     before = distribution.sum
     began = world.clock.now()
-    for seconds, told in ((-60, 0), (10, 2), (10, 2)):  # one from before the proxy began; one that is seen again
+    for seconds, reported in ((-60, 0), (10, 2), (10, 2)):  # one from before the proxy began; one that is seen again
         world.web("10.244.0.2", changed_at=timestamps.format(began + seconds))
-        world.clock.advance(12 if told == 2 and distribution.sum == before else 0)
+        world.clock.advance(12 if reported == 2 and distribution.sum == before else 0)
         await world.service.sync()
-        assert distribution.sum - before == told
+        assert distribution.sum - before == reported
 
 
 async def test_a_new_range_of_service_addresses_is_closed_where_no_service_is(world: World) -> None:
@@ -152,8 +152,8 @@ def test_an_external_address_never_takes_a_port_on_which_the_node_listens() -> N
     web = ServicePort("x", "web", "", "tcp", 0, "10.96.0.5", external_ips=("127.0.0.1", elsewhere))
     with socket.create_server(("", 0)) as server:
         taken = replace(web, port=server.getsockname()[1])
-        assert ReservedAddresses((), frozenset()).usable(taken).external_ips == (elsewhere,)
-    assert ReservedAddresses((), frozenset()).usable(taken) == taken
+        assert ReservedAddresses((), frozenset()).filter_port(taken).external_ips == (elsewhere,)
+    assert ReservedAddresses((), frozenset()).filter_port(taken) == taken
 
 
 async def test_health_fails_when_a_change_waits_for_too_long(world: World) -> None:
@@ -169,9 +169,9 @@ async def test_health_fails_when_a_change_waits_for_too_long(world: World) -> No
     assert [*states, world.service.is_healthy] == [True, True, False, True]
 
 
-async def test_a_node_holds_no_address_of_another_and_lets_go_of_the_last_one() -> None:
-    told: list[list[str]] = []
-    held = cast(LoadBalancerIPs, SimpleNamespace(reconcile=lambda wanted: told.append(sorted(wanted))))
+async def test_node_holds_only_own_addresses_and_releases_last() -> None:
+    reported: list[list[str]] = []
+    held = cast(LoadBalancerIPs, SimpleNamespace(reconcile=lambda wanted: reported.append(sorted(wanted))))
     world = World(held)
     meta = {"name": "web", "namespace": "x", "annotations": {ANNOUNCING_NODE_ANNOTATION: "n1"}}
     # Without a pool, a Service has the nodes' addresses, and its owner can write the annotation.
@@ -183,10 +183,10 @@ async def test_a_node_holds_no_address_of_another_and_lets_go_of_the_last_one() 
         world.put(SERVICES, {"metadata": meta, "spec": {}, "status": balancer}, event)
         await world.service.sync()
     await world.service._resync_kernel()
-    assert told == [["192.0.2.7"], [], []]
+    assert reported == [["192.0.2.7"], [], []]
 
 
-async def test_after_a_refusal_everything_is_written_again(world: World) -> None:
+async def test_rejection_triggers_full_sync(world: World) -> None:
     world.web("10.244.0.2")
     await world.service.sync()
     world.web("10.244.0.3")

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from kube_proxy.rules.base import NetworkConfig
-from kube_proxy.rules.ruleset import BALANCE, Ruleset
+from kube_proxy.rules.ruleset import SHARED_CHAIN_PREFIX, Ruleset
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
 from tests.unit.kube_proxy import written
@@ -34,19 +34,19 @@ def some_service(rng: random.Random, number: int) -> list[ServicePort]:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_any_order_of_changes_ends_as_if_all_was_written_at_once(seed: int) -> None:
+def test_any_change_order_matches_full_sync(seed: int) -> None:
     rng = random.Random(seed)
     rules = ServiceRules(NETWORK)
     for _ in range(300):
         number = rng.randrange(1, 10)
         rules.put(f"x/s{number}", some_service(rng, number) if rng.random() < 0.8 else [])
-        every = [port for _, ports in sorted(rules.served.items()) for port in ports]
-        assert without_shared(rules.draft.rules) == without_shared(written.build(every, NETWORK))
+        every = [port for _, ports in sorted(rules.effective_ports.items()) for port in ports]
+        assert without_shared(rules.desired.rules) == without_shared(written.build(every, NETWORK))
 
 
 def without_shared(rules: Ruleset) -> Ruleset:
     """Without the chains that stay for others."""
-    chains = {name: chain for name, chain in rules.chains.items() if not name.startswith(BALANCE)}
+    chains = {name: chain for name, chain in rules.chains.items() if not name.startswith(SHARED_CHAIN_PREFIX)}
     return replace(rules, chains=chains)
 
 
@@ -56,15 +56,15 @@ def test_a_changed_endpoint_changes_its_own_element_only() -> None:
     web = ServicePort("x", "web", "", "tcp", 80, "10.96.0.1", endpoints=ends)
     for number in range(1, 100):
         rules.put(f"x/s{number}", [replace(web, name=f"s{number}", cluster_ip=f"10.96.0.{number}")])
-    rules.draft.sent()
+    rules.desired.mark_synced()
     rules.put("x/s1", [replace(web, name="s1", endpoints=(*ends[:9], Endpoint("10.244.0.99", 8080)))])
-    whole = rules.draft.changes()
+    whole = rules.desired.changes()
     assert (whole.chains, whole.new_sets) == ({}, {})
     (change,) = whole.elements
     assert (change.removed, change.added) == (("10.96.0.1 . 80 . 9",), {"10.96.0.1 . 80 . 9": "10.244.0.99 . 8080"})
 
 
-def test_an_external_address_goes_to_the_load_balancer_then_to_the_older_service() -> None:
+def test_external_ip_prefers_load_balancer_then_older_service() -> None:
     """Also the verdict of a Service without endpoints must not reach the others."""
     rules = ServiceRules(NETWORK)
     end = (Endpoint("10.244.0.2", 8080),)
@@ -73,11 +73,11 @@ def test_an_external_address_goes_to_the_load_balancer_then_to_the_older_service
     given = replace(new, name="given", cluster_ip="10.96.0.3", external_ips=(), load_balancer_ips=("192.0.2.1",))
 
     def holders() -> list[str]:
-        return [name for name, [port] in rules.served.items() if port.external_ips or port.load_balancer_ips]
+        return [name for name, [port] in rules.effective_ports.items() if port.external_ips or port.load_balancer_ips]
 
     for one, holder in ((new, "a/new"), (old, "b/old"), (given, "a/given")):
         rules.put(f"{one.namespace}/{one.name}", [one])
         assert holders() == [holder]
     rules.put("a/given", [])
     assert holders() == ["b/old"]
-    assert "192.0.2.1 . tcp . 80" not in rules.draft.rules.elements["no-endpoint-services"]
+    assert "192.0.2.1 . tcp . 80" not in rules.desired.rules.elements["no-endpoint-services"]

@@ -4,14 +4,14 @@ from collections.abc import Iterable
 
 from kube_proxy.rules import base, ruleset, transaction
 from kube_proxy.rules.base import TABLE, NetworkConfig
-from kube_proxy.rules.desired_table import difference
+from kube_proxy.rules.desired_table import diff_rulesets
 from kube_proxy.rules.ruleset import Ruleset
 from kube_proxy.rules.service_map import ServicePort
 
 
 def build(services: Iterable[ServicePort], network: NetworkConfig) -> Ruleset:
-    sets = base.map_types(network)
-    rules = Ruleset(base.chains(network), dict(sets), {name: {} for name in sets})
+    sets = base.set_declarations(network)
+    rules = Ruleset(base.base_chains(network), dict(sets), {name: {} for name in sets})
     for service in services:
         ruleset.add_service(rules, service, network)
     return rules
@@ -19,4 +19,4 @@ def build(services: Iterable[ServicePort], network: NetworkConfig) -> Ruleset:
 
 def whole(rules: Ruleset, network: NetworkConfig, name: str = TABLE) -> str:
     """Creates the table, and replaces an existing one."""
-    return transaction.update(difference(Ruleset(), rules), network, name, is_whole=True)
+    return transaction.update_script(diff_rulesets(Ruleset(), rules), network, name, is_full=True)

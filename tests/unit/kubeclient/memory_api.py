@@ -101,8 +101,8 @@ class MemoryApi(httpx.AsyncBaseTransport):
         old = self.objects.get(path)
         if old is not None and new:
             raise errors.already_exists("things", "", path.rsplit("/", 1)[1])
-        wanted = body["metadata"].get("resourceVersion")
-        if old is not None and wanted and wanted != old["metadata"]["resourceVersion"]:
+        expected = body["metadata"].get("resourceVersion")
+        if old is not None and expected and expected != old["metadata"]["resourceVersion"]:
             raise errors.modified("things", "", path.rsplit("/", 1)[1])
         self.revision += 1
         stored = {**body, "metadata": {**body["metadata"], "resourceVersion": str(self.revision)}}

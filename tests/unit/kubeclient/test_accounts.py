@@ -62,7 +62,7 @@ def client_of(api: Api) -> RestClient:
     return nobody.with_tokens(ServiceAccountTokenSource(manager, "job-controller", api.clock))
 
 
-async def test_a_missing_account_is_made_and_one_token_serves_many_requests(api: Api) -> None:
+async def test_missing_account_is_created_and_token_reused(api: Api) -> None:
     client = client_of(api)
     for _ in range(3):
         assert await client.get("/x") == {"who": 1}
@@ -70,7 +70,7 @@ async def test_a_missing_account_is_made_and_one_token_serves_many_requests(api:
     assert api.asked == [token, f"POST {HERE}", token, "GET /x", "GET /x", "GET /x"]
 
 
-async def test_the_token_is_renewed_before_it_ends(api: Api) -> None:
+async def test_token_is_renewed_before_expiry(api: Api) -> None:
     client = client_of(api)
     await client.get("/x")
     api.clock.advance(TOKEN_SECONDS * 0.75)
@@ -79,14 +79,14 @@ async def test_the_token_is_renewed_before_it_ends(api: Api) -> None:
     assert await client.get("/x") == {"who": 2}
 
 
-async def test_a_refused_token_is_replaced_once_within_the_request(api: Api) -> None:
+async def test_rejected_token_is_refreshed_once(api: Api) -> None:
     client = client_of(api)
     await client.get("/x")
     api.tokens += 1  # an earlier token is no longer the newest, as after the account was deleted
     assert await client.get("/x") == {"who": 3}
 
 
-async def test_who_may_not_ask_is_told_so(api: Api) -> None:
+async def test_forbidden_token_request_is_reported(api: Api) -> None:
     api.is_forbidden = True
     with pytest.raises(StatusError) as refused:
         await client_of(api).get("/x")

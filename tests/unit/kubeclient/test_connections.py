@@ -19,10 +19,10 @@ import pytest
 from apimachinery.errors import StatusError
 from component_base.pki import CertificateAuthority, Usage
 from kubeclient import connection
-from kubeclient.connection_pool import ConnectionPool, target
+from kubeclient.connection_pool import ConnectionPool, request_target
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import REQUESTS, RestClient
-from skiff.ctl.failures import lines
+from skiff.ctl.failures import format_error
 
 Script = Callable[[bytes, asyncio.StreamWriter], Awaitable[None]]
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -72,8 +72,8 @@ def saying(*parts: bytes) -> Script:
     return script
 
 
-async def ask(connections: ConnectionPool, path: str = "/x", patience: float | None = 30.0) -> tuple[int, bytes]:
-    reply = await connections.send("GET", path, {}, None, patience)
+async def ask(connections: ConnectionPool, path: str = "/x", timeout: float | None = 30.0) -> tuple[int, bytes]:
+    reply = await connections.send("GET", path, {}, None, timeout)
     try:
         return reply.status, await reply.body()
     finally:
@@ -105,7 +105,7 @@ async def test_one_connection_serves_many_requests() -> None:
         ([b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n"], (404, b"")),
     ],
 )
-async def test_answers_come_in_any_form_and_in_any_pieces(answer: list[bytes], expected: tuple[int, bytes]) -> None:
+async def test_responses_parse_in_any_framing(answer: list[bytes], expected: tuple[int, bytes]) -> None:
     async with reached(saying(*answer)) as (server, url):
         client = ConnectionPool(url, None)
         assert await ask(client) == expected
@@ -114,7 +114,7 @@ async def test_answers_come_in_any_form_and_in_any_pieces(answer: list[bytes], e
     assert server.connections == 1
 
 
-async def test_an_answer_without_a_length_ends_with_its_connection() -> None:
+async def test_response_without_length_is_read_until_close() -> None:
     async def script(_: bytes, writer: asyncio.StreamWriter) -> None:
         writer.write(b"HTTP/1.1 200 OK\r\n\r\nall of it")
         writer.close()
@@ -165,7 +165,7 @@ async def test_a_half_closed_connection_is_given_up_at_once() -> None:
             await asyncio.sleep(0.01)
         assert server.connections == 2, "the first one is not used again"
         with pytest.raises(httpx.RemoteProtocolError, match="closed the connection without a response"):
-            await asyncio.wait_for(ask(client, patience=None), 10.0)
+            await asyncio.wait_for(ask(client, timeout=None), 10.0)
 
 
 async def test_a_watch_notices_that_its_peer_has_lost_power(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -194,9 +194,9 @@ def unplug(connected: socket.socket) -> None:
     connected.setsockopt(socket.SOL_SOCKET, 26, struct.pack("HP", 1, ctypes.addressof(nothing)))
 
 
-async def test_a_server_that_asks_to_close_gets_a_new_connection() -> None:
-    answer = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok"
-    async with reached(saying(answer)) as (server, url):
+async def test_connection_close_header_is_honored() -> None:
+    response = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok"
+    async with reached(saying(response)) as (server, url):
         client = ConnectionPool(url, None)
         assert [await ask(client), await ask(client)] == [(200, b"ok")] * 2
         await client.close()
@@ -212,7 +212,7 @@ async def test_a_server_that_asks_to_close_gets_a_new_connection() -> None:
         (b"HTTP/1.1 200 OK\r\nA: " + b"a" * 300_000 + b"\r\n\r\n", httpx.RemoteProtocolError),
     ],
 )
-async def test_what_is_no_whole_answer_is_an_error(answer: bytes, error: type[Exception]) -> None:
+async def test_incomplete_response_is_an_error(answer: bytes, error: type[Exception]) -> None:
     async def script(_: bytes, writer: asyncio.StreamWriter) -> None:
         writer.write(answer)
         writer.close()
@@ -232,9 +232,9 @@ async def test_a_silent_server_fails_the_request_and_only_that() -> None:
         client = ConnectionPool(url, None)
         assert await ask(client) == (200, b"ok")
         with pytest.raises(httpx.ReadTimeout, match=r"read timed out after 0\.05 s"):
-            await ask(client, "/slow", patience=0.05)
+            await ask(client, "/slow", timeout=0.05)
         assert await ask(client) == (200, b"ok")
-        assert await ask(client, "/slow", patience=None) == (200, b"ok")
+        assert await ask(client, "/slow", timeout=None) == (200, b"ok")
         await client.close()
 
 
@@ -280,7 +280,7 @@ async def test_a_reader_without_hurry_takes_much_at_once() -> None:
         while part := await reply.chunk():
             taken += part
             before = asyncio.get_running_loop().time()
-            await reply.rest(0.05)
+            await reply.delay_reading(0.05)
             rests += asyncio.get_running_loop().time() - before > 0.01
         assert taken == b"ab\n" * events
         assert rests < events, "it rested after each event"
@@ -289,7 +289,7 @@ async def test_a_reader_without_hurry_takes_much_at_once() -> None:
         await client.close()
 
 
-async def test_who_stops_reading_a_watch_frees_its_connection() -> None:
+async def test_abandoned_watch_frees_connection() -> None:
     ended = asyncio.Event()
 
     async def script(_: bytes, writer: asyncio.StreamWriter) -> None:
@@ -315,12 +315,12 @@ async def test_who_stops_reading_a_watch_frees_its_connection() -> None:
     assert server.connections == 1
 
 
-async def test_only_a_server_with_the_right_certificate_is_talked_to(tmp_path: Path) -> None:
-    authority, other = CertificateAuthority.create("ours"), CertificateAuthority.create("theirs")
+async def test_server_certificate_is_verified(tmp_path: Path) -> None:
+    ca, other = CertificateAuthority.create("ours"), CertificateAuthority.create("theirs")
     pair = tmp_path / "server.crt", tmp_path / "server.key"
-    authority.issue("server", dns=["api.example"], usages=Usage.SERVER).write(*pair)
-    for made in (authority, other):
-        made.pair().write(tmp_path / f"{made is authority}.crt", tmp_path / "ca.key")
+    ca.issue("server", dns=["api.example"], usages=Usage.SERVER).write(*pair)
+    for created in (ca, other):
+        created.key_pair().write(tmp_path / f"{created is ca}.crt", tmp_path / "ca.key")
     accepting = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     accepting.load_cert_chain(*pair)
     trusting = ssl.create_default_context(cafile=str(tmp_path / "True.crt"))
@@ -335,9 +335,9 @@ async def test_only_a_server_with_the_right_certificate_is_talked_to(tmp_path: P
 
 
 async def test_a_renewed_certificate_is_used_from_the_next_request_on(tmp_path: Path) -> None:
-    authority, pair = CertificateAuthority.create("ours"), (tmp_path / "server.crt", tmp_path / "server.key")
-    authority.issue("server", ips=["127.0.0.1"], usages=Usage.SERVER).write(*pair)
-    authority.pair().write(tmp_path / "ca.crt", tmp_path / "ca.key")
+    ca, pair = CertificateAuthority.create("ours"), (tmp_path / "server.crt", tmp_path / "server.key")
+    ca.issue("server", ips=["127.0.0.1"], usages=Usage.SERVER).write(*pair)
+    ca.key_pair().write(tmp_path / "ca.crt", tmp_path / "ca.key")
     accepting = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(tmp_path / "ca.crt"))
     accepting.load_cert_chain(*pair)
     accepting.verify_mode = ssl.CERT_REQUIRED
@@ -352,13 +352,13 @@ async def test_a_renewed_certificate_is_used_from_the_next_request_on(tmp_path: 
             writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
 
     async with reached(script, accepting) as (_, url):
-        old, new = (authority.issue(name) for name in ("old", "new"))
-        config = KubeConfig(url, authority.pair().certificate, old.certificate, old.key)
+        old, new = (ca.issue(name) for name in ("old", "new"))
+        config = KubeConfig(url, ca.key_pair().certificate, old.certificate, old.key)
         client = RestClient(config)
         await client.get("/api/v1/nodes")
         watch = client.watch("/api/v1/pods")
         assert (await anext(watch)).type == "ADDED"
-        await client.use(replace(config, client_certificate=new.certificate, client_key=new.key))
+        await client.set_config(replace(config, client_certificate=new.certificate, client_key=new.key))
         with pytest.raises(httpx.TransportError):
             await asyncio.wait_for(anext(watch), 10.0)
         await client.get("/api/v1/nodes")
@@ -367,11 +367,11 @@ async def test_a_renewed_certificate_is_used_from_the_next_request_on(tmp_path: 
 
 
 async def test_a_proxy_leads_to_the_server(tmp_path: Path) -> None:
-    authority, pair = CertificateAuthority.create("ours"), (tmp_path / "server.crt", tmp_path / "server.key")
-    authority.issue("server", dns=["api.example"], usages=Usage.SERVER).write(*pair)
+    ca, pair = CertificateAuthority.create("ours"), (tmp_path / "server.crt", tmp_path / "server.key")
+    ca.issue("server", dns=["api.example"], usages=Usage.SERVER).write(*pair)
     accepting = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     accepting.load_cert_chain(*pair)
-    asked: list[bytes] = []
+    requested: list[bytes] = []
 
     async def carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while chunk := await reader.read(65536):
@@ -379,7 +379,7 @@ async def test_a_proxy_leads_to_the_server(tmp_path: Path) -> None:
         writer.close()
 
     async def lead(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        asked.append((await reader.readuntil(b"\r\n\r\n")).split(b"\r\n")[0])
+        requested.append((await reader.readuntil(b"\r\n\r\n")).split(b"\r\n")[0])
         there = await asyncio.open_connection("127.0.0.1", int(url.rpartition(":")[2]))
         writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
         await asyncio.gather(carry(reader, there[1]), carry(there[0], writer))
@@ -390,11 +390,11 @@ async def test_a_proxy_leads_to_the_server(tmp_path: Path) -> None:
         await asyncio.start_server(lead, "127.0.0.1", 0) as proxy,
     ):
         proxy_url = f"http://127.0.0.1:{proxy.sockets[0].getsockname()[1]}"
-        config = KubeConfig("https://api.example:6443", authority.pair().certificate)
+        config = KubeConfig("https://api.example:6443", ca.key_pair().certificate)
         client = RestClient(replace(config, proxy=proxy_url))
         assert await client.get("/api/v1/pods") == {"items": []}
         await client.close()
-    assert asked == [b"CONNECT api.example:6443 HTTP/1.1"]
+    assert requested == [b"CONNECT api.example:6443 HTTP/1.1"]
 
 
 async def test_a_proxy_carries_as_many_watches_as_there_are_kinds() -> None:
@@ -409,7 +409,7 @@ async def test_a_proxy_carries_as_many_watches_as_there_are_kinds() -> None:
         await client.close()
 
 
-async def test_a_watch_through_a_proxy_goes_on_after_its_first_event() -> None:
+async def test_proxied_watch_continues_after_first_event() -> None:
     """Kubernetes 1.37 sends each event as a gzip member of its own to clients that accept gzip."""
     objects = [b'{"metadata":{"name":"a"}}', b'{"metadata":{"name":"b"}}']
 
@@ -428,7 +428,7 @@ async def test_a_watch_through_a_proxy_goes_on_after_its_first_event() -> None:
         await client.close()
 
 
-async def test_nobody_there_is_a_connect_error() -> None:
+async def test_no_listener_is_connect_error() -> None:
     async with reached(saying(OK)) as (_, url):
         pass
     with pytest.raises(httpx.ConnectError):
@@ -448,14 +448,14 @@ async def test_a_host_that_accepts_no_connection_is_not_waited_for() -> None:
             await asyncio.wait_for(ask(client), 10.0)
 
 
-async def test_an_error_says_what_was_asked() -> None:
+async def test_error_includes_request() -> None:
     async with reached(saying(OK)) as (_, url):
         pass
     client = RestClient(KubeConfig(url))
     with pytest.raises(httpx.ConnectError) as failed:
         await client.get("/api/v1/pods")
     assert str(failed.value.request.url) == f"{url}/api/v1/pods"
-    assert lines(failed.value) == [
+    assert format_error(failed.value) == [
         f"The connection to the server {url[7:]} was refused - did you specify the right host or port?"
     ]
 
@@ -466,17 +466,17 @@ async def test_a_header_cannot_smuggle_a_second_one() -> None:
 
 
 def test_paths_and_queries_are_encoded_once() -> None:
-    assert target("/api/v1/nodes/a:b", []) == "/api/v1/nodes/a:b"
-    assert target("/a b/ü/%2F", []) == "/a%20b/%C3%BC/%2F"
-    assert target("/x\r\nHost: y", []) == "/x%0D%0AHost:%20y"
+    assert request_target("/api/v1/nodes/a:b", []) == "/api/v1/nodes/a:b"
+    assert request_target("/a b/ü/%2F", []) == "/a%20b/%C3%BC/%2F"
+    assert request_target("/x\r\nHost: y", []) == "/x%0D%0AHost:%20y"
     assert (
-        target("/x", [("labelSelector", "a in (b,c)"), ("watch", "true")])
+        request_target("/x", [("labelSelector", "a in (b,c)"), ("watch", "true")])
         == "/x?labelSelector=a+in+%28b%2Cc%29&watch=true"
     )
-    assert target("/x?a=1", [("b", "2")]) == "/x?a=1&b=2"
+    assert request_target("/x?a=1", [("b", "2")]) == "/x?a=1&b=2"
 
 
-async def test_requests_are_counted_by_their_answer() -> None:
+async def test_requests_are_counted_by_status() -> None:
     async with reached(saying(b"HTTP/1.1 404 x\r\nContent-Length: 0\r\n\r\n")) as (_, url):
         client = RestClient(KubeConfig(url))
         with pytest.raises(StatusError):

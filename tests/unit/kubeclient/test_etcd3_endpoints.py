@@ -40,8 +40,8 @@ class Member:
 
 
 class Client:
-    def __init__(self, *said: str) -> None:
-        Member.said = dict(zip((LOCAL, SECOND, THIRD), said, strict=True))
+    def __init__(self, *output: str) -> None:
+        Member.said = dict(zip((LOCAL, SECOND, THIRD), output, strict=True))
         self.clock = ManualClock(1.0)
         self.moves = 0
         urls = [target if target.startswith("unix:") else f"https://{target}" for target in Member.said]
@@ -57,10 +57,10 @@ class Client:
 
     async def fails(self, is_stuck: bool = False) -> str:
         """Returns the member that is used afterwards."""
-        self.endpoints.leave(self.endpoints.present, is_stuck)
-        assert self.endpoints.search is not None
-        await self.endpoints.search
-        return (await self.endpoints.settled()).target  # type: ignore[attr-defined]
+        self.endpoints.start_failover(self.endpoints.active, is_stuck)
+        assert self.endpoints.failover_task is not None
+        await self.endpoints.failover_task
+        return (await self.endpoints.active_channel()).target  # type: ignore[attr-defined]
 
 
 @pytest.fixture(autouse=True)
@@ -78,33 +78,33 @@ async def test_a_member_that_had_no_leader_for_a_moment_is_kept() -> None:
     assert not client.moves
 
 
-async def test_a_member_that_fails_again_and_again_is_left_whatever_it_says() -> None:
+async def test_repeated_failures_force_failover() -> None:
     client = Client(LEADER, LOST, LEADER)
     assert await client.fails() == LOCAL
     await client.wait(SAME_FAILURE_SECONDS + 1)
     assert await client.fails() == THIRD
 
 
-async def test_the_word_of_a_member_that_hangs_is_worth_nothing() -> None:
+async def test_hung_member_status_is_ignored() -> None:
     assert await Client(LEADER, LEADER, LOST).fails(is_stuck=True) == SECOND
 
 
-async def test_one_without_a_leader_is_better_than_none() -> None:
+async def test_leaderless_member_is_last_resort() -> None:
     assert await Client(REFUSES, REFUSES, NO_LEADER).fails() == THIRD
 
 
-async def test_a_learner_serves_nobody() -> None:
+async def test_learner_is_not_selected() -> None:
     assert await Client(REFUSES, LEARNS, LEADER).fails() == THIRD
 
 
-async def test_a_closed_client_looks_for_nobody() -> None:
+async def test_closed_client_stops_probing() -> None:
     client = Client(LEADER, LEADER, LEADER)
     await client.endpoints.close()
-    client.endpoints.leave(client.endpoints.present)
-    assert client.endpoints.search is None
+    client.endpoints.start_failover(client.endpoints.active)
+    assert client.endpoints.failover_task is None
 
 
-async def test_a_call_that_fails_because_the_client_is_closed_says_so() -> None:
+async def test_closed_client_error_is_explicit() -> None:
     Client(REFUSES, REFUSES, REFUSES)
     client = EtcdClient(list(Member.said), clock=ManualClock(1.0))
     await client.close()
@@ -112,7 +112,7 @@ async def test_a_call_that_fails_because_the_client_is_closed_says_so() -> None:
         await client.get(b"a")
 
 
-async def test_without_any_answer_the_next_one_is_tried() -> None:
+async def test_no_response_tries_next_endpoint() -> None:
     client = Client(REFUSES, REFUSES, REFUSES)
     assert [await client.fails() for _ in range(3)] == [SECOND, THIRD, LOCAL]
 
@@ -121,24 +121,24 @@ async def test_a_client_that_is_cut_off_waits_for_no_second_search() -> None:
     client = Client(NO_LEADER, REFUSES, REFUSES)
     endpoints = client.endpoints
     assert await client.fails() == LOCAL
-    was_alone = endpoints.is_alone
-    endpoints.leave(endpoints.present)
-    assert await endpoints.settled() is endpoints.present
-    assert endpoints.search is not None
+    was_alone = endpoints.is_isolated
+    endpoints.start_failover(endpoints.active)
+    assert await endpoints.active_channel() is endpoints.active
+    assert endpoints.failover_task is not None
     Member.said[THIRD] = LEADER
     await client.wait(0)
-    assert endpoints.present.target == THIRD  # type: ignore[attr-defined]
-    assert (was_alone, endpoints.is_alone) == (True, False)
+    assert endpoints.active.target == THIRD  # type: ignore[attr-defined]
+    assert (was_alone, endpoints.is_isolated) == (True, False)
     await endpoints.close()
 
 
 async def test_a_read_without_any_other_member_is_not_repeated_for_ever() -> None:
     Client(NO_LEADER, REFUSES, REFUSES)
     client = EtcdClient(list(Member.said), clock=ManualClock(1.0))
-    asked: list[str] = []
+    requested: list[str] = []
 
     async def unary(self: Member, _: Any, name: str, *__: Any, **___: Any) -> rpc_pb2.StatusResponse:
-        asked.append(f"{name} {self.target}")
+        requested.append(f"{name} {self.target}")
         if name == "Range" or self.target != LOCAL:
             raise RpcError(Code.UNAVAILABLE, "etcdserver: request timed out, possibly due to connection lost")
         return rpc_pb2.StatusResponse()
@@ -146,10 +146,10 @@ async def test_a_read_without_any_other_member_is_not_repeated_for_ever() -> Non
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Member, "unary", unary)
         for tries in (2, 1):
-            asked.clear()
+            requested.clear()
             with pytest.raises(RpcError, match="connection lost"):
                 await client.get(b"a")
-            assert asked.count(f"Range {LOCAL}") == tries
+            assert requested.count(f"Range {LOCAL}") == tries
     await client.close()
 
 
@@ -164,7 +164,7 @@ async def test_a_single_member_may_start_again(seconds: int, is_patient: bool, m
         return [etcd3.Member(1, "a", (), ("https://10.0.0.1:2379",), is_learner=False)]
 
     monkeypatch.setattr(client, "members", members)
-    await client.learn_members()
+    await client.sync_endpoints()
     Member.said = {LOCAL: REFUSES, "10.0.0.1:2379": REFUSES}
     calls = [asyncio.ensure_future(call) for call in (client.status(), client.lease_revoke(1))]
     for _ in range(seconds * 40):
@@ -172,34 +172,34 @@ async def test_a_single_member_may_start_again(seconds: int, is_patient: bool, m
             await asyncio.sleep(0)
         clock.advance(0.025)
     Member.said[LOCAL] = LEADER
-    answers = await asyncio.gather(*calls, return_exceptions=True)
-    assert [not isinstance(answer, RpcError) for answer in answers] == [is_patient] * 2
+    responses = await asyncio.gather(*calls, return_exceptions=True)
+    assert [not isinstance(response, RpcError) for response in responses] == [is_patient] * 2
     await client.close()
 
 
 @pytest.mark.parametrize("local", ["127.0.0.1:2379", "unix:///run/etcd.sock"])
-async def test_it_returns_to_the_member_on_this_host(local: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_client_returns_to_local_member(local: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(globals(), "LOCAL", local)
     client = Client(REFUSES, LEADER, LEADER)
     assert await client.fails() == SECOND
     await client.wait(0)
     await client.wait(FAILBACK_SECONDS)
-    assert client.endpoints.present.target == SECOND  # type: ignore[attr-defined]
+    assert client.endpoints.active.target == SECOND  # type: ignore[attr-defined]
     Member.said[LOCAL] = LEADER
     await client.wait(FAILBACK_SECONDS)
-    assert client.endpoints.present.target == LOCAL  # type: ignore[attr-defined]
+    assert client.endpoints.active.target == LOCAL  # type: ignore[attr-defined]
     assert client.moves == 2
     await client.endpoints.close()
 
 
-async def test_it_stays_away_longer_each_time_from_a_member_here_that_answers_but_hangs() -> None:
+async def test_hanging_local_member_gets_backoff() -> None:
     client = Client(LEADER, LEADER, LEADER)
 
     async def seconds_away() -> float:
         assert await client.fails(is_stuck=True) == SECOND
         await client.wait(0)
         left = client.clock.monotonic()
-        while client.endpoints.present.target != LOCAL:  # type: ignore[attr-defined]
+        while client.endpoints.active.target != LOCAL:  # type: ignore[attr-defined]
             await client.wait(FAILBACK_SECONDS)
         return client.clock.monotonic() - left
 
@@ -210,15 +210,15 @@ async def test_it_stays_away_longer_each_time_from_a_member_here_that_answers_bu
     await client.endpoints.close()
 
 
-async def test_a_search_ends_although_the_failed_member_is_removed_meanwhile() -> None:
+async def test_failover_completes_despite_member_removal() -> None:
     client = Client(REFUSES, REFUSES, REFUSES)
     removed = "10.0.0.4:2379"
     Member.said[removed] = LEADER
-    await client.endpoints.learn([[f"https://{LOCAL}"], [f"https://{removed}"]])
+    await client.endpoints.set_members([[f"https://{LOCAL}"], [f"https://{removed}"]])
     assert await client.fails() == removed
     Member.said |= {THIRD: LEADER, removed: REFUSES}
-    client.endpoints.leave(client.endpoints.present)
-    await client.endpoints.learn([])
-    assert (await client.endpoints.settled()).target == THIRD  # type: ignore[attr-defined]
-    assert client.endpoints.search is None
+    client.endpoints.start_failover(client.endpoints.active)
+    await client.endpoints.set_members([])
+    assert (await client.endpoints.active_channel()).target == THIRD  # type: ignore[attr-defined]
+    assert client.endpoints.failover_task is None
     await client.endpoints.close()

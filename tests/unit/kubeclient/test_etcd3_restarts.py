@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from component_base.http2.host import GrpcServer
+from component_base.http2.server import GrpcServer
 from component_base.rpc import CallContext, RpcError, RpcService
 from kubeclient.etcd3 import EtcdClient
 from skiff_pb.etcd import rpc_pb2
@@ -31,7 +31,7 @@ class Member:
 
 
 @pytest.mark.parametrize("has_said_so", [True, False], ids=["GOAWAY", "REFUSED_STREAM"])
-async def test_a_write_that_a_stopping_member_has_not_begun_goes_to_another(has_said_so: bool) -> None:
+async def test_unstarted_write_fails_over(has_said_so: bool) -> None:
     first, second = Member(), Member()
     await asyncio.gather(first.host.start(), second.host.start())
     async with EtcdClient([first.endpoint, second.endpoint]) as client:

@@ -4,7 +4,7 @@ import pytest
 
 from apimachinery import names
 from kubeclient.event_series import SeriesRecorder
-from kubeclient.events import BURST, COMBINED, SIMILAR_LIMIT, EventCorrelator, EventRecorder
+from kubeclient.events import BURST, COMBINED_PREFIX, SIMILAR_LIMIT, EventCorrelator, EventRecorder
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
@@ -22,17 +22,17 @@ def test_the_same_event_again_is_counted() -> None:
     assert first[0]["metadata"]["name"] == second[0]["metadata"]["name"]
 
 
-def test_without_news_it_is_remembered_in_little_memory_what_was_told() -> None:
+def test_idle_event_cache_is_compact() -> None:
     correlator = EventCorrelator("kubelet", "n1")
     other = {**POD, "name": "db"}
     first = correlator.correlate(POD, "Normal", "Pulled", "image", 100.0)
     for at in (200.0, 400.0):
         assert correlator.correlate(other, "Normal", "Pulled", "image", at) is not None
-        assert correlator.forget(at)
-        assert correlator._seen, "there has been an event"
-        correlator.forget(at + 60)
-        assert not correlator._seen
-    correlator.forget(520.0)
+        assert correlator.prune(at)
+        assert correlator._observed, "there has been an event"
+        correlator.prune(at + 60)
+        assert not correlator._observed
+    correlator.prune(520.0)
     second = correlator.correlate(POD, "Normal", "Pulled", "image", 600.0)
     assert first is not None
     assert second is not None
@@ -45,7 +45,7 @@ def test_events_about_objects_with_long_names_have_valid_names() -> None:
     assert names.dns1123_subdomain(found[0]["metadata"]["name"]) == []
 
 
-def test_an_object_that_shouts_is_silenced_and_recovers() -> None:
+def test_spam_filter_throttles_and_recovers() -> None:
     correlator = EventCorrelator("kubelet", "n1")
     passed = [correlator.correlate(POD, "Normal", "R", "m", 100.0) for _ in range(BURST + 5)]
     assert sum(found is not None for found in passed) == BURST
@@ -55,31 +55,33 @@ def test_an_object_that_shouts_is_silenced_and_recovers() -> None:
     assert correlator.correlate(POD, "Warning", "Failed", "m", 100.0) is not None, "warnings are counted apart"
 
 
-def test_a_clock_that_is_set_back_silences_nobody() -> None:
+def test_clock_rollback_does_not_throttle() -> None:
     correlator = EventCorrelator("kubelet", "n1")
     assert correlator.correlate(POD, "Normal", "R", "m", 100_000.0) is not None
     assert correlator.correlate(POD, "Normal", "R", "m", 100.0) is not None
 
 
-def test_many_alike_are_combined() -> None:
+def test_similar_events_are_aggregated() -> None:
     correlator = EventCorrelator("scheduler", "")
     found = [correlator.correlate(POD, "Warning", "Failed", f"reason {n}", 100.0) for n in range(SIMILAR_LIMIT + 2)]
     bodies = [body for body, _ in filter(None, found)]
-    assert [body["message"].startswith(COMBINED) for body in bodies] == [False] * (SIMILAR_LIMIT - 1) + [True] * 3
+    assert [body["message"].startswith(COMBINED_PREFIX) for body in bodies] == [False] * (SIMILAR_LIMIT - 1) + [
+        True
+    ] * 3
     assert [body["count"] for body in bodies[-3:]] == [1, 2, 3]
     assert len({body["metadata"]["name"] for body in bodies[-3:]}) == 1
 
 
-def test_what_changes_no_decision_is_forgotten() -> None:
+def test_irrelevant_cache_entries_are_dropped() -> None:
     correlator = EventCorrelator("scheduler", "")
     for at in (100.0, 800.0):
         correlator.correlate({**POD, "name": f"gone-{at}", "uid": f"{at}"}, "Normal", "R", "m", at)
-        assert correlator.forget(at), "more is to be forgotten later"
-    assert (len(correlator._similar), len(correlator._buckets.known)) == (1, 1), "ten minutes are over for the first"
+        assert correlator.prune(at), "more is to be forgotten later"
+    assert (len(correlator._similar), len(correlator._buckets.buckets)) == (1, 1), "ten minutes are over for the first"
     again = correlator.correlate({**POD, "name": "gone-100.0", "uid": "100.0"}, "Normal", "R", "m", 900.0)
     assert again is not None
     assert again[0]["count"] == 2, "the Event is still there"
-    assert not correlator.forget(9000.0)
+    assert not correlator.prune(9000.0)
 
 
 async def test_events_about_different_objects_are_written_side_by_side() -> None:
@@ -112,7 +114,7 @@ async def test_the_recorder_writes_once_and_then_patches() -> None:
     await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_an_event_whose_first_answer_was_lost_is_still_counted() -> None:
+async def test_event_is_counted_after_lost_response() -> None:
     api = MemoryApi()
     name = f"web.{int(1000.0 * 1e9):x}"
     api.put(f"/api/v1/namespaces/x/events/{name}", {"metadata": {"name": name}, "count": 1})
@@ -128,7 +130,7 @@ async def test_an_event_whose_first_answer_was_lost_is_still_counted() -> None:
     await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_a_lost_answer_to_the_first_event_of_a_series_is_no_error(caplog: pytest.LogCaptureFixture) -> None:
+async def test_lost_first_series_response_is_no_error(caplog: pytest.LogCaptureFixture) -> None:
     api = MemoryApi()
     name = f"web.{int(1000.0 * 1e9):x}"
     api.put(f"/api/v1/namespaces/x/events/{name}", {"metadata": {"name": name}})

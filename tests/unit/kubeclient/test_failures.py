@@ -25,7 +25,7 @@ except failures():
 """
 
 
-def test_a_refusal_does_not_import_httpx() -> None:
+def test_api_error_does_not_import_httpx() -> None:
     found = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True)
     assert found.stdout.split() == ["False", "True"]
 
@@ -57,13 +57,13 @@ asyncio.run(main())
 """
 
 
-def test_a_connection_that_ends_at_rest_does_not_import_httpx() -> None:
+def test_idle_disconnect_does_not_import_httpx() -> None:
     found = subprocess.run([sys.executable, "-c", CLOSED], capture_output=True, text=True, check=True)
     assert found.stdout.split() == ["False"]
 
 
 FIRST_ERROR = """
-from component_base.late_httpx import httpx
+from component_base.lazy_httpx import httpx
 from kubeclient.failures import SuppressFailures
 with SuppressFailures():
     raise httpx.ConnectError("nobody listens")

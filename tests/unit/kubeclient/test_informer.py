@@ -63,15 +63,15 @@ async def until(condition: Callable[[], bool]) -> None:
     raise AssertionError("it did not happen")
 
 
-async def test_it_holds_what_was_there_and_what_comes(api: MemoryApi, informer: Informer[Pod]) -> None:
+async def test_cache_holds_listed_and_watched_objects(api: MemoryApi, informer: Informer[Pod]) -> None:
     api.put(f"{PODS}/a", body("a", "n1"))
     await informer.synced.wait()
     api.put(f"{PODS}/b", body("b", "n1"))
     await until(lambda: len(informer) == 2)
-    assert {pod.metadata.name for pod in informer.indexed("node", "n1")} == {"a", "b"}
+    assert {pod.metadata.name for pod in informer.by_index("node", "n1")} == {"a", "b"}
     api.put(f"{PODS}/b", body("b", "n2"))
     await until(lambda: (b := informer.get("x/b")) is not None and b.node == "n2")
-    assert [pod.metadata.name for pod in informer.indexed("node", "n1")] == ["a"]
+    assert [pod.metadata.name for pod in informer.by_index("node", "n1")] == ["a"]
     api.remove(f"{PODS}/a")
     await until(lambda: informer.get("x/a") is None)
     assert informer.revision == api.revision
@@ -88,7 +88,7 @@ async def test_handlers_see_each_step(api: MemoryApi, informer: Informer[Pod]) -
     assert steps == [(None, "n1"), ("n1", "n2"), ("n2", None)]
 
 
-async def test_a_watch_that_ends_goes_on_where_it_was(api: MemoryApi, informer: Informer[Pod]) -> None:
+async def test_closed_watch_resumes(api: MemoryApi, informer: Informer[Pod]) -> None:
     await informer.synced.wait()
     api.put(f"{PODS}/a", body("a"))
     await until(lambda: len(informer) == 1)
@@ -98,7 +98,7 @@ async def test_a_watch_that_ends_goes_on_where_it_was(api: MemoryApi, informer: 
     assert api.log.count(f"GET {PODS}") == 3, "one list and two watches"
 
 
-async def test_after_an_expired_watch_the_list_tells_what_is_gone(api: MemoryApi, informer: Informer[Pod]) -> None:
+async def test_relist_after_expiry_emits_deletions(api: MemoryApi, informer: Informer[Pod]) -> None:
     api.put(f"{PODS}/a", body("a"))
     await informer.synced.wait()
     gone: list[str] = []
@@ -116,7 +116,7 @@ async def test_a_watch_that_begins_with_the_present_objects_saves_the_list(
     api: MemoryApi, clock: ManualClock, breaks_early: bool, requests: int
 ) -> None:
     client = api.client()
-    client.streams_lists = True
+    client.use_watch_list = True
     informer = Informer(client, PODS, Pod, clock, rng=seeded(1))
     api.put(f"{PODS}/a", body("a"))
     api.put(f"{PODS}/b", body("b"))
@@ -130,7 +130,7 @@ async def test_a_watch_that_begins_with_the_present_objects_saves_the_list(
     task.cancel()
 
 
-async def test_a_refused_list_is_tried_again_later(api: MemoryApi, informer: Informer[Pod], clock: ManualClock) -> None:
+async def test_failed_list_is_retried(api: MemoryApi, informer: Informer[Pod], clock: ManualClock) -> None:
     await until(lambda: len(api.log) == 2)
     api.refuse = [service_unavailable("starting"), service_unavailable("starting")]
     api.drop()
@@ -165,7 +165,7 @@ async def test_a_kind_that_is_switched_off_has_no_objects(
     task.cancel()
 
 
-async def test_when_the_server_is_back_for_others_the_pause_ends(api: MemoryApi, clock: ManualClock) -> None:
+async def test_server_recovery_cancels_backoff(api: MemoryApi, clock: ManualClock) -> None:
     client = api.client()
     informer = Informer(client, PODS, Pod, clock, rng=seeded(1))
     task = asyncio.ensure_future(informer.run())
@@ -204,7 +204,7 @@ async def test_after_a_failure_no_older_state_is_taken(
 
 
 @pytest.mark.parametrize(("seconds", "revision", "sees"), [(5, 2, "ab"), (5, 1, "c"), (200, 2, "bc")])
-async def test_after_a_short_break_it_goes_on_without_a_list(
+async def test_short_outage_resumes_without_relist(
     api: MemoryApi, informer: Informer[Pod], clock: ManualClock, seconds: int, revision: int, sees: str
 ) -> None:
     """Only a list can tell that `c` has taken the place of `a`, as in a store that was restored."""
@@ -224,8 +224,8 @@ async def test_after_a_short_break_it_goes_on_without_a_list(
     assert informer.revision == api.revision, "controllers tell by it whether the copy shows what they wrote"
 
 
-async def test_the_last_words_of_an_object_are_told_before_it_is_gone(api: MemoryApi, clock: ManualClock) -> None:
-    informer = Informer(api.client(), PODS, Pod, clock, last_words=True)
+async def test_final_state_is_delivered_before_deletion(api: MemoryApi, clock: ManualClock) -> None:
+    informer = Informer(api.client(), PODS, Pod, clock, deliver_final_state=True)
     steps: list[tuple[str | None, str | None]] = []
     informer.add_handler(lambda old, new: steps.append((old.node if old else None, new.node if new else None)))
     task = asyncio.ensure_future(informer.run())
@@ -282,8 +282,8 @@ async def test_an_object_that_a_handler_cannot_take_stops_no_other(
     for name, node in (("a", "n1"), ("a", "odd"), ("a", "odd 2"), ("b", "odd"), ("c", "n1")):
         change("ADDED", name, node)
     assert (steps, seen) == ([("a", None, "n1"), ("c", None, "n1")], ["n1", "odd", "odd 2", "odd", "n1"])
-    assert [pod.metadata.name for pod in informer.indexed("node", "odd")] == ["b"]
-    assert [pod.metadata.name for pod in informer.indexed("broken", "n1")] == ["c"]
+    assert [pod.metadata.name for pod in informer.by_index("node", "odd")] == ["b"]
+    assert [pod.metadata.name for pod in informer.by_index("broken", "n1")] == ["c"]
     del steps[:]
     change("MODIFIED", "a", "n2")
     change("DELETED", "b", "n2")
@@ -294,7 +294,7 @@ async def test_an_object_that_a_handler_cannot_take_stops_no_other(
 
 
 @pytest.mark.odd_objects
-async def test_what_a_handler_did_not_take_comes_again(api: MemoryApi, clock: ManualClock) -> None:
+async def test_failed_event_is_redelivered(api: MemoryApi, clock: ManualClock) -> None:
     informer = Informer(api.client(), PODS, Pod, clock, rng=seeded(1))
     steps: list[tuple[str | None, str | None]] = []
     broken = True
@@ -318,10 +318,10 @@ async def test_what_a_handler_did_not_take_comes_again(api: MemoryApi, clock: Ma
 
 
 @pytest.mark.odd_objects
-async def test_a_condition_that_fails_is_the_trouble_of_who_waits(informer: Informer[Pod], api: MemoryApi) -> None:
+async def test_condition_error_propagates_to_waiter(informer: Informer[Pod], api: MemoryApi) -> None:
     await informer.synced.wait()
-    answers = iter([False])
-    waits = asyncio.ensure_future(informer.wait_for(lambda: {False: False}[next(answers, True)]))
+    responses = iter([False])
+    waits = asyncio.ensure_future(informer.wait_for(lambda: {False: False}[next(responses, True)]))
     await asyncio.sleep(0)
     api.put(f"{PODS}/a", body("a"))
     with pytest.raises(KeyError):
@@ -330,7 +330,7 @@ async def test_a_condition_that_fails_is_the_trouble_of_who_waits(informer: Info
 
 
 @pytest.mark.parametrize("is_cut", [False, True])
-async def test_watches_that_end_at_once_are_not_repeated_without_a_pause(
+async def test_immediately_closed_watches_back_off(
     api: MemoryApi, informer: Informer[Pod], clock: ManualClock, monkeypatch: pytest.MonkeyPatch, is_cut: bool
 ) -> None:
     """A tunnel or a load balancer without a server behind it accepts connections, and closes them."""
@@ -352,7 +352,7 @@ async def test_watches_that_end_at_once_are_not_repeated_without_a_pause(
     await until(lambda: len(informer) == 1)
 
 
-async def test_a_busy_server_is_not_asked_for_everything_again(api: MemoryApi, clock: ManualClock) -> None:
+async def test_busy_server_causes_no_relist(api: MemoryApi, clock: ManualClock) -> None:
     client = api.client()
     await client.create(PODS, body("a"))
     with (
@@ -372,10 +372,10 @@ async def test_a_raw_field_does_not_keep_the_whole_list(api: MemoryApi, clock: M
         metadata: Meta
         node: msgspec.Raw
 
-    answer = json.dumps({"metadata": {"resourceVersion": "1"}, "items": [body("a"), body("b")]}).encode()
+    response = json.dumps({"metadata": {"resourceVersion": "1"}, "items": [body("a"), body("b")]}).encode()
     informer = Informer(client := api.client(), PODS, Templated, clock)
-    with patch.object(client, "get_bytes", return_value=answer):
-        before = sys.getrefcount(answer)
-        await informer._take_list(False)
-        after = sys.getrefcount(answer)
+    with patch.object(client, "get_bytes", return_value=response):
+        before = sys.getrefcount(response)
+        await informer._relist(False)
+        after = sys.getrefcount(response)
     assert (len(informer), after) == (2, before)

@@ -12,7 +12,7 @@ from controller_manager.views import Pod, Service
 from kubeclient.events import EventRecorder
 from kubeclient.executor import PlanExecutor
 from kubeclient.informer import Informer, InformerFactory
-from kubeclient.plan import NOTHING, Plan
+from kubeclient.plan import EMPTY_PLAN, Plan
 from kubeclient.rest import WatchEvent
 from kubeclient.runner import Controller, ControllerRunner
 from tests.manual_clock import ManualClock
@@ -34,33 +34,33 @@ async def between_turns(look: Callable[[], int], last: int) -> set[int]:
     raise AssertionError(f"{last} is not among {seen}")
 
 
-async def test_the_first_list_is_taken_in_slices_and_of_a_later_one_all_changes_at_once() -> None:
+async def test_initial_list_is_sliced_and_relist_is_atomic() -> None:
     api = MemoryApi()
     for number in range(MANY):
         api.put(f"{PODS}/p{number}", body(f"p{number}"))
-    informer, told = Informer(api.client(), PODS, Pod, ManualClock()), list[str]()
-    informer.add_key_handler(told.append)
+    informer, reported = Informer(api.client(), PODS, Pod, ManualClock()), list[str]()
+    informer.add_key_handler(reported.append)
     task = asyncio.ensure_future(informer.run())
-    assert len(await between_turns(told.__len__, MANY)) > 4
+    assert len(await between_turns(reported.__len__, MANY)) > 4
     await until(lambda: len(api.log) == 2)
     await settle()
 
-    told.clear()
+    reported.clear()
     api.drop()
     api.put(f"{PODS}/p0", body("p0"))
     api.remove(f"{PODS}/p500")
     api.put(f"{PODS}/z", body("z"))
     api.history.clear()
     api.oldest = api.revision
-    assert await between_turns(told.__len__, 3) == {0, 3}
-    assert sorted(told) == ["x/p0", "x/p500", "x/z"]
+    assert await between_turns(reported.__len__, 3) == {0, 3}
+    assert sorted(reported) == ["x/p0", "x/p500", "x/z"]
     task.cancel()
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_indexes_find_what_a_look_at_all_pods_and_services_finds(seed: int) -> None:
+def test_indexes_match_full_scan(seed: int) -> None:
     rng, informers = random.Random(seed), InformerFactory(MemoryApi().client(), ManualClock())
-    pods, services = informers.of("/api/v1/pods", Pod), informers.of("/api/v1/services", Service)
+    pods, services = informers.informer_for("/api/v1/pods", Pod), informers.informer_for("/api/v1/services", Service)
 
     def labels() -> dict[str, str]:
         return {name: rng.choice(("", "1")) for name in rng.sample("abc", rng.randrange(4))}
@@ -72,12 +72,12 @@ def test_indexes_find_what_a_look_at_all_pods_and_services_finds(seed: int) -> N
         meta = {"namespace": rng.choice("xy"), "name": rng.choice("mnopqrst"), "labels": labels()}
         obj = json.dumps({"metadata": meta, "spec": {"selector": labels() or None}}).encode()
         rng.choice((pods.apply, services.apply))(WatchEvent(rng.choice(("MODIFIED", "MODIFIED", "DELETED")), obj))
-        asked = labels()
-        having = [one for one in pods.in_namespace("x") if asked.items() <= one.metadata.labels.items()]
-        assert names(pods.labelled("x", asked)) == names(having)
+        requested = labels()
+        having = [one for one in pods.in_namespace("x") if requested.items() <= one.metadata.labels.items()]
+        assert names(pods.with_labels("x", requested)) == names(having)
         selectors = [(one, one.spec.selector) for one in services.in_namespace("x")]
-        selecting = [one for one, selector in selectors if selector and selector.items() <= asked.items()]
-        assert names(services.selecting("x", asked)) == names(selecting)
+        selecting = [one for one, selector in selectors if selector and selector.items() <= requested.items()]
+        assert names(services.selecting("x", requested)) == names(selecting)
 
 
 class Planner(Controller):
@@ -98,7 +98,7 @@ class Planner(Controller):
     def reconcile(self, key: str, now: float) -> Plan:
         self.planned.append(key)
         self.clock.advance(self.seconds if key == "large" else 0.0)
-        return NOTHING
+        return EMPTY_PLAN
 
     async def change(self, *keys: str) -> None:
         for key in keys:
@@ -106,7 +106,7 @@ class Planner(Controller):
             await settle(10)
 
 
-async def test_keys_without_work_leave_turns_to_others() -> None:
+async def test_idle_keys_yield_to_event_loop() -> None:
     planner = Planner()
     for number in range(MANY):
         planner.enqueue(str(number))

@@ -38,7 +38,7 @@ async def advance(clock: ManualClock, seconds: float) -> None:
     await settle()
 
 
-async def test_one_leads_and_the_next_follows_when_it_vanishes() -> None:
+async def test_standby_takes_over_from_lost_leader() -> None:
     api, clock = MemoryApi(), ManualClock(1000.0)
     first, second = elector(api, clock, "a"), elector(api, clock, "b")
     one = asyncio.ensure_future(first.run(first.lead))
@@ -67,7 +67,7 @@ async def test_a_leader_that_cannot_renew_stops() -> None:
         await task
 
 
-async def test_one_refused_renewal_costs_nobody_the_lead() -> None:
+async def test_single_failed_renewal_keeps_leadership() -> None:
     api, clock = MemoryApi(), ManualClock(1000.0)
     rare = LeaderElectionTiming(lease=15.0, renew=10.0, retry=5.0)
     leader = Candidate(api.client(), "kube-system", "scheduler", "a", clock, rare, seeded(1))
@@ -104,7 +104,7 @@ async def test_a_leader_whose_renewal_hangs_stops_before_the_next_one_leads() ->
     await asyncio.gather(two, return_exceptions=True)
 
 
-async def test_whoever_annotates_the_lease_takes_nothing() -> None:
+async def test_lease_annotation_does_not_change_leader() -> None:
     api, clock = MemoryApi(), ManualClock(1000.0)
     leader = elector(api, clock, "a")
     task = asyncio.ensure_future(leader.run(leader.lead))
@@ -136,7 +136,13 @@ async def test_a_released_lease_is_taken_at_once() -> None:
 async def test_a_host_that_is_alone_renews_less_often() -> None:
     api, clock, others = MemoryApi(), ManualClock(1000.0), [0]
     leader = Candidate(
-        api.client(), "kube-system", "s", "a", clock, LeaderElectionTiming(15, 10, 5), is_alone=lambda: not others[0]
+        api.client(),
+        "kube-system",
+        "s",
+        "a",
+        clock,
+        LeaderElectionTiming(15, 10, 5),
+        is_sole_candidate=lambda: not others[0],
     )
     task = asyncio.ensure_future(leader.run(leader.lead))
     await advance(clock, 12)
@@ -172,7 +178,9 @@ async def test_after_a_pause_of_its_host_a_leader_that_is_alone_renews_again(mon
         return await replace(path, body)
 
     monkeypatch.setattr(client, "replace", slow)
-    leader = Candidate(client, "kube-system", "s", "a", clock, LeaderElectionTiming(15, 10, 5), is_alone=lambda: True)
+    leader = Candidate(
+        client, "kube-system", "s", "a", clock, LeaderElectionTiming(15, 10, 5), is_sole_candidate=lambda: True
+    )
     task = asyncio.ensure_future(leader.run(leader.lead))
     await advance(clock, 12)
     api.refuse = [service_unavailable("busy")]

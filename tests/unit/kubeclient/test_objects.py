@@ -10,7 +10,7 @@ from kubeclient.objects import ObjectClient
 from kubeclient.rest import WatchEvent
 
 
-async def test_the_error_that_ends_a_watch_is_not_taken_for_the_object() -> None:
+async def test_watch_error_is_not_treated_as_object() -> None:
     class Forgetful:
         version = "1"
 
@@ -24,8 +24,8 @@ async def test_the_error_that_ends_a_watch_is_not_taken_for_the_object() -> None
             yield WatchEvent("ERROR", b'{"kind":"Status","metadata":{},"status":"Failure","code":410}')
 
     class Pods(ObjectClient):
-        async def _path(self, what: str, namespace: str) -> str:
-            return f"/api/v1/namespaces/{namespace}/{what}"
+        async def _path(self, reference: str, namespace: str) -> str:
+            return f"/api/v1/namespaces/{namespace}/{reference}"
 
     found = await Pods(cast(Any, Forgetful()), "test").changed("pods/a", "x", "1", 1)
     assert found == {"metadata": {"resourceVersion": "2"}}

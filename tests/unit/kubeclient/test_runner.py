@@ -10,7 +10,7 @@ from apimachinery.errors import StatusError, already_exists, service_unavailable
 from kubeclient.events import EventRecorder
 from kubeclient.executor import EXPECTATIONS_TIMEOUT_SECONDS, PlanExecutor
 from kubeclient.informer import InformerFactory
-from kubeclient.plan import NOTHING, Create, Delete, OutcomeEvents, Patch, Plan, collection_and_key
+from kubeclient.plan import EMPTY_PLAN, Create, Delete, OutcomeEvents, Patch, Plan, collection_and_key
 from kubeclient.rest import WatchEvent
 from kubeclient.runner import Controller, ControllerRunner
 from tests.manual_clock import ManualClock
@@ -41,7 +41,7 @@ class OneForEach(Controller):
     name = "one-for-each"
 
     def __init__(self, informers: InformerFactory, count: int) -> None:
-        self.pods = informers.of(PODS, Pod)
+        self.pods = informers.informer_for(PODS, Pod)
         self.count = count
         self.plans = 0
 
@@ -52,7 +52,7 @@ class OneForEach(Controller):
         have = {pod.metadata.name for pod in self.pods.values()}
         missing = [f"p{n}" for n in range(self.count) if f"p{n}" not in have]
         if not missing:
-            return NOTHING
+            return EMPTY_PLAN
         self.plans += 1
         return Plan([[Create(PODS, {"metadata": {"name": name, "namespace": "x"}}) for name in missing]])
 
@@ -85,13 +85,13 @@ async def test_a_plan_waits_for_the_writes_of_the_one_before() -> None:
 
 def test_the_informer_of_an_empty_collection_is_waited_for_too() -> None:
     informers = InformerFactory(MemoryApi().client(), ManualClock())
-    every, one = informers.of("/api/v1/pods", Pod), informers.of("/api/v1/configmaps", Pod, "one")
-    assert informers.at("/api/v1/pods", "p0") is every
-    assert informers.at("/api/v1/configmaps", "one") is one
-    assert informers.at("/api/v1/configmaps", "other") is None
+    every, one = informers.informer_for("/api/v1/pods", Pod), informers.informer_for("/api/v1/configmaps", Pod, "one")
+    assert informers.find("/api/v1/pods", "p0") is every
+    assert informers.find("/api/v1/configmaps", "one") is one
+    assert informers.find("/api/v1/configmaps", "other") is None
 
 
-async def test_a_failure_is_tried_again_and_ends_the_batch() -> None:
+async def test_failure_aborts_batch_and_is_retried() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
     informers = InformerFactory(client, clock)
@@ -108,10 +108,10 @@ async def test_a_failure_is_tried_again_and_ends_the_batch() -> None:
     runner.queue.shut_down()
 
 
-async def test_a_refusal_for_one_object_does_not_put_off_what_is_due_for_others() -> None:
+async def test_rejection_does_not_delay_other_objects() -> None:
     class Timed(OneForEach):
         def reconcile(self, key: str, now: float) -> Plan:
-            return Plan(requeue_after=1.0, apart=[super().reconcile(key, now).batches])
+            return Plan(requeue_after=1.0, independent=[super().reconcile(key, now).batches])
 
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
@@ -128,7 +128,7 @@ async def test_a_refusal_for_one_object_does_not_put_off_what_is_due_for_others(
     runner.queue.shut_down()
 
 
-async def test_a_refusal_ends_only_what_is_planned_for_its_object() -> None:
+async def test_rejection_aborts_only_that_objects_actions() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
     executor = PlanExecutor(client, InformerFactory(client, clock), EventRecorder(client, "test", "", clock), clock)
@@ -140,11 +140,11 @@ async def test_a_refusal_ends_only_what_is_planned_for_its_object() -> None:
     api.refuse = [ending, service_unavailable("busy")]
     objects = [[[pod(f"{name}1")], [pod(f"{name}2")]] for name in "abc"]
     with pytest.raises(StatusError, match="busy"):  # an ending namespace alone would not be tried again
-        await executor.execute("k", Plan(apart=objects))
+        await executor.execute("k", Plan(independent=objects))
     assert sorted(api.objects) == [f"{PODS}/c1", f"{PODS}/c2"]
 
 
-async def test_who_stops_after_a_refusal_begins_no_other_slice() -> None:
+async def test_stop_on_rejection_starts_no_further_batch() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
     executor = PlanExecutor(client, InformerFactory(client, clock), EventRecorder(client, "test", "", clock), clock)
@@ -152,7 +152,7 @@ async def test_who_stops_after_a_refusal_begins_no_other_slice() -> None:
     # The first object needs nothing, and is a slice of its own; the second one is refused beside the third.
     objects = [(), *([[Create(PODS, {"metadata": {"name": name, "namespace": "x"}})]] for name in "abcd")]
     with pytest.raises(StatusError, match="busy"):
-        await executor.execute("k", Plan(apart=objects, stops=True))
+        await executor.execute("k", Plan(independent=objects, stop_on_error=True))
     assert sorted(api.objects) == [f"{PODS}/b"]
 
 
@@ -163,35 +163,35 @@ async def test_who_stops_after_a_refusal_begins_no_other_slice() -> None:
         (already_exists("pods", "", "a", deleting=True), []),  # an earlier one of this name still ends
     ],
 )
-async def test_a_refusal_is_told_with_what_it_prevents(
+async def test_rejection_reports_blocked_action(
     monkeypatch: pytest.MonkeyPatch, refusal: StatusError, events: list[str]
 ) -> None:
-    api, clock, told = MemoryApi(), ManualClock(), list[str]()
+    api, clock, reported = MemoryApi(), ManualClock(), list[str]()
     client = api.client()
     recorder = EventRecorder(client, "test", "", clock)
-    monkeypatch.setattr(recorder, "event", lambda *words: told.append(words[-1]))
+    monkeypatch.setattr(recorder, "event", lambda *words: reported.append(words[-1]))
     announce = OutcomeEvents({}, None, ("FailedCreate", "no claim: {error}"), ("FailedCreate", "no pod"))
     api.refuse = [refusal]
     executor = PlanExecutor(client, InformerFactory(client, clock), recorder, clock)
     with pytest.raises(StatusError):
-        await executor.execute("k", Plan([[Create(PODS, {"metadata": {"name": "a"}}, announce=announce)]]))
-    assert told == events
+        await executor.execute("k", Plan([[Create(PODS, {"metadata": {"name": "a"}}, events=announce)]]))
+    assert reported == events
 
 
-async def test_only_what_is_new_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    api, clock, told = MemoryApi(), ManualClock(), list[str]()
+async def test_only_changes_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    api, clock, reported = MemoryApi(), ManualClock(), list[str]()
     client = api.client()
     recorder = EventRecorder(client, "test", "", clock)
-    monkeypatch.setattr(recorder, "event", lambda *words: told.append(words[-1]))
+    monkeypatch.setattr(recorder, "event", lambda *words: reported.append(words[-1]))
     executor = PlanExecutor(client, InformerFactory(client, clock), recorder, clock)
     announce = OutcomeEvents({}, ("SuccessfulCreate", "Created {name}"))
     pod = {"metadata": {"name": "a", "namespace": "x"}}
     for _ in range(2):
-        await executor.execute("k", Plan([[Create(PODS, pod, exists_is_fine=True, announce=announce)]]))
-    assert told == ["Created a"]
+        await executor.execute("k", Plan([[Create(PODS, pod, ignore_exists=True, events=announce)]]))
+    assert reported == ["Created a"]
 
 
-async def test_what_is_gone_already_needs_no_deletion() -> None:
+async def test_deleted_object_needs_no_delete() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
     informers = InformerFactory(client, clock)
@@ -217,7 +217,7 @@ async def test_nothing_is_adopted_by_an_owner_whose_deletion_the_cache_does_not_
     api.put(f"{PODS}/set", {"metadata": {"name": "set", **above}})
     api.put(f"{PODS}/p", {"metadata": {"name": "p"}})
     executor = PlanExecutor(client, InformerFactory(client, clock), EventRecorder(client, "test", "", clock), clock)
-    adopt = Patch(f"{PODS}/p", {"metadata": {"ownerReferences": [{"uid": "u"}]}}, under=(f"{PODS}/set", "u"))
+    adopt = Patch(f"{PODS}/p", {"metadata": {"ownerReferences": [{"uid": "u"}]}}, required_owner=(f"{PODS}/set", "u"))
     await executor.execute("k", Plan([[adopt]]))
     assert ("ownerReferences" in api.objects[f"{PODS}/p"]["metadata"]) is adopted
 
@@ -227,7 +227,7 @@ async def test_a_deletion_is_seen_where_another_object_has_the_name_already() ->
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
     informers = InformerFactory(client, clock)
-    things = informers.of("/api/v1/things", Pod)
+    things = informers.informer_for("/api/v1/things", Pod)
     executor = PlanExecutor(client, informers, EventRecorder(client, "test", "", clock), clock)
     api.put("/api/v1/things/db-0", {"metadata": {"name": "db-0", "uid": "first"}})
     task = asyncio.ensure_future(informers.run())
@@ -236,7 +236,7 @@ async def test_a_deletion_is_seen_where_another_object_has_the_name_already() ->
     api.put("/api/v1/things/db-0", {"metadata": {"name": "db-0", "uid": "second"}})
     await settle()
     assert [thing.metadata.uid for thing in things.values()] == ["second"]
-    waits = asyncio.ensure_future(executor.caught_up("k"))
+    waits = asyncio.ensure_future(executor.wait_for_caches("k"))
     await settle()
     assert waits.done()
     task.cancel()
@@ -248,10 +248,10 @@ async def test_a_wait_for_the_caches_that_is_given_up_leaves_no_traceback(caplog
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
     informers = InformerFactory(client, clock)
-    informers.of("/api/v1/pods", Pod)
+    informers.informer_for("/api/v1/pods", Pod)
     executor = PlanExecutor(client, informers, EventRecorder(client, "test", "", clock), clock)
     await executor.execute("k", Plan([[Create(PODS, {"metadata": {"name": "a"}})]]))
-    waits = asyncio.ensure_future(executor.caught_up("k"))
+    waits = asyncio.ensure_future(executor.wait_for_caches("k"))
     await settle()
     clock.advance(EXPECTATIONS_TIMEOUT_SECONDS)
     await waits
@@ -264,7 +264,7 @@ async def test_keys_that_never_come_again_are_forgotten() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()
     informers = InformerFactory(client, clock)
-    informers.of("/api/v1/pods", Pod)
+    informers.informer_for("/api/v1/pods", Pod)
     executor = PlanExecutor(client, informers, EventRecorder(client, "test", "", clock), clock)
     kept: weakref.WeakSet[Key] = weakref.WeakSet()
     for number in range(20):
@@ -273,7 +273,7 @@ async def test_keys_that_never_come_again_are_forgotten() -> None:
     assert len(kept) < 5
 
 
-def test_a_path_tells_the_collection_and_the_key() -> None:
+def test_path_yields_collection_and_key() -> None:
     assert collection_and_key("/api/v1/namespaces/x/pods/y/status") == ("/api/v1/pods", "x/y")
     assert collection_and_key("/apis/apps/v1/namespaces/x/deployments", "d") == ("/apis/apps/v1/deployments", "x/d")
     assert collection_and_key("/api/v1/nodes/n") == ("/api/v1/nodes", "n")
@@ -285,7 +285,7 @@ class Picky(Controller):
     name = "picky"
 
     def __init__(self, informers: InformerFactory) -> None:
-        self.pods = informers.of("/api/v1/pods", Pod)
+        self.pods = informers.informer_for("/api/v1/pods", Pod)
         self.done: list[str] = []
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -295,7 +295,7 @@ class Picky(Controller):
         if key == "x/odd":
             raise OverflowError("too odd")
         self.done.append(key)
-        return NOTHING
+        return EMPTY_PLAN
 
 
 @pytest.mark.odd_objects
@@ -309,7 +309,7 @@ async def test_an_odd_object_gets_an_event_and_stops_no_other() -> None:
     running = [asyncio.ensure_future(run()) for run in (recorder.run, runner.run)]
     for name in ("odd", "web"):
         body = {"metadata": {"name": name, "namespace": "x", "uid": name}}
-        informers.of("/api/v1/pods", Pod).apply(WatchEvent("ADDED", msgspec.json.encode(body)))
+        informers.informer_for("/api/v1/pods", Pod).apply(WatchEvent("ADDED", msgspec.json.encode(body)))
     await settle()
     assert controller.done == ["x/web"]
     (event,) = api.objects.values()

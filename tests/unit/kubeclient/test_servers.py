@@ -34,7 +34,7 @@ async def ask(servers: FailoverRoundTripper, method: str = "GET") -> bytes:
         await reply.close()
 
 
-async def test_a_request_that_never_left_goes_to_the_next_server() -> None:
+async def test_unsent_request_fails_over() -> None:
     async with reached(saying(OK)) as (served, url):
         servers = among(NOWHERE, "http://127.0.0.1:2", url)
         assert await ask(servers, "POST") == b"ok"
@@ -57,7 +57,7 @@ async def _hang_up(writer: asyncio.StreamWriter) -> None:
     writer.close()
 
 
-async def test_it_stays_with_the_server_that_answered() -> None:
+async def test_client_sticks_to_responding_server() -> None:
     async with reached(saying(OK)) as (first, one), reached(saying(OK)) as (second, two):
         servers = among(NOWHERE, one, two)
         for _ in range(3):
@@ -66,7 +66,7 @@ async def test_it_stays_with_the_server_that_answered() -> None:
         await servers.close()
 
 
-async def test_watches_at_a_server_that_takes_no_connections_end() -> None:
+async def test_watches_on_unreachable_server_are_closed() -> None:
     head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n.\r\n"
     async with reached(saying(OK)) as (_, second):
         async with reached(saying(head)) as (_, first):
@@ -79,7 +79,7 @@ async def test_watches_at_a_server_that_takes_no_connections_end() -> None:
         await servers.close()
 
 
-async def test_when_none_answers_the_failure_is_told() -> None:
+async def test_error_is_raised_when_all_servers_fail() -> None:
     servers = among(NOWHERE, "http://127.0.0.1:2")
     with pytest.raises(httpx.ConnectError):
         await ask(servers)
@@ -89,7 +89,7 @@ async def test_when_none_answers_the_failure_is_told() -> None:
 def soon(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "PROBE_AFTER_SECONDS", 0.02)
     monkeypatch.setattr(module, "READYZ_DELAY_SECONDS", 0.02)
-    monkeypatch.setattr(module, "PAUSES", (0.02,) * 100)
+    monkeypatch.setattr(module, "READYZ_RETRY_DELAYS", (0.02,) * 100)
 
 
 def api(ready: bytes, otherwise: Script) -> Script:
@@ -126,14 +126,14 @@ async def test_a_silent_server_that_is_not_ready_is_left() -> None:
 
 
 @pytest.mark.usefixtures("soon")
-async def test_a_server_whose_host_is_lost_is_left_without_a_question(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_lost_host_fails_over_without_probe(monkeypatch: pytest.MonkeyPatch) -> None:
     async with reached(_say_nothing) as (_, first), reached(saying(OK)) as (served, second):
 
         async def knock(connections: ConnectionPool) -> None:
             if first.endswith(f":{connections._port}"):
                 await asyncio.Event().wait()
 
-        monkeypatch.setattr(ConnectionPool, "knock", knock)
+        monkeypatch.setattr(ConnectionPool, "probe_tcp", knock)
         servers = among(first, second)
         with pytest.raises(httpx.RemoteProtocolError):
             await ask(servers, "POST")
@@ -143,7 +143,7 @@ async def test_a_server_whose_host_is_lost_is_left_without_a_question(monkeypatc
 
 
 @pytest.mark.usefixtures("soon")
-async def test_what_a_silent_server_may_have_done_is_for_the_caller_to_find_out() -> None:
+async def test_ambiguous_outcome_is_left_to_caller() -> None:
     async with reached(api(FAILED, _say_nothing)) as (_, first), reached(api(OK, saying(OK))) as (served, second):
         servers = among(first, second)
         with pytest.raises(httpx.RemoteProtocolError):
@@ -154,7 +154,7 @@ async def test_what_a_silent_server_may_have_done_is_for_the_caller_to_find_out(
 
 
 @pytest.mark.usefixtures("soon")
-async def test_a_busy_server_that_is_ready_is_kept_and_not_asked_again_soon() -> None:
+async def test_busy_ready_server_is_kept_without_reprobing() -> None:
     doubted = asyncio.Event()
 
     async def be_busy(request: bytes, writer: asyncio.StreamWriter) -> None:
@@ -176,7 +176,7 @@ async def test_a_busy_server_that_is_ready_is_kept_and_not_asked_again_soon() ->
 
 
 @pytest.mark.usefixtures("soon")
-async def test_nobody_moves_when_all_are_ready_again_after_an_election(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_no_failover_after_etcd_election(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "READY_SECONDS", 0.05)
     elected = asyncio.Event()
 
@@ -186,35 +186,35 @@ async def test_nobody_moves_when_all_are_ready_again_after_an_election(monkeypat
 
     async with reached(wait_for_a_leader) as (_, first), reached(wait_for_a_leader) as (other, second):
         servers = among(first, second)
-        asked = asyncio.ensure_future(ask(servers, "POST"))
+        requested = asyncio.ensure_future(ask(servers, "POST"))
         while not other.requests:  # noqa: ASYNC110 - the first server was silent, so this one is asked
             await asyncio.sleep(0.01)
         elected.set()
-        assert await asked == b"ok"
+        assert await requested == b"ok"
         await asyncio.sleep(0.1)
-        assert servers._present == first
+        assert servers._active == first
         await servers.close()
 
 
 @pytest.mark.usefixtures("soon")
-async def test_a_server_without_its_store_is_left_once_another_one_is_ready() -> None:
+async def test_fails_over_from_server_without_datastore() -> None:
     async with reached(api(FAILED, saying(FAILED))) as (_, first), reached(saying(OK)) as (_, second):
         servers = among(first, second)
         reply = await servers.send("POST", "/", {}, None, 5.0)
         assert reply.status == 500
         await reply.close()
-        while servers._present == first:  # noqa: ASYNC110 - it changes in the background
+        while servers._active == first:  # noqa: ASYNC110 - it changes in the background
             await asyncio.sleep(0.01)
         assert await ask(servers, "POST") == b"ok"
         await servers.close()
 
 
 @pytest.mark.usefixtures("soon")
-async def test_a_server_that_loses_its_store_is_left_although_it_was_ready_lately(
+async def test_datastore_loss_overrides_recent_readiness(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(module, "TRUST_SECONDS", 1000.0)
-    monkeypatch.setattr(module, "UNWELL_TRUST_SECONDS", 0.0)
+    monkeypatch.setattr(module, "READY_CACHE_SECONDS", 1000.0)
+    monkeypatch.setattr(module, "UNHEALTHY_READY_CACHE_SECONDS", 0.0)
     says = [OK, OK]
 
     async def lose_the_store(_: bytes, writer: asyncio.StreamWriter) -> None:
@@ -226,7 +226,7 @@ async def test_a_server_that_loses_its_store_is_left_although_it_was_ready_latel
         assert await ask(servers) == b"ok"
         while says:  # noqa: ASYNC110 - it was slow, so it is asked whether it is ready
             await asyncio.sleep(0.01)
-        while servers._present == first:
+        while servers._active == first:
             assert await ask(servers) in (b"", b"ok")
         await servers.close()
 
@@ -234,20 +234,20 @@ async def test_a_server_that_loses_its_store_is_left_although_it_was_ready_latel
 async def test_requests_of_a_closed_client_are_not_repeated() -> None:
     async with reached(_say_nothing) as (silent, first), reached(saying(OK)) as (served, second):
         servers = among(first, second)
-        asked = asyncio.ensure_future(ask(servers))
+        requested = asyncio.ensure_future(ask(servers))
         while not silent.requests:  # noqa: ASYNC110 - the other side of the connection notes it
             await asyncio.sleep(0.01)
         await servers.close()
         with pytest.raises(httpx.RemoteProtocolError):
-            await asked
+            await requested
         assert not served.requests
 
 
-async def test_who_has_a_choice_waits_for_a_silent_server_only_briefly() -> None:
-    asked: list[float] = []
+async def test_timeout_is_short_when_alternatives_exist() -> None:
+    requested: list[float] = []
 
     def reach(server: str, connect_seconds: Callable[[], float]) -> ConnectionPool:
-        asked.append(connect_seconds())
+        requested.append(connect_seconds())
         return ConnectionPool(server, None)
 
     for others, seconds in (
@@ -257,7 +257,7 @@ async def test_who_has_a_choice_waits_for_a_silent_server_only_briefly() -> None
     ):
         with pytest.raises(httpx.ConnectError):
             await ask(FailoverRoundTripper(NOWHERE, lambda others=others: others, reach))  # type: ignore[misc]
-        assert asked[-1] == seconds
+        assert requested[-1] == seconds
 
 
 def test_the_list_of_apiservers_is_read_leniently(tmp_path: Path) -> None:
@@ -269,14 +269,14 @@ def test_the_list_of_apiservers_is_read_leniently(tmp_path: Path) -> None:
     assert read_server_urls(file) == []
 
 
-async def test_a_request_that_still_connects_when_its_server_is_left_goes_to_the_next() -> None:
+async def test_connecting_request_follows_failover() -> None:
     async with reached(_say_nothing) as (left, first), reached(saying(OK)) as (_, second):
         servers = among(first, second)
-        asked = asyncio.ensure_future(ask(servers, "POST"))
+        requested = asyncio.ensure_future(ask(servers, "POST"))
         await asyncio.sleep(0)
-        servers._present = second
-        await servers._give_up(first)
-        assert await asyncio.wait_for(asked, 5) == b"ok"
+        servers._active = second
+        await servers._close_pool(first)
+        assert await asyncio.wait_for(requested, 5) == b"ok"
         assert not left.requests
         await servers.close()
 
@@ -295,7 +295,7 @@ def full(monkeypatch: pytest.MonkeyPatch) -> set[str]:
         if "watch" in target and f"http://127.0.0.1:{connections._port}" in found:
             await attempt(connections)
 
-    monkeypatch.setattr(ConnectionPool, "_get_shared", shared)
+    monkeypatch.setattr(ConnectionPool, "_get_over_http2", shared)
     monkeypatch.setattr(ConnectionPool, "_connect", attempt)
     return found
 
@@ -317,9 +317,7 @@ async def test_connections_to_a_crowded_server_are_kept(full: set[str], others: 
 
 
 @pytest.mark.usefixtures("soon")
-async def test_a_request_that_hangs_at_a_crowded_server_goes_on_later(
-    full: set[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_request_to_overloaded_server_resumes(full: set[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "OVERLOADED_SECONDS", 0.5)
     async with reached(saying(OK)) as (crowded, first), reached(saying(OK)) as (_, second):
         servers = among(first, second)

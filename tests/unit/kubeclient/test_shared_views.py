@@ -21,7 +21,7 @@ def running(name: str, **labels: str) -> bytes:
 
 @pytest.fixture(autouse=True)
 def fresh() -> None:
-    views._shared.clear()
+    views._interned.clear()
 
 
 @pytest.mark.parametrize("view", [ControllersPod, SchedulersPod])
@@ -33,11 +33,11 @@ def test_replicas_share_equal_parts_and_keep_their_own(view: Any) -> None:
     assert (one.metadata.labels, other.metadata.labels) == ({"app": "a"}, {"app": "b"})
 
 
-def test_what_is_remembered_for_that_is_bounded() -> None:
-    for app in (*map(str, range(views.MOST_SHARED)), "x" * views.SHARED_BYTES):
+def test_sharing_cache_is_bounded() -> None:
+    for app in (*map(str, range(views.MAX_INTERNED)), "x" * views.MAX_INTERNED_BYTES):
         msgspec.json.decode(running("a", app=app), type=SchedulersPod)
-    assert len(views._shared) < views.MOST_SHARED
-    assert max(len(text) for *_, text in views._shared) < views.SHARED_BYTES
+    assert len(views._interned) < views.MAX_INTERNED
+    assert max(len(text) for *_, text in views._interned) < views.MAX_INTERNED_BYTES
 
 
 def test_the_apiserver_keeps_equal_values_of_fields_once() -> None:

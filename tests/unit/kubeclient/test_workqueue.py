@@ -2,7 +2,7 @@ import asyncio
 
 import pytest
 
-from component_base.metrics_text import published
+from component_base.metrics_text import render_registered
 from kubeclient.workqueue import WorkQueue
 from tests.manual_clock import ManualClock
 
@@ -22,7 +22,7 @@ async def settle() -> None:
         await asyncio.sleep(0)
 
 
-async def test_a_key_waits_once_however_often_it_is_added(queue: WorkQueue[str]) -> None:
+async def test_keys_are_deduplicated(queue: WorkQueue[str]) -> None:
     for _ in range(3):
         queue.add("a")
     queue.add("b")
@@ -77,9 +77,13 @@ async def test_a_queue_that_is_shut_down_takes_no_keys(queue: WorkQueue[str]) ->
     assert len(queue) == 0
 
 
-async def test_each_queue_tells_how_much_waits_and_for_how_long(clock: ManualClock) -> None:
+async def test_depth_and_latency_metrics(clock: ManualClock) -> None:
     def shown(sample: str) -> list[float]:
-        return [float(line.split()[-1]) for line in published().splitlines() if line.startswith(f"workqueue_{sample}")]
+        return [
+            float(line.split()[-1])
+            for line in render_registered().splitlines()
+            if line.startswith(f"workqueue_{sample}")
+        ]
 
     queue = WorkQueue[str]("measured", clock)
     for key in ("a", "b"):

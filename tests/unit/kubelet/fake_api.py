@@ -21,8 +21,8 @@ class FakeApi:
     def __init__(self) -> None:
         self.objects: dict[str, Obj] = {}
         self.version = 0
-        self.answers = asyncio.Event()
-        self.streams_lists = False
+        self.reachable = asyncio.Event()
+        self.use_watch_list = False
         self.calls: list[tuple[str, str]] = []
         self.events: list[tuple[str, str, str]] = []
         self._watchers: list[tuple[str, Mapping[str, str], asyncio.Queue[WatchEvent]]] = []
@@ -112,8 +112,8 @@ class FakeApi:
         if main not in self.objects:
             raise StatusError(404, "NotFound", f"{main} not found")
         current = self.objects[main]
-        wanted = body.get("metadata", {}).get("uid")
-        if wanted and wanted != current["metadata"]["uid"]:
+        expected = body.get("metadata", {}).get("uid")
+        if expected and expected != current["metadata"]["uid"]:
             raise StatusError(409, "Conflict", "the uid is another")
         return self.put(main, merge(current, body))
 
@@ -129,7 +129,7 @@ class FakeApi:
         return json.dumps(await self.get(path, params)).encode()
 
     async def watch(
-        self, path: str, params: Mapping[str, str], accept: str = "", rest_seconds: float = 0.0
+        self, path: str, params: Mapping[str, str], accept: str = "", batch_seconds: float = 0.0
     ) -> AsyncIterator[WatchEvent]:
         queue: asyncio.Queue[WatchEvent] = asyncio.Queue()
         since = int(params.get("resourceVersion") or 0)
@@ -187,8 +187,8 @@ class RecordedEvents:
         #: The object of the last event with each reason.
         self.about: dict[str, Obj] = {}
 
-    def event(self, reference: Obj, kind: str, reason: str, message: str) -> None:
-        self.seen.append((kind, reason, message))
+    def event(self, reference: Obj, event_type: str, reason: str, message: str) -> None:
+        self.seen.append((event_type, reason, message))
         self.about[reason] = reference
 
     @property

@@ -13,7 +13,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 
 @dataclass
-class Box:
+class FakeSandbox:
     config: cri.PodSandboxConfig
     ready: bool = True
     created: float = 0.0
@@ -21,7 +21,7 @@ class Box:
 
 
 @dataclass
-class Made:
+class FakeContainer:
     sandbox: str
     config: cri.ContainerConfig
     created: float
@@ -35,8 +35,8 @@ class Made:
 class FakeRuntime(CriClient):
     clock: Clock
     images: set[str] = field(default_factory=lambda: {"a:1", "b:1", "i:1", "s:1"})
-    boxes: dict[str, Box] = field(default_factory=dict)
-    made: dict[str, Made] = field(default_factory=dict)
+    boxes: dict[str, FakeSandbox] = field(default_factory=dict)
+    made: dict[str, FakeContainer] = field(default_factory=dict)
     calls: list[str] = field(default_factory=list)
     stops: list[tuple[str, int]] = field(default_factory=list)
     network: cri.RuntimeCondition = field(default_factory=lambda: cri.RuntimeCondition(status=True))
@@ -53,26 +53,26 @@ class FakeRuntime(CriClient):
         if call in self.fail:
             raise CriError(Code.UNKNOWN, self.fail[call])
 
-    def find(self, name: str) -> Made:
+    def find(self, name: str) -> FakeContainer:
         """The newest attempt of a container."""
         return [m for m in self.made.values() if m.config.metadata.name == name][-1]
 
     def exit(self, name: str, code: int = 0) -> None:
-        made = self.find(name)
-        made.state, made.exit_code, made.finished = cri.CONTAINER_EXITED, code, self.clock.now()
+        created = self.find(name)
+        created.state, created.exit_code, created.finished = cri.CONTAINER_EXITED, code, self.clock.now()
 
     async def version(self) -> cri.VersionResponse:
         return cri.VersionResponse(runtime_name="fake", runtime_version="1.0")
 
     async def status(self) -> cri.StatusResponse:
         self._note("version")
-        answer = cri.StatusResponse(features=cri.RuntimeFeatures(supplemental_groups_policy=bool(self.handlers)))
-        answer.status.conditions.add(type="RuntimeReady", status=True)
-        answer.status.conditions.add(type="NetworkReady").MergeFrom(self.network)
+        response = cri.StatusResponse(features=cri.RuntimeFeatures(supplemental_groups_policy=bool(self.handlers)))
+        response.status.conditions.add(type="RuntimeReady", status=True)
+        response.status.conditions.add(type="NetworkReady").MergeFrom(self.network)
         for name, can in self.handlers.items():
             features = cri.RuntimeHandlerFeatures(recursive_read_only_mounts=can)
-            answer.runtime_handlers.add(name=name, features=features)
-        return answer
+            response.runtime_handlers.add(name=name, features=features)
+        return response
 
     async def set_pod_cidr(self, cidr: str) -> None:
         self._note("set_pod_cidr", cidr)
@@ -80,16 +80,16 @@ class FakeRuntime(CriClient):
     async def run_sandbox(self, config: cri.PodSandboxConfig, handler: str = "") -> str:
         self._note("run_sandbox", config.metadata.name)
         name = f"sandbox-{len(self.boxes)}"
-        self.boxes[name] = Box(config, created=self.clock.now(), handler=handler)
+        self.boxes[name] = FakeSandbox(config, created=self.clock.now(), handler=handler)
         return name
 
     async def stop_sandbox(self, sandbox_id: str) -> None:
         self._note("stop_sandbox", sandbox_id)
         if sandbox_id in self.boxes:
             self.boxes[sandbox_id].ready = False
-        for made in self.made.values():
-            if made.sandbox == sandbox_id and made.state == cri.CONTAINER_RUNNING:
-                made.state, made.exit_code, made.finished = cri.CONTAINER_EXITED, 137, self.clock.now()
+        for created in self.made.values():
+            if created.sandbox == sandbox_id and created.state == cri.CONTAINER_RUNNING:
+                created.state, created.exit_code, created.finished = cri.CONTAINER_EXITED, 137, self.clock.now()
 
     async def remove_sandbox(self, sandbox_id: str) -> None:
         self._note("remove_sandbox", sandbox_id)
@@ -122,8 +122,10 @@ class FakeRuntime(CriClient):
         )
         if not self.tells_containers:
             return cri.PodSandboxStatusResponse(status=status)
-        told = [await self.container_status(name) for name, made in self.made.items() if made.sandbox == sandbox_id]
-        return cri.PodSandboxStatusResponse(status=status, containers_statuses=told, timestamp=1)
+        reported = [
+            await self.container_status(name) for name, created in self.made.items() if created.sandbox == sandbox_id
+        ]
+        return cri.PodSandboxStatusResponse(status=status, containers_statuses=reported, timestamp=1)
 
     async def create_container(
         self, sandbox_id: str, config: cri.ContainerConfig, sandbox: cri.PodSandboxConfig
@@ -132,13 +134,13 @@ class FakeRuntime(CriClient):
         name = f"{config.metadata.name}-{config.metadata.attempt}"
         if name in self.made:  # another pod's
             name += f"-{len(self.made)}"
-        self.made[name] = Made(sandbox_id, config, self.clock.now())
+        self.made[name] = FakeContainer(sandbox_id, config, self.clock.now())
         return name
 
     async def start_container(self, container_id: str) -> None:
         self._note("start", container_id)
-        made = self.made[container_id]
-        made.state, made.started = cri.CONTAINER_RUNNING, self.clock.now()
+        created = self.made[container_id]
+        created.state, created.started = cri.CONTAINER_RUNNING, self.clock.now()
 
     async def update_resources(self, container_id: str, resources: cri.LinuxContainerResources) -> None:
         self._note("update", f"{container_id} {resources.memory_limit_in_bytes}")
@@ -148,8 +150,8 @@ class FakeRuntime(CriClient):
         self._note("stop", container_id)
         cri.StopContainerRequest(container_id=container_id, timeout=timeout)  # which fits in 64 bits
         self.stops.append((container_id, timeout))
-        made = self.made[container_id]
-        made.state, made.exit_code, made.finished = cri.CONTAINER_EXITED, 143, self.clock.now()
+        created = self.made[container_id]
+        created.state, created.exit_code, created.finished = cri.CONTAINER_EXITED, 143, self.clock.now()
 
     async def remove_container(self, container_id: str) -> None:
         self._note("remove", container_id)
@@ -159,31 +161,31 @@ class FakeRuntime(CriClient):
         return [
             cri.Container(
                 id=name,
-                pod_sandbox_id=made.sandbox,
-                metadata=made.config.metadata,
-                state=cri.ContainerState.Name(made.state),
-                image=made.config.image,
-                labels=made.config.labels,
-                annotations=made.config.annotations,
+                pod_sandbox_id=created.sandbox,
+                metadata=created.config.metadata,
+                state=cri.ContainerState.Name(created.state),
+                image=created.config.image,
+                labels=created.config.labels,
+                annotations=created.config.annotations,
             )
-            for name, made in self.made.items()
-            if uid in ("", made.config.labels[POD_UID])
+            for name, created in self.made.items()
+            if uid in ("", created.config.labels[POD_UID])
         ]
 
     async def container_status(self, container_id: str) -> cri.ContainerStatus:
-        made = self.made[container_id]
+        created = self.made[container_id]
         return cri.ContainerStatus(
             id=container_id,
-            metadata=made.config.metadata,
-            state=cri.ContainerState.Name(made.state),
-            created_at=int(made.created * 1e9),
-            started_at=int(made.started * 1e9),
-            finished_at=int(made.finished * 1e9),
-            exit_code=made.exit_code,
-            image=made.config.image,
-            log_path=f"{self.boxes[made.sandbox].config.log_directory}/{made.config.log_path}",
-            labels=made.config.labels,
-            annotations=made.config.annotations,
+            metadata=created.config.metadata,
+            state=cri.ContainerState.Name(created.state),
+            created_at=int(created.created * 1e9),
+            started_at=int(created.started * 1e9),
+            finished_at=int(created.finished * 1e9),
+            exit_code=created.exit_code,
+            image=created.config.image,
+            log_path=f"{self.boxes[created.sandbox].config.log_directory}/{created.config.log_path}",
+            labels=created.config.labels,
+            annotations=created.config.annotations,
         )
 
     async def exec_sync(self, container_id: str, command: Sequence[str], timeout: float) -> cri.ExecSyncResponse:
@@ -228,7 +230,7 @@ class FakeRuntime(CriClient):
     async def remove_image(self, image: str) -> None:
         self._note("remove_image", image)
 
-    async def filesystem(self) -> list[cri.FilesystemUsage]:
+    async def image_fs_info(self) -> list[cri.FilesystemUsage]:
         return []
 
     async def close(self) -> None:

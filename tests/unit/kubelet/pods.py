@@ -4,7 +4,7 @@ from typing import Any
 
 from kubelet.containers.config import container_hash
 from kubelet.pod import Container, Pod, from_object
-from kubelet.runtime_state import RuntimeContainer, RuntimePod, RuntimeSandbox, State
+from kubelet.runtime_state import ContainerState, RuntimeContainer, RuntimePod, RuntimeSandbox
 
 UID = "uid-1"
 
@@ -46,7 +46,7 @@ def seen(pod: Pod, *containers: RuntimeContainer, sandboxes: tuple[RuntimeSandbo
     return RuntimePod(uid=pod.uid, sandboxes=(sandbox(),) if sandboxes is None else sandboxes, containers=containers)
 
 
-def _make(pod: Pod, name: str, state: State, attempt: int, **more: Any) -> RuntimeContainer:
+def _make(pod: Pod, name: str, state: ContainerState, attempt: int, **more: Any) -> RuntimeContainer:
     container: Container | None = pod.container(name)
     assert container is not None
     values: dict[str, Any] = {
@@ -58,16 +58,16 @@ def _make(pod: Pod, name: str, state: State, attempt: int, **more: Any) -> Runti
 
 
 def running(pod: Pod, name: str, attempt: int = 0, **more: Any) -> RuntimeContainer:
-    return _make(pod, name, State.RUNNING, attempt, started_at=100.0, **more)
+    return _make(pod, name, ContainerState.RUNNING, attempt, started_at=100.0, **more)
 
 
 def created(pod: Pod, name: str, attempt: int = 0, **more: Any) -> RuntimeContainer:
-    return _make(pod, name, State.CREATED, attempt, **more)
+    return _make(pod, name, ContainerState.CREATED, attempt, **more)
 
 
 def exited(pod: Pod, name: str, code: int = 0, attempt: int = 0, at: float = 200.0, **more: Any) -> RuntimeContainer:
-    return _make(pod, name, State.EXITED, attempt, exit_code=code, started_at=100.0, finished_at=at, **more)
+    return _make(pod, name, ContainerState.EXITED, attempt, exit_code=code, started_at=100.0, finished_at=at, **more)
 
 
 def unknown(pod: Pod, name: str) -> RuntimeContainer:
-    return _make(pod, name, State.UNKNOWN, 0)
+    return _make(pod, name, ContainerState.UNKNOWN, 0)

@@ -30,10 +30,10 @@ def reason(refusal: Any) -> str:
 def test_resources_are_counted_with_those_of_the_others() -> None:
     other = make_pod("a", extra=wants("1500m"), **TOLERANT)
     assert admit(make_pod("a", extra=wants("500m"), **TOLERANT), [other], NODE) is None
-    refusal = admit(make_pod("a", extra=wants("501m"), **TOLERANT), [other], NODE)
-    assert refusal is not None
-    assert refusal.reason == "OutOfcpu"
-    assert refusal.message == "Node didn't have enough resource: cpu, requested: 501, used: 1500, capacity: 2000"
+    rejection = admit(make_pod("a", extra=wants("501m"), **TOLERANT), [other], NODE)
+    assert rejection is not None
+    assert rejection.reason == "OutOfcpu"
+    assert rejection.message == "Node didn't have enough resource: cpu, requested: 501, used: 1500, capacity: 2000"
 
 
 def test_the_number_of_pods_is_limited() -> None:
@@ -41,7 +41,7 @@ def test_the_number_of_pods_is_limited() -> None:
     assert reason(admit(make_pod("a", **TOLERANT), others, NODE)) == "OutOfpods"
 
 
-def test_a_claim_provides_what_a_plugin_no_longer_does() -> None:
+def test_dra_claim_replaces_device_plugin_resource() -> None:
     node = dataclasses.replace(NODE, allocatable={**NODE.allocatable, "x.com/gpu": "0"})
     wish = {"a": {"resources": {"requests": {"x.com/gpu": "1"}, "limits": {"x.com/gpu": "1"}}}}
     mapping = {"containerName": "a", "resourceName": "x.com/gpu", "requestName": "r"}
@@ -163,7 +163,7 @@ OTHERS = {
         ("burstable burstable-2 large burstable-3", 300, 0, 0, "large"),
     ],
 )
-def test_few_and_unimportant_pods_end_for_a_critical_one(
+def test_critical_pod_preempts_fewest_low_priority_pods(
     there: str, cpu: int, memory: int, pods: int, ended: str
 ) -> None:
     """The amounts are those that the node lacks."""

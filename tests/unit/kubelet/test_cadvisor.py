@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from kubelet.containers.cgroup_stats import InterfaceStats, read_counters, read_network_stats
+from kubelet.containers.cgroup_stats import InterfaceStats, read_cgroup_stats, read_network_stats
 from kubelet.containers.cgroups import CgroupManager, pod_cgroup_path
-from kubelet.machine import read_machine
+from kubelet.machine import read_machine_info
 from kubelet.runtime_state import RuntimePod, RuntimeSandbox
 from kubelet.server.cadvisor import cadvisor_metrics
 from kubelet.server.stats import StatsSample, Usage
@@ -40,20 +40,20 @@ SECOND = {
 }
 
 
-def lay_out(folder: Path, files: dict[str, str], path: str) -> CgroupManager:
+def lay_out(directory: Path, files: dict[str, str], path: str) -> CgroupManager:
     for name, text in files.items():
-        file = folder / "cgroup" / name.format(path.strip("/"))
+        file = directory / "cgroup" / name.format(path.strip("/"))
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
-    disk = folder / "sys" / "dev" / "block" / "8:0"
+    disk = directory / "sys" / "dev" / "block" / "8:0"
     disk.mkdir(parents=True)
     (disk / "uevent").write_text("MAJOR=8\nMINOR=0\nDEVNAME=sda\nDEVTYPE=disk\n")
-    return CgroupManager(folder / "cgroup")
+    return CgroupManager(directory / "cgroup")
 
 
 @pytest.mark.parametrize("files", [FIRST, SECOND])
 def test_counters_of_both_versions_of_cgroups(tmp_path: Path, files: dict[str, str]) -> None:
-    found = read_counters(lay_out(tmp_path, files, "/kubepods/podx/c"), "/kubepods/podx/c", tmp_path / "sys")
+    found = read_cgroup_stats(lay_out(tmp_path, files, "/kubepods/podx/c"), "/kubepods/podx/c", tmp_path / "sys")
     assert (found.periods, found.throttled_periods, found.throttled_seconds) == (10, 4, 1.5)
     assert (found.quota, found.period) == (20000, 100000)
     assert 180 < found.shares < 210
@@ -63,8 +63,8 @@ def test_counters_of_both_versions_of_cgroups(tmp_path: Path, files: dict[str, s
     assert (counts.reads, counts.read_bytes, counts.writes, counts.written_bytes) == (5, 500, 6, 600)
 
 
-def test_a_cgroup_that_has_ended_counts_nothing(tmp_path: Path) -> None:
-    assert read_counters(CgroupManager(tmp_path), "/gone").periods == 0
+def test_removed_cgroup_has_no_counters(tmp_path: Path) -> None:
+    assert read_cgroup_stats(CgroupManager(tmp_path), "/gone").periods == 0
 
 
 def test_the_network_of_a_process(tmp_path: Path) -> None:
@@ -78,8 +78,8 @@ def test_the_network_of_a_process(tmp_path: Path) -> None:
     (tmp_path / "7" / "net" / "dev").write_text("\n".join(lines))
     links = read_network_stats(7, tmp_path)
     assert links == {"eth0": (InterfaceStats(100, 2, 3, 4), InterfaceStats(200, 5, 6, 7))}
-    told = network_stats(links, 0.0)
-    assert (told["name"], told["rxBytes"], told["txErrors"]) == ("eth0", 100, 6)
+    reported = network_stats(links, 0.0)
+    assert (reported["name"], reported["rxBytes"], reported["txErrors"]) == ("eth0", 100, 6)
 
 
 #: What kubernetes-mixin reads, with the labels by which it selects.
@@ -105,7 +105,7 @@ ASKED = {
 }
 
 
-def test_dashboards_find_what_they_ask_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_metrics_cover_dashboard_queries(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     pod = make_pod("app")
     path = f"{pod_cgroup_path(pod)}/id"
     cgroups = lay_out(tmp_path, {**FIRST, "memory/{}/cgroup.procs": "7\n"}, path)
@@ -113,7 +113,9 @@ def test_dashboards_find_what_they_ask_for(tmp_path: Path, monkeypatch: pytest.M
     monkeypatch.setattr("kubelet.server.cadvisor.read_network_stats", lambda process: {"eth0": (counts, counts)})
     use = Usage("id", "app", pod.metadata.name, "ns", pod.uid, 10.0, 2.5, 0.5, 100, 90, 80, 7, 1)
     worker: Any = SimpleNamespace(pod=pod, seen=RuntimePod(sandboxes=(RuntimeSandbox("box", True),)))
-    text = cadvisor_metrics(StatsSample(at=20.0, containers=(use,)), [worker], cgroups, "kubepods", read_machine())
+    text = cadvisor_metrics(
+        StatsSample(timestamp=20.0, containers=(use,)), [worker], cgroups, "kubepods", read_machine_info()
+    )
     found: dict[str, list[dict[str, str]]] = {}
     for family in text_string_to_metric_families(text):
         for sample in family.samples:

@@ -13,7 +13,7 @@ from component_base.rpc import Code
 from cri_shim.stdio.log_file import LogFile
 from kubelet.containers.config import POD_UID
 from kubelet.cri.client import CriError
-from kubelet.disk_cleanup import LOG_PERIOD, DiskCleaner, rename_large
+from kubelet.disk_cleanup import LOG_ROTATION_PERIOD, DiskCleaner, rotate_if_too_large
 from kubelet.runtime_state import RuntimeContainer
 from kubelet.server.logs import FOLLOW_POLL, LogOptions, has_log, read_log
 from kubelet.sync.container_gc import prune, remove_all
@@ -26,8 +26,8 @@ from tests.unit.kubelet.turns import settled, without_threads
 POD = make_pod("a")
 
 
-def names(folder: Path) -> list[str]:
-    return sorted(p.name for p in folder.iterdir())
+def names(directory: Path) -> list[str]:
+    return sorted(p.name for p in directory.iterdir())
 
 
 class Followed:
@@ -57,7 +57,7 @@ class Followed:
 
     def rotate(self, stamp: int) -> None:
         """The container continues to write until the runtime learns about the rotation."""
-        assert rename_large(self._path, 1, stamp)
+        assert rotate_if_too_large(self._path, 1, stamp)
         self.say(b"late %d" % stamp)
         self._file.open()
 
@@ -69,7 +69,7 @@ class Followed:
         self._file.close()
 
 
-async def test_who_follows_a_log_misses_no_line_of_a_rotated_file(tmp_path: Path) -> None:
+async def test_follow_survives_rotation(tmp_path: Path) -> None:
     log = Followed(tmp_path / "0.log")
     for stamp in range(3):
         log.say(b"early %d" % stamp)
@@ -82,7 +82,7 @@ async def test_who_follows_a_log_misses_no_line_of_a_rotated_file(tmp_path: Path
     assert log.told == b"".join(b"early %d\nlate %d\nnew %d\n" % (n, n, n) for n in range(3))
 
 
-async def test_a_container_that_ends_right_after_a_rotation_is_followed_to_its_last_line(tmp_path: Path) -> None:
+async def test_follow_reads_last_line_after_rotation_and_exit(tmp_path: Path) -> None:
     log = Followed(tmp_path / "0.log")
     log.say(b"first")
     await log.poll()
@@ -92,7 +92,7 @@ async def test_a_container_that_ends_right_after_a_rotation_is_followed_to_its_l
     assert log.told == b"first\nlate 1\nlast\n"
 
 
-async def test_who_follows_a_silent_log_costs_nearly_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_following_idle_log_is_cheap(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     log = Followed(tmp_path / "0.log")
     log.say(b"first")
     await log.poll()
@@ -123,14 +123,14 @@ class Rotation:
             settings=SimpleNamespace(container_log_max_size=10, container_log_max_files=5),
             runtime=runtime,
             clock=clock,
-            fleet=SimpleNamespace(workers={POD.uid: worker}),
+            pod_workers=SimpleNamespace(workers={POD.uid: worker}),
         )
         self._clock = clock
         self._task = asyncio.create_task(DiskCleaner(agent).rotate_logs())
 
     async def round(self) -> None:
         await settled()
-        self._clock.advance(LOG_PERIOD)
+        self._clock.advance(LOG_ROTATION_PERIOD)
         await settled()
 
     def stop(self) -> None:
@@ -151,7 +151,7 @@ async def test_a_log_that_the_runtime_cannot_reopen_stays_and_is_rotated_later(t
     rotation.stop()
 
 
-async def test_a_log_that_was_reopened_though_the_answer_was_lost_keeps_its_new_file(tmp_path: Path) -> None:
+async def test_reopen_with_lost_response_keeps_new_file(tmp_path: Path) -> None:
     path, clock = tmp_path / "0.log", ManualClock()
     path.write_bytes(b"x" * 10)
 
@@ -167,7 +167,7 @@ async def test_a_log_that_was_reopened_though_the_answer_was_lost_keeps_its_new_
     rotation.stop()
 
 
-async def test_a_removed_log_begins_anew(tmp_path: Path) -> None:
+async def test_removed_log_is_recreated(tmp_path: Path) -> None:
     """Otherwise the container would write, and fill the disk, where nobody can read."""
     clock = ManualClock()
     runtime = FakeRuntime(clock)
@@ -183,16 +183,16 @@ def files_of(attempt: int) -> list[str]:
     return [log, f"{log}.6.gz", f"{log}.7", f".{log}.7.part", f"message-{attempt}"]
 
 
-async def ended(runtime: FakeRuntime, folder: Path, attempt: int) -> RuntimeContainer:
+async def ended(runtime: FakeRuntime, directory: Path, attempt: int) -> RuntimeContainer:
     for name in files_of(attempt):
-        (folder / name).touch()
+        (directory / name).touch()
     config = cri.ContainerConfig(metadata=cri.ContainerMetadata(name="a", attempt=attempt), labels={POD_UID: POD.uid})
     await runtime.create_container("sb0", config, cri.PodSandboxConfig())
-    message = str(folder / f"message-{attempt}")
-    return exited(POD, "a", attempt=attempt, log_path=str(folder / f"{attempt}.log"), message_path=message)
+    message = str(directory / f"message-{attempt}")
+    return exited(POD, "a", attempt=attempt, log_path=str(directory / f"{attempt}.log"), message_path=message)
 
 
-async def test_the_files_of_a_container_go_with_it_and_those_of_kept_attempts_stay(tmp_path: Path) -> None:
+async def test_logs_are_removed_only_with_their_container(tmp_path: Path) -> None:
     runtime = FakeRuntime(ManualClock())
     present = seen(POD, *[await ended(runtime, tmp_path, attempt) for attempt in (10, 9, 1, 0)])
     await prune(runtime, present)
@@ -217,7 +217,7 @@ async def test_a_file_that_cannot_be_removed_does_not_keep_the_container(
     assert not runtime.made
 
 
-async def test_a_link_among_the_logs_leads_nobody_to_the_hosts_files(tmp_path: Path) -> None:
+async def test_log_symlink_cannot_expose_host_files(tmp_path: Path) -> None:
     host = tmp_path / "host"
     host.mkdir()
     (host / "secret").write_text("2026-01-01T00:00:00Z stdout F secret\n")

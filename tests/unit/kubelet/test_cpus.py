@@ -16,7 +16,7 @@ from kubelet.devices.device_manager import DeviceManager
 from kubelet.devices.pod_resources import PodResources
 from kubelet.devices.topology import TopologyManager
 from skiff_pb.podresources import v1_pb2 as told
-from tests.unit.kubelet.bench import Bench
+from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.test_settings import settings
 from tests.unit.kubelet.turns import settled
 
@@ -28,12 +28,12 @@ EIGHT = {cpu: CpuLocation(0, 0, cpu % 4) for cpu in range(8)}
 def test_cpus_are_chosen_as_upstream_does() -> None:
     """Its function gave these answers."""
     assert len(CASES) == 60
-    for places, free, count, answer in CASES:
+    for places, free, count, response in CASES:
         cpus = {cpu: CpuLocation(*place) for cpu, place in enumerate(places)}
-        assert sorted(take_by_topology(cpus, free, count)) == answer, (places, free, count)
+        assert sorted(take_by_topology(cpus, free, count)) == response, (places, free, count)
 
 
-def test_the_machine_and_what_is_reserved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_topology_and_reserved_cpus(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.sched_getaffinity", lambda _: set(range(8)))
     for cpu, place in EIGHT.items():
         about = tmp_path / f"cpu{cpu}" / "topology"
@@ -53,32 +53,32 @@ def test_the_machine_and_what_is_reserved(tmp_path: Path, monkeypatch: pytest.Mo
 
 
 @pytest.fixture
-def static(bench: Bench) -> Bench:
+def static(bench: KubeletHarness) -> KubeletHarness:
     use(bench, CpuTopology(EIGHT, frozenset({0})))
     return bench
 
 
-def use(bench: Bench, cpus: CpuTopology, topology: TopologyManager | None = None) -> None:
+def use(bench: KubeletHarness, cpus: CpuTopology, topology: TopologyManager | None = None) -> None:
     """As after a restart of the kubelet with this policy."""
     agent = bench.agent
     agent.settings = replace(agent.settings, cpus=cpus)
-    agent.devices = DeviceManager(
+    agent.device_manager = DeviceManager(
         agent.settings.root, bench.clock, agent._devices_changed, topology or TopologyManager(), cpus
     )
 
 
-def pod(bench: Bench, name: str, cpu: str, **more: Any) -> str:
+def pod(bench: KubeletHarness, name: str, cpu: str, **more: Any) -> str:
     amounts = {"cpu": cpu, "memory": "64Mi"}
     container = {"name": name, "image": "a:1", "resources": {"limits": amounts, "requests": amounts}}
     return bench.api.pod(name, {"containers": [container], **more})
 
 
-def limits(bench: Bench, name: str) -> tuple[str, int]:
+def limits(bench: KubeletHarness, name: str) -> tuple[str, int]:
     given = bench.runtime.find(name).config.linux.resources
     return given.cpuset_cpus, given.cpu_quota
 
 
-async def test_whole_cpus_belong_to_one_container_until_its_pod_ends(static: Bench) -> None:
+async def test_exclusive_cpus_are_held_until_pod_terminates(static: KubeletHarness) -> None:
     shared = pod(static, "shared", "1500m")
     await static.until(lambda: static.phase(shared) == "Running")
     assert limits(static, "shared") == ("0,1,2,3,4,5,6,7", 150_000)
@@ -98,10 +98,13 @@ async def test_whole_cpus_belong_to_one_container_until_its_pod_ends(static: Ben
 
     use(static, static.agent.settings.cpus)
     resources = PodResources(
-        static.agent.settings.root, static.agent.fleet.counted, static.agent.devices, static.agent.claims
+        static.agent.settings.root,
+        static.agent.pod_workers.active_pods,
+        static.agent.device_manager,
+        static.agent.dra_manager,
     )
-    answer = await resources.list(told.Empty(), cast(CallContext, None))
-    assert {one.name: list(one.containers[0].cpu_ids) for one in answer.pod_resources} == {
+    response = await resources.list(told.Empty(), cast(CallContext, None))
+    assert {one.name: list(one.containers[0].cpu_ids) for one in response.pod_resources} == {
         "shared": [],
         "alone": [1, 5],
     }
@@ -109,7 +112,7 @@ async def test_whole_cpus_belong_to_one_container_until_its_pod_ends(static: Ben
     await static.until(lambda: limits(static, "shared")[0] == "0,1,2,3,4,5,6,7")
 
 
-async def test_a_container_whose_cpus_cannot_change_yet_had_no_resize(static: Bench) -> None:
+async def test_a_container_whose_cpus_cannot_change_yet_had_no_resize(static: KubeletHarness) -> None:
     shared = pod(static, "shared", "1500m")
     await static.until(lambda: static.phase(shared) == "Running")
     static.runtime.fail["update"] = "the container has just exited"
@@ -122,7 +125,7 @@ async def test_a_container_whose_cpus_cannot_change_yet_had_no_resize(static: Be
 
 
 async def test_without_the_policy_containers_may_run_everywhere_again(
-    static: Bench, monkeypatch: pytest.MonkeyPatch
+    static: KubeletHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("os.sched_getaffinity", lambda _: set(range(8)))
     alone = pod(static, "alone", "2")
@@ -131,7 +134,7 @@ async def test_without_the_policy_containers_may_run_everywhere_again(
     await static.until(lambda: limits(static, "alone") == ("0,1,2,3,4,5,6,7", 200_000))
 
 
-async def test_cpus_of_one_numa_node(bench: Bench) -> None:
+async def test_cpus_of_one_numa_node(bench: KubeletHarness) -> None:
     """Without a wish for nearness, the two that are left of the first node would be taken."""
     nodes = {cpu: CpuLocation(cpu // 4, 0, cpu) for cpu in range(8)}
     use(bench, CpuTopology(nodes, frozenset({0, 1})), TopologyManager("single-numa-node", nodes=0b11))
@@ -143,7 +146,7 @@ async def test_cpus_of_one_numa_node(bench: Bench) -> None:
     assert bench.api.status(path)["reason"] == "TopologyAffinityError"
 
 
-async def test_init_containers_leave_their_cpus_to_the_next(static: Bench) -> None:
+async def test_init_containers_leave_their_cpus_to_the_next(static: KubeletHarness) -> None:
     amounts = {"cpu": "7", "memory": "64Mi"}
     first = {"name": "i", "image": "i:1", "resources": {"limits": amounts, "requests": amounts}}
     path = pod(static, "main", "5", initContainers=[first])
@@ -154,7 +157,7 @@ async def test_init_containers_leave_their_cpus_to_the_next(static: Bench) -> No
     assert len(limits(static, "main")[0].split(",")) == 5
 
 
-async def test_whole_cpus_cannot_be_resized(static: Bench) -> None:
+async def test_whole_cpus_cannot_be_resized(static: KubeletHarness) -> None:
     static.agent.state.allocatable = {"pods": 110, "cpu": "8", "memory": "1Gi"}
     path = pod(static, "a", "2")
     await static.until(lambda: static.phase(path) == "Running")
@@ -170,9 +173,7 @@ async def test_whole_cpus_cannot_be_resized(static: Bench) -> None:
     assert pending["reason"] == "Infeasible"
 
 
-async def test_what_a_pod_gets_while_the_disk_is_full_is_written_down_later(
-    static: Bench, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_checkpoint_is_retried_after_full_disk(static: KubeletHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise the next kubelet gives the same CPUs or devices to another pod."""
     full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
     monkeypatch.setattr("kubelet.devices.device_manager.write_private", full)
@@ -182,12 +183,10 @@ async def test_what_a_pod_gets_while_the_disk_is_full_is_written_down_later(
     monkeypatch.undo()
     await static.until(lambda: static.phase(alone) == "Running")
     use(static, static.agent.settings.cpus)
-    assert static.agent.devices.cpus_of("uid-alone", "alone") == ["1", "5"]
+    assert static.agent.device_manager.exclusive_cpus("uid-alone", "alone") == ["1", "5"]
 
 
-async def test_others_get_back_the_cpus_of_a_pod_that_ends_while_the_disk_is_full(
-    static: Bench, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_cpus_are_released_on_full_disk(static: KubeletHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     paths = pod(static, "shared", "1500m"), pod(static, "alone", "2")
     await static.until(lambda: all(static.phase(one) == "Running" for one in paths))
     await static.until(lambda: limits(static, "shared")[0] == "0,2,3,4,6,7")

@@ -16,13 +16,13 @@ from component_base.rng import seeded
 from kubeclient import certificate_files
 from kubeclient.certificate_request import (
     CertificateRequestError,
+    build_csr,
     client_subject,
     request_certificate,
     serving_subject,
-    signing_request,
 )
-from kubeclient.kubeconfig import KubeConfig, document
-from kubelet.credentials.bootstrap import ServingCertificate, rotate_client
+from kubeclient.kubeconfig import KubeConfig, build_kubeconfig
+from kubelet.credentials.bootstrap import ServingCertificate, rotate_client_certificate
 from kubelet.settings import KubeletSettings, flags, from_flags, parse_taints
 from tests.manual_clock import ManualClock
 from tests.quick_clock import QuickClock
@@ -56,7 +56,7 @@ class Signer:
         return {"status": {"certificate": base64.b64encode(certificate).decode()}}
 
 
-async def test_a_client_certificate_is_asked_for_and_waited_for() -> None:
+async def test_client_certificate_is_requested_and_awaited() -> None:
     clock = QuickClock(NOW)
     signer = Signer(clock)
     pair = await request_certificate(signer, clock, client_subject("n"))
@@ -67,7 +67,7 @@ async def test_a_client_certificate_is_asked_for_and_waited_for() -> None:
     )
 
 
-async def test_a_denied_request_says_so() -> None:
+async def test_denied_csr_is_reported() -> None:
     clock = QuickClock(NOW)
     with pytest.raises(CertificateRequestError, match="Denied: no"):
         await request_certificate(Signer(clock, deny=True), clock, client_subject("n"))
@@ -77,21 +77,21 @@ def test_a_serving_request_names_the_node() -> None:
     from cryptography.hazmat.primitives.asymmetric import ec
 
     request = x509.load_pem_x509_csr(
-        signing_request(serving_subject("n", ["192.0.2.1"]), ec.generate_private_key(ec.SECP256R1()))
+        build_csr(serving_subject("n", ["192.0.2.1"]), ec.generate_private_key(ec.SECP256R1()))
     )
     names = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["n"]
     assert [str(ip) for ip in names.get_values_for_type(x509.IPAddress)] == ["192.0.2.1"]
 
 
-def test_a_kept_certificate_counts_until_it_ends(tmp_path: Path) -> None:
+def test_stored_certificate_is_used_until_expiry(tmp_path: Path) -> None:
     clock = ManualClock(NOW)
     pair = CertificateAuthority.create("ca", clock=clock).issue("n", ips=["192.0.2.1"], usages=Usage.SERVER, days=10)
     certificate_files.write(tmp_path / "x.pem", pair)
     kept = certificate_files.read(tmp_path / "x.pem", NOW)
     assert kept is not None
-    assert certificate_files.serves(kept, ["192.0.2.1"])
-    assert not certificate_files.serves(kept, ["192.0.2.2"])
+    assert certificate_files.covers_ips(kept, ["192.0.2.1"])
+    assert not certificate_files.covers_ips(kept, ["192.0.2.2"])
     assert NOW + 6.9 * 86400 < certificate_files.renewal_time(kept, seeded(1)) < NOW + 9.1 * 86400
     assert certificate_files.read(tmp_path / "x.pem", NOW + 11 * 86400) is None
     assert (tmp_path / "x.pem").stat().st_mode & 0o777 == 0o600
@@ -99,14 +99,14 @@ def test_a_kept_certificate_counts_until_it_ends(tmp_path: Path) -> None:
 
 def test_the_written_kubeconfig_is_readable(tmp_path: Path) -> None:
     clock = ManualClock(NOW)
-    authority = CertificateAuthority.create("ca", clock=clock)
-    certificate_files.write(tmp_path / certificate_files.CLIENT, authority.issue("system:node:n"))
-    bootstrap = KubeConfig("https://192.0.2.1:6443", authority.certificate_pem, token="t")
+    ca = CertificateAuthority.create("ca", clock=clock)
+    certificate_files.write(tmp_path / certificate_files.CLIENT_CERT_FILE, ca.issue("system:node:n"))
+    bootstrap = KubeConfig("https://192.0.2.1:6443", ca.certificate_pem, token="t")
     certificate_files.write_kubeconfig(
-        tmp_path / "kubelet.conf", bootstrap, tmp_path / certificate_files.CLIENT, tmp_path
+        tmp_path / "kubelet.conf", bootstrap, tmp_path / certificate_files.CLIENT_CERT_FILE, tmp_path
     )
     config = KubeConfig.load(tmp_path / "kubelet.conf")
-    assert (config.server, config.token, config.ca) == ("https://192.0.2.1:6443", None, authority.certificate_pem)
+    assert (config.server, config.token, config.ca) == ("https://192.0.2.1:6443", None, ca.certificate_pem)
     assert config.client_key is not None
 
 
@@ -167,14 +167,14 @@ class CorrectedClock(QuickClock):
 
 
 @pytest.mark.parametrize("Clock", [QuickClock, SleepyClock, CorrectedClock])
-async def test_the_client_certificate_is_renewed_before_it_ends(tmp_path: Path, Clock: type[QuickClock]) -> None:
+async def test_client_certificate_is_renewed_before_expiry(tmp_path: Path, Clock: type[QuickClock]) -> None:
     clock = Clock(NOW)
     signer = Signer(ManualClock(NOW))
     first = signer.authority.issue("system:node:n", ["system:nodes"], days=10)
-    certificate_files.write(tmp_path / certificate_files.CLIENT, first)
+    certificate_files.write(tmp_path / certificate_files.CLIENT_CERT_FILE, first)
     bootstrap = KubeConfig("https://192.0.2.1:6443", signer.authority.certificate_pem)
     certificate_files.write_kubeconfig(
-        tmp_path / "kubelet.conf", bootstrap, tmp_path / certificate_files.CLIENT, tmp_path
+        tmp_path / "kubelet.conf", bootstrap, tmp_path / certificate_files.CLIENT_CERT_FILE, tmp_path
     )
     settings = KubeletSettings("n", kubeconfig=tmp_path / "kubelet.conf", cert_dir=tmp_path)
     used: list[KubeConfig] = []
@@ -187,9 +187,9 @@ async def test_the_client_certificate_is_renewed_before_it_ends(tmp_path: Path, 
         raise Enough
 
     with pytest.raises(Enough):
-        await rotate_client(settings, signer, clock, seeded(1), renewed)
+        await rotate_client_certificate(settings, signer, clock, seeded(1), renewed)
     assert NOW + 7 * 86400 <= clock.now() <= NOW + 9.1 * 86400
-    kept = certificate_files.read(tmp_path / certificate_files.CLIENT, clock.now())
+    kept = certificate_files.read(tmp_path / certificate_files.CLIENT_CERT_FILE, clock.now())
     assert kept is not None
     assert used[0].client_certificate is not None
     assert kept.certificate.strip() in used[0].client_certificate
@@ -197,11 +197,11 @@ async def test_the_client_certificate_is_renewed_before_it_ends(tmp_path: Path, 
 
 
 @pytest.mark.parametrize("days", [0, 11])
-async def test_a_node_whose_certificate_has_ended_asks_with_its_token_again(
+async def test_expired_certificate_falls_back_to_bootstrap_token(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, days: int
 ) -> None:
     """It was cut off from the apiserver until then, or its host has slept."""
-    clock, pem = QuickClock(NOW + days * 86400), tmp_path / certificate_files.CLIENT
+    clock, pem = QuickClock(NOW + days * 86400), tmp_path / certificate_files.CLIENT_CERT_FILE
     signer = Signer(ManualClock(NOW))
     certificate_files.write(pem, signer.authority.issue("system:node:n", ["system:nodes"], days=10))
     own, token = tmp_path / "kubelet.conf", tmp_path / "bootstrap.conf"
@@ -212,13 +212,15 @@ async def test_a_node_whose_certificate_has_ended_asks_with_its_token_again(
         assert clock.now() < NOW + 20 * 86400, "it has got no new certificate"
         clock.advance(3600)
         if not days or clock.now() > NOW + 12 * 86400:  # otherwise the file is missing at first
-            token.write_text(json.dumps(document({"server": "https://192.0.2.1:6443"}, {"token": "t"}, "default")))
+            token.write_text(
+                json.dumps(build_kubeconfig({"server": "https://192.0.2.1:6443"}, {"token": "t"}, "default"))
+            )
 
     monkeypatch.setattr(clock, "sleep", sleep)
     refusing = AsyncMock(**{"create.side_effect": StatusError(401, "Unauthorized", "Unauthorized")})
     settings = KubeletSettings("n", kubeconfig=own, bootstrap_kubeconfig=token, cert_dir=tmp_path)
     with pytest.raises(EOFError):
-        await rotate_client(settings, refusing, clock, seeded(1), AsyncMock(side_effect=EOFError))
+        await rotate_client_certificate(settings, refusing, clock, seeded(1), AsyncMock(side_effect=EOFError))
     assert clock.now() >= NOW + 10 * 86400, "the token is not used before"
     assert certificate_files.read(pem, clock.now()) is not None
 

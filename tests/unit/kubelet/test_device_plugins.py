@@ -18,7 +18,7 @@ from component_base.clock import SystemClock
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import RpcError
 from kubelet.devices.cpu_manager import CpuTopology
-from kubelet.devices.device_manager import FILE, DeviceManager
+from kubelet.devices.device_manager import CHECKPOINT_FILE, DeviceManager
 from kubelet.devices.dra_manager import DraDriverRegistry, DraManager, PreparedClaim, PreparedDevice
 from kubelet.devices.plugins import DeviceError, TopologyError
 from kubelet.devices.pod_resources import SERVICES, PodResources
@@ -33,9 +33,9 @@ from tests.unit.kubelet.pods import make_pod
 GPU = "example.com/gpu"
 
 
-class Bench:
+class DevicePluginHarness:
     def __init__(self, root: Path) -> None:
-        self.root, self.folder = root, root / "device-plugins"
+        self.root, self.directory = root, root / "device-plugins"
         self.topology = TopologyManager()
         self.changed: set[str] = set()
         self.plugins: list[DevicePlugin] = []
@@ -55,15 +55,15 @@ class Bench:
     async def stop(self) -> None:
         self.task.cancel()
         await asyncio.gather(self.task, return_exceptions=True)
-        (self.folder / "kubelet.sock").unlink(missing_ok=True)
+        (self.directory / "kubelet.sock").unlink(missing_ok=True)
 
     async def plugin(self, *devices: str, **more: Any) -> DevicePlugin:
-        made = DevicePlugin(self.folder, GPU, devices, **more)
-        self.plugins.append(made)
-        await self.until(lambda: (self.folder / "kubelet.sock").exists())
-        await made.start()
-        await self.until(lambda: self.devices.plugins.by_resource[GPU].left_at is None)
-        return made
+        created = DevicePlugin(self.directory, GPU, devices, **more)
+        self.plugins.append(created)
+        await self.until(lambda: (self.directory / "kubelet.sock").exists())
+        await created.start()
+        await self.until(lambda: self.devices.plugins.by_resource[GPU].disconnected_at is None)
+        return created
 
     async def until(self, condition: Callable[[], Any]) -> None:
         async with asyncio.timeout(10):
@@ -71,34 +71,34 @@ class Bench:
                 await asyncio.sleep(0.01)
 
     def ids(self, pod: Pod, container: str = "a") -> list[str]:
-        return [name for one in self.devices.of(pod.uid, container) for name in one.ids]
+        return [name for one in self.devices.container_devices(pod.uid, container) for name in one.ids]
 
 
 @pytest.fixture
-async def bench(tmp_path: Path) -> AsyncIterator[Bench]:
-    made = Bench(tmp_path)
-    yield made
-    for plugin in made.plugins:
+async def bench(tmp_path: Path) -> AsyncIterator[DevicePluginHarness]:
+    created = DevicePluginHarness(tmp_path)
+    yield created
+    for plugin in created.plugins:
         await plugin.stop()
-    await made.stop()
+    await created.stop()
 
 
 def user(name: str, count: int = 1, *containers: str, **more: Any) -> Pod:
     wants = {one: {"resources": {"limits": {GPU: count}}} for one in ("a", "b", "setup", "side")}
-    made = make_pod(*containers, extra=wants, **more)
-    return structs.replace(made, metadata=structs.replace(made.metadata, uid=name, name=name))
+    created = make_pod(*containers, extra=wants, **more)
+    return structs.replace(created, metadata=structs.replace(created.metadata, uid=name, name=name))
 
 
-async def test_devices_are_counted_and_given_once(bench: Bench) -> None:
+async def test_devices_are_counted_and_given_once(bench: DevicePluginHarness) -> None:
     plugin = await bench.plugin("1", "2", "3")
-    assert bench.devices.plugins.counts() == ({GPU: 3}, {GPU: 3})
+    assert bench.devices.plugins.capacity_and_allocatable() == ({GPU: 3}, {GPU: 3})
     first, second = user("first"), user("second", 2)
     await asyncio.gather(bench.devices.allocate(first), bench.devices.allocate(second))
     assert sorted(bench.ids(first) + bench.ids(second)) == ["1", "2", "3"]
     with pytest.raises(DeviceError, match=r"unavailable for example.com/gpu\. Requested: 1, Available: 0"):
         await bench.devices.allocate(user("third"))
     await plugin.report({"1": "Unhealthy", "2": "Healthy", "3": "Healthy"})
-    await bench.until(lambda: bench.devices.plugins.counts() == ({GPU: 3}, {GPU: 2}))
+    await bench.until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 3}, {GPU: 2}))
     await bench.until(lambda: bench.changed == {"first", "second"})  # their statuses tell the health of devices
     states = {one["resourceID"]: one["health"] for one in bench.devices.health(first)["a"][0]["resources"]}
     assert states == {"1": "Unhealthy"}
@@ -107,7 +107,7 @@ async def test_devices_are_counted_and_given_once(bench: Bench) -> None:
         await bench.devices.allocate(user("third"))
 
 
-async def test_a_container_gets_what_the_plugin_answers(bench: Bench) -> None:
+async def test_container_gets_allocate_response(bench: DevicePluginHarness) -> None:
     plugin = await bench.plugin("1", "2", prefers="2", resets=True)
     pod = user("p")
     await bench.devices.allocate(pod)
@@ -118,7 +118,7 @@ async def test_a_container_gets_what_the_plugin_answers(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize(("by_pod", "given"), [(False, ["1", "2"]), (True, ["2", "3"])])
-async def test_devices_that_are_near_to_each_other(bench: Bench, by_pod: bool, given: list[str]) -> None:
+async def test_topology_aligned_devices(bench: DevicePluginHarness, by_pod: bool, given: list[str]) -> None:
     near = {"1": 0, "2": 1, "3": 1}
     bench.topology = TopologyManager("single-numa-node", by_pod, nodes=0b11)
     await bench.restart()
@@ -134,33 +134,37 @@ async def test_devices_that_are_near_to_each_other(bench: Bench, by_pod: bool, g
         await bench.devices.allocate(user("r", 2))
 
 
-async def test_a_restart_of_either_side_changes_no_allocation(bench: Bench) -> None:
+async def test_a_restart_of_either_side_changes_no_allocation(bench: DevicePluginHarness) -> None:
     plugin = await bench.plugin("1", "2")
     pod = user("p")
     await bench.devices.allocate(pod)
     had = bench.ids(pod)
     await bench.restart()
     assert bench.ids(pod) == had
-    assert bench.devices.plugins.counts() == ({GPU: 0}, {GPU: 0}), "no new pod may come before the plugin is back"
+    assert bench.devices.plugins.capacity_and_allocatable() == ({GPU: 0}, {GPU: 0}), (
+        "no new pod may come before the plugin is back"
+    )
     with pytest.raises(DeviceError, match="waiting for the device plugin"):
         await bench.devices.prepare(pod, pod.spec.containers[0])
     await plugin.stop()
     plugin = await bench.plugin("1", "2")
     assert (await bench.devices.prepare(pod, pod.spec.containers[0])).envs == {"GPUS": had[0]}
     await plugin.stop()
-    await bench.until(lambda: bench.devices.plugins.counts() == ({GPU: 2}, {GPU: 0}))
+    await bench.until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 2}, {GPU: 0}))
     assert bench.devices.health(pod)["a"][0]["resources"][0]["health"] == "Unknown"
     with pytest.raises(DeviceError, match="no healthy devices present"):
         await bench.devices.allocate(user("q"))
-    await bench.devices.release_unknown(["q"])
-    assert json.loads((bench.folder / FILE).read_text())["Data"]["PodDeviceEntries"] == []
+    await bench.devices.release_orphaned(["q"])
+    assert json.loads((bench.directory / CHECKPOINT_FILE).read_text())["Data"]["PodDeviceEntries"] == []
 
 
-async def test_a_plugin_may_end_while_the_kubelet_starts(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    await bench.until(lambda: (bench.folder / "kubelet.sock").exists())
+async def test_plugin_may_exit_during_kubelet_start(
+    bench: DevicePluginHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await bench.until(lambda: (bench.directory / "kubelet.sock").exists())
     await bench.stop()
     with socket.socket(socket.AF_UNIX) as ending:
-        ending.bind(str(bench.folder / "gpu.sock"))
+        ending.bind(str(bench.directory / "gpu.sock"))
 
     def is_socket(path: Path) -> bool:
         path.unlink()  # by the plugin, right after it was seen
@@ -168,10 +172,10 @@ async def test_a_plugin_may_end_while_the_kubelet_starts(bench: Bench, monkeypat
 
     monkeypatch.setattr(Path, "is_socket", is_socket)
     bench.start()
-    await bench.until(lambda: (bench.folder / "kubelet.sock").exists())
+    await bench.until(lambda: (bench.directory / "kubelet.sock").exists())
 
 
-async def test_a_device_that_comes_back_under_another_name_is_given_again(bench: Bench) -> None:
+async def test_a_device_that_comes_back_under_another_name_is_given_again(bench: DevicePluginHarness) -> None:
     plugin, pod = await bench.plugin("1"), user("p")
     await bench.devices.allocate(pod)
     await plugin.report({"2": "Healthy"})
@@ -179,7 +183,7 @@ async def test_a_device_that_comes_back_under_another_name_is_given_again(bench:
     assert (await bench.devices.prepare(pod, pod.spec.containers[0])).envs == {"GPUS": "2"}
 
 
-async def test_containers_take_over_what_ended_ones_had(bench: Bench) -> None:
+async def test_devices_of_exited_containers_are_reused(bench: DevicePluginHarness) -> None:
     await bench.plugin("1", "2", "3")
     pod = user("p", 1, "a", "b", init=("setup", "side"), sidecars=("side",))
     await bench.devices.allocate(pod)
@@ -188,7 +192,7 @@ async def test_containers_take_over_what_ended_ones_had(bench: Bench) -> None:
     assert bench.ids(pod, "setup")[0] in lasting
 
 
-async def test_what_another_container_has_taken_over_is_not_free_again(bench: Bench) -> None:
+async def test_reused_devices_stay_allocated(bench: DevicePluginHarness) -> None:
     plugin = await bench.plugin("1", "2")
     pod = user("p", 1, "a", "b", init=("setup",))
     two: dict[str, str | int | float] = {GPU: 2}
@@ -202,18 +206,18 @@ async def test_what_another_container_has_taken_over_is_not_free_again(bench: Be
     assert (bench.ids(pod, "a"), bench.ids(pod, "b")) == (["3"], ["2"])
 
 
-async def test_a_full_disk_ends_no_plugin(bench: Bench, caplog: pytest.LogCaptureFixture) -> None:
-    await bench.until(lambda: (bench.folder / "kubelet.sock").exists())
-    (bench.folder / f"{FILE}.part").mkdir()
+async def test_full_disk_does_not_stop_plugin(bench: DevicePluginHarness, caplog: pytest.LogCaptureFixture) -> None:
+    await bench.until(lambda: (bench.directory / "kubelet.sock").exists())
+    (bench.directory / f"{CHECKPOINT_FILE}.part").mkdir()
     plugin = await bench.plugin("1")
     await bench.until(lambda: "cannot write" in caplog.text)
     await plugin.report({"1": "Healthy", "2": "Healthy"})
-    await bench.until(lambda: bench.devices.plugins.counts() == ({GPU: 2}, {GPU: 2}))
-    (bench.folder / f"{FILE}.part").rmdir()
+    await bench.until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 2}, {GPU: 2}))
+    (bench.directory / f"{CHECKPOINT_FILE}.part").rmdir()
 
 
-async def test_a_write_ends_before_the_next_though_its_pod_is_interrupted(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+async def test_checkpoint_writes_are_serialized_on_cancel(
+    bench: DevicePluginHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     begun: list[int] = []
     may_end = threading.Event()
@@ -223,10 +227,10 @@ async def test_a_write_ends_before_the_next_though_its_pod_is_interrupted(
         may_end.wait(10)
 
     monkeypatch.setattr("kubelet.devices.device_manager.write_private", write)
-    first = asyncio.create_task(bench.devices.save())
+    first = asyncio.create_task(bench.devices.write_checkpoint())
     await bench.until(lambda: begun)
     first.cancel()
-    second = asyncio.create_task(bench.devices.save())
+    second = asyncio.create_task(bench.devices.write_checkpoint())
     await asyncio.sleep(0.05)
     alone = len(begun) == 1
     may_end.set()
@@ -235,14 +239,14 @@ async def test_a_write_ends_before_the_next_though_its_pod_is_interrupted(
     assert len(begun) == 2
 
 
-async def test_who_registers_twice_at_once_is_followed_once(bench: Bench) -> None:
+async def test_concurrent_registration_is_watched_once(bench: DevicePluginHarness) -> None:
     plugin = await bench.plugin("1")
     await asyncio.gather(plugin.register(), plugin.register())
     followers = [task for task in asyncio.all_tasks() if task.get_name() == f"devices of {GPU}"]
     await bench.until(lambda: sum(not task.done() for task in followers) == 1)
 
 
-async def test_a_plugin_that_refuses_leaves_nothing_taken(bench: Bench) -> None:
+async def test_failed_allocation_leaks_no_devices(bench: DevicePluginHarness) -> None:
     plugin = await bench.plugin("1")
     plugin.refusal = "it is on fire"
     with pytest.raises(DeviceError, match="it is on fire"):
@@ -251,22 +255,22 @@ async def test_a_plugin_that_refuses_leaves_nothing_taken(bench: Bench) -> None:
     await bench.devices.allocate(user("q"))
 
 
-async def test_bad_registrations_are_refused(bench: Bench) -> None:
-    await bench.until(lambda: (bench.folder / "kubelet.sock").exists())
+async def test_invalid_registrations_are_rejected(bench: DevicePluginHarness) -> None:
+    await bench.until(lambda: (bench.directory / "kubelet.sock").exists())
     for resource, version, why in (("gpu", "v1beta1", "ResourceName"), (GPU, "v1", "API version")):
         with pytest.raises(grpc.RpcError, match=why):
-            await DevicePlugin(bench.folder, resource, ("1",)).register(version)
+            await DevicePlugin(bench.directory, resource, ("1",)).register(version)
 
 
-async def test_the_kubelet_finds_plugins_by_their_sockets(bench: Bench) -> None:
+async def test_the_kubelet_finds_plugins_by_their_sockets(bench: DevicePluginHarness) -> None:
     """Those for network cards (SR-IOV, RDMA) do not call a kubelet that has a folder for such sockets."""
     api = FakeApi()
     api.put("/api/v1/nodes/n", {"metadata": {"name": "n"}})
     drivers = PluginManager(
-        bench.root, CsiNodeInfoManager(api, "n"), SystemClock(), lambda: None, plugins=bench.devices.plugins
+        bench.root, CsiNodeInfoManager(api, "n"), SystemClock(), lambda: None, device_plugins=bench.devices.plugins
     )
-    drivers.folder.mkdir()
-    bench.plugins += [DevicePlugin(drivers.folder, name, ("1", "2")) for name in (GPU, "odd")]
+    drivers.directory.mkdir()
+    bench.plugins += [DevicePlugin(drivers.directory, name, ("1", "2")) for name in (GPU, "odd")]
     for plugin in bench.plugins:
         await plugin.listen()
     task = asyncio.create_task(drivers.run())
@@ -274,17 +278,17 @@ async def test_the_kubelet_finds_plugins_by_their_sockets(bench: Bench) -> None:
     good, odd = bench.plugins
     assert good.calls == ["registered"]
     assert "'odd' is invalid" in odd.calls[0]
-    await bench.until(lambda: bench.devices.plugins.counts() == ({GPU: 2}, {GPU: 2}))
+    await bench.until(lambda: bench.devices.plugins.capacity_and_allocatable() == ({GPU: 2}, {GPU: 2}))
     task.cancel()
 
 
-async def test_exporters_read_who_has_which_device(bench: Bench, tmp_path: Path) -> None:
+async def test_pod_resources_api_lists_devices(bench: DevicePluginHarness, tmp_path: Path) -> None:
     await bench.plugin("1", "2", nodes={"1": 1, "2": 1})
     pod = structs.replace(user("p"), spec=user("p").spec)
     await bench.devices.allocate(pod)
     claims = DraManager(tmp_path, FakeApi(), DraDriverRegistry(FakeApi(), "n", SystemClock(), lambda: None))
     given = "claim:c", PreparedClaim("c", "default", "u", []), [PreparedDevice([], ["x=1"], "x.dev", "n", "d")]
-    claims.of = lambda *_: iter([given])  # type: ignore[method-assign]
+    claims.container_claims = lambda *_: iter([given])  # type: ignore[method-assign]
     server = asyncio.create_task(PodResources(tmp_path, lambda: [pod], bench.devices, claims).run())
     await bench.until(lambda: (tmp_path / "pod-resources/kubelet.sock").exists())
     channel = Http2Channel(f"unix://{tmp_path}/pod-resources/kubelet.sock")

@@ -13,11 +13,18 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from component_base.http2.host import GrpcServer
-from component_base.processes import server_of
+from component_base.http2.server import GrpcServer
+from component_base.processes import unix_listener_pid
 from component_base.rpc import CallContext, RpcService
 from kubeclient.contracts.devices import SLICES
-from kubelet.devices.dra_manager import DRIVER_GRACE_SECONDS, FILE, SERVICES, ClaimError, DraDriverRegistry, DraManager
+from kubelet.devices.dra_manager import (
+    CHECKPOINT_FILE,
+    DRIVER_GRACE_SECONDS,
+    SERVICES,
+    ClaimError,
+    DraDriverRegistry,
+    DraManager,
+)
 from kubelet.devices.health import SERVICES as HEALTH
 from kubelet.pod import Pod
 from skiff_pb.csi import registration_pb2 as registration
@@ -50,40 +57,42 @@ class FakeDriver:
 
     async def node_prepare_resources(self, request: dra.Claims, _: CallContext) -> dra.NodePrepareResourcesResponse:
         self.calls += 1
-        answer = dra.NodePrepareResourcesResponse()
+        response = dra.NodePrepareResourcesResponse()
         for claim in request.claims:
-            answer.claims[claim.uid].error = self.refusal
+            response.claims[claim.uid].error = self.refusal
             if not self.refusal:
                 self.prepared.add(claim.name)
                 for name in ("one", "two"):
-                    answer.claims[claim.uid].devices.add(
+                    response.claims[claim.uid].devices.add(
                         request_names=[name], cdi_device_ids=[f"x.dev/gpu={name}"], device_name=name
                     )
-        return answer
+        return response
 
     async def node_unprepare_resources(self, request: dra.Claims, _: CallContext) -> dra.NodeUnprepareResourcesResponse:
-        answer = dra.NodeUnprepareResourcesResponse()
+        response = dra.NodeUnprepareResourcesResponse()
         for claim in request.claims:
-            answer.claims[claim.uid].error = self.refusal
+            response.claims[claim.uid].error = self.refusal
             if not self.refusal:
                 self.prepared.discard(claim.name)
-        return answer
+        return response
 
 
-class Bench:
-    def __init__(self, folder: Path) -> None:
+class DraHarness:
+    def __init__(self, directory: Path) -> None:
         self.changed = asyncio.Event()
-        self.folder, self.api, self.clock = folder, FakeApi(), ManualClock(1000.0)
+        self.directory, self.api, self.clock = directory, FakeApi(), ManualClock(1000.0)
         self.drivers = DraDriverRegistry(self.api, "n", self.clock, self.changed.set)
         self.claims = self.restarted()
         self.driver = FakeDriver()
 
     def restarted(self) -> DraManager:
-        return DraManager(self.folder, self.api, self.drivers)
+        return DraManager(self.directory, self.api, self.drivers)
 
     def register(self, *versions: str) -> str:
-        info = registration.PluginInfo(name=DRIVER, endpoint=str(self.folder / "x.sock"), supported_versions=versions)
-        return self.drivers.arrived("reg.sock", info)
+        info = registration.PluginInfo(
+            name=DRIVER, endpoint=str(self.directory / "x.sock"), supported_versions=versions
+        )
+        return self.drivers.register_plugin("reg.sock", info)
 
     def allocate(self, name: str, *users: str, uid: str = "") -> None:
         result = {"driver": DRIVER, "request": "one", "pool": "n", "device": "d"}
@@ -94,44 +103,44 @@ class Bench:
 
 
 @pytest.fixture
-async def bench(tmp_path: Path) -> AsyncIterator[Bench]:
-    made = Bench(tmp_path)
-    host = GrpcServer([RpcService(one, made.driver) for one in (SERVICES["v1beta1.DRAPlugin"], *HEALTH.values())])
+async def bench(tmp_path: Path) -> AsyncIterator[DraHarness]:
+    created = DraHarness(tmp_path)
+    host = GrpcServer([RpcService(one, created.driver) for one in (SERVICES["v1beta1.DRAPlugin"], *HEALTH.values())])
     host.add_listener(f"unix://{tmp_path / 'x.sock'}")
     await host.start()
-    yield made
-    made.drivers.left("reg.sock")
+    yield created
+    created.drivers.deregister_plugin("reg.sock")
     await host.stop(0)
 
 
 def user(name: str, *containers: dict[str, Any], claim: str = "c") -> Pod:
     own = [{"name": f"c{n}", "image": "i", "resources": {"claims": [one]}} for n, one in enumerate(containers)]
     more: dict[str, Any] = {"containers": own} if own else {}
-    made = make_pod(name, resourceClaims=[{"name": "gpu", "resourceClaimName": claim}], **more)
-    return structs.replace(made, metadata=structs.replace(made.metadata, uid=f"uid-{name}"))
+    created = make_pod(name, resourceClaims=[{"name": "gpu", "resourceClaimName": claim}], **more)
+    return structs.replace(created, metadata=structs.replace(created.metadata, uid=f"uid-{name}"))
 
 
-async def test_containers_get_the_devices_of_their_requests(bench: Bench) -> None:
+async def test_containers_get_the_devices_of_their_requests(bench: DraHarness) -> None:
     assert bench.register("v1beta1.DRAPlugin") == ""
     bench.allocate("c", "p")
     pod = user("p", {"name": "gpu"}, {"name": "gpu", "request": "two"}, {"name": "other"})
     await bench.claims.prepare(pod)
-    found = [bench.claims.devices(pod, container) for container in pod.spec.containers]
+    found = [bench.claims.cdi_devices(pod, container) for container in pod.spec.containers]
     assert found == [["x.dev/gpu=one", "x.dev/gpu=two"], ["x.dev/gpu=two"], []]
-    assert bench.restarted().devices(pod, pod.spec.containers[1]) == ["x.dev/gpu=two"], "a kubelet may start again"
+    assert bench.restarted().cdi_devices(pod, pod.spec.containers[1]) == ["x.dev/gpu=two"], "a kubelet may start again"
 
 
 @pytest.mark.parametrize("version", HEALTH)
-async def test_a_pod_shows_the_health_of_its_devices(bench: Bench, version: str) -> None:
+async def test_a_pod_shows_the_health_of_its_devices(bench: DraHarness, version: str) -> None:
     bench.register("v1beta1.DRAPlugin", version)
     bench.allocate("c", "p")
     pod = user("p", {"name": "gpu", "request": "one"})
     await bench.claims.prepare(pod)
 
-    async def shown(*told: health.DeviceHealth) -> Any:
-        if told:
+    async def shown(*reported: health.DeviceHealth) -> Any:
+        if reported:
             bench.changed.clear()
-            bench.driver.told.put_nowait(list(told))
+            bench.driver.told.put_nowait(list(reported))
             async with asyncio.timeout(10):
                 await bench.changed.wait()
         ((name, (status,)),) = bench.claims.health(pod).items()
@@ -149,7 +158,7 @@ async def test_a_pod_shows_the_health_of_its_devices(bench: Bench, version: str)
     assert await shown() == {"health": "Unknown"}, "the driver has said nothing for too long"
 
 
-async def test_extended_resources_from_a_class(bench: Bench) -> None:
+async def test_extended_resources_from_a_class(bench: DraHarness) -> None:
     """The scheduler has made a claim for them, and says which containers its requests serve."""
     bench.register("v1beta1.DRAPlugin")
     bench.allocate("made", "p")
@@ -159,11 +168,11 @@ async def test_extended_resources_from_a_class(bench: Bench) -> None:
     status = {"extendedResourceClaimStatus": {"resourceClaimName": "made", "requestMappings": [serves]}}
     pod = structs.replace(plain, metadata=structs.replace(plain.metadata, uid="uid-p"), status=status)
     await bench.claims.prepare(pod)
-    found = [bench.claims.devices(pod, container) for container in pod.spec.containers]
+    found = [bench.claims.cdi_devices(pod, container) for container in pod.spec.containers]
     assert found == [[], ["x.dev/gpu=two"]]
 
 
-async def test_the_last_pod_gives_the_devices_back(bench: Bench) -> None:
+async def test_the_last_pod_gives_the_devices_back(bench: DraHarness) -> None:
     bench.register("v1beta1.DRAPlugin")
     bench.allocate("c", "p", "q")
     await bench.claims.prepare(user("p"))
@@ -175,11 +184,11 @@ async def test_the_last_pod_gives_the_devices_back(bench: Bench) -> None:
     with pytest.raises(ClaimError, match="NodeUnprepareResources failed for ResourceClaim c: busy"):
         await bench.claims.release("uid-q")
     bench.driver.refusal = ""
-    await bench.restarted().release_unknown(["uid-other"])
+    await bench.restarted().release_orphaned(["uid-other"])
     assert not bench.driver.prepared, "also for a pod that was deleted while no kubelet ran"
 
 
-async def test_pods_that_end_together_give_back_what_they_shared(bench: Bench) -> None:
+async def test_concurrent_pod_exits_release_shared_devices(bench: DraHarness) -> None:
     bench.register("v1beta1.DRAPlugin")
     bench.allocate("c", "p", "q")
     bench.allocate("own", "p")
@@ -190,26 +199,26 @@ async def test_pods_that_end_together_give_back_what_they_shared(bench: Bench) -
     assert not bench.driver.prepared
 
 
-async def test_a_driver_that_is_gone_keeps_no_others_devices(bench: Bench) -> None:
+async def test_a_driver_that_is_gone_keeps_no_others_devices(bench: DraHarness) -> None:
     """Its pods were deleted by force."""
     bench.register("v1beta1.DRAPlugin")
     for number in range(8):
         bench.allocate(f"c{number}", f"p{number}")
         await bench.claims.prepare(user(f"p{number}", claim=f"c{number}"))
-    bench.claims._book.entries["default", "c3"].drivers = ["gone.dev"]
+    bench.claims._checkpoint.entries["default", "c3"].drivers = ["gone.dev"]
     with pytest.raises(ClaimError, match=r"DRA driver gone\.dev is not registered"):
-        await bench.claims.release_unknown([])
+        await bench.claims.release_orphaned([])
     assert bench.driver.prepared == {"c3"}
 
 
-def test_a_pod_whose_claim_does_not_exist_yet_has_no_devices(bench: Bench) -> None:
+def test_a_pod_whose_claim_does_not_exist_yet_has_no_devices(bench: DraHarness) -> None:
     """It was sent to the node by name. Its status, and the list for exporters, are made nevertheless."""
     wants = {"name": "gpu", "resourceClaimTemplateName": "t"}
     containers = [{"name": "c", "image": "i", "resources": {"claims": [{"name": "gpu"}]}}]
     assert bench.claims.health(make_pod("p", resourceClaims=[wants], containers=containers)) == {}
 
 
-async def test_devices_that_are_being_given_back_are_prepared_anew(bench: Bench) -> None:
+async def test_devices_being_released_are_prepared_again(bench: DraHarness) -> None:
     bench.register("v1beta1.DRAPlugin")
     bench.allocate("c", "p", "q")
     await bench.claims.prepare(user("p"))
@@ -222,12 +231,12 @@ async def test_devices_that_are_being_given_back_are_prepared_anew(bench: Bench)
     assert bench.driver.prepared == {"c"}
 
 
-async def test_a_damaged_book_keeps_no_pod_from_ending(bench: Bench) -> None:
-    (bench.folder / FILE).write_bytes(b"")
+async def test_corrupt_checkpoint_does_not_block_termination(bench: DraHarness) -> None:
+    (bench.directory / CHECKPOINT_FILE).write_bytes(b"")
     await bench.restarted().release("uid-p")
 
 
-async def test_what_keeps_a_pod_from_its_devices(bench: Bench) -> None:
+async def test_device_preparation_errors(bench: DraHarness) -> None:
     assert "none of services supported" in bench.register("v7.DRAPlugin")
     bench.allocate("c", "p")
     with pytest.raises(ClaimError, match=r"DRA driver x\.dev is not registered"):
@@ -241,15 +250,15 @@ async def test_what_keeps_a_pod_from_its_devices(bench: Bench) -> None:
         await bench.claims.prepare(user("p"))
 
 
-def test_a_driver_that_accepts_no_connection_holds_nobody_up(tmp_path: Path) -> None:
+def test_unreachable_driver_does_not_block(tmp_path: Path) -> None:
     path = str(tmp_path / "x.sock")
     with socket.socket(socket.AF_UNIX) as hanging:
         hanging.bind(path)
         hanging.listen(0)  # one connection may wait
-        assert [server_of(path) for _ in range(2)] == [os.getpid(), 0]
+        assert [unix_listener_pid(path) for _ in range(2)] == [os.getpid(), 0]
 
 
-async def test_without_its_driver_a_node_offers_no_devices(bench: Bench) -> None:
+async def test_without_its_driver_a_node_offers_no_devices(bench: DraHarness) -> None:
     spec = {"driver": DRIVER, "nodeName": "n"}
     bench.api.put(f"{SLICES}/s", {"metadata": {"name": "s"}, "spec": spec})
     bench.register("v1beta1.DRAPlugin")
@@ -262,7 +271,7 @@ async def test_without_its_driver_a_node_offers_no_devices(bench: Bench) -> None
 
     assert await listed(), "the driver is back after the kubelet's start"
     bench.clock.advance(DRIVER_GRACE_SECONDS / 2)
-    bench.drivers.left("reg.sock")
+    bench.drivers.deregister_plugin("reg.sock")
     bench.clock.set(bench.clock.now() + 8 * 3600)  # the host has slept
     bench.clock.advance(DRIVER_GRACE_SECONDS / 2)
     assert await listed(), "it may only be starting again"
@@ -273,25 +282,28 @@ async def test_without_its_driver_a_node_offers_no_devices(bench: Bench) -> None
     task.cancel()
 
 
-async def test_devices_stay_healthy_when_the_old_pod_of_their_driver_ends(bench: Bench) -> None:
+async def test_devices_stay_healthy_during_driver_rollout(bench: DraHarness) -> None:
     """During a rolling update both run, each with sockets of its own."""
-    successor, endpoint = FakeDriver(), str(bench.folder / "new.sock")
+    successor, endpoint = FakeDriver(), str(bench.directory / "new.sock")
     host = GrpcServer([RpcService(one, successor) for one in HEALTH.values()])
     host.add_listener(f"unix://{endpoint}")
     await host.start()
     versions = ["v1beta1.DRAPlugin", *HEALTH]
     bench.register(*versions)
     info = registration.PluginInfo(name=DRIVER, endpoint=endpoint, supported_versions=versions)
-    bench.drivers.arrived("new-reg.sock", info)
-    which, shown = health.DeviceIdentifier(device_name="one"), partial(bench.drivers.health.of, DRIVER, "", "one")
+    bench.drivers.register_plugin("new-reg.sock", info)
+    which, shown = (
+        health.DeviceIdentifier(device_name="one"),
+        partial(bench.drivers.health.device_status, DRIVER, "", "one"),
+    )
     bench.driver.told.put_nowait([health.DeviceHealth(device=which, health="UNHEALTHY")])
     await until(lambda: shown() == {"health": "Unhealthy"})
     successor.told.put_nowait([health.DeviceHealth(device=which, health="HEALTHY")])
     await until(lambda: shown() == {"health": "Healthy"})
-    bench.drivers.left("reg.sock")
+    bench.drivers.deregister_plugin("reg.sock")
     await settled()
     assert shown() == {"health": "Healthy"}
-    bench.drivers.left("new-reg.sock")
+    bench.drivers.deregister_plugin("new-reg.sock")
     await settled()
     assert shown() == {"health": "Unknown"}
     await host.stop(0)

@@ -45,7 +45,7 @@ def disk(tmp_path: Path) -> Iterator[Path]:
 
 
 def is_mounted(disk: Path) -> bool:
-    return mount_table.has_disk(disk.stat().st_rdev, mount_table.read())
+    return mount_table.is_device_mounted(disk.stat().st_rdev, mount_table.read())
 
 
 def enlarge(disk: Path, file: Path, size: int) -> None:
@@ -60,10 +60,10 @@ async def test_a_file_system_fills_its_disk_when_that_has_grown(
     if kind not in KNOWN:
         pytest.skip(f"this host has no {kind}")
     enlarge(disk, tmp_path / "disk", size)
-    made = volumes(tmp_path, disk, mounter=mounts, local={"path": str(disk), "fsType": kind})
-    await made.set_up(pod(), ())
+    created = volumes(tmp_path, disk, mounter=mounts, local={"path": str(disk), "fsType": kind})
+    await created.set_up(pod(), ())
     try:
-        at = made.local()["v"].path
+        at = created.writable_local_volumes()["v"].path
         before = shutil.disk_usage(at).total
         enlarge(disk, tmp_path / "disk", 3 * size)
         try:
@@ -74,7 +74,7 @@ async def test_a_file_system_fills_its_disk_when_that_has_grown(
             raise
         assert shutil.disk_usage(at).total > 2 * before
     finally:
-        await made.tear_down(pod().uid)
+        await created.tear_down(pod().uid)
 
 
 async def test_a_blank_disk_becomes_the_volume_of_several_pods(tmp_path: Path, disk: Path) -> None:
@@ -83,64 +83,60 @@ async def test_a_blank_disk_becomes_the_volume_of_several_pods(tmp_path: Path, d
 
     async def bring(made: VolumeManager, owner: Pod) -> Path:
         await made.set_up(owner, ())
-        return Path(made.prepared(owner.uid)["data"])
+        return Path(made.volume_paths(owner.uid)["data"])
 
-    made, owners = kubelet(), [pod(), structs.replace(pod(), metadata=structs.replace(pod().metadata, uid="uid-2"))]
-    first = await bring(made, owners[0])
+    created, owners = kubelet(), [pod(), structs.replace(pod(), metadata=structs.replace(pod().metadata, uid="uid-2"))]
+    first = await bring(created, owners[0])
     try:
         (first / "file").write_text("kept")
         protect(first / "file")
-        second = await bring(made, owners[1])
+        second = await bring(created, owners[1])
         assert (second / "file").read_text() == "kept"
         assert mode(second / "file") == 0o600, "another pod works with it"
     finally:
         for owner in owners:
             await kubelet().tear_down(owner.uid)  # as after a restart
     assert not is_mounted(disk)
-    made = kubelet()
-    again = await bring(made, owners[0])
+    created = kubelet()
+    again = await bring(created, owners[0])
     try:
         assert (again / "file").read_text() == "kept"
     finally:
-        await made.tear_down(owners[0].uid)
+        await created.tear_down(owners[0].uid)
 
 
 @pytest.mark.parametrize("inline", [True, False])
-async def test_a_folder_of_an_nfs_server_is_a_volume(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, inline: bool
-) -> None:
+async def test_nfs_volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, inline: bool) -> None:
     program = tmp_path / "mount.nfs"
     program.write_text('#!/bin/sh\necho "$@" >"$0.asked"\n')
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     server = {"server": "2001:db8::7", "path": "/films"}
-    made = volumes(tmp_path, tmp_path, nfs=server, mountOptions=["nfsvers=4.2"], local=None)
+    created = volumes(tmp_path, tmp_path, nfs=server, mountOptions=["nfsvers=4.2"], local=None)
     owner = make_pod("a", volumes=[{"name": "data", "nfs": {**server, "readOnly": True}}]) if inline else pod()
-    await made.set_up(owner, ())
+    await created.set_up(owner, ())
     chosen = "ro" if inline else "nfsvers=4.2"
-    at = made.prepared(owner.uid)["data"]
+    at = created.volume_paths(owner.uid)["data"]
     assert (tmp_path / "mount.nfs.asked").read_text() == f"[2001:db8::7]:/films {at} -o {chosen}\n"
-    assert made.claimed(owner.uid)["data"].read_only == inline
+    assert created.claimed_volumes(owner.uid)["data"].read_only == inline
 
 
-async def test_two_volumes_of_a_pod_with_the_same_nfs_folder_have_one_mount(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_same_nfs_export_is_mounted_once_per_pod(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The kernel refuses the second one."""
     program, known = tmp_path / "mount.nfs", tmp_path / "mount.nfs.mounted"
     program.write_text('#!/bin/sh\necho "$2" >>"$0.mounted"\n')
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setattr(mounts, "mount_points", lambda _: known.read_text().splitlines() if known.exists() else [])
-    made = disks.VolumeMounter(tmp_path, mounts)
-    places = await asyncio.gather(*(made.share("uid-1", "films", "nas:/films", ()) for _ in range(2)))
+    created = disks.VolumeMounter(tmp_path, mounts)
+    places = await asyncio.gather(*(created.mount_nfs("uid-1", "films", "nas:/films", ()) for _ in range(2)))
     assert known.read_text().splitlines() == places[:1] == places[1:]
 
 
 async def test_a_disk_that_cannot_be_read_is_not_taken_for_a_blank_one(tmp_path: Path) -> None:
     unreadable = "/proc/self/mem"  # nothing is at its beginning
     with pytest.raises(OSError, match="Input/output error"):
-        await disks.VolumeMounter(tmp_path, mounts).bring("uid-1", "v", unreadable, "none", (), False)
+        await disks.VolumeMounter(tmp_path, mounts).format_and_mount("uid-1", "v", unreadable, "none", (), False)
 
 
 SLOW_FORMAT = """#!/bin/sh
@@ -150,9 +146,7 @@ touch "$0.done"
 """
 
 
-async def test_a_disk_is_formatted_to_the_end_although_its_pod_is_deleted(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_format_completes_despite_pod_deletion(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A disk with half of a file system is not blank, so nobody would format it again."""
     program, disk = tmp_path / "mkfs.slow", tmp_path / "disk"
     program.write_text(SLOW_FORMAT)
@@ -160,7 +154,7 @@ async def test_a_disk_is_formatted_to_the_end_although_its_pod_is_deleted(
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     disk.write_bytes(bytes(1 << 20))
     bringing = asyncio.create_task(
-        disks.VolumeMounter(tmp_path, mounts).bring("uid-1", "v", str(disk), "slow", (), False)
+        disks.VolumeMounter(tmp_path, mounts).format_and_mount("uid-1", "v", str(disk), "slow", (), False)
     )
     await until((tmp_path / "mkfs.slow.begun").exists)
     bringing.cancel()
@@ -189,10 +183,10 @@ async def test_a_block_volume_becomes_a_device(tmp_path: Path) -> None:
         os.mknod(disk, stat.S_IFBLK | 0o600, os.makedev(7, 200))
     except PermissionError:
         pytest.skip("device files are made by root only")
-    made = volumes(tmp_path, disk, volumeMode="Block")
+    created = volumes(tmp_path, disk, volumeMode="Block")
     wants = pod(extra={"a": {"volumeDevices": [{"name": "data", "devicePath": "/dev/data"}]}})
-    await made.set_up(wants, ())
-    assert made.devices(wants, wants.spec.containers[0]) == [
+    await created.set_up(wants, ())
+    assert created.devices(wants, wants.spec.containers[0]) == [
         cri.Device(container_path="/dev/data", host_path=str(disk), permissions="mrw")
     ]
     root = tmp_path / "root"

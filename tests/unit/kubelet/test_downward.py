@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kubelet.containers.config_inputs import NodeProperties
-from kubelet.containers.env import resource_value
+from kubelet.containers.env import resolve_resource_field_ref
 from kubelet.pod import ResourceFieldRef
 from tests.unit.kubelet.pods import make_pod
 
@@ -21,17 +21,15 @@ from tests.unit.kubelet.pods import make_pod
         ({}, {"cpu": "1"}, 900),
     ],
 )
-def test_without_a_limit_it_is_the_pods_and_then_the_nodes(
-    own: dict[str, str], shared: dict[str, str], value: int
-) -> None:
+def test_limit_falls_back_to_pod_then_node(own: dict[str, str], shared: dict[str, str], value: int) -> None:
     extra: dict[str, Any] = {"a": {"resources": {"limits": own}}}
     pod = make_pod("a", extra=extra, resources={"limits": shared})
     node = NodeProperties("n", memory_bytes=1000, allocatable={"memory": 900})
-    found = resource_value(pod, pod.spec.containers[0], ResourceFieldRef(resource="limits.memory"), node)
+    found = resolve_resource_field_ref(pod, pod.spec.containers[0], ResourceFieldRef(resource="limits.memory"), node)
     assert found == str(value)
 
 
 def test_huge_pages_without_a_limit_are_none() -> None:
     pod = make_pod("a")
     ref = ResourceFieldRef(resource="limits.hugepages-2Mi")
-    assert resource_value(pod, pod.spec.containers[0], ref, NodeProperties("n")) == "0"
+    assert resolve_resource_field_ref(pod, pod.spec.containers[0], ref, NodeProperties("n")) == "0"

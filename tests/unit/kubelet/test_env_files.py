@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from kubelet.containers.env import EnvFileError, read_variable
+from kubelet.containers.env import EnvFileError, read_env_file_variable
 from kubelet.volumes.mounts import read_file
 from kubelet.volumes.payload import VolumeError
-from tests.unit.kubelet.bench import Bench
+from tests.unit.kubelet.harness import KubeletHarness
 
 FILE = """# made by init
   A='one'
@@ -30,14 +30,14 @@ E=''
 )
 @pytest.mark.parametrize("end", ["\n", "\r\n"])
 def test_values_are_taken_literally(name: str, value: str, end: str) -> None:
-    assert read_variable(FILE.replace("\n", end), name) == value
+    assert read_env_file_variable(FILE.replace("\n", end), name) == value
 
 
 @pytest.mark.parametrize("line", ["A", "='x'", "A ='x'", "A=x", 'A="x"', "A='x", "A='x' y", "A='x'\"y\""])
 def test_a_line_in_another_form_is_named(line: str) -> None:
     with pytest.raises(EnvFileError, match="line 2 does not match NAME='value'"):
-        read_variable(f"\n{line}\n", "B")
-    assert read_variable(f"B='x'\n{line}\n", "B") == "x"
+        read_env_file_variable(f"\n{line}\n", "B")
+    assert read_env_file_variable(f"B='x'\n{line}\n", "B") == "x"
 
 
 def test_no_file_outside_the_volume_is_read(tmp_path: Path) -> None:
@@ -59,7 +59,7 @@ def source(key: str, **more: Any) -> dict[str, Any]:
     return {"name": key, "valueFrom": {"fileKeyRef": {"volumeName": "v", "path": "sub/env", "key": key, **more}}}
 
 
-async def test_a_container_gets_what_an_init_container_wrote(bench: Bench) -> None:
+async def test_container_reads_env_file_from_init_container(bench: KubeletHarness) -> None:
     env = [source("A"), source("NONE", optional=True), {"name": "B", "value": "$(A)!"}]
     spec = {
         "initContainers": [{"name": "i", "image": "i:1"}],
@@ -81,5 +81,5 @@ async def test_a_container_gets_what_an_init_container_wrote(bench: Bench) -> No
     await bench.until(lambda: "key 'A' not found" in waits())
     file.write_text("A='one'\n")
     await bench.until(lambda: bench.phase(path) == "Running")
-    made = {entry.key: entry.value for entry in bench.runtime.find("a").config.envs}
-    assert (made["A"], made["B"], "NONE" in made) == (b"one", b"one!", False)
+    created = {entry.key: entry.value for entry in bench.runtime.find("a").config.envs}
+    assert (created["A"], created["B"], "NONE" in created) == (b"one", b"one!", False)

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import msgspec
 import pytest
 
-from component_base.listeners import listener
+from component_base.listeners import find_listening_process
 from kubeclient.contracts.host_ports import CHECK_REQUEST, FREE, PREFIX
 from kubelet.node.host_ports import RESTART_SECONDS, HostPortChecker
 from kubelet.pod import Pod
@@ -21,7 +21,7 @@ from tests.waiting import until
 NODE = "/api/v1/nodes/n"
 
 
-class Bench:
+class HostPortHarness:
     def __init__(self) -> None:
         self.api = FakeApi()
         self.api.put(NODE, {"metadata": {"name": "n"}})
@@ -40,7 +40,7 @@ class Bench:
         """`end` is that of the expected answer."""
 
         def is_there() -> bool:
-            self.ports.told(self.api.objects[NODE])
+            self.ports.on_node_update(self.api.objects[NODE])
             return self.note(port) != CHECK_REQUEST and self.note(port).endswith(end)
 
         await until(is_there)
@@ -48,36 +48,36 @@ class Bench:
 
 
 @pytest.fixture
-async def bench() -> AsyncIterator[Bench]:
-    made = Bench()
-    running = asyncio.create_task(made.ports.run())
-    yield made
+async def bench() -> AsyncIterator[HostPortHarness]:
+    created = HostPortHarness()
+    running = asyncio.create_task(created.ports.run())
+    yield created
     running.cancel()
 
 
-async def test_a_port_is_free_some_time_after_its_listener_has_ended(bench: Bench) -> None:
+async def test_port_is_freed_after_listener_closes(bench: HostPortHarness) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
-        answer = await bench.ask(f"tcp-{port}")
-        assert answer.startswith("used by ")
-        assert f"(pid {os.getpid()})" in answer
+        response = await bench.ask(f"tcp-{port}")
+        assert response.startswith("used by ")
+        assert f"(pid {os.getpid()})" in response
     ended = bench.clock.monotonic()
     assert await bench.answer(f"tcp-{port}", FREE) == FREE
     assert bench.clock.monotonic() - ended >= RESTART_SECONDS, "it may only have been restarted"
 
 
-async def test_that_holds_before_the_watch_shows_the_first_answer(bench: Bench) -> None:
+async def test_port_release_delay_applies_before_watch_catches_up(bench: HostPortHarness) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         await bench.api.patch(NODE, {"metadata": {"annotations": {PREFIX + f"tcp-{port}": CHECK_REQUEST}}})
-        bench.ports.told(bench.api.objects[NODE])
+        bench.ports.on_node_update(bench.api.objects[NODE])
         await until(lambda: bench.note(f"tcp-{port}") != CHECK_REQUEST)
     ended = bench.clock.monotonic()
     await until(lambda: bench.note(f"tcp-{port}") == FREE)
     assert bench.clock.monotonic() - ended >= RESTART_SECONDS
 
 
-async def test_host_ports_of_pods_count(bench: Bench) -> None:
+async def test_host_ports_of_pods_count(bench: HostPortHarness) -> None:
     ports = [{"containerPort": 80, "hostPort": 8080, "protocol": "TCP"}]
     body = {"metadata": {"name": "edge", "namespace": "x"}, "spec": {"containers": [{"name": "c", "ports": ports}]}}
     bench.pods = [msgspec.convert(body, Pod)]
@@ -100,5 +100,5 @@ def test_listeners_on_this_address_or_all(family: int, kind: int, address: str, 
         if kind == socket.SOCK_STREAM:
             server.listen()
         port = server.getsockname()[1]
-        assert bool(listener(protocol, port, ["127.0.0.3"])) == is_found
-    assert not listener(protocol, port, ["127.0.0.3"])
+        assert bool(find_listening_process(protocol, port, ["127.0.0.3"])) == is_found
+    assert not find_listening_process(protocol, port, ["127.0.0.3"])

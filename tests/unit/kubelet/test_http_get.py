@@ -53,10 +53,10 @@ class Server:
 
 @pytest.fixture
 async def server() -> AsyncIterator[Server]:
-    made = Server()
-    listening = await asyncio.start_server(made.serve, "127.0.0.1", 0)
-    made.port = listening.sockets[0].getsockname()[1]
-    yield made
+    created = Server()
+    listening = await asyncio.start_server(created.serve, "127.0.0.1", 0)
+    created.port = listening.sockets[0].getsockname()[1]
+    yield created
     listening.close()
 
 
@@ -87,7 +87,7 @@ async def test_a_redirect_to_another_host_counts_as_success_with_a_warning(serve
     assert await outcome(server, "/") == (True, True, "Probe terminated redirects, Response body: gone")
 
 
-async def test_people_are_told_of_a_warning() -> None:
+async def test_probe_warning_is_reported() -> None:
     events, clock = RecordedEvents(), ManualClock(100.0)
     pod = make_pod("a", extra={"a": {"readinessProbe": {"httpGet": {"port": 80}}}})
 
@@ -126,7 +126,7 @@ async def test_each_value_of_a_header_is_sent(server: Server) -> None:
         (b"", (False, ": EOF")),
     ],
 )
-async def test_answers_of_all_sorts(said: bytes, expected: tuple[bool, str]) -> None:
+async def test_response_variants(said: bytes, expected: tuple[bool, str]) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(said)
@@ -146,7 +146,7 @@ async def hook(server: Server, events: RecordedEvents, **fields: Any) -> None:
     await stopper.run_hook(pod, pod.spec.containers[0], handler, "a-0", "127.0.0.1")
 
 
-async def test_a_hook_tells_how_its_command_failed() -> None:
+async def test_hook_reports_command_failure() -> None:
     pod, clock = make_pod("a"), ManualClock(0.0)
     stopper = PodStopper(FakeRuntime(clock, exec_code=3), RecordedEvents(), clock)
     handler = LifecycleHandler(exec=ExecAction(command=["say", "no"]))
@@ -158,7 +158,7 @@ async def test_a_hook_tells_how_its_command_failed() -> None:
     )
 
 
-async def test_a_hook_is_content_with_any_answer(server: Server) -> None:
+async def test_http_hook_accepts_any_status(server: Server) -> None:
     events = RecordedEvents()
     await hook(server, events, path="/nowhere")
     assert "User-Agent: kube-lifecycle/" in server.heads[0]
@@ -179,9 +179,9 @@ async def test_a_hook_for_https_reaches_a_server_without_it() -> None:
         writer.close()
 
     listening = await asyncio.start_server(serve, "127.0.0.1", 0)
-    made, events = Server(), RecordedEvents()
-    made.port = listening.sockets[0].getsockname()[1]
-    await hook(made, events, scheme="HTTPS")
+    created, events = Server(), RecordedEvents()
+    created.port = listening.sockets[0].getsockname()[1]
+    await hook(created, events, scheme="HTTPS")
     listening.close()
     assert events.reasons == ["LifecycleHTTPFallback"]
 

@@ -59,18 +59,18 @@ class Registry(FakeRuntime):
 
 
 class Node:
-    def __init__(self, folder: Path, policy: str = NEVER_PRELOADED) -> None:
+    def __init__(self, directory: Path, policy: str = NEVER_PRELOADED) -> None:
         without_threads()
         self.clock = ManualClock(1_800_000_000.0)
         self.runtime = Registry(self.clock)
         self.events = RecordedEvents()
-        self.folder = folder
+        self.directory = directory
         self.restart(policy)
 
     def restart(self, policy: str = NEVER_PRELOADED) -> None:
-        self.access = ImagePullManager(PullRecords(self.folder), VerificationPolicy(policy), self.clock)
-        own = Mock(matching=AsyncMock(return_value=[]))
-        self.puller = ImagePuller(self.runtime, self.access, self.events, self.clock, own, parallel=1)
+        self.access = ImagePullManager(PullRecords(self.directory), VerificationPolicy(policy), self.clock)
+        own = Mock(lookup=AsyncMock(return_value=[]))
+        self.puller = ImagePuller(self.runtime, self.access, self.events, self.clock, own, max_parallel_pulls=1)
 
     async def start(self, *secrets: FetchedSecret, image: str = PRIVATE, policy: str = "IfNotPresent") -> str:
         """Why a container with this image waits; "" if it may start."""
@@ -81,7 +81,7 @@ class Node:
 
         self.puller.forget(pod.uid)
         try:
-            await self.puller.ensure(pod, pod.spec.containers[0], ask, None)
+            await self.puller.ensure_image(pod, pod.spec.containers[0], ask, None)
         except LaunchError as error:
             return error.reason
         return ""
@@ -92,7 +92,7 @@ async def node(tmp_path: Path) -> Node:
     return Node(tmp_path)
 
 
-async def test_who_has_no_credentials_does_not_get_what_others_pulled(node: Node) -> None:
+async def test_cached_private_image_requires_credentials(node: Node) -> None:
     assert await node.start(secret("right")) == ""
     assert await node.start() == "ErrImagePull"
     assert await node.start(secret("wrong", "other")) == "ErrImagePull"
@@ -114,17 +114,17 @@ async def test_the_same_credentials_need_no_second_pull(node: Node) -> None:
     assert node.events.seen[1][2].startswith("Successfully pulled")
 
 
-async def test_what_anybody_may_pull_anybody_may_use(node: Node) -> None:
+async def test_public_image_is_usable_by_all(node: Node) -> None:
     await node.start(image=PUBLIC)
     node.runtime.fail["pull"] = "the registry is away"
     assert await node.start(image=PUBLIC) == ""
     assert await node.start(image="registry.example.com/other:1") == "ErrImagePull"
 
 
-async def test_an_image_made_on_the_node_does_not_count_as_pulled(node: Node) -> None:
+async def test_locally_built_image_is_not_marked_pulled(node: Node) -> None:
     """Its other names would be looked for in a registry."""
     assert await node.start(image="skiff.local/toolbox", policy="Always") == ""
-    assert [path for path in node.folder.rglob("*") if path.is_file()] == []
+    assert [path for path in node.directory.rglob("*") if path.is_file()] == []
 
 
 @pytest.mark.parametrize(("policy", "waits"), [(NEVER_PRELOADED, ""), (NEVER, ""), (ALWAYS, "ErrImagePull")])
@@ -134,7 +134,7 @@ async def test_images_that_were_there_before(tmp_path: Path, policy: str, waits:
     assert await node.start() == waits
 
 
-async def test_a_pull_that_outlives_the_kubelet_makes_no_image_of_everybody(node: Node) -> None:
+async def test_pull_across_restart_stays_private(node: Node) -> None:
     await node.access.begin_pull(PRIVATE)
     node.runtime.images.add(PRIVATE)
     node.restart()
@@ -142,12 +142,12 @@ async def test_a_pull_that_outlives_the_kubelet_makes_no_image_of_everybody(node
     await node.access.begin_pull(PRIVATE)
     node.restart()
     await node.access.recover(await node.runtime.list_images())
-    assert PullRecords(node.folder).intended.all() == []
+    assert PullRecords(node.directory).intents.all() == []
     assert await node.start() == "ErrImagePull"
     assert await node.start(secret("right")) == ""
 
 
-async def test_a_pull_that_nobody_waits_for_stays_noted(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_abandoned_pull_stays_recorded(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     begun = asyncio.Event()
 
     async def pull(*_: Any) -> str:
@@ -160,38 +160,38 @@ async def test_a_pull_that_nobody_waits_for_stays_noted(node: Node, monkeypatch:
     await begun.wait()
     starting.cancel()
     await asyncio.gather(starting, return_exceptions=True)
-    assert [one.image for one in PullRecords(node.folder).intended.all()] == [PRIVATE]
+    assert [one.image for one in PullRecords(node.directory).intents.all()] == [PRIVATE]
 
 
-async def test_records_go_with_their_images(node: Node) -> None:
+async def test_records_are_deleted_with_images(node: Node) -> None:
     await node.start(secret("right"))
     await node.access.prune([], node.clock.now())
-    assert len(PullRecords(node.folder).pulled.all()) == 1  # the image may be newer than the list
+    assert len(PullRecords(node.directory).pulled.all()) == 1  # the image may be newer than the list
     node.clock.advance(1)
     await node.access.prune([f"sha256:{PRIVATE}"], node.clock.now())
-    assert len(PullRecords(node.folder).pulled.all()) == 1
+    assert len(PullRecords(node.directory).pulled.all()) == 1
     await node.access.prune([], node.clock.now())
-    assert PullRecords(node.folder).pulled.all() == []
+    assert PullRecords(node.directory).pulled.all() == []
 
 
 async def test_an_image_that_is_pulled_again_while_images_are_listed_stays_private(node: Node) -> None:
     await node.start(secret("right"))
     node.runtime.images.remove(PRIVATE)  # its record goes only with the next collection
     node.clock.advance(300)
-    asked_at, listed = node.clock.now(), await node.runtime.list_images()
+    requested_at, listed = node.clock.now(), await node.runtime.list_images()
     assert await node.start(secret("right")) == ""
-    await node.access.prune([image.id for image in listed], asked_at)
+    await node.access.prune([image.id for image in listed], requested_at)
     assert await node.start() == "ErrImagePull"
 
 
 async def test_the_files_are_upstreams_and_private(node: Node) -> None:
     await node.start(secret("right"))
-    (file,) = (node.folder / "image_manager" / "pulled").iterdir()
+    (file,) = (node.directory / "image_manager" / "pulled").iterdir()
     assert file.name == "sha256-38c1290ed5242f0bb7105f98816a1db02392f72c0a590fd97698a3f347519378"
-    said = json.loads(file.read_text())
-    (use,) = said["credentialMapping"]["registry.example.com/team/app"]["kubernetesSecrets"]
-    assert (said["kind"], said["apiVersion"]) == ("ImagePulledRecord", "kubelet.config.k8s.io/v1beta1")
-    assert (said["imageRef"], said["lastUpdatedTime"]) == (f"sha256:{PRIVATE}", "2027-01-15T08:00:00Z")
+    output = json.loads(file.read_text())
+    (use,) = output["credentialMapping"]["registry.example.com/team/app"]["kubernetesSecrets"]
+    assert (output["kind"], output["apiVersion"]) == ("ImagePulledRecord", "kubelet.config.k8s.io/v1beta1")
+    assert (output["imageRef"], output["lastUpdatedTime"]) == (f"sha256:{PRIVATE}", "2027-01-15T08:00:00Z")
     assert (use["uid"], use["namespace"], use["name"], len(use["credentialHash"])) == ("uid-pull", "team", "pull", 64)
     assert (file.stat().st_mode & 0o777, file.parent.stat().st_mode & 0o777) == (0o600, 0o700)
     file.write_text("{")
@@ -216,7 +216,7 @@ def test_the_number_of_secrets_learned_is_bounded() -> None:
 def test_the_allowlist() -> None:
     chosen = VerificationPolicy(NEVER_ALLOWLISTED, ("localhost:5000/base", "registry.example.com/open/*"))
     images = ("localhost:5000/base:2", "localhost:5000/base2", "registry.example.com/open/a/b@sha256:" + "0" * 64, "x")
-    assert [chosen.is_needed(image, pulled_by_us=False) for image in images] == [False, True, False, True]
+    assert [chosen.requires_verification(image, pulled_by_us=False) for image in images] == [False, True, False, True]
     for pattern in ("a:1", "a*", "*", "/*", " a", "a/*/b"):
         with pytest.raises(ValueError, match="--preloaded-images-verification-allowlist"):
             VerificationPolicy(NEVER_ALLOWLISTED, (pattern,))

@@ -24,32 +24,32 @@ PROGRAM = '#!/bin/sh\ncd "$(dirname "$0")" && cat >> asked && echo >> asked && c
 
 
 class Node:
-    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr(Path, "home", lambda: folder / "home")
-        self.folder, self.clock, self.api = folder, ManualClock(1_800_000_000.0), FakeApi()
-        (folder / "cloud").write_text(PROGRAM)
-        (folder / "cloud").chmod(0o755)
+    def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+        monkeypatch.setattr(Path, "home", lambda: directory / "home")
+        self.directory, self.clock, self.api = directory, ManualClock(1_800_000_000.0), FakeApi()
+        (directory / "cloud").write_text(PROGRAM)
+        (directory / "cloud").chmod(0o755)
         self.answer("Registry")
 
     def answer(self, holds_for: str, password: str = "first", **rest: Any) -> None:
         logins = {"*.registry.example.com": {"username": "aws", "password": password}}
-        said = {"kind": "CredentialProviderResponse", "apiVersion": V1, "cacheKeyType": holds_for, "auth": logins}
-        (self.folder / "answer").write_text(json.dumps(said | rest))
+        output = {"kind": "CredentialProviderResponse", "apiVersion": V1, "cacheKeyType": holds_for, "auth": logins}
+        (self.directory / "answer").write_text(json.dumps(output | rest))
 
     def configure(self, **rest: Any) -> None:
         one = {"name": "cloud", "apiVersion": V1, "matchImages": ["*.registry.example.com"], **rest}
         one = {"defaultCacheDuration": "1h", "env": [{"name": "ANSWER", "value": "answer"}], **one}
         config = {"apiVersion": "kubelet.config.k8s.io/v1", "kind": "CredentialProviderConfig", "providers": [one]}
-        (self.folder / "config.yaml").write_text(json.dumps(config))
-        found = from_flags(str(self.folder / "config.yaml"), str(self.folder))
-        self.own = NodeCredentials(self.folder, found, self.api, self.clock)
+        (self.directory / "config.yaml").write_text(json.dumps(config))
+        found = from_flags(str(self.directory / "config.yaml"), str(self.directory))
+        self.own = NodeCredentials(self.directory, found, self.api, self.clock)
 
     async def passwords(self, image: str = IMAGE, pod: Pod | None = None) -> list[str]:
-        self.found = await self.own.matching(image, pod or make_pod("a"))
+        self.found = await self.own.lookup(image, pod or make_pod("a"))
         return [one.auth.password for one in self.found]
 
     def asked(self) -> list[Obj]:
-        file = self.folder / "asked"
+        file = self.directory / "asked"
         return [json.loads(line) for line in file.read_text().splitlines()] if file.exists() else []
 
 
@@ -58,7 +58,7 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
     return Node(tmp_path, monkeypatch)
 
 
-async def test_an_answer_holds_as_long_and_as_widely_as_the_program_says(node: Node) -> None:
+async def test_response_sets_cache_duration_and_scope(node: Node) -> None:
     node.configure()
     assert await node.passwords() == ["first"]
     assert node.asked() == [
@@ -78,7 +78,7 @@ async def test_an_answer_holds_as_long_and_as_widely_as_the_program_says(node: N
 
 async def test_a_provider_that_fails_leaves_the_others(node: Node, caplog: pytest.LogCaptureFixture) -> None:
     logins = {"1234.registry.example.com": {"auth": "YWRhOm93bg"}, "https://index.docker.io/v1/": {}}
-    (node.folder / "config.json").write_text(json.dumps({"auths": logins, "credsStore": "pass"}))
+    (node.directory / "config.json").write_text(json.dumps({"auths": logins, "credsStore": "pass"}))
     node.configure(env=[{"name": "ANSWER", "value": "missing"}])
     assert await node.passwords() == ["own"]
     assert "plugin exited with 1: cat: missing" in caplog.text
@@ -92,7 +92,7 @@ async def test_a_provider_that_fails_leaves_the_others(node: Node, caplog: pytes
     assert "hidden" not in caplog.text
 
 
-async def test_a_provider_gets_a_token_of_accounts_that_ask_for_it(node: Node) -> None:
+async def test_provider_gets_token_of_opted_in_accounts(node: Node) -> None:
     role = "example.com/role"
     wants = {"serviceAccountTokenAudience": "registry", "cacheType": "ServiceAccount", "requireServiceAccount": True}
     node.configure(tokenAttributes={**wants, "requiredServiceAccountAnnotationKeys": [role]})
@@ -103,8 +103,8 @@ async def test_a_provider_gets_a_token_of_accounts_that_ask_for_it(node: Node) -
     node.api.put(account, {"metadata": {"name": "builder", "annotations": {role: "reader", "other": "x"}}})
     assert await node.passwords(pod=pod) == ["first"]
     assert node.found[0].source == ServiceAccountRef(uid="uid-builder", namespace="default", name="builder")
-    (asked,) = node.asked()
-    assert (asked["serviceAccountToken"], asked["serviceAccountAnnotations"]) == ("a-token", {role: "reader"})
+    (requested,) = node.asked()
+    assert (requested["serviceAccountToken"], requested["serviceAccountAnnotations"]) == ("a-token", {role: "reader"})
     node.answer("Registry", "a-token")
     assert await node.passwords(pod=pod) == ["first"]
     node.api.put(account, {"metadata": {"name": "builder", "annotations": {role: "writer"}}})
@@ -125,11 +125,11 @@ async def test_a_provider_gets_a_token_of_accounts_that_ask_for_it(node: Node) -
         ({"tokenAttributes": {"serviceAccountTokenAudience": "a"}}, "requireServiceAccount|cacheType"),
     ],
 )
-def test_a_wrong_configuration_is_refused(node: Node, change: dict[str, Any], why: str) -> None:
+def test_invalid_configuration_is_rejected(node: Node, change: dict[str, Any], why: str) -> None:
     with pytest.raises(ValueError, match=f"^--image-credential-provider-config: .*config.yaml: .*{why}"):
         node.configure(**change)
     with pytest.raises(ValueError, match="--image-credential-provider-bin-dir must be set together"):
-        from_flags("", str(node.folder))
+        from_flags("", str(node.directory))
 
 
 def test_servers_cover_images_as_upstreams_do() -> None:

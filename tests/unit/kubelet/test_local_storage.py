@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from kubelet.node.eviction_manager import STORAGE_PERIOD, EvictionManager
-from kubelet.node.eviction_policy import PodDiskUsage, exceeded_storage_limit, has_limits
+from kubelet.node.eviction_policy import PodDiskUsage, exceeded_storage_limit, has_storage_limits
 from kubelet.pod import Pod
-from tests.unit.kubelet.bench import Bench
+from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.pods import make_pod
 
 MIB = 1 << 20
@@ -45,7 +45,7 @@ def limited(**limits: str) -> Pod:
         ),
     ],
 )
-def test_who_took_too_much(
+def test_exceeded_limit_detection(
     limits: dict[str, str], volumes: dict[str, int], containers: dict[str, int], expected: str
 ) -> None:
     assert exceeded_storage_limit(limited(**limits), PodDiskUsage(volumes, containers))[1] == expected
@@ -62,24 +62,27 @@ def test_a_sidecar_has_a_limit_of_its_own() -> None:
 def test_layers_on_a_disk_of_their_own_count_for_the_pod_alone() -> None:
     pod, use = limited(a="2Mi", b="2Mi"), PodDiskUsage(layers={"a": 3 * MIB})
     assert exceeded_storage_limit(pod, use)[0] == "ephemeralcontainerfs.limit"
-    assert exceeded_storage_limit(pod, use, layers_apart=True) == ("", "")
+    assert exceeded_storage_limit(pod, use, dedicated_imagefs=True) == ("", "")
     assert (
-        exceeded_storage_limit(pod, PodDiskUsage(layers={"a": 5 * MIB}), layers_apart=True)[0] == "ephemeralpodfs.limit"
+        exceeded_storage_limit(pod, PodDiskUsage(layers={"a": 5 * MIB}), dedicated_imagefs=True)[0]
+        == "ephemeralpodfs.limit"
     )
 
 
 def test_a_volume_with_the_limit_0_has_none() -> None:
-    assert not has_limits(make_pod("a", volumes=[{"name": "v", "emptyDir": {"sizeLimit": "0"}}]))
+    assert not has_storage_limits(make_pod("a", volumes=[{"name": "v", "emptyDir": {"sizeLimit": "0"}}]))
 
 
 def test_only_pods_with_limits_are_measured() -> None:
-    assert has_limits(limited())
-    assert not has_limits(make_pod("a", volumes=[{"name": "v", "emptyDir": {"sizeLimit": "1Mi", "medium": "Memory"}}]))
+    assert has_storage_limits(limited())
+    assert not has_storage_limits(
+        make_pod("a", volumes=[{"name": "v", "emptyDir": {"sizeLimit": "1Mi", "medium": "Memory"}}])
+    )
     critical: dict[str, Any] = {"volumes": [{"name": "v", "emptyDir": {"sizeLimit": "1Mi"}}], "priority": 2 * 10**9}
-    assert not has_limits(make_pod("a", **critical))
+    assert not has_storage_limits(make_pod("a", **critical))
 
 
-async def test_a_pod_that_overfills_its_volume_ends(bench: Bench) -> None:
+async def test_pod_exceeding_volume_limit_is_evicted(bench: KubeletHarness) -> None:
     path = bench.pod("a", volumes=[{"name": "v", "emptyDir": {"sizeLimit": "1Mi"}}])
     await bench.until(lambda: bench.phase(path) == "Running")
 
@@ -89,9 +92,9 @@ async def test_a_pod_that_overfills_its_volume_ends(bench: Bench) -> None:
     async def tidy() -> None: ...
 
     guard = EvictionManager(bench.agent, SimpleNamespace(sample=sample), tidy)  # type: ignore[arg-type]
-    watching = asyncio.create_task(guard.watch_storage())
-    folder = bench.agent.volumes.pod_dir("uid-web") / "volumes" / "kubernetes.io~empty-dir" / "v"
-    (folder / "file").write_bytes(b"x" * MIB * 2)
+    watching = asyncio.create_task(guard.enforce_storage_limits())
+    directory = bench.agent.volumes.pod_dir("uid-web") / "volumes" / "kubernetes.io~empty-dir" / "v"
+    (directory / "file").write_bytes(b"x" * MIB * 2)
     await bench.until(lambda: bench.phase(path) == "Failed", 2 * STORAGE_PERIOD)
     watching.cancel()
     status, text = bench.api.status(path), 'Usage of EmptyDir volume "v" exceeds the limit "1Mi". '

@@ -87,7 +87,7 @@ async def test_cleanup_leaves_the_owners_mounts(
     mount_disk(data / where)
     await manager.tear_down(pod().uid)
     assert (data / where / "data/file").read_text() == "kept"
-    assert not manager.present()
+    assert not manager.pod_uids_on_disk()
 
 
 @pytest.mark.parametrize("removed", ["pod", "pod/volume"])
@@ -111,7 +111,7 @@ async def test_an_unresponsive_volume_is_reported_and_its_pod_can_be_deleted(
             with pytest.raises(ConfigError, match="is not responding"):
                 await start(manager, pod())
             await manager.tear_down(pod().uid)
-    assert not manager.present()
+    assert not manager.pod_uids_on_disk()
     assert (data / "file").read_text() == "kept"
 
 
@@ -122,7 +122,9 @@ async def test_an_unresponsive_mount_in_an_empty_dir_is_not_touched(where: str, 
         pause(True)
         async with asyncio.timeout(SECONDS):
             await manager.set_up(owner, ())
-            await asyncio.to_thread(eviction_policy.measure, owner, manager.pod_dir(owner.uid), tmp_path / "logs", ())
+            await asyncio.to_thread(
+                eviction_policy.measure_disk_usage, owner, manager.pod_dir(owner.uid), tmp_path / "logs", ()
+            )
             await asyncio.to_thread(disk_usage, manager.pod_dir(owner.uid))
             await manager.tear_down(owner.uid)
     assert (data / "file").read_text() == "kept"

@@ -6,10 +6,10 @@ import pytest
 
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.sync.resize import Resizer
-from tests.unit.kubelet.bench import Bench
+from tests.unit.kubelet.harness import KubeletHarness
 
 
-async def test_new_limits_reach_the_running_container(bench: Bench) -> None:
+async def test_new_limits_reach_the_running_container(bench: KubeletHarness) -> None:
     path = bench.pod("a")
     await bench.until(lambda: bench.phase(path) == "Running")
     body = bench.api.objects[path]
@@ -20,7 +20,7 @@ async def test_new_limits_reach_the_running_container(bench: Bench) -> None:
     assert "start a-1" not in bench.runtime.calls
 
 
-async def test_limits_below_the_usage_are_refused(bench: Bench, tmp_path: Path) -> None:
+async def test_limits_below_usage_are_rejected(bench: KubeletHarness, tmp_path: Path) -> None:
     (tmp_path / "cgroup" / "cgroup.controllers").touch()
     path = bench.pod("a")
     await bench.until(lambda: bench.phase(path) == "Running")
@@ -36,9 +36,7 @@ async def test_limits_below_the_usage_are_refused(bench: Bench, tmp_path: Path) 
     assert bench.events.reasons.count("ResizeError") == 1
 
 
-async def test_new_limits_restart_the_container_if_its_policy_says_so(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_resize_policy_restarts_container(bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
     container = {"name": "a", "image": "a:1", "resizePolicy": policy, "resources": {"limits": {"memory": "2Mi"}}}
     path = bench.pod("a", containers=[container])
@@ -53,7 +51,7 @@ async def test_new_limits_restart_the_container_if_its_policy_says_so(
     assert not [call for call in calls if call.startswith("update")]
 
 
-async def test_new_limits_of_the_pod_as_a_whole_reach_its_cgroup(bench: Bench, tmp_path: Path) -> None:
+async def test_new_limits_of_the_pod_as_a_whole_reach_its_cgroup(bench: KubeletHarness, tmp_path: Path) -> None:
     """For this, the node declares the feature InPlacePodLevelResourcesVerticalScaling."""
     (tmp_path / "cgroup" / "cgroup.controllers").touch()
     path = bench.pod("a", resources={"limits": {"memory": "1Mi"}})
@@ -67,7 +65,7 @@ async def test_new_limits_of_the_pod_as_a_whole_reach_its_cgroup(bench: Bench, t
     assert bench.runtime.calls.count("create a") == 1
 
 
-async def test_new_limits_of_the_pod_restart_containers_without_their_own_if_their_policy_says_so(bench: Bench) -> None:
+async def test_pod_resize_restarts_inheriting_containers_by_policy(bench: KubeletHarness) -> None:
     policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
     both = [{"name": name, "image": f"{name}:1", "resizePolicy": policy, "resources": {}} for name in "ab"]
     both[1]["resources"] = {"limits": {"memory": "1Mi"}}
@@ -80,7 +78,9 @@ async def test_new_limits_of_the_pod_restart_containers_without_their_own_if_the
     assert "start b-1" not in bench.runtime.calls
 
 
-async def test_a_pod_keeps_its_limit_while_its_containers_together_use_more(bench: Bench, tmp_path: Path) -> None:
+async def test_a_pod_keeps_its_limit_while_its_containers_together_use_more(
+    bench: KubeletHarness, tmp_path: Path
+) -> None:
     (tmp_path / "cgroup" / "cgroup.controllers").touch()
     path = bench.pod("a", "b", resources={"limits": {"memory": "2Mi"}})
     await bench.until(lambda: bench.phase(path) == "Running")
@@ -101,12 +101,12 @@ async def test_a_pod_keeps_its_limit_while_its_containers_together_use_more(benc
     assert not bench.api.condition(path, "PodResizeInProgress")
 
 
-async def test_a_pod_resized_while_no_kubelet_ran_gets_its_resources(bench: Bench) -> None:
+async def test_a_pod_resized_while_no_kubelet_ran_gets_its_resources(bench: KubeletHarness) -> None:
     path = bench.pod("a", resources={"limits": {"memory": "1Mi"}})
     await bench.until(lambda: bench.phase(path) == "Running")
-    (worker,) = bench.agent.fleet.workers.values()
+    (worker,) = bench.agent.pod_workers.workers.values()
     resizer = Resizer(bench.agent)  # that of the next kubelet
-    assert await resizer.resize(worker.pod, worker.seen)
+    assert await resizer.resize(worker.pod, worker.runtime_pod)
     assert bench.runtime.calls[-1] == f"update a-0 {1 << 20}"
-    assert not await resizer.resize(worker.pod, worker.seen)
+    assert not await resizer.resize(worker.pod, worker.runtime_pod)
     assert "ResizeCompleted" not in bench.events.reasons

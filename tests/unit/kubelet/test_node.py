@@ -14,10 +14,10 @@ from apimachinery.errors import StatusError
 from component_base.tasks import spawn
 from kubelet.agent import Agent
 from kubelet.eviction_thresholds import EvictionSettings
-from kubelet.machine import FilesystemStats, MachineInfo, read_machine
+from kubelet.machine import FilesystemStats, MachineInfo, read_machine_info
 from kubelet.node import network, node_object
-from kubelet.node.lease import COLLECTION, NodeLease
-from kubelet.node.node_object import NodeStatusInputs, comparable_status, node_status, status_patch, transitions
+from kubelet.node.lease import LEASES_PATH, NodeLease
+from kubelet.node.node_object import NodeStatusInputs, comparable_status, node_status, status_patch, transition_reasons
 from kubelet.node.node_status import NodeStatusManager
 from kubelet.settings import KubeletSettings
 from skiff_pb.cri import runtime_pb2 as cri
@@ -40,7 +40,7 @@ def report(complaints: Sequence[str] = (), pressures: Sequence[str] = (), **sett
     return NodeStatusInputs(chosen, MACHINE, DISK, ["192.0.2.1"], "containerd://1.6", complaints, pressures)
 
 
-def test_a_new_node_says_what_the_machine_offers() -> None:
+def test_new_node_reports_capacity() -> None:
     node = node_object.new_node(report(taints=({"key": "k", "effect": "NoSchedule"},)), 0.0)
     assert node["metadata"]["labels"]["kubernetes.io/arch"] == "amd64"
     assert node["metadata"]["labels"]["zone"] == "a"
@@ -72,7 +72,7 @@ def test_reserved_resources_leave_less() -> None:
 
 
 @pytest.mark.parametrize(("by_core", "pods"), [(0, "110"), (5, "20"), (50, "110")])
-def test_a_node_takes_so_many_pods_for_each_cpu(by_core: int, pods: str) -> None:
+def test_pods_per_core(by_core: int, pods: str) -> None:
     assert node_status(report(pods_per_core=by_core), {}, 0.0)["allocatable"]["pods"] == pods
 
 
@@ -95,9 +95,9 @@ def test_conditions_keep_their_transition_until_they_change() -> None:
     assert ready["lastTransitionTime"] == "1970-01-01T00:01:40Z"
     assert ready["lastHeartbeatTime"] == "1970-01-01T00:03:20Z"
     assert comparable_status(first) == comparable_status(second)
-    assert transitions(second, first) == []
+    assert transition_reasons(second, first) == []
     third = node_status(report(("network not ready",), ("MemoryPressure",)), second, 300.0)
-    assert transitions(third, second) == ["NodeHasInsufficientMemory", "NodeNotReady"]
+    assert transition_reasons(third, second) == ["NodeHasInsufficientMemory", "NodeNotReady"]
     assert comparable_status(second) != comparable_status(third)
 
 
@@ -112,7 +112,7 @@ def test_images_are_listed_by_size() -> None:
     assert listed == [{"names": ["big"], "sizeBytes": 9}, {"names": ["small"], "sizeBytes": 1}]
 
 
-async def test_an_error_without_words_is_told_by_its_kind(caplog: pytest.LogCaptureFixture) -> None:
+async def test_empty_error_is_reported_by_type(caplog: pytest.LogCaptureFixture) -> None:
     def too_late() -> str:
         raise TimeoutError
 
@@ -126,16 +126,16 @@ async def test_the_lease_is_created_then_renewed() -> None:
     api, clock = FakeApi(), ManualClock(1000.0)
     lease = NodeLease(api, clock, "node-1", 40)
     await lease.renew("uid-node")
-    body = api.objects[f"{COLLECTION}/node-1"]
+    body = api.objects[f"{LEASES_PATH}/node-1"]
     assert body["spec"]["renewTime"] == "1970-01-01T00:16:40.000000Z"
     assert body["metadata"]["ownerReferences"][0]["uid"] == "uid-node"
     clock.advance(10)
     await lease.renew("uid-node")
-    assert api.objects[f"{COLLECTION}/node-1"]["spec"]["renewTime"] == "1970-01-01T00:16:50.000000Z"
+    assert api.objects[f"{LEASES_PATH}/node-1"]["spec"]["renewTime"] == "1970-01-01T00:16:50.000000Z"
 
 
 def test_the_network_configuration_gives_addresses_of_the_pod_cidr(tmp_path: Path) -> None:
-    text = network.configuration(["10.244.1.0/24", "fd00::/64"], tmp_path)
+    text = network.render_cni_config(["10.244.1.0/24", "fd00::/64"], tmp_path)
     bridge, ports, _ = json.loads(text)["plugins"]
     assert bridge["ipam"]["ranges"] == [[{"subnet": "10.244.1.0/24"}], [{"subnet": "fd00::/64"}]]
     assert bridge["ipam"]["routes"] == [{"dst": "0.0.0.0/0"}, {"dst": "::/0"}]
@@ -143,7 +143,7 @@ def test_the_network_configuration_gives_addresses_of_the_pod_cidr(tmp_path: Pat
     assert ports["capabilities"] == {"portMappings": True}
 
 
-def test_switches_are_set_where_they_differ(tmp_path: Path) -> None:
+def test_differing_sysctls_are_set(tmp_path: Path) -> None:
     for name in network.SYSCTLS:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text("0\n")
@@ -151,7 +151,7 @@ def test_switches_are_set_where_they_differ(tmp_path: Path) -> None:
     assert all((tmp_path / name).read_text() == "1" for name in network.SYSCTLS)
 
 
-def test_a_host_that_forbids_a_switch_is_told_of_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_forbidden_sysctl_is_reported_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """The switches are looked after each half minute."""
     network.warn_once.cache_clear()
     for _ in range(3):
@@ -159,7 +159,7 @@ def test_a_host_that_forbids_a_switch_is_told_of_once(tmp_path: Path, caplog: py
     assert len(caplog.records) == len(network.SYSCTLS)
 
 
-def test_routers_are_heard_though_a_pod_ends_meanwhile(tmp_path: Path) -> None:
+def test_router_advertisements_survive_concurrent_pod_exit(tmp_path: Path) -> None:
     """Its interface is listed, and gone when it is read."""
     for interface, accepts in (("eth0", "1"), ("eth1", "0")):
         (tmp_path / "net/ipv6/conf" / interface).mkdir(parents=True)
@@ -169,20 +169,20 @@ def test_routers_are_heard_though_a_pod_ends_meanwhile(tmp_path: Path) -> None:
     assert [(tmp_path / f"net/ipv6/conf/eth{at}/accept_ra").read_text() for at in (0, 1)] == ["2", "0"]
 
 
-class Bench:
+class NodeHarness:
     """A keeper with a runtime of records."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self.api, self.clock, self.events = FakeApi(), ManualClock(1000.0), RecordedEvents()
         self.runtime = FakeRuntime(self.clock)
         without_threads()
         settings = KubeletSettings(
-            "node-1", node_ip=("192.0.2.1",), root=folder, node_status_update_frequency=10.0, cni_conf_dir=folder
+            "node-1", node_ip=("192.0.2.1",), root=directory, node_status_update_frequency=10.0, cni_conf_dir=directory
         )
         agent = Agent(settings, self.api, self.runtime, self.events, self.clock, MACHINE)
         self.state = agent.state
         self.ready = 0
-        agent.fleet.wake_all = self._network_ready  # type: ignore[method-assign]
+        agent.pod_workers.wake_all = self._network_ready  # type: ignore[method-assign]
         self.keeper = NodeStatusManager(agent, self.api, lambda: 10250, lambda node: None)
 
     def _network_ready(self, refresh: bool = False) -> None:
@@ -195,16 +195,16 @@ class Bench:
 
 
 async def test_a_node_registers_becomes_ready_and_stays_deleted(tmp_path: Path) -> None:
-    bench = Bench(tmp_path)
+    bench = NodeHarness(tmp_path)
     bench.runtime.network = cri.RuntimeCondition(reason="NetworkPluginNotReady", message="no configuration")
-    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.follow_node())]
+    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.watch_node())]
     await bench.settle()
     assert bench.api.condition_of_node("Ready") == "False"
-    assert "no configuration" in bench.state.network_complaint
+    assert "no configuration" in bench.state.network_error
     bench.runtime.network = cri.RuntimeCondition(status=True)
     await bench.settle(1.0)
     assert bench.api.condition_of_node("Ready") == "True"
-    assert (bench.ready, bench.state.network_complaint) == (1, "")
+    assert (bench.ready, bench.state.network_error) == (1, "")
     assert bench.events.reasons[0] == "Starting"
     assert bench.events.reasons[-1] == "NodeReady"
     bench.runtime.fail["version"] = "down"
@@ -223,21 +223,21 @@ async def test_a_node_registers_becomes_ready_and_stays_deleted(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("known", [False, True])
-async def test_pods_wait_for_the_range_of_a_new_node(tmp_path: Path, known: bool) -> None:
+async def test_pods_wait_for_pod_cidr(tmp_path: Path, known: bool) -> None:
     """The configuration is that of an earlier Node with this name."""
-    (tmp_path / network.FILE).write_text(network.configuration(["10.244.0.0/24"], tmp_path))
-    bench = Bench(tmp_path)
+    (tmp_path / network.CNI_CONFIG_FILE).write_text(network.render_cni_config(["10.244.0.0/24"], tmp_path))
+    bench = NodeHarness(tmp_path)
     if known:
         bench.api.put("/api/v1/nodes/node-1", {"kind": "Node", "metadata": {"name": "node-1"}, "spec": {}})
     task = spawn(bench.keeper.run(), "keeper")
     await bench.settle(1.0)
-    assert (tmp_path / network.FILE).exists() is known
+    assert (tmp_path / network.CNI_CONFIG_FILE).exists() is known
     assert bench.ready == 1, "static pods have waited, too; the runtime of these tests always has a network"
     task.cancel()
 
 
 async def test_a_new_kubelet_keeps_the_labels_that_people_have_changed(tmp_path: Path) -> None:
-    bench = Bench(tmp_path)
+    bench = NodeHarness(tmp_path)
     labels = {"zone": "b", "kubernetes.io/arch": "other"}
     bench.api.put(
         "/api/v1/nodes/node-1", {"kind": "Node", "metadata": {"name": "node-1", "labels": labels}, "spec": {}}
@@ -258,8 +258,8 @@ async def test_a_new_kubelet_keeps_the_labels_that_people_have_changed(tmp_path:
         {"type": "DiskPressure", "status": "Unknown", "reason": "NodeStatusUnknown"},
     ],
 )
-async def test_a_new_kubelet_does_not_tell_what_others_have_written(tmp_path: Path, stored: dict[str, str]) -> None:
-    bench = Bench(tmp_path)
+async def test_restart_does_not_report_foreign_fields(tmp_path: Path, stored: dict[str, str]) -> None:
+    bench = NodeHarness(tmp_path)
     node = {"kind": "Node", "metadata": {"name": "node-1"}, "spec": {}, "status": {"conditions": [stored]}}
     bench.api.put("/api/v1/nodes/node-1", node)
     task = spawn(bench.keeper.run(), "keeper")
@@ -271,7 +271,7 @@ async def test_a_new_kubelet_does_not_tell_what_others_have_written(tmp_path: Pa
 
 
 async def test_static_pods_start_without_an_apiserver(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    bench = Bench(tmp_path)
+    bench = NodeHarness(tmp_path)
     monkeypatch.setattr(bench.api, "create", AsyncMock(side_effect=httpx.ConnectError("refused")))
     task = spawn(bench.keeper.run(), "keeper")
     await bench.settle(1.0)
@@ -287,9 +287,9 @@ async def test_a_node_that_is_registered_again_gets_its_network_again(
     async def prepare(cidrs: Sequence[str], *_: object) -> None:
         prepared.append(cidrs)
 
-    monkeypatch.setattr(network, "prepare", prepare)
-    bench = Bench(tmp_path)
-    following = spawn(bench.keeper.follow_node(), "follower")
+    monkeypatch.setattr(network, "setup_pod_network", prepare)
+    bench = NodeHarness(tmp_path)
+    following = spawn(bench.keeper.watch_node(), "follower")
     for _ in range(2):
         running = spawn(bench.keeper.run(), "keeper")  # as again after an error
         await bench.settle()
@@ -305,9 +305,9 @@ async def test_a_node_that_is_registered_again_gets_its_network_again(
 async def test_pods_are_let_through_again_after_others_have_loaded_a_firewall(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(network, "prepare", prepare := AsyncMock())
-    keeper = (bench := Bench(tmp_path)).keeper
-    tasks = [spawn(work, "keeper") for work in (keeper.run(), keeper.follow_node(), keeper.reconcile_network())]
+    monkeypatch.setattr(network, "setup_pod_network", prepare := AsyncMock())
+    keeper = (bench := NodeHarness(tmp_path)).keeper
+    tasks = [spawn(work, "keeper") for work in (keeper.run(), keeper.watch_node(), keeper.reconcile_network())]
     await bench.settle()
     await bench.api.patch("/api/v1/nodes/node-1", {"spec": {"podCIDR": "10.244.0.0/24"}})
     await bench.settle(1.0)
@@ -318,9 +318,9 @@ async def test_pods_are_let_through_again_after_others_have_loaded_a_firewall(
         task.cancel()
 
 
-async def test_a_node_that_was_given_up_says_at_once_that_it_lives(tmp_path: Path) -> None:
-    bench = Bench(tmp_path)
-    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.follow_node())]
+async def test_unreachable_node_reports_status_immediately(tmp_path: Path) -> None:
+    bench = NodeHarness(tmp_path)
+    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.watch_node())]
     await bench.settle(20.0)
     unknown = [{"type": kind, "status": "Unknown"} for kind in ("Ready", "MemoryPressure", "DiskPressure")]
     await bench.api.patch("/api/v1/nodes/node-1/status", {"status": {"conditions": unknown}})
@@ -332,9 +332,9 @@ async def test_a_node_that_was_given_up_says_at_once_that_it_lives(tmp_path: Pat
 
 
 async def test_addresses_that_others_or_a_backup_have_changed_are_written_over(tmp_path: Path) -> None:
-    bench = Bench(tmp_path)
+    bench = NodeHarness(tmp_path)
     path = "/api/v1/nodes/node-1"
-    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.follow_node())]
+    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.watch_node())]
     await bench.settle(1.0)
     node = bench.api.objects[path]
     addresses, outside = node["status"]["addresses"], {"type": "ExternalIP", "address": "198.51.100.1"}
@@ -348,8 +348,8 @@ async def test_addresses_that_others_or_a_backup_have_changed_are_written_over(t
         task.cancel()
 
 
-async def test_a_program_that_insists_on_other_addresses_does_not_keep_the_kubelet_writing(tmp_path: Path) -> None:
-    bench = Bench(tmp_path)
+async def test_address_conflict_causes_no_write_loop(tmp_path: Path) -> None:
+    bench = NodeHarness(tmp_path)
     path = "/api/v1/nodes/node-1"
     addresses = [{"type": "ExternalIP", "address": "198.51.100.1"}]
 
@@ -359,7 +359,7 @@ async def test_a_program_that_insists_on_other_addresses_does_not_keep_the_kubel
             if node["status"]["addresses"] != addresses:
                 bench.api.put(path, {**node, "status": {**node["status"], "addresses": addresses}})
 
-    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.follow_node())]
+    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.watch_node())]
     await bench.settle(20.0)
     tasks.append(spawn(insist(), "other program"))
     before = len(bench.api.calls)
@@ -369,12 +369,10 @@ async def test_a_program_that_insists_on_other_addresses_does_not_keep_the_kubel
         task.cancel()
 
 
-async def test_what_others_write_while_the_kubelet_does_is_written_over_with_its_next_report(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    bench = Bench(tmp_path)
+async def test_concurrent_status_write_is_overwritten(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    bench = NodeHarness(tmp_path)
     path = "/api/v1/nodes/node-1"
-    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.follow_node())]
+    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.watch_node())]
     await bench.settle(1.0)
     node, patch = bench.api.objects[path], bench.api.patch
 
@@ -392,9 +390,9 @@ async def test_what_others_write_while_the_kubelet_does_is_written_over_with_its
         task.cancel()
 
 
-async def test_what_people_add_to_a_nodes_capacity_is_offered_to_pods(tmp_path: Path) -> None:
-    bench = Bench(tmp_path)
-    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.follow_node())]
+async def test_extended_resources_become_allocatable(tmp_path: Path) -> None:
+    bench = NodeHarness(tmp_path)
+    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.watch_node())]
     await bench.settle(1.0)
     for amount in ("4", "3", None):
         await bench.api.patch("/api/v1/nodes/node-1/status", {"status": {"capacity": {"example.com/dongle": amount}}})
@@ -406,13 +404,13 @@ async def test_what_people_add_to_a_nodes_capacity_is_offered_to_pods(tmp_path: 
         task.cancel()
 
 
-async def test_a_known_node_keeps_what_others_put_on_it(tmp_path: Path) -> None:
-    bench = Bench(tmp_path)
+async def test_reregistration_keeps_foreign_fields(tmp_path: Path) -> None:
+    bench = NodeHarness(tmp_path)
     bench.api.put(
         "/api/v1/nodes/node-1",
         {"kind": "Node", "metadata": {"name": "node-1", "labels": {"mine": "yes"}}, "spec": {"taints": [{"key": "t"}]}},
     )
-    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.follow_node())]
+    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.watch_node())]
     await bench.settle(1.0)
     node = bench.api.objects["/api/v1/nodes/node-1"]
     assert node["metadata"]["labels"]["mine"] == "yes"
@@ -424,11 +422,11 @@ async def test_a_known_node_keeps_what_others_put_on_it(tmp_path: Path) -> None:
         task.cancel()
 
 
-async def test_events_tell_of_a_reboot_and_of_whoever_cordons_the_node(tmp_path: Path) -> None:
-    bench = Bench(tmp_path)
+async def test_reboot_and_cordon_emit_events(tmp_path: Path) -> None:
+    bench = NodeHarness(tmp_path)
     known = {"kind": "Node", "metadata": {"name": "node-1"}, "spec": {}, "status": {"nodeInfo": {"bootID": "earlier"}}}
     bench.api.put("/api/v1/nodes/node-1", known)
-    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.follow_node())]
+    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.watch_node())]
     await bench.settle(1.0)
     assert bench.events.seen.count(("Warning", "Rebooted", "Node node-1 has been rebooted, boot id: boot")) == 1
     for is_cordoned in (True, None):
@@ -449,13 +447,13 @@ async def test_events_tell_of_a_reboot_and_of_whoever_cordons_the_node(tmp_path:
 def test_a_machine_knows_whether_its_root_is_the_hosts(tmp_path: Path, users: str, is_inside: bool) -> None:
     (tmp_path / "self").mkdir()
     (tmp_path / "self/uid_map").write_text(users)
-    assert read_machine(tmp_path, tmp_path, tmp_path).in_user_namespace is is_inside
+    assert read_machine_info(tmp_path, tmp_path, tmp_path).in_user_namespace is is_inside
 
 
-async def test_a_runtime_that_was_away_is_told_the_range_later(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pod_cidr_is_sent_after_runtime_recovers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """containerd can make its network configuration from it, and has none until then."""
-    monkeypatch.setattr(network, "prepare", AsyncMock())
-    bench = Bench(tmp_path)
+    monkeypatch.setattr(network, "setup_pod_network", AsyncMock())
+    bench = NodeHarness(tmp_path)
     bench.api.put("/api/v1/nodes/node-1", {"metadata": {"name": "node-1"}, "spec": {"podCIDR": "10.244.1.0/24"}})
     bench.runtime.fail["set_pod_cidr"] = "down"
     tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.reconcile_network())]
@@ -470,7 +468,7 @@ async def test_a_runtime_that_was_away_is_told_the_range_later(tmp_path: Path, m
 @pytest.mark.parametrize(
     ("error", "reads"), [(TimeoutError(), 0), (StatusError(429, "", "busy"), 0), (StatusError(409, "", "changed"), 1)]
 )
-async def test_a_busy_server_is_not_asked_for_the_lease_again(error: Exception, reads: int) -> None:
+async def test_busy_server_causes_no_lease_refetch(error: Exception, reads: int) -> None:
     api, clock = FakeApi(), ManualClock(1000.0)
     lease = NodeLease(api, clock, "node-1", 40)
     await lease.renew("uid")

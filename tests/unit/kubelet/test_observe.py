@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from kubelet.containers import config as labels
-from kubelet.cri.runtime_status import observe_pod
-from kubelet.runtime_state import State
+from kubelet.cri.runtime_status import get_runtime_pod
+from kubelet.runtime_state import ContainerState
 from kubelet.sync.admit import PodFailure, rejected_status
 from kubelet.sync.conditions import StatusInputs
 from kubelet.sync.status import generate_status
@@ -62,16 +62,16 @@ async def test_a_failed_container_is_explained_by_its_log(
     )
     status.annotations[labels.MESSAGE_POLICY] = "FallbackToLogsOnError"
     runtime: Any = OneContainer(status)
-    (container,) = (await observe_pod(runtime, "u")).containers
+    (container,) = (await get_runtime_pod(runtime, "u")).containers
     assert container.message == (message if isinstance(message, str) else "".join(f"{one}\n" for one in message))
 
 
-async def test_a_long_termination_message_is_told_from_its_end(tmp_path: Path) -> None:
+async def test_long_termination_message_keeps_tail(tmp_path: Path) -> None:
     (tmp_path / "message").write_text("first" + 4092 * "." + "last")
     status = cri.ContainerStatus(id="c", state=cri.CONTAINER_EXITED, metadata={"name": "a"})
     status.annotations[labels.MESSAGE_HOST_PATH] = str(tmp_path / "message")
     runtime: Any = OneContainer(status)
-    (container,) = (await observe_pod(runtime, "u")).containers
+    (container,) = (await get_runtime_pod(runtime, "u")).containers
     assert container.message == 4092 * "." + "last"
 
 
@@ -83,11 +83,11 @@ async def test_containers_are_known_from_their_sandbox_or_one_by_one() -> None:
         container = cri.ContainerConfig(metadata={"name": name}, labels={labels.POD_UID: "u"})
         container.annotations[labels.MESSAGE_HOST_PATH] = f"/{name}"
         await runtime.start_container(await runtime.create_container(box, container, config))
-    together = await observe_pod(runtime, "u")
+    together = await get_runtime_pod(runtime, "u")
     runtime.tells_containers = False
-    assert await observe_pod(runtime, "u") == together
+    assert await get_runtime_pod(runtime, "u") == together
     found = {c.name: (c.sandbox_id, c.state, c.message_path) for c in together.containers}
-    assert found == {"a": ("sandbox-0", State.RUNNING, "/a"), "b": ("sandbox-1", State.RUNNING, "/b")}
+    assert found == {"a": ("sandbox-0", ContainerState.RUNNING, "/a"), "b": ("sandbox-1", ContainerState.RUNNING, "/b")}
 
 
 async def test_the_last_attempt_is_the_newest_even_if_the_clock_was_set_back() -> None:
@@ -98,18 +98,18 @@ async def test_the_last_attempt_is_the_newest_even_if_the_clock_was_set_back() -
         config = cri.PodSandboxConfig(metadata=meta, labels={labels.POD_UID: "u"})
         container = cri.ContainerConfig(metadata={"name": "a", "attempt": attempt}, labels={labels.POD_UID: "u"})
         await runtime.create_container(await runtime.run_sandbox(config), container, config)
-    seen = await observe_pod(runtime, "u")
+    seen = await get_runtime_pod(runtime, "u")
     assert [one.attempt for one in seen.sandboxes] == [one.attempt for one in seen.containers] == [2, 1, 0]
 
 
-async def test_whose_rights_a_container_has_is_in_the_pods_status() -> None:
+async def test_status_reports_container_user() -> None:
     user = {"linux": {"uid": 1000, "gid": 1000, "supplemental_groups": [1000, 50000]}}
-    told = cri.ContainerStatus(id="c", state=cri.CONTAINER_RUNNING, metadata={"name": "a"}, user=user)
-    runtime: Any = OneContainer(told)
-    result = generate_status(StatusInputs(make_pod("a"), await observe_pod(runtime, "u"), 0.0, "BestEffort"))
+    reported = cri.ContainerStatus(id="c", state=cri.CONTAINER_RUNNING, metadata={"name": "a"}, user=user)
+    runtime: Any = OneContainer(reported)
+    result = generate_status(StatusInputs(make_pod("a"), await get_runtime_pod(runtime, "u"), 0.0, "BestEffort"))
     shown = {"uid": 1000, "gid": 1000, "supplementalGroups": [1000, 50000]}
     assert result["containerStatuses"][0]["user"] == {"linux": shown}
 
 
-def test_a_refused_pods_status_says_for_which_spec_it_is() -> None:
+def test_rejected_pod_has_observed_generation() -> None:
     assert rejected_status(make_pod("a"), PodFailure("OutOfcpu", "too much"), 0.0)["observedGeneration"] == 1

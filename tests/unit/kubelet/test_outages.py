@@ -19,20 +19,18 @@ from kubelet.images.credentials import DOCKER_CONFIG
 from kubelet.pod import from_object
 from kubelet.sync.status_publisher import MAX_DELAY, StatusPublisher
 from kubelet.volumes.csi.driver import source_from_pv
-from kubelet.volumes.csi.mounting import REPUBLISH
+from kubelet.volumes.csi.mounting import REPUBLISH_PERIOD
 from kubelet.volumes.payload import VolumeError
 from tests.csi_driver import NAME
 from tests.manual_clock import ManualClock
-from tests.unit.kubelet.bench import Bench
-from tests.unit.kubelet.csi_bench import DRIVERS, Make, pod, volume
+from tests.unit.kubelet.csi_harness import DRIVERS, Make, pod, volume
 from tests.unit.kubelet.fake_api import FakeApi
+from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.turns import settled
 
 
 @pytest.mark.parametrize("code", [400, 422])
-async def test_a_refused_status_is_sent_again_and_holds_up_no_deletion(
-    code: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_failed_status_is_retried_without_blocking_deletion(code: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Webhooks and admission policies refuse with these codes, and somebody may correct them."""
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
@@ -50,29 +48,29 @@ async def test_a_refused_status_is_sent_again_and_holds_up_no_deletion(
     assert api.status(path) == {"phase": "Running", "podIP": "10.0.0.1"}
 
 
-async def restarts_without_the_apiserver(bench: Bench, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def restarts_without_the_apiserver(bench: KubeletHarness, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
     await bench.until(lambda: bench.phase(path) == "Running")
     first = bench.runtime.find("a")
     monkeypatch.setattr(bench.api, "get", AsyncMock(side_effect=httpx.ConnectError("connection refused")))
-    bench.clock.advance(REPUBLISH)
+    bench.clock.advance(REPUBLISH_PERIOD)
     bench.runtime.exit("a", 1)
     await bench.until(lambda: bench.runtime.find("a") is not first)
 
 
 async def test_a_container_restarts_though_its_volume_cannot_be_renewed(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     about = {"requiresRepublish": True, "volumeLifecycleModes": ["Ephemeral"]}
     bench.api.put(f"{DRIVERS}/{NAME}", {"metadata": {"name": NAME}, "spec": about})
     driver = AsyncMock(**{"can.return_value": False, "capability.return_value": None})
     driver.call.side_effect = lambda method, request: os.makedirs(request.target_path, exist_ok=True)
-    monkeypatch.setattr(bench.agent.drivers, "find", lambda name: driver)
+    monkeypatch.setattr(bench.agent.plugin_manager, "find", lambda name: driver)
     path = bench.pod("a", volumes=[{"name": "keys", "csi": {"driver": NAME}}])
     await restarts_without_the_apiserver(bench, path, monkeypatch)
 
 
 async def test_a_container_restarts_though_the_secret_for_its_image_cannot_be_read(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     login = json.dumps({"auths": {"registry.example.com": {"username": "ada", "password": "right"}}})
     data = {".dockerconfigjson": base64.b64encode(login.encode()).decode()}
@@ -94,20 +92,20 @@ async def test_a_driver_that_is_away_keeps_no_volume_of_another_driver_mounted(
     bench.api.put(f"{DRIVERS}/{other.driver}", bench.api.objects[f"{DRIVERS}/{NAME}"])
     driver = bench.drivers.find(NAME)
     monkeypatch.setattr(bench.drivers, "find", lambda name: driver)
-    stays, _ = await bench.volumes.bring(pod(), other)
-    await bench.volumes.bring(pod(), own)
+    stays, _ = await bench.volumes.mount_volume(pod(), other)
+    await bench.volumes.mount_volume(pod(), own)
     monkeypatch.undo()
     with pytest.raises(VolumeError, match="not found in the list of registered CSI drivers"):
-        await bench.volumes.take_back("uid-1")
+        await bench.volumes.unmount_pod_volumes("uid-1")
     assert list(bench.mounts.points) == [stays]
 
 
 async def test_a_pod_shows_soon_that_the_driver_of_its_devices_has_fallen_silent(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Nothing wakes the pod then, nor when the driver says again what it had said before."""
     device = {"resourceID": "one", "health": "Healthy"}
-    claims = bench.agent.claims
+    claims = bench.agent.dra_manager
     monkeypatch.setattr(claims, "prepare", AsyncMock())
     monkeypatch.setattr(claims, "health", lambda pod: {"a": [{"name": "claim:gpu", "resources": [dict(device)]}]})
     path = bench.pod("a", resourceClaims=[{"name": "gpu", "resourceClaimName": "c"}])
@@ -120,20 +118,20 @@ async def test_a_pod_shows_soon_that_the_driver_of_its_devices_has_fallen_silent
 
 
 async def test_a_pod_with_a_runtime_class_gets_a_new_sandbox_without_the_apiserver(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bench.api.put("/apis/node.k8s.io/v1/runtimeclasses/quick", {"metadata": {"name": "quick"}, "handler": "crun"})
     path = bench.pod("a", runtimeClassName="quick")
     await bench.until(lambda: bench.phase(path) == "Running")
-    first, (worker,) = bench.runtime.find("a"), bench.agent.fleet.workers.values()
+    first, (worker,) = bench.runtime.find("a"), bench.agent.pod_workers.workers.values()
     monkeypatch.setattr(bench.api, "get", AsyncMock(side_effect=httpx.ConnectError("connection refused")))
-    await bench.runtime.stop_sandbox(worker.seen.sandboxes[0].id)
+    await bench.runtime.stop_sandbox(worker.runtime_pod.sandboxes[0].id)
     await bench.until(lambda: bench.runtime.find("a") is not first)
-    assert (worker.seen.sandboxes[0].ready, worker.seen.sandboxes[0].handler) == (True, "crun")
+    assert (worker.runtime_pod.sandboxes[0].ready, worker.runtime_pod.sandboxes[0].handler) == (True, "crun")
 
 
-async def test_a_file_system_that_times_out_is_named_and_not_asked_again_at_once(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+async def test_filesystem_timeout_is_reported_and_backed_off(
+    bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Python raises TimeoutError for it, as for a round that is interrupted."""
     set_up = AsyncMock(side_effect=[OSError(errno.ETIMEDOUT, "Connection timed out"), None])
@@ -146,7 +144,7 @@ async def test_a_file_system_that_times_out_is_named_and_not_asked_again_at_once
     await bench.until(lambda: bench.phase(path) == "Running")
 
 
-async def test_a_pod_is_not_taken_for_gone_because_its_node_has_no_rights_for_a_moment(
+async def test_transient_forbidden_is_not_pod_deletion(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     api, clock = FakeApi(), ManualClock()

@@ -15,11 +15,11 @@ from msgspec.structs import replace
 from apimachinery import Obj
 from component_base.tasks import spawn
 from kubelet.config_object_cache import ConfigObjectCache
-from kubelet.containers.dns import ResolvConf, host_name_and_domain, hosts_file, parse_resolv_conf, pod_resolver
-from kubelet.disk_cleanup import prune_rotated_logs, rename_large
+from kubelet.containers.dns import ResolvConf, host_name_and_domain, hosts_file, parse_resolv_conf, pod_dns_config
+from kubelet.disk_cleanup import prune_rotated_logs, rotate_if_too_large
 from kubelet.pod import from_object
 from kubelet.sync.container_gc import stale_containers, stale_sandboxes
-from kubelet.sync.status_publisher import REPAIR_PAUSE, StatusPublisher, status_patch
+from kubelet.sync.status_publisher import MIN_OVERWRITE_INTERVAL, StatusPublisher, status_patch
 from kubelet.sync.stop import grace_period
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import FakeApi
@@ -30,7 +30,7 @@ from tests.unit.kubelet.turns import settled
 C = ("configmaps", "default", "c")
 
 
-def test_the_grace_period_comes_from_the_nearest_wish() -> None:
+def test_grace_period_precedence() -> None:
     probe = {"tcpSocket": {"port": 1}, "terminationGracePeriodSeconds": 7}
     pod = make_pod("a", extra={"a": {"livenessProbe": probe}}, terminationGracePeriodSeconds=30)
     container = pod.container("a")
@@ -45,7 +45,7 @@ def test_the_grace_period_comes_from_the_nearest_wish() -> None:
 def test_an_option_of_the_resolver_without_a_value_has_no_colon() -> None:
     options = [{"name": "debug", "value": ""}, {"name": "edns0"}, {"name": "ndots", "value": "2"}]
     pod = make_pod("a", dnsConfig={"options": options})
-    assert pod_resolver(pod, ("192.0.2.1",), "", ResolvConf()).options == ("ndots:2", "debug", "edns0")
+    assert pod_dns_config(pod, ("192.0.2.1",), "", ResolvConf()).options == ("ndots:2", "debug", "edns0")
 
 
 def test_a_hosts_resolver_without_a_domain_leads_to_no_root_domain() -> None:
@@ -67,7 +67,7 @@ def test_a_pod_with_the_hosts_resolvers_can_reach_them(
     hosts: tuple[str, ...], more: dict[str, Any], expected: tuple[str, ...]
 ) -> None:
     pod = make_pod("a", dnsPolicy="Default", **more)
-    found = pod_resolver(pod, ("192.0.2.1",), "cluster.local", ResolvConf(hosts, ("example.com",)))
+    found = pod_dns_config(pod, ("192.0.2.1",), "cluster.local", ResolvConf(hosts, ("example.com",)))
     assert found == ResolvConf(expected, ("example.com",))
 
 
@@ -77,11 +77,11 @@ def test_a_pod_with_a_dot_in_its_name_finds_itself() -> None:
     assert "\n192.0.2.1\tweb.1.shop.default.svc.x\tweb.1\n" in hosts_file(["192.0.2.1"], *name, None)
 
 
-def test_a_patch_names_what_is_new_and_what_is_ours() -> None:
+def test_status_patch_has_changed_and_owned_fields() -> None:
     before = {"phase": "Pending", "podIPs": [{"ip": "a"}], "podIP": "a", "reason": "old"}
     conditions = [{"type": "Ready", "status": "True"}, {"type": "example.com/gate", "status": "True"}]
-    wanted = {"phase": "Running", "podIPs": [{"ip": "b"}], "podIP": "b", "conditions": conditions}
-    assert status_patch("u", wanted, before) == {
+    expected = {"phase": "Running", "podIPs": [{"ip": "b"}], "podIP": "b", "conditions": conditions}
+    assert status_patch("u", expected, before) == {
         "metadata": {"uid": "u"},
         "status": {
             "phase": "Running",
@@ -109,36 +109,36 @@ async def test_the_newest_status_is_sent_and_a_pod_that_is_gone_is_left_alone() 
     assert publisher.gone
 
 
-def test_what_a_condition_says_no_more_is_taken_back() -> None:
+def test_cleared_condition_fields_are_removed() -> None:
     unready = {"type": "Ready", "status": "False", "reason": "ContainersNotReady", "message": "web"}
     ready = {"type": "Ready", "status": "True"}
     patch = status_patch("u", {"conditions": [ready]}, {"conditions": [unready]})
     assert patch["status"]["conditions"] == [{**ready, "reason": None, "message": None}]
 
 
-async def test_what_somebody_else_writes_into_our_conditions_is_written_over() -> None:
+async def test_external_condition_edits_are_overwritten() -> None:
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
     pod = from_object(api.objects[path])
     publisher = StatusPublisher(api, clock, pod)
     ready = {"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z"}
     publisher.publish({"phase": "Running", "conditions": [ready]})
-    publisher.observed(pod)  # the watch lags behind our own writes
+    publisher.on_pod_update(pod)  # the watch lags behind our own writes
     await publisher.flush()
     patches = api.calls.count(("PATCH", f"{path}/status"))
-    publisher.observed(from_object(api.objects[path]))
+    publisher.on_pod_update(from_object(api.objects[path]))
     await publisher.flush()
     assert api.calls.count(("PATCH", f"{path}/status")) == patches, "our own write is no news"
 
     lost = {"type": "Ready", "status": "False", "reason": "NodeNotReady"}
     await api.patch(f"{path}/status", {"status": {"conditions": [lost]}})
-    publisher.observed(from_object(api.objects[path]))
+    publisher.on_pod_update(from_object(api.objects[path]))
     await publisher.flush()
     assert api.condition(path, "Ready") == "True"
     assert "reason" not in api.status(path)["conditions"][0]
 
 
-async def test_a_kubelet_that_started_again_also_writes_over_what_others_say() -> None:
+async def test_external_edits_are_overwritten_after_restart() -> None:
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
     status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
@@ -147,12 +147,12 @@ async def test_a_kubelet_that_started_again_also_writes_over_what_others_say() -
     publisher.publish(status)  # as the one before it has written it
     await publisher.flush()
     await api.patch(f"{path}/status", {"status": {"conditions": [{"type": "Ready", "status": "False"}]}})
-    publisher.observed(from_object(api.objects[path]))
+    publisher.on_pod_update(from_object(api.objects[path]))
     await publisher.flush()
     assert api.condition(path, "Ready") == "True"
 
 
-async def test_who_insists_on_another_status_does_not_keep_the_kubelet_writing() -> None:
+async def test_status_conflict_causes_no_write_loop() -> None:
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
     publisher = StatusPublisher(api, clock, from_object(api.objects[path]))
@@ -163,17 +163,17 @@ async def test_who_insists_on_another_status_does_not_keep_the_kubelet_writing()
         async for _ in api.watch("/api/v1/pods", {}):
             if api.status(path)["phase"] == "Running":
                 await api.patch(path, {"status": {"phase": "Failed"}})
-            publisher.observed(from_object(api.objects[path]))
+            publisher.on_pod_update(from_object(api.objects[path]))
 
     task = spawn(insist(), "other program")
     for expected in (2, 3, 4):  # the first is what has been published
         await settled()
         assert api.calls.count(("PATCH", f"{path}/status")) == expected
-        clock.advance(REPAIR_PAUSE)
+        clock.advance(MIN_OVERWRITE_INTERVAL)
     task.cancel()
 
 
-async def test_what_others_wrote_just_before_our_patch_is_written_over() -> None:
+async def test_racing_status_write_is_overwritten() -> None:
     """As on a node that was cut off: its patch arrives before its watch is back."""
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})
@@ -184,29 +184,29 @@ async def test_what_others_wrote_just_before_our_patch_is_written_over() -> None
     await api.patch(f"{path}/status", {"status": {"conditions": [{"type": "Ready", "status": "False"}]}})
     publisher.publish({**status, "containerStatuses": [{"name": "a", "restartCount": 1}]})
     await publisher.flush()
-    publisher.observed(from_object(api.objects[path]))
+    publisher.on_pod_update(from_object(api.objects[path]))
     await publisher.flush()
     assert api.condition(path, "Ready") == "True"
 
 
-async def test_a_status_whose_answer_was_lost_is_taken_back(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_status_with_lost_response_is_reverted(monkeypatch: pytest.MonkeyPatch) -> None:
     api, clock = FakeApi(), ManualClock()
     path, patch = api.pod("web", {"containers": []}), api.patch
     publisher = StatusPublisher(api, clock, from_object(api.objects[path]))
-    ready, unready = ({"conditions": [{"type": "Ready", "status": said}]} for said in ("True", "False"))
+    ready, unready = ({"conditions": [{"type": "Ready", "status": output}]} for output in ("True", "False"))
     publisher.publish(ready)
     await publisher.flush()
 
     async def without_answer(path: str, body: Obj) -> Obj:
         monkeypatch.undo()
-        publisher.observed(from_object(await patch(path, body)))
+        publisher.on_pod_update(from_object(await patch(path, body)))
         publisher.publish(ready)
         raise ConnectionResetError
 
     monkeypatch.setattr(api, "patch", without_answer)
     publisher.publish(unready)
     await settled()
-    clock.advance(REPAIR_PAUSE)
+    clock.advance(MIN_OVERWRITE_INTERVAL)
     await publisher.flush()
     assert api.condition(path, "Ready") == "True"
 
@@ -220,14 +220,14 @@ async def test_an_old_status_from_a_backup_is_written_over() -> None:
     saved = copy.deepcopy(api.objects[path])
     publisher.publish({"phase": "Running", "podIP": "10.0.0.2"})
     await publisher.flush()
-    publisher.observed(from_object(api.objects[path]))
+    publisher.on_pod_update(from_object(api.objects[path]))
     api.objects[path] = saved
-    publisher.observed(from_object(saved))
+    publisher.on_pod_update(from_object(saved))
     await publisher.flush()
     assert api.status(path)["podIP"] == "10.0.0.2"
 
 
-def test_one_ended_attempt_is_kept_beside_the_newest() -> None:
+def test_previous_container_attempt_is_kept() -> None:
     pod = make_pod("a", "b")
     present = seen(
         pod,
@@ -241,7 +241,7 @@ def test_one_ended_attempt_is_kept_beside_the_newest() -> None:
     assert sorted(stale_containers(present)) == ["a-0", "b-0"]
 
 
-def test_old_sandboxes_go_when_they_are_empty() -> None:
+def test_empty_old_sandboxes_are_removed() -> None:
     pod = make_pod("a")
     boxes = (sandbox(attempt=2), sandbox(ready=False, attempt=1), sandbox(ready=False, attempt=0))
     present = seen(pod, exited(pod, "a", sandbox_id="sb0"), sandboxes=boxes)
@@ -252,10 +252,10 @@ def test_a_large_log_is_moved_away_and_older_ones_are_compressed(tmp_path: Path)
     path = tmp_path / "0.log"
     (tmp_path / "0.log.99991231-235959").write_bytes(b"of upstream's kubelet, which ran here before")
     path.write_bytes(b"x" * 100)
-    assert not rename_large(path, 101, 1)
+    assert not rotate_if_too_large(path, 101, 1)
     for stamp in range(1, 6):
         path.write_bytes(b"%d" % stamp * 100)
-        assert rename_large(path, 100, stamp)
+        assert rotate_if_too_large(path, 100, stamp)
         path.write_bytes(b"")
         prune_rotated_logs(path, 3)
     left = sorted(p.name for p in tmp_path.iterdir())
@@ -306,12 +306,12 @@ class Silent(FakeApi):
 
 
 @pytest.mark.parametrize("later", range(4))
-async def test_a_kubelet_that_stops_ends_a_worker_whose_objects_come_just_then(later: int) -> None:
+async def test_shutdown_stops_worker_despite_concurrent_update(later: int) -> None:
     """`asyncio.wait_for` could forget the cancellation, and then the kubelet waited for this worker without end."""
     store = ConfigObjectCache(Silent(), ManualClock(), lambda _: None)
     worker = asyncio.create_task(store.acquire("pod-1", {C}))
     await settled()
-    (watched,) = store._watched.values()
+    (watched,) = store._entries.values()
     watched.informer.synced.set()
     for _ in range(later):
         await asyncio.sleep(0)
@@ -321,7 +321,7 @@ async def test_a_kubelet_that_stops_ends_a_worker_whose_objects_come_just_then(l
     store.close()
 
 
-def test_the_condition_of_a_resize_is_removed_at_its_end() -> None:
+def test_resize_condition_is_removed_on_completion() -> None:
     ready = {"type": "Ready", "status": "True"}
     resizing = {"type": "PodResizeInProgress", "status": "True"}
     patch = status_patch("u", {"conditions": [ready]}, {"conditions": [ready, resizing]})

@@ -267,7 +267,9 @@ CASES = {
 @pytest.mark.parametrize("name", CASES)
 def test_plan(name: str) -> None:
     case = CASES[name]
-    actions = compute_pod_actions(case.pod, case.seen(case.pod), now=1000.0, backoff=Backoff(), probed=case.probed)
+    actions = compute_pod_actions(
+        case.pod, case.seen(case.pod), now=1000.0, backoff=Backoff(), probe_results=case.probed
+    )
     assert [(s.name, s.attempt) for s in actions.starts] == list(case.starts)
     assert [k.message for k in actions.kills] == list(case.kills)
     assert (actions.kill_pod, actions.create_sandbox) == (case.kill_pod, case.create)
@@ -275,7 +277,7 @@ def test_plan(name: str) -> None:
         assert actions.sandbox_attempt == case.attempt
 
 
-def test_an_end_that_is_yet_to_come_holds_nobody_up() -> None:
+def test_future_finish_time_does_not_block() -> None:
     """The clock was set back in the meantime."""
     pod, backoff = make_pod(), Backoff()
     assert _restart(backoff, pod, at=9999.0, now=1000.0).starts == (ContainerToStart("a", 1, "container"),)

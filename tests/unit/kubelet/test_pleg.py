@@ -64,7 +64,7 @@ async def test_a_quiet_stream_of_events_is_healthy() -> None:
     task.cancel()
 
 
-async def test_what_happens_just_before_the_stream_begins_is_seen() -> None:
+async def test_changes_before_event_stream_are_seen() -> None:
     clock = ManualClock()
     runtime = Streaming(clock)
     runtime.queue = asyncio.Queue()
@@ -78,7 +78,7 @@ async def test_what_happens_just_before_the_stream_begins_is_seen() -> None:
     task.cancel()
 
 
-async def test_the_end_of_a_long_stream_is_no_silence() -> None:
+async def test_long_stream_closing_is_not_unhealthy() -> None:
     clock = ManualClock()
     runtime = Streaming(clock)
     runtime.queue = asyncio.Queue()
@@ -90,11 +90,11 @@ async def test_the_end_of_a_long_stream_is_no_silence() -> None:
     await settled()
     clock.advance(0.5)  # before the next list is due
     assert pleg.healthy
-    assert pleg.silent_for == 0.5
+    assert pleg.seconds_since_active == 0.5
     task.cancel()
 
 
-async def test_without_events_the_lists_tell_the_health() -> None:
+async def test_health_falls_back_to_relist() -> None:
     clock = ManualClock()
     pleg = Pleg(FakeRuntime(clock), clock, lambda uid: None)
     await pleg.relist()

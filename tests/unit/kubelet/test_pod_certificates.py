@@ -13,14 +13,19 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from kubelet.pod import Pod
 from kubelet.volumes.payload import VolumeError, VolumePendingError
-from kubelet.volumes.projected_credentials import BUNDLES, MAX_JITTER, REQUESTS, ProjectedCredentials
+from kubelet.volumes.projected_credentials import (
+    CERTIFICATE_REQUESTS_PATH,
+    MAX_JITTER,
+    TRUST_BUNDLES_PATH,
+    ProjectedCredentials,
+)
 from tests.manual_clock import ManualClock
 from tests.pod_signer import NAME, Signer
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 from tests.unit.kubelet.pods import UID, make_pod
 
 NOW = 1_800_000_000.0
-MINE = REQUESTS.replace("podcert", "namespaces/default/podcert")
+MINE = CERTIFICATE_REQUESTS_PATH.replace("podcert", "namespaces/default/podcert")
 
 
 class Node:
@@ -40,7 +45,7 @@ class Node:
 
     async def files(self, pod: Pod) -> dict[str, bytes]:
         assert pod.spec.volumes is not None
-        found = await self.grants.of(pod, pod.spec.volumes[0])
+        found = await self.grants.files_for_volume(pod, pod.spec.volumes[0])
         return {path: content for files in found.values() for path, content in files.items()}
 
     def requests(self) -> list[str]:
@@ -83,12 +88,12 @@ async def test_a_pod_gets_its_certificate_when_it_is_signed(node: Node) -> None:
     await node.sign(request)
     found = await node.files(pod)
     assert found["all"] == found["key"] + found["chain"]
-    leaf, authority = x509.load_pem_x509_certificates(found["chain"])
-    leaf.verify_directly_issued_by(authority)
+    leaf, ca = x509.load_pem_x509_certificates(found["chain"])
+    leaf.verify_directly_issued_by(ca)
     assert serialization.load_pem_private_key(found["key"], None).public_key() == leaf.public_key()
 
 
-async def test_it_is_renewed_in_time_and_used_until_then(node: Node) -> None:
+async def test_certificate_is_renewed_in_time(node: Node) -> None:
     pod = certified()
     with pytest.raises(VolumePendingError):
         await node.files(pod)
@@ -104,7 +109,7 @@ async def test_it_is_renewed_in_time_and_used_until_then(node: Node) -> None:
     assert not node.events.seen
 
 
-async def test_events_tell_of_certificates_that_grow_old(node: Node) -> None:
+async def test_aging_certificate_emits_events(node: Node) -> None:
     pod = certified()
     with pytest.raises(VolumePendingError):
         await node.files(pod)
@@ -116,15 +121,15 @@ async def test_events_tell_of_certificates_that_grow_old(node: Node) -> None:
     assert node.events.reasons == ["CertificateOverdueForRefresh", "CertificateExpired"]
 
 
-async def test_a_refusal_is_final_and_a_lost_request_is_made_again(node: Node) -> None:
+async def test_denial_is_final_and_lost_request_recreated(node: Node) -> None:
     pod = certified()
     with pytest.raises(VolumePendingError):
         await node.files(pod)
     await node.change(node.requests()[0], None)
     with pytest.raises(VolumePendingError):
         await node.files(pod)
-    answer = {"type": "Denied", "status": "True", "reason": "UnsupportedKeyType", "message": "take RSA3072"}
-    await node.change(node.requests()[0], {"status": {"conditions": [answer]}})
+    response = {"type": "Denied", "status": "True", "reason": "UnsupportedKeyType", "message": "take RSA3072"}
+    await node.change(node.requests()[0], {"status": {"conditions": [response]}})
     for _ in range(2):
         with pytest.raises(VolumeError, match='was denied: reason="UnsupportedKeyType", message="take RSA3072"'):
             await node.files(pod)
@@ -149,11 +154,13 @@ async def test_keys(node: Node, kind: str, made: type, size: int) -> None:
     assert getattr(key, "key_size", 0) == size
 
 
-async def test_authorities_by_name_and_by_signer(node: Node) -> None:
+async def test_trust_bundles_by_name_and_signer(node: Node) -> None:
     one, two = node.signer.authority, Signer(NOW).authority
     spec = {"signerName": NAME, "trustBundle": f"the first\n{one}"}
-    node.api.put(f"{BUNDLES}/a", {"metadata": {"name": "a", "labels": {"live": "yes"}}, "spec": spec})
-    node.api.put(f"{BUNDLES}/b", {"metadata": {"name": "b"}, "spec": {"signerName": NAME, "trustBundle": one + two}})
+    node.api.put(f"{TRUST_BUNDLES_PATH}/a", {"metadata": {"name": "a", "labels": {"live": "yes"}}, "spec": spec})
+    node.api.put(
+        f"{TRUST_BUNDLES_PATH}/b", {"metadata": {"name": "b"}, "spec": {"signerName": NAME, "trustBundle": one + two}}
+    )
 
     async def read(**source: Any) -> bytes:
         return (await node.files(with_source("clusterTrustBundle", path="ca", **source)))["ca"]
@@ -165,5 +172,5 @@ async def test_authorities_by_name_and_by_signer(node: Node) -> None:
     for source in ({"name": "none"}, {"signerName": NAME}):  # without a selector, no bundle is meant
         with pytest.raises(VolumeError, match=r"not found|matched zero"):
             await read(**source)
-    await node.change(f"{BUNDLES}/a", {"spec": {"signerName": NAME, "trustBundle": two}})
+    await node.change(f"{TRUST_BUNDLES_PATH}/a", {"spec": {"signerName": NAME, "trustBundle": two}})
     assert (await read(name="a")).decode() == two

@@ -29,7 +29,7 @@ def test_a_container_with_the_limit_0_has_none_and_neither_has_its_pod() -> None
     assert (found.quota, found.memory) == (None, None)
 
 
-def test_an_init_step_runs_beside_the_sidecars_before_it() -> None:
+def test_init_container_counts_with_earlier_sidecars() -> None:
     pod = make_pod("a", init=("s", "i"), sidecars=("s",), extra={"a": HALF, "s": HALF, "i": HALF})
     step = {"resources": {"limits": {"cpu": "2", "memory": "1Gi"}}}
     dear = make_pod("a", init=("s", "i"), sidecars=("s",), extra={"a": HALF, "s": HALF, "i": step})
@@ -43,13 +43,13 @@ def test_limits_of_the_pod_stand_for_those_of_its_containers() -> None:
     assert (found.shares, found.quota, found.memory) == (2048, None, 1 << 30)
 
 
-def test_what_a_static_pod_has_as_a_whole_decides_its_class() -> None:
+def test_pod_level_resources_set_static_pod_qos() -> None:
     same = {"cpu": "1", "memory": "1Gi"}
     assert qos_class(make_pod("a", resources={"limits": same, "requests": same})) == "Guaranteed"
     assert qos_class(make_pod("a")) == "BestEffort"
 
 
-def test_who_asks_for_nothing_gets_the_least() -> None:
+def test_no_requests_gives_minimum_shares() -> None:
     assert pod_cgroup(make_pod("a")).shares == MIN_SHARES
 
 
@@ -69,7 +69,7 @@ def test_pods_without_requests_take_nothing_from_those_that_have_some(tmp_path: 
     assert weights() == ([3072, 2] if version == 1 else [118, 1])
 
     tree = CgroupManager(tmp_path)  # of a kubelet that has started again
-    tree.recall("kubepods")
+    tree.restore_burstable_shares("kubepods")
     tree.ensure("/kubepods/burstable/pod2", PodCgroup(1024))
     assert weights() == ([3072, 2] if version == 1 else [118, 1])
     tree.ensure("/kubepods/burstable/pod3", PodCgroup(2048))
@@ -79,13 +79,13 @@ def test_pods_without_requests_take_nothing_from_those_that_have_some(tmp_path: 
     assert weights() == [2 if version == 1 else 1] * 2
 
 
-def test_all_pods_together_get_what_they_may_request() -> None:
+def test_pods_cgroup_is_limited_to_allocatable() -> None:
     assert node_cgroup(4, 8 << 30, {}) == PodCgroup(4096, memory=8 << 30)
     assert node_cgroup(4, 8 << 30, {"cpu": "500m", "memory": "1Gi"}) == PodCgroup(3584, memory=7 << 30)
 
 
 @pytest.mark.parametrize("is_ours", [True, False])
-def test_processes_that_the_runtime_has_lost_end_with_their_pod(tmp_path: Path, is_ours: bool) -> None:
+def test_orphaned_processes_are_killed_with_pod(tmp_path: Path, is_ours: bool) -> None:
     """A containerd that is killed in a start forgets them. Cgroups of unknown pods may be another cluster's."""
     (tmp_path / "cgroup.controllers").touch()
     (container := tmp_path / "kubepods/pod1/container").mkdir(parents=True)

@@ -8,7 +8,7 @@ import pytest
 from component_base.rpc import Code
 from kubelet.cri.client import CriError
 from kubelet.pod import ExecAction, Probe
-from kubelet.prober.probes import ProbeOutcome, ProbeTarget, check, check_exec
+from kubelet.prober.probes import ProbeOutcome, ProbeTarget, check_exec, run_probe
 from kubelet.prober.workers import ProbeKind, ProbeManager, ProbeState
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
@@ -22,10 +22,10 @@ TCP: dict[str, Any] = {"tcpSocket": {"port": 80}, "periodSeconds": 1, "failureTh
 def test_verdicts_turn_at_their_thresholds() -> None:
     state = ProbeState(ProbeKind.READINESS, Probe(successThreshold=2, failureThreshold=3))
     assert [state.observe(ok) for ok in (True, True, False, False, False)] == [False, True, False, False, True]
-    assert state.verdict is False
+    assert state.result is False
 
 
-class Bench:
+class ProberHarness:
     def __init__(self) -> None:
         self.clock = ManualClock(100.0)
         self.answers: dict[str, bool | None] = {}
@@ -51,22 +51,22 @@ class Bench:
 
 
 async def test_liveness_waits_for_startup_and_then_fails() -> None:
-    bench = Bench()
+    bench = ProberHarness()
     pod = make_pod(
         "a", extra={"a": {"startupProbe": TCP | {"failureThreshold": 9}, "livenessProbe": TCP, "readinessProbe": TCP}}
     )
     bench.answers["a"] = False
     bench.prober.sync(pod, seen(pod, running(pod, "a")))
     await bench.pass_seconds(1)
-    assert not bench.prober.probed(pod.uid).started
+    assert not bench.prober.results(pod.uid).started
     bench.answers["a"] = True
     await bench.pass_seconds(2)
-    probed = bench.prober.probed(pod.uid)
+    probed = bench.prober.results(pod.uid)
     assert "a-0" in probed.started
     assert "a-0" in probed.ready
     bench.answers["a"] = False
     await bench.pass_seconds(3)
-    probed = bench.prober.probed(pod.uid)
+    probed = bench.prober.results(pod.uid)
     assert "a-0" in probed.liveness_failed
     assert "a-0" not in probed.ready
     assert ("Warning", "Unhealthy", "Liveness probe failed: told") in bench.events.seen
@@ -76,22 +76,22 @@ async def test_liveness_waits_for_startup_and_then_fails() -> None:
 @pytest.mark.parametrize(("on_host", "address"), [(False, "10.0.0.5"), (True, "192.0.2.1")])
 async def test_pods_in_the_hosts_network_are_probed_at_the_nodes_address(on_host: bool, address: str) -> None:
     """From the first time on, when no status tells it yet, and static ones, whose status is their mirror's."""
-    bench, pod = Bench(), make_pod("a", extra={"a": {"readinessProbe": TCP}}, hostNetwork=on_host)
+    bench, pod = ProberHarness(), make_pod("a", extra={"a": {"readinessProbe": TCP}}, hostNetwork=on_host)
     bench.prober.sync(pod, seen(pod, running(pod, "a")), ("192.0.2.1",))
     await bench.pass_seconds(1)
     assert set(bench.asked) == {address}
     bench.prober.stop_pod(pod.uid)
 
 
-async def test_a_probe_that_cannot_be_made_says_nothing_about_the_container() -> None:
+async def test_probe_execution_error_is_ignored() -> None:
     """As in a container that is just ending: its exit code decides whether it starts again, not the probe."""
-    bench = Bench()
+    bench = ProberHarness()
     pod = make_pod("a", extra={"a": {"livenessProbe": TCP | {"failureThreshold": 1}, "readinessProbe": TCP}})
     bench.prober.sync(pod, seen(pod, running(pod, "a")))
     await bench.pass_seconds(2)
     bench.answers["a"] = None
     await bench.pass_seconds(5)
-    probed = bench.prober.probed(pod.uid)
+    probed = bench.prober.results(pod.uid)
     assert not probed.liveness_failed
     assert "a-0" in probed.ready
     text = "Liveness probe errored and resulted in unknown state: told"
@@ -99,25 +99,25 @@ async def test_a_probe_that_cannot_be_made_says_nothing_about_the_container() ->
     bench.prober.stop_pod(pod.uid)
 
 
-async def test_a_new_kubelet_believes_what_the_api_says_of_the_same_container() -> None:
-    bench = Bench()
+async def test_restart_restores_probe_results_from_status() -> None:
+    bench = ProberHarness()
     bench.answers["a"] = False
     status = {"name": "a", "containerID": "containerd://a-0", "ready": True, "started": True}
     pod = make_pod(
         "a", extra={"a": {"startupProbe": TCP, "readinessProbe": TCP}}, status={"containerStatuses": [status]}
     )
     bench.prober.sync(pod, seen(pod, running(pod, "a")))
-    probed = bench.prober.probed(pod.uid)
+    probed = bench.prober.results(pod.uid)
     assert "a-0" in probed.started
     assert "a-0" in probed.ready
     await bench.pass_seconds(3)
-    assert "a-0" not in bench.prober.probed(pod.uid).ready
+    assert "a-0" not in bench.prober.results(pod.uid).ready
     bench.prober.stop_pod(pod.uid)
 
 
 async def test_probes_that_run_into_their_timeout_come_as_often_as_others() -> None:
     """Otherwise a server that hangs would be restarted after twice the time."""
-    bench, pod = Bench(), make_pod("a", extra={"a": {"livenessProbe": TCP | {"periodSeconds": 5}}})
+    bench, pod = ProberHarness(), make_pod("a", extra={"a": {"livenessProbe": TCP | {"periodSeconds": 5}}})
     bench.lasts = 5.0
     bench.prober.sync(pod, seen(pod, running(pod, "a")))
     await bench.pass_seconds(21)
@@ -125,14 +125,14 @@ async def test_probes_that_run_into_their_timeout_come_as_often_as_others() -> N
     bench.prober.stop_pod(pod.uid)
 
 
-async def test_probes_end_with_their_container() -> None:
-    bench = Bench()
+async def test_probes_stop_with_container() -> None:
+    bench = ProberHarness()
     pod = make_pod("a", extra={"a": {"readinessProbe": TCP}})
     bench.prober.sync(pod, seen(pod, running(pod, "a")))
     await bench.pass_seconds(1)
     bench.prober.sync(pod, seen(pod, running(pod, "a", attempt=1)))
     await bench.pass_seconds(1)
-    assert bench.prober.probed(pod.uid).ready == {"a-1"}
+    assert bench.prober.results(pod.uid).ready == {"a-1"}
     bench.prober.stop_pod(pod.uid)
 
 
@@ -140,7 +140,7 @@ async def test_a_probes_command_has_the_containers_variables() -> None:
     env = [{"name": "PORT", "value": "80"}]
     pod, runtime = make_pod("a", extra={"a": {"env": env}}), FakeRuntime(ManualClock())
     probe = Probe(exec=ExecAction(["nc", "$(PORT)", "$$(PORT)", "$(OTHER)"]))
-    await check(probe, ProbeTarget("a", pod.spec.containers[0], ""), runtime)
+    await run_probe(probe, ProbeTarget("a", pod.spec.containers[0], ""), runtime)
     assert runtime.calls == ["exec nc 80 $(PORT) $(OTHER)"]
 
 
@@ -154,7 +154,7 @@ class Slow:
         return await self.end
 
 
-async def test_a_probe_that_is_stopped_as_its_command_ends_is_stopped() -> None:
+async def test_probe_stop_racing_command_exit() -> None:
     """Otherwise it would go on, and the kubelet could not end."""
     runtime = Slow()
     probe = asyncio.create_task(check_exec(runtime, "a", ["true"], 1.0))  # type: ignore[arg-type]
@@ -166,7 +166,7 @@ async def test_a_probe_that_is_stopped_as_its_command_ends_is_stopped() -> None:
     assert probe.cancelled()
 
 
-async def test_a_command_that_takes_too_long_is_told_in_upstreams_words() -> None:
+async def test_exec_timeout_message_matches_upstream() -> None:
     runtime = Slow()
     runtime.end.set_exception(CriError(Code.DEADLINE_EXCEEDED, "too late"))
     outcome = await check_exec(runtime, "a", ["sh", "-c", 'echo "a"'], 1.0)  # type: ignore[arg-type]
@@ -174,12 +174,12 @@ async def test_a_command_that_takes_too_long_is_told_in_upstreams_words() -> Non
 
 
 async def test_after_the_clock_was_set_back_the_first_probe_comes_no_later() -> None:
-    bench = Bench()
+    bench = ProberHarness()
     pod = make_pod("a", extra={"a": {"readinessProbe": TCP | {"initialDelaySeconds": 3}}})
     bench.clock.set(-3600.0)
     bench.prober.sync(pod, seen(pod, running(pod, "a")))
     await bench.pass_seconds(2)
-    assert not bench.prober.probed(pod.uid).ready
+    assert not bench.prober.results(pod.uid).ready
     await bench.pass_seconds(2)
-    assert "a-0" in bench.prober.probed(pod.uid).ready
+    assert "a-0" in bench.prober.results(pod.uid).ready
     bench.prober.stop_pod(pod.uid)

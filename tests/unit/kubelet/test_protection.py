@@ -22,7 +22,7 @@ from kubelet.containers.sysctls import allowed_sysctls
 from kubelet.containers.user_namespaces import allocate_user_namespace
 from kubelet.sync.admit import NodeAdmissionInfo, admit
 from skiff_pb.cri import runtime_pb2 as cri
-from tests.unit.kubelet.bench import Bench
+from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.pods import make_pod
 
 LOCAL = {"type": "Localhost", "localhostProfile": "own"}
@@ -70,26 +70,26 @@ def sysctl(name: str) -> dict[str, Any]:
         (security(supplementalGroupsPolicy="Strict"), {}, "", ""),
     ],
 )
-def test_what_the_node_cannot_give(spec: dict[str, Any], node: dict[str, Any], reason: str, message: str) -> None:
-    refusal = admit(make_pod("a", **spec), [], NodeAdmissionInfo("n", **node))
-    assert (refusal.reason if refusal else "") == reason
-    assert refusal is None or refusal.message == message or not message
+def test_unsupported_security_features(spec: dict[str, Any], node: dict[str, Any], reason: str, message: str) -> None:
+    rejection = admit(make_pod("a", **spec), [], NodeAdmissionInfo("n", **node))
+    assert (rejection.reason if rejection else "") == reason
+    assert rejection is None or rejection.message == message or not message
 
 
 def test_one_container_is_enough_to_need_apparmor() -> None:
     pod = make_pod("a", "b", extra={"b": security(appArmorProfile=LOCAL)})
-    refusal = admit(pod, [], NodeAdmissionInfo("n"))
-    assert refusal is not None
-    assert refusal.reason == "AppArmor"
+    rejection = admit(pod, [], NodeAdmissionInfo("n"))
+    assert rejection is not None
+    assert rejection.reason == "AppArmor"
 
 
 def test_static_pods_name_an_apparmor_profile_in_an_annotation() -> None:
     pod = make_pod("a", "b")
     notes = {"container.apparmor.security.beta.kubernetes.io/b": "localhost/strict"}
     pod = replace(pod, metadata=replace(pod.metadata, annotations=notes))
-    refusal = admit(pod, [], NodeAdmissionInfo("n"))
-    assert refusal is not None
-    assert refusal.reason == "AppArmor"
+    rejection = admit(pod, [], NodeAdmissionInfo("n"))
+    assert rejection is not None
+    assert rejection.reason == "AppArmor"
     given = [container_security(pod, one, cri.Image(), NodeProperties("n")).apparmor for one in pod.spec.containers]
     assert [one.localhost_ref for one in given] == ["", "strict"]
 
@@ -102,9 +102,9 @@ def test_parameters_of_the_whole_host_cannot_be_allowed(pattern: str) -> None:
 
 def test_huge_pages_need_a_node_that_has_them() -> None:
     pod = make_pod("a", extra={"a": {"resources": {"requests": {"hugepages-2Mi": "4Mi", "example.com/fpga": "1"}}}})
-    refusal = admit(pod, [], NodeAdmissionInfo("n", allocatable={"cpu": "1", "pods": "3"}))
-    assert refusal is not None
-    assert refusal.reason == "OutOfhugepages-2Mi"
+    rejection = admit(pod, [], NodeAdmissionInfo("n", allocatable={"cpu": "1", "pods": "3"}))
+    assert rejection is not None
+    assert rejection.reason == "OutOfhugepages-2Mi"
 
 
 def config(
@@ -118,11 +118,11 @@ def config(
     )
 
 
-def test_who_asks_for_no_huge_pages_gets_none() -> None:
-    asked = {"limits": {"hugepages-2Mi": "4Mi"}}
-    for more in ({"spec": {"resources": asked}}, {"spec": {}, "resources": asked}):
-        made = config(**more, page_sizes=("1Gi", "2Mi")).linux.resources.hugepage_limits
-        assert [(limit.page_size, limit.limit) for limit in made] == [("1GB", 0), ("2MB", 4 << 20)]
+def test_huge_pages_default_to_zero() -> None:
+    requested = {"limits": {"hugepages-2Mi": "4Mi"}}
+    for more in ({"spec": {"resources": requested}}, {"spec": {}, "resources": requested}):
+        created = config(**more, page_sizes=("1Gi", "2Mi")).linux.resources.hugepage_limits
+        assert [(limit.page_size, limit.limit) for limit in created] == [("1GB", 0), ("2MB", 4 << 20)]
 
 
 @pytest.mark.parametrize(
@@ -136,9 +136,7 @@ def test_who_asks_for_no_huge_pages_gets_none() -> None:
         ("s", {"b": "2Gi"}, "system-node-critical", -997),
     ],
 )
-def test_out_of_memory_sidecars_end_no_earlier_than_others(
-    name: str, requests: dict[str, str], priority_class: str, score: int
-) -> None:
+def test_sidecar_oom_score_is_not_higher(name: str, requests: dict[str, str], priority_class: str, score: int) -> None:
     extra = {one: {"resources": {"requests": {"memory": amount}}} for one, amount in requests.items()}
     spec: dict[str, Any] = {"priorityClassName": priority_class, "priority": 2_000_000_000 if priority_class else 0}
     pod = make_pod("a", "b", init=("s",), sidecars=("s",), extra=extra, **spec)
@@ -148,7 +146,7 @@ def test_out_of_memory_sidecars_end_no_earlier_than_others(
 
 
 @pytest.mark.parametrize(("name", "score"), [("a", 625), ("b", 750), ("s", 750)])
-def test_out_of_memory_what_a_pod_asks_for_as_a_whole_protects_its_containers(name: str, score: int) -> None:
+def test_pod_level_requests_lower_oom_score(name: str, score: int) -> None:
     """KEP-2837: its 7 GiB are 6 GiB more than its containers', so each has 2 GiB more."""
     extra = {"a": {"resources": {"requests": {"memory": "1Gi"}}}}
     pod = make_pod("a", "b", init=("s",), sidecars=("s",), extra=extra, resources={"requests": {"memory": "7Gi"}})
@@ -157,9 +155,9 @@ def test_out_of_memory_what_a_pod_asks_for_as_a_whole_protects_its_containers(na
     assert oom_score_adj(pod, container, 8 << 30) == score
 
 
-def test_out_of_memory_a_container_ends_as_a_whole_where_the_kernel_can_do_that() -> None:
-    for version, wanted in ((1, {}), (2, {"memory.oom.group": "1"})):
-        assert dict(config({}, cgroup_version=version).linux.resources.unified) == wanted
+def test_oom_group_kill_where_supported() -> None:
+    for version, expected in ((1, {}), (2, {"memory.oom.group": "1"})):
+        assert dict(config({}, cgroup_version=version).linux.resources.unified) == expected
 
 
 @pytest.mark.parametrize(
@@ -183,9 +181,9 @@ def test_containers_may_swap_in_proportion_to_their_request(
     assert given.unified.get("memory.swap.max") == limit
 
 
-def test_seccomp_profiles_are_those_of_the_kubelets_own_folder() -> None:
-    made = config(security(seccompProfile=LOCAL), seccomp_root="/var/lib/node/seccomp")
-    assert made.linux.security_context.seccomp.localhost_ref == "/var/lib/node/seccomp/own"
+def test_seccomp_profiles_stay_in_kubelet_directory() -> None:
+    created = config(security(seccompProfile=LOCAL), seccomp_root="/var/lib/node/seccomp")
+    assert created.linux.security_context.seccomp.localhost_ref == "/var/lib/node/seccomp/own"
     with pytest.raises(ConfigError, match="localhostProfile must be set"):
         config(security(seccompProfile={"type": "Localhost"}))
 
@@ -194,17 +192,17 @@ def test_seccomp_default_applies_only_to_containers_without_a_profile() -> None:
     implicit = config(security(), seccomp_default=True).linux.security_context
     assert implicit.HasField("seccomp")
     assert implicit.seccomp.profile_type == cri.SecurityProfile.RuntimeDefault
-    for made in (config(security()), config(security(seccompProfile={"type": "Unconfined"}), seccomp_default=True)):
-        assert made.linux.security_context.seccomp.profile_type == cri.SecurityProfile.Unconfined
+    for created in (config(security()), config(security(seccompProfile={"type": "Unconfined"}), seccomp_default=True)):
+        assert created.linux.security_context.seccomp.profile_type == cri.SecurityProfile.Unconfined
 
 
 def test_the_runtime_gets_parameters_with_dots() -> None:
     pod = make_pod("a", **sysctl("net/ipv4/conf/eth0.1/rp_filter"))
-    made = sandbox_config(pod, attempt=0, hostname="web", resolver=ResolvConf(), log_dir="", cgroup_parent="")
-    assert dict(made.linux.sysctls) == {"net.ipv4.conf.eth0/1.rp_filter": "1"}
+    created = sandbox_config(pod, attempt=0, hostname="web", resolver=ResolvConf(), log_dir="", cgroup_parent="")
+    assert dict(created.linux.sysctls) == {"net.ipv4.conf.eth0/1.rp_filter": "1"}
 
 
-async def test_without_a_user_namespace_a_pod_does_not_run(bench: Bench) -> None:
+async def test_without_a_user_namespace_a_pod_does_not_run(bench: KubeletHarness) -> None:
     def counted() -> tuple[float, float]:
         return metrics.USERNS_PODS.counts[()], metrics.USERNS_PODS_ERRORS.counts[()]
 
@@ -225,7 +223,7 @@ async def test_without_a_user_namespace_a_pod_does_not_run(bench: Bench) -> None
     assert tried == failed + 1 >= 2
 
 
-def test_each_pod_has_users_that_no_other_has(tmp_path: Path) -> None:
+def test_pods_get_disjoint_uid_ranges(tmp_path: Path) -> None:
     def first(uid: str, node: str = "here") -> int:
         return allocate_user_namespace(tmp_path / node, uid, tmp_path).uids[0].host_id
 
@@ -251,7 +249,7 @@ def test_the_kernel_accepts_all_ranges(tmp_path: Path, monkeypatch: pytest.Monke
     assert allocate_user_namespace(tmp_path, "a", tmp_path).uids[0].host_id + 65536 < 2**32
 
 
-async def test_a_mount_that_must_be_read_only_all_the_way_down(bench: Bench) -> None:
+async def test_recursive_read_only_mount(bench: KubeletHarness) -> None:
     mount = {"name": "v", "mountPath": "/v", "readOnly": True, "recursiveReadOnly": "Enabled"}
     spec = {"volumes": [{"name": "v", "hostPath": {"path": "/tmp"}}]}
     path = bench.api.pod("web", {"containers": [{"name": "a", "image": "a:1", "volumeMounts": [mount]}], **spec})
@@ -264,17 +262,17 @@ async def test_a_mount_that_must_be_read_only_all_the_way_down(bench: Bench) -> 
     assert "requested recursive read-only mode, but it is not supported by the runtime" in waits()
     bench.agent.state.handlers = {"": cri.RuntimeHandlerFeatures(recursive_read_only_mounts=True)}
     await bench.until(lambda: bench.phase(path) == "Running")
-    made = {m.container_path: m.recursive_read_only for m in bench.runtime.find("a").config.mounts}
-    assert made["/v"]
+    created = {m.container_path: m.recursive_read_only for m in bench.runtime.find("a").config.mounts}
+    assert created["/v"]
     assert bench.api.status(path)["containerStatuses"][0]["volumeMounts"][0]["recursiveReadOnly"] == "Enabled"
 
 
-async def test_a_pod_with_a_claimed_device_does_not_run_without_it(bench: Bench) -> None:
+async def test_a_pod_with_a_claimed_device_does_not_run_without_it(bench: KubeletHarness) -> None:
     claim: dict[str, Any] = {"metadata": {"name": "gpu"}, "status": {}}
     place = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims/gpu"
     bench.api.put(place, claim)
     path = bench.pod("a", resourceClaims=[{"name": "device", "resourceClaimName": "gpu"}])
-    told = [
+    reported = [
         "pod web (uid-web) is not allowed to use ResourceClaim gpu (uid-gpu)",
         "ResourceClaim gpu: not allocated",
         "DRA driver gpu.example.com is not registered",
@@ -284,7 +282,7 @@ async def test_a_pod_with_a_claimed_device_does_not_run_without_it(bench: Bench)
         {"reservedFor": [{"uid": "uid-web"}]},
         {"allocation": {"devices": {"results": [{"driver": "gpu.example.com"}]}}},
     ]
-    for text, change in zip(told, changes, strict=True):
+    for text, change in zip(reported, changes, strict=True):
         claim["status"] |= change
         bench.api.put(place, claim)
         event = (

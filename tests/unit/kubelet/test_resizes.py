@@ -11,8 +11,8 @@ from kubelet.pod import Pod, Resources, from_object
 from kubelet.sync import pod_workers
 from kubelet.sync.admit import PodFailure
 from kubelet.sync.allocation import PodAllocation, grant_resizes
-from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.fake_api import RecordedEvents
+from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.pods import make_pod
 from tests.unit.kubelet.turns import settled
 
@@ -21,13 +21,13 @@ def container(cpu: str, **more: Any) -> dict[str, Any]:
     return {"name": "a", "image": "a:1", "resources": {"requests": {"cpu": cpu}}, **more}
 
 
-def resize(bench: Bench, path: str, cpu: str) -> None:
+def resize(bench: KubeletHarness, path: str, cpu: str) -> None:
     body = bench.api.objects[path]
     metadata = {**body["metadata"], "generation": body["metadata"]["generation"] + 1}
     bench.api.put(path, {**body, "metadata": metadata, "spec": {**body["spec"], "containers": [container(cpu)]}})
 
 
-def shares(bench: Bench, path: str) -> tuple[str, str, str]:
+def shares(bench: KubeletHarness, path: str) -> tuple[str, str, str]:
     """What the container has, what the node has given to it, and what is said about a resize that waits."""
     status = bench.api.status(path)
     (one,) = status["containerStatuses"]
@@ -39,7 +39,7 @@ def shares(bench: Bench, path: str) -> tuple[str, str, str]:
     )
 
 
-async def test_a_resize_waits_until_another_pod_has_ended(bench: Bench) -> None:
+async def test_resize_waits_for_other_pod_termination(bench: KubeletHarness) -> None:
     bench.agent.state.allocatable = {"pods": 110, "cpu": "1"}
     first = bench.api.pod("first", {"containers": [container("500m")]})
     other = bench.api.pod("other", {"containers": [container("400m")]})
@@ -53,11 +53,11 @@ async def test_a_resize_waits_until_another_pod_has_ended(bench: Bench) -> None:
     await bench.until(lambda: shares(bench, first) == ("700m", "700m", ""))
     await bench.until(lambda: not bench.api.condition(first, "PodResizeInProgress"))
     assert len([call for call in bench.runtime.calls if call.startswith("update a-0")]) == 1
-    told = [reason for reason in bench.events.reasons if reason.startswith("Resize")]
-    assert told == ["ResizeDeferred", "ResizeStarted", "ResizeCompleted"]
+    reported = [reason for reason in bench.events.reasons if reason.startswith("Resize")]
+    assert reported == ["ResizeDeferred", "ResizeStarted", "ResizeCompleted"]
 
 
-async def test_a_resize_that_was_taken_back_waits_no_more(bench: Bench) -> None:
+async def test_a_resize_that_was_taken_back_waits_no_more(bench: KubeletHarness) -> None:
     bench.agent.state.allocatable = {"pods": 110, "cpu": "1"}
     path = bench.api.pod("web", {"containers": [container("500m")]})
     await bench.until(lambda: bench.phase(path) == "Running")
@@ -68,7 +68,7 @@ async def test_a_resize_that_was_taken_back_waits_no_more(bench: Bench) -> None:
     assert "ResizeStarted" not in bench.events.reasons
 
 
-async def test_a_new_kubelet_grants_no_resize_on_a_full_node(bench: Bench) -> None:
+async def test_a_new_kubelet_grants_no_resize_on_a_full_node(bench: KubeletHarness) -> None:
     """The first worker that admits its pod must not take the room of the others, which run too."""
     bench.agent.state.allocatable = {"pods": 110, "cpu": "1"}
     paths = [bench.api.pod(name, {"containers": [container("500m")]}) for name in ("first", "second")]
@@ -77,23 +77,21 @@ async def test_a_new_kubelet_grants_no_resize_on_a_full_node(bench: Bench) -> No
         resize(bench, path, "700m")
     await bench.until(lambda: [shares(bench, path) for path in paths] == [("500m", "500m", "Deferred")] * 2)
     await bench.restart()
-    assert len(bench.agent.fleet.counted()) == 2
+    assert len(bench.agent.pod_workers.active_pods()) == 2
     await settled()
     assert [shares(bench, path) for path in paths] == [("500m", "500m", "Deferred")] * 2
     assert "ResizeStarted" not in bench.events.reasons
 
 
-async def test_a_resize_gets_the_room_that_was_kept_for_a_refused_pod(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_resize_uses_resources_of_rejected_pod(bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     bench.agent.state.allocatable = {"pods": 110, "cpu": "1"}
     path = bench.api.pod("first", {"containers": [container("500m")]})
     await bench.until(lambda: bench.phase(path) == "Running")
-    answers, once = asyncio.Event(), bench.runtime.list_sandboxes
+    responses, once = asyncio.Event(), bench.runtime.list_sandboxes
 
     async def slow(uid: str = "") -> Any:
         if uid == "uid-refused":
-            await answers.wait()
+            await responses.wait()
         return await once(uid)
 
     monkeypatch.setattr(bench.runtime, "list_sandboxes", slow)
@@ -101,12 +99,14 @@ async def test_a_resize_gets_the_room_that_was_kept_for_a_refused_pod(
     await settled()
     resize(bench, path, "700m")
     await bench.until(lambda: shares(bench, path) == ("500m", "500m", "Deferred"))
-    answers.set()
+    responses.set()
     await bench.until(lambda: bench.phase(refused) == "Failed")
     await bench.until(lambda: shares(bench, path) == ("700m", "700m", ""))
 
 
-async def test_however_many_resizes_wait_they_are_tried_together(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_however_many_resizes_wait_they_are_tried_together(
+    bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Each of them is told how much is used now, which must not make its worker try all of them again."""
     bench.agent.state.allocatable = {"pods": 110, "cpu": "1"}
     paths = [bench.api.pod(f"waits-{n}", {"containers": [container("100m")]}) for n in range(6)]
@@ -132,21 +132,21 @@ async def test_however_many_resizes_wait_they_are_tried_together(bench: Bench, m
     assert len(tried) <= 4, "nobody else is tried again because there was room for one of them"
 
 
-async def test_a_resize_is_granted_after_the_node_has_got_more(bench: Bench) -> None:
+async def test_a_resize_is_granted_after_the_node_has_got_more(bench: KubeletHarness) -> None:
     bench.agent.state.allocatable = {"pods": 110, "cpu": "1"}
     path = bench.api.pod("first", {"containers": [container("500m")]})
     await bench.until(lambda: bench.phase(path) == "Running")
     resize(bench, path, "2")
     await bench.until(lambda: shares(bench, path) == ("500m", "500m", "Deferred"))
-    housekeeping = asyncio.create_task(bench.agent.fleet.housekeep())
+    housekeeping = asyncio.create_task(bench.agent.pod_workers.run_housekeeping())
     await settled()
     bench.agent.state.allocatable = {"pods": 110, "cpu": "2"}
-    bench.clock.advance(pod_workers.HOUSEKEEPING)
+    bench.clock.advance(pod_workers.HOUSEKEEPING_PERIOD)
     await bench.until(lambda: shares(bench, path) == ("2", "2", ""))
     housekeeping.cancel()
 
 
-async def test_a_refused_memory_limit_keeps_the_cpu_limit_too(bench: Bench, tmp_path: Path) -> None:
+async def test_rejected_memory_limit_keeps_cpu_limit(bench: KubeletHarness, tmp_path: Path) -> None:
     (tmp_path / "cgroup" / "cgroup.controllers").touch()
     path = bench.pod("a", resources={"limits": {"memory": "2Mi", "cpu": "1"}})
     await bench.until(lambda: bench.phase(path) == "Running")
@@ -166,27 +166,27 @@ def pod(name: str, cpu: str, had: str, **spec: Any) -> Pod:
     return from_object({"metadata": metadata, "spec": {"containers": [container(cpu)], **spec}, "status": status})
 
 
-def test_a_new_kubelet_knows_what_was_given() -> None:
+def test_allocations_survive_restart() -> None:
     allocation = PodAllocation(pod("a", "2", "1"))
-    assert allocation.is_due
+    assert allocation.needs_resize
     assert allocation.pod.spec.containers[0].resources.requests == {"cpu": "1"}
-    assert not PodAllocation(pod("a", "1", "1")).is_due
+    assert not PodAllocation(pod("a", "1", "1")).needs_resize
 
 
 def test_a_change_before_the_admission_does_not_grant_a_resize() -> None:
     """A new kubelet hears of the pod again before it has asked the runtime about it."""
     allocation = PodAllocation(pod("a", "2", "1"))
     allocation.update(pod("a", "2", "1", priority=7), admitted=False)
-    assert allocation.is_due
+    assert allocation.needs_resize
     assert allocation.pod.spec.priority == 7
     assert allocation.pod.spec.containers[0].resources.requests == {"cpu": "1"}
 
 
-def test_a_pod_that_never_ran_may_ask_for_anything_before_its_admission() -> None:
+def test_unadmitted_pod_may_resize_freely() -> None:
     first, second = (structs.replace(pod("a", cpu, cpu), status={}) for cpu in ("1", "2"))
     allocation = PodAllocation(first)
     allocation.update(second, admitted=False)
-    assert not allocation.is_due
+    assert not allocation.needs_resize
     assert allocation.pod.spec.containers[0].resources.requests == {"cpu": "2"}
 
 
@@ -199,22 +199,22 @@ def test_the_order_of_resizes() -> None:
         pod("important", "2", "1", priority=7),
         pod("smaller", "1", "2"),
     ]
-    asked: list[str] = []
+    requested: list[str] = []
 
     def give(pod: Pod) -> PodFailure:
-        asked.append(pod.metadata.name)
+        requested.append(pod.metadata.name)
         return PodFailure("OutOfcpu", "no")
 
     waiting, events = {pod.metadata.name: PodAllocation(pod) for pod in pods}, RecordedEvents()
     for now, name in enumerate(("early", "late")):
         assert grant_resizes([waiting[name]], give, now, events)
-    asked.clear()
+    requested.clear()
     grant_resizes(waiting.values(), give, 9, events)
-    assert asked == ["smaller", "important", "guaranteed", "early", "late"]
+    assert requested == ["smaller", "important", "guaranteed", "early", "late"]
     assert not grant_resizes(waiting.values(), give, 10, events), "nothing is said twice"
 
 
-def test_a_resize_may_make_room_for_those_before_it() -> None:
+def test_resize_may_unblock_earlier_resizes() -> None:
     """The second one gives the CPU back that the first one needs."""
     first, second = (
         PodAllocation(pod("first", "2", "1", priority=7)),
@@ -224,14 +224,14 @@ def test_a_resize_may_make_room_for_those_before_it() -> None:
 
     def give(wanted: Pod) -> PodFailure | None:
         needs = {"first": [second], "third": [first]}.get(wanted.metadata.name, [])
-        return PodFailure("OutOfcpu", "no") if any(one.is_due for one in needs) else None
+        return PodFailure("OutOfcpu", "no") if any(one.needs_resize for one in needs) else None
 
     events = RecordedEvents()
     assert grant_resizes([third, first, second], give, 0, events) == [second, first, third]
     assert events.reasons == ["ResizeStarted"] * 3
 
 
-def test_a_new_kubelet_takes_the_overhead_from_what_a_waiting_pod_has() -> None:
+def test_restart_derives_overhead_from_allocation() -> None:
     whole = {"limits": {"memory": "4Gi"}}
     status = {"conditions": [{"type": "PodResizePending"}], "resources": {"limits": {"memory": "2058Mi"}}}
     allocation = PodAllocation(make_pod("a", status=status, resources=whole, overhead={"memory": "10Mi"}))

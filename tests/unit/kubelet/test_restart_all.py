@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from tests.unit.kubelet.bench import Bench
+from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.test_plan import RESTARTS_ALL
 
 
-async def test_one_container_restarts_the_pod_in_place(bench: Bench) -> None:
+async def test_one_container_restarts_the_pod_in_place(bench: KubeletHarness) -> None:
     spec = {
         "restartPolicy": "Never",
         "initContainers": [{"name": "i", "image": "i:1"}],
@@ -48,8 +48,8 @@ async def test_one_container_restarts_the_pod_in_place(bench: Bench) -> None:
     await bench.until(lambda: bench.phase(path) == "Failed")
 
 
-async def test_a_container_that_begins_after_the_restart_was_asked_for_starts_again(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+async def test_container_started_after_restart_request_restarts(
+    bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first container ends while the kubelet still starts the second one, so it learns that only afterwards."""
     start = bench.runtime.start_container

@@ -36,9 +36,9 @@ def test_the_read_only_port_can_only_be_off() -> None:
 
 def test_protect_kernel_defaults_names_the_sysctls_that_differ(monkeypatch: pytest.MonkeyPatch) -> None:
     actual = int(Path("/proc/sys/kernel/panic").read_text())
-    monkeypatch.setattr(kernel_defaults, "EXPECTED", {"kernel/panic": actual})
+    monkeypatch.setattr(kernel_defaults, "EXPECTED_SYSCTLS", {"kernel/panic": actual})
     parsed("--protect-kernel-defaults")
-    kernel_defaults.EXPECTED["kernel/panic"] += 1
+    kernel_defaults.EXPECTED_SYSCTLS["kernel/panic"] += 1
     parsed()
     with pytest.raises(ValueError, match=f"sysctl -w kernel.panic={actual + 1}"):
         parsed("--protect-kernel-defaults")

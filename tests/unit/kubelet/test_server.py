@@ -10,11 +10,11 @@ import pytest
 
 from apimachinery.user import User
 from component_base.clock import SystemClock
-from kubelet.server.logs import KubeletError, LineFilter, LogOptions, log_options, read_log, tail_offset
+from kubelet.server.logs import KubeletError, LineFilter, LogOptions, parse_log_options, read_log, tail_offset
 from kubelet.server.middleware import VERBS, AuthMiddleware, subresources
 from kubelet.server.stats import StatsSample, Usage, resource_metrics
-from kubelet.server.streams import join
-from kubelet.server.summary import summary
+from kubelet.server.streams import proxy_to_runtime
+from kubelet.server.summary import build_summary
 from serving.byte_streams import Connection
 from serving.delegated_auth import AuthorizationUnavailableError, DelegatedAuth, ResourceAttributes
 from serving.health import send_response as answer
@@ -82,7 +82,7 @@ def test_the_tail_is_found_from_the_end(tmp_path: Path, lines: int, expected: by
         assert file.read() == expected
 
 
-async def test_a_followed_log_goes_on_over_a_rotation(tmp_path: Path) -> None:
+async def test_followed_log_survives_rotation(tmp_path: Path) -> None:
     path = tmp_path / "0.log"
     path.write_bytes(LINES[0])
     alive = [True, True, True, False]
@@ -99,13 +99,13 @@ async def test_a_followed_log_goes_on_over_a_rotation(tmp_path: Path) -> None:
     assert out == b"one\ntwo\n"
 
 
-def test_log_options_refuse_nonsense() -> None:
-    assert log_options({"tailLines": "5", "follow": "true", "sinceSeconds": "10"}, 100.0) == LogOptions(
+def test_invalid_log_options_are_rejected() -> None:
+    assert parse_log_options({"tailLines": "5", "follow": "true", "sinceSeconds": "10"}, 100.0) == LogOptions(
         follow=True, tail=5, since=90.0
     )
-    for asked, code in (({"tailLines": "-1"}, 422), ({"tailLines": "x"}, 400), ({"sinceTime": "yesterday"}, 400)):
+    for requested, code in (({"tailLines": "-1"}, 422), ({"tailLines": "x"}, 400), ({"sinceTime": "yesterday"}, 400)):
         with pytest.raises(KubeletError) as refused:
-            log_options(asked, 0.0)
+            parse_log_options(requested, 0.0)
         assert refused.value.code == code
 
 
@@ -131,7 +131,7 @@ async def test_a_session_is_passed_on_without_credentials() -> None:
     headers = [(b"host", b"a"), (b"authorization", b"Bearer x"), (b"upgrade", b"SPDY/3.1"), (b"connection", b"Upgrade")]
     async with await asyncio.start_server(runtime, "127.0.0.1", 0) as server:
         place = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        session = asyncio.create_task(join(client, "POST", f"http://{place}/exec/token?x=1", headers))
+        session = asyncio.create_task(proxy_to_runtime(client, "POST", f"http://{place}/exec/token?x=1", headers))
         reader, writer = await asyncio.open_connection(sock=client.theirs)
         assert (await reader.read()).endswith(b"\r\n\r\ndone")
         writer.close()
@@ -140,16 +140,16 @@ async def test_a_session_is_passed_on_without_credentials() -> None:
     assert heads == ["\r\n".join(lines).encode()]
 
 
-def test_use_is_told_by_container_pod_and_node() -> None:
+def test_usage_by_container_pod_and_node() -> None:
     use = Usage("id", "c", "p", "ns", "uid", 10.0, 2.5, 0.5, 100, 90, 80, 7, 1)
-    sample = StatsSample(at=20.0, containers=(use,), node=Usage(cpu_seconds=5.0, memory=1000, working_set=1000))
+    sample = StatsSample(timestamp=20.0, containers=(use,), node=Usage(cpu_seconds=5.0, memory=1000, working_set=1000))
     text = resource_metrics(sample)
     assert 'container_cpu_usage_seconds_total{container="c",namespace="ns",pod="p"} 2.5 20000' in text
     assert 'pod_memory_working_set_bytes{namespace="ns",pod="p"} 90.0 20000' in text
     assert "node_cpu_usage_seconds_total 5.0 20000" in text
-    answer = summary(sample, "node-1", 0.0, {}, {})
-    assert answer["pods"][0]["cpu"]["usageNanoCores"] == 500_000_000
-    assert answer["node"]["memory"]["workingSetBytes"] == 1000
+    response = build_summary(sample, "node-1", 0.0, {}, {})
+    assert response["pods"][0]["cpu"]["usageNanoCores"] == 500_000_000
+    assert response["node"]["memory"]["workingSetBytes"] == 1000
 
 
 class Auth:
@@ -159,7 +159,9 @@ class Auth:
 
     authenticate_request = DelegatedAuth.authenticate_request
 
-    async def authenticate(self, headers: Mapping[str, str], certificate: bytes | None, others: object) -> User | None:
+    async def authenticate(
+        self, headers: Mapping[str, str], certificate: bytes | None, intermediates: object
+    ) -> User | None:
         return User("jane") if headers.get("authorization") == "Bearer jane" else None
 
     async def authorize(self, user: User, attributes: ResourceAttributes) -> tuple[bool, str]:
@@ -185,22 +187,22 @@ async def inner(scope: Any, receive: Any, send: Any) -> None:
         ("/pods", b"jane", 403, "Forbidden (user=jane, verb=get, resource=nodes, subresource(s)=[pods proxy])"),
     ],
 )
-async def test_the_guard_asks_who_and_whether_he_may(path: str, token: bytes, code: int, text: str) -> None:
-    told: list[Any] = []
+async def test_requests_are_authenticated_and_authorized(path: str, token: bytes, code: int, text: str) -> None:
+    reported: list[Any] = []
 
     async def send(message: Any) -> None:
-        told.append(message)
+        reported.append(message)
 
     scope = {"type": "http", "method": "GET", "path": path, "headers": [(b"authorization", b"Bearer " + token)]}
     await AuthMiddleware(inner, Auth(), "node-1")(scope, None, send)  # type: ignore[arg-type]
-    assert (told[0]["status"], told[1]["body"].decode()) == (code, text)
+    assert (reported[0]["status"], reported[1]["body"].decode()) == (code, text)
 
 
-async def test_nobody_is_called_forbidden_while_the_apiserver_is_silent() -> None:
-    told: list[Any] = []
+async def test_apiserver_outage_is_not_forbidden() -> None:
+    reported: list[Any] = []
 
     async def send(message: Any) -> None:
-        told.append(message)
+        reported.append(message)
 
     scope = {
         "type": "http",
@@ -209,5 +211,5 @@ async def test_nobody_is_called_forbidden_while_the_apiserver_is_silent() -> Non
         "headers": [(b"authorization", b"Bearer jane")],
     }
     await AuthMiddleware(inner, Silent(), "node-1")(scope, None, send)  # type: ignore[arg-type]
-    assert told[0]["status"] == 500
-    assert told[1]["body"].startswith(b"Authorization error (user=jane, verb=create, resource=nodes")
+    assert reported[0]["status"] == 500
+    assert reported[1]["body"].startswith(b"Authorization error (user=jane, verb=create, resource=nodes")

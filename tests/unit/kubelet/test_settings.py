@@ -16,12 +16,12 @@ def settings(*arguments: str) -> KubeletSettings:
     ("flag", "field"),
     [("rotate-certificates", "rotate_certificates"), ("authentication-token-webhook", "authentication_token_webhook")],
 )
-def test_what_is_on_by_default_can_be_turned_off(flag: str, field: str) -> None:
+def test_default_features_can_be_disabled(flag: str, field: str) -> None:
     assert getattr(settings(), field) is True
     assert getattr(settings(f"--{flag}=false"), field) is False
 
 
-def test_whose_images_pods_may_use_is_upstreams_by_default() -> None:
+def test_image_credential_policy_defaults_to_upstream() -> None:
     assert settings().image_verification.policy == "NeverVerifyPreloadedImages"
     chosen = settings(
         "--image-pull-credentials-verification-policy=NeverVerifyAllowlistedImages",

@@ -21,7 +21,7 @@ from kubelet.node.node_status import NodeStatusManager
 from kubelet.node.shutdown import ShutdownManager
 from kubelet.pod import Pod, from_object
 from kubelet.shutdown_order import group_by_priority
-from tests.unit.kubelet.bench import Bench
+from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.test_settings import settings
 
 CRITICAL = 2_000_000_000
@@ -32,7 +32,7 @@ def pod(priority: int | None) -> Pod:
     return from_object({"metadata": meta, "spec": {"containers": [], "priority": priority}})
 
 
-def test_critical_pods_end_last_and_a_pods_priority_chooses_its_time() -> None:
+def test_critical_pods_stop_last_and_priority_sets_grace() -> None:
     assert settings().shutdown_periods == ()
     usual = settings("--shutdown-grace-period=30s", "--shutdown-grace-period-critical-pods=10s").shutdown_periods
     assert usual == ((0, 20), (CRITICAL, 10))
@@ -60,11 +60,11 @@ def test_periods_that_contradict_each_other(flags: list[str], complaint: str) ->
         settings(*(f"--shutdown-grace-period{one}" for one in flags))
 
 
-def periods(bench: Bench, *chosen: tuple[int, int]) -> None:
+def periods(bench: KubeletHarness, *chosen: tuple[int, int]) -> None:
     bench.agent.settings = replace(bench.agent.settings, shutdown_periods=chosen)
 
 
-async def test_a_pod_has_ended_for_the_apiserver_before_the_next_group_ends(bench: Bench) -> None:
+async def test_termination_is_reported_before_next_group(bench: KubeletHarness) -> None:
     periods(bench, (0, 20), (CRITICAL, 10))
     last = bench.api.pod(
         "dns", {"containers": [{"name": "d"}], "priority": CRITICAL, "terminationGracePeriodSeconds": 60}
@@ -80,16 +80,16 @@ async def test_a_pod_has_ended_for_the_apiserver_before_the_next_group_ends(benc
     assert bench.api.condition(first, "DisruptionTarget") == "True"
 
 
-async def test_a_pod_that_is_deleted_while_others_end_does_not_stop_the_wait(bench: Bench) -> None:
+async def test_concurrent_pod_deletion_does_not_abort_wait(bench: KubeletHarness) -> None:
     periods(bench, (0, 20), (CRITICAL, 10))
     first = bench.pod("a")
     gone, last = (
         bench.api.pod(name, {"containers": [{"name": name}], "priority": CRITICAL}) for name in ("gone", "dns")
     )
     await bench.until(lambda: {bench.phase(path) for path in (first, gone, last)} == {"Running"})
-    groups = group_by_priority(bench.agent.settings.shutdown_periods, bench.agent.fleet.counted())
+    groups = group_by_priority(bench.agent.settings.shutdown_periods, bench.agent.pod_workers.active_pods())
     bench.api.delete_pod(gone)
-    await bench.until(lambda: len(bench.agent.fleet.workers) == 2)
+    await bench.until(lambda: len(bench.agent.pod_workers.workers) == 2)
     with patch("kubelet.node.shutdown.group_by_priority", lambda *_: groups):
         ending = spawn(ShutdownManager(bench.agent).terminate_pods(), "shutdown")
         await bench.until(ending.done, 1)
@@ -97,8 +97,8 @@ async def test_a_pod_that_is_deleted_while_others_end_does_not_stop_the_wait(ben
     assert bench.phase(last) == "Failed"
 
 
-async def test_a_pod_that_does_not_end_holds_others_up_for_no_longer_than_its_time(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+async def test_stuck_pod_blocks_only_for_its_grace_period(
+    bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def never(*_: object) -> None:
         await asyncio.Event().wait()
@@ -184,9 +184,7 @@ async def logind(tmp_path: Path, message_bus: None) -> AsyncIterator[Logind]:
 
 
 @pytest.mark.skipif(shutil.which("dbus-daemon") is None, reason="needs dbus-daemon: run `make setup`")
-async def test_the_machine_waits_for_the_pods_and_may_change_its_mind(
-    bench: Bench, logind: Logind, tmp_path: Path
-) -> None:
+async def test_shutdown_is_inhibited_and_cancellable(bench: KubeletHarness, logind: Logind, tmp_path: Path) -> None:
     async def soon(condition: Callable[[], Any]) -> None:
         """Answers on the bus take real time."""
         while not condition():

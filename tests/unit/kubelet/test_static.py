@@ -11,10 +11,10 @@ import pytest
 from apimachinery import Obj
 from component_base.tasks import spawn
 from kubelet.pod import MIRROR_ANNOTATION, Pod, from_object
-from kubelet.sync.static import ManifestError, StaticPods, static_pod
+from kubelet.sync.static import ManifestError, StaticPods, parse_static_pod
 from tests.manual_clock import ManualClock
-from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.fake_api import FakeApi
+from tests.unit.kubelet.harness import KubeletHarness
 from tests.unit.kubelet.turns import settled
 from tests.waiting import until
 
@@ -23,22 +23,22 @@ MIRROR = "/api/v1/namespaces/default/pods/web-node-1"
 
 
 def test_a_manifest_becomes_a_pod_of_this_node() -> None:
-    pod = from_object(static_pod(MANIFEST, "/m/web.yaml", "node-1", 0.0))
+    pod = from_object(parse_static_pod(MANIFEST, "/m/web.yaml", "node-1", 0.0))
     assert (pod.metadata.name, pod.metadata.namespace, pod.spec.nodeName) == ("web-node-1", "default", "node-1")
     assert pod.is_static
     assert pod.spec.terminationGracePeriodSeconds == 30
     assert pod.spec.containers[0].imagePullPolicy == "IfNotPresent"
-    again = static_pod(MANIFEST, "/m/web.yaml", "node-1", 99.0)
+    again = parse_static_pod(MANIFEST, "/m/web.yaml", "node-1", 99.0)
     assert again["metadata"]["uid"] == pod.uid
-    assert static_pod(f"---\n{MANIFEST}\n---\n", "/m/web.yaml", "node-1", 0.0)["metadata"]["uid"] == pod.uid
-    other = static_pod(MANIFEST.replace("a:1", "a:2"), "/m/web.yaml", "node-1", 0.0)
+    assert parse_static_pod(f"---\n{MANIFEST}\n---\n", "/m/web.yaml", "node-1", 0.0)["metadata"]["uid"] == pod.uid
+    other = parse_static_pod(MANIFEST.replace("a:1", "a:2"), "/m/web.yaml", "node-1", 0.0)
     assert other["metadata"]["uid"] != pod.uid
 
 
 @pytest.mark.parametrize("text", ["{", "[]", "{kind: Service, metadata: {name: x}}", "{kind: Pod}"])
-def test_what_is_no_pod_is_named(text: str) -> None:
+def test_invalid_manifest_is_reported(text: str) -> None:
     with pytest.raises(ManifestError, match=r"/m/bad\.yaml"):
-        static_pod(text, "/m/bad.yaml", "node-1", 0.0)
+        parse_static_pod(text, "/m/bad.yaml", "node-1", 0.0)
 
 
 @pytest.mark.parametrize(
@@ -51,17 +51,17 @@ def test_what_is_no_pod_is_named(text: str) -> None:
         "spec: {containers: [{name: a, resources: {limits: {memory: 1GB}}}]}",
     ],
 )
-async def test_a_file_that_is_half_written_ends_nothing(tmp_path: Path, end: str) -> None:
+async def test_partial_manifest_does_not_stop_pod(tmp_path: Path, end: str) -> None:
     (tmp_path / "half.yaml").write_text(f"kind: Pod\nmetadata: {{name: a}}\n{end}")
     for name in ("web.yaml", "web.yaml.bak"):  # of a pod and its copy, only the first runs
         (tmp_path / name).write_text(MANIFEST)
     found: list[Pod | None] = []
     pods = StaticPods(
-        folder=tmp_path,
+        manifest_path=tmp_path,
         node="node-1",
         api=FakeApi(),
         clock=ManualClock(),
-        changed=lambda uid, pod: found.append(pod),
+        on_change=lambda uid, pod: found.append(pod),
         mirrors=list,
         node_uid=str,
     )
@@ -74,15 +74,15 @@ async def test_a_file_that_is_half_written_ends_nothing(tmp_path: Path, end: str
     running.cancel()
 
 
-async def test_one_manifest_can_be_named_in_place_of_a_folder(tmp_path: Path) -> None:
+async def test_manifest_path_may_be_file(tmp_path: Path) -> None:
     (manifest := tmp_path / "web.yaml").write_text(MANIFEST)
     found: list[str] = []
     pods = StaticPods(
-        folder=manifest,
+        manifest_path=manifest,
         node="node-1",
         api=FakeApi(),
         clock=ManualClock(),
-        changed=lambda uid, pod: found.append(pod.metadata.name if pod else ""),
+        on_change=lambda uid, pod: found.append(pod.metadata.name if pod else ""),
         mirrors=list,
         node_uid=str,
     )
@@ -97,33 +97,31 @@ def hash_of(api: FakeApi) -> str:
     return "" if "deletionTimestamp" in meta else str(meta.get("annotations", {}).get(MIRROR_ANNOTATION, ""))
 
 
-async def test_a_mirror_that_goes_while_others_are_made_is_made_again(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_concurrently_deleted_mirror_pod_is_recreated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     api = FakeApi()
-    create, made = api.create, []
+    create, created = api.create, []
 
     async def create_and_lose(path: str, body: Obj) -> Obj:
-        answer = await create(path, body)
-        made.append(path)
-        if len(made) == 1:
+        response = await create(path, body)
+        created.append(path)
+        if len(created) == 1:
             api.drop(MIRROR)
             static.mirrors_changed()
-        return answer
+        return response
 
     monkeypatch.setattr(api, "create", create_and_lose)
     static = StaticPods(
-        folder=tmp_path,
+        manifest_path=tmp_path,
         node="node-1",
         api=api,
         clock=ManualClock(),
-        changed=lambda uid, pod: None,
+        on_change=lambda uid, pod: None,
         mirrors=lambda: [from_object(body) for body in api.objects.values()],
         node_uid=lambda: "node-uid",
     )
     (tmp_path / "web.yaml").write_text(MANIFEST)
     running = spawn(static.run(), "static pods")
-    await until(lambda: len(made) == 2)
+    await until(lambda: len(created) == 2)
     running.cancel()
 
 
@@ -133,15 +131,15 @@ async def test_a_users_pod_that_calls_itself_a_mirror_is_deleted_as_in_upstream(
 ) -> None:
     api = FakeApi()
     (tmp_path / "web.yaml").write_text(MANIFEST)
-    uid = from_object(static_pod(MANIFEST, str(tmp_path / "web.yaml"), "node-1", 0.0)).uid
+    uid = from_object(parse_static_pod(MANIFEST, str(tmp_path / "web.yaml"), "node-1", 0.0)).uid
     for name, claim in (("one", "nothing"), ("two", uid)):
         api.pod(name, {"containers": []}, annotations={MIRROR_ANNOTATION: claim})
     static = StaticPods(
-        folder=tmp_path if has_folder else None,
+        manifest_path=tmp_path if has_folder else None,
         node="node-1",
         api=api,
         clock=ManualClock(),
-        changed=lambda uid, pod: None,
+        on_change=lambda uid, pod: None,
         mirrors=lambda: [from_object(body) for body in api.objects.values()],
         node_uid=lambda: "node-uid",
     )
@@ -155,18 +153,18 @@ async def test_a_late_watch_of_an_old_mirror_costs_no_later_pod_of_its_name() ->
     api.pod("web-node-1", {"containers": []}, annotations={MIRROR_ANNOTATION: "of an old manifest"})
     shown = [from_object(api.objects[MIRROR])]
     static = StaticPods(
-        folder=None,
+        manifest_path=None,
         node="node-1",
         api=api,
         clock=ManualClock(),
-        changed=lambda uid, pod: None,
+        on_change=lambda uid, pod: None,
         mirrors=lambda: shown,
         node_uid=lambda: "node-uid",
     )
-    await static._sweep()
+    await static._delete_stale_mirror_pods()
     assert MIRROR not in api.objects
     api.pod("web-node-1", {"containers": []}, uid="later")
-    await static._sweep()
+    await static._delete_stale_mirror_pods()
     assert MIRROR in api.objects
 
 
@@ -191,11 +189,11 @@ async def test_mirrors_follow_the_files(tmp_path: Path) -> None:
         await until(look)
 
     static = StaticPods(
-        folder=tmp_path,
+        manifest_path=tmp_path,
         node="node-1",
         api=api,
         clock=ManualClock(),
-        changed=change,
+        on_change=change,
         mirrors=mirrors,
         node_uid=lambda: "node-uid",
     )
@@ -218,10 +216,12 @@ async def test_mirrors_follow_the_files(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("image", ["a:1", "b:1"])
-async def test_a_static_pod_starts_again_when_the_old_one_has_ended(bench: Bench, image: str) -> None:
+async def test_static_pod_restarts_after_old_instance_terminates(bench: KubeletHarness, image: str) -> None:
     """Also if its manifest was only away for a moment, with which people restart it."""
-    fleet, calls = bench.agent.fleet, bench.runtime.calls
-    old, new = (from_object(static_pod(MANIFEST.replace("a:1", image), "/m", "n", 0.0)) for image in ("a:1", image))
+    fleet, calls = bench.agent.pod_workers, bench.runtime.calls
+    old, new = (
+        from_object(parse_static_pod(MANIFEST.replace("a:1", image), "/m", "n", 0.0)) for image in ("a:1", image)
+    )
     fleet.on_change(old.uid, old)
     await bench.until(lambda: "start a-0" in calls)
     bench.runtime.fail = {"stop": "it hangs", "stop_sandbox": "it hangs"}
@@ -229,7 +229,7 @@ async def test_a_static_pod_starts_again_when_the_old_one_has_ended(bench: Bench
     fleet.on_change(new.uid, new)
     await bench.until(lambda: calls.count("stop a-0") == 2)
     assert calls.count("create a") == 1
-    other = from_object(static_pod(MANIFEST.replace("name: web", "name: web, namespace: other"), "/o", "n", 0.0))
+    other = from_object(parse_static_pod(MANIFEST.replace("name: web", "name: web, namespace: other"), "/o", "n", 0.0))
     fleet.on_change(other.uid, other)
     await bench.until(lambda: calls.count("create a") == 2)
     bench.runtime.fail.clear()
@@ -237,11 +237,11 @@ async def test_a_static_pod_starts_again_when_the_old_one_has_ended(bench: Bench
 
 
 async def test_a_static_pod_that_comes_back_while_its_remains_are_removed_starts_after_that(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
+    bench: KubeletHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its manifest was away while the kubelet started again."""
-    fleet, runtime, ended = bench.agent.fleet, bench.runtime, asyncio.Event()
-    pod = from_object(static_pod(MANIFEST, "/m", "n", 0.0))
+    fleet, runtime, ended = bench.agent.pod_workers, bench.runtime, asyncio.Event()
+    pod = from_object(parse_static_pod(MANIFEST, "/m", "n", 0.0))
     fleet.on_change(pod.uid, pod)
     await bench.until(lambda: "start a-0" in runtime.calls)
     await bench.restart()
@@ -253,7 +253,7 @@ async def test_a_static_pod_that_comes_back_while_its_remains_are_removed_starts
         await stop_sandbox(sandbox_id)
 
     monkeypatch.setattr(runtime, "stop_sandbox", slowly)
-    await fleet._sweep()
+    await fleet._clean_up_orphans()
     await bench.until(lambda: "stop a-0" in runtime.calls)
     runtime.calls.clear()
     fleet.on_change(pod.uid, pod)
@@ -263,28 +263,28 @@ async def test_a_static_pod_that_comes_back_while_its_remains_are_removed_starts
     assert runtime.calls.count("create a") == 1, "the new container was taken for a remainder"
 
 
-async def test_pods_make_room_for_a_static_one_that_a_new_kubelet_started_before_it_knew_them(bench: Bench) -> None:
-    bench.agent.state.allocatable, fleet = {"pods": 1}, bench.agent.fleet
+async def test_static_pod_started_at_restart_preempts_other_pods(bench: KubeletHarness) -> None:
+    bench.agent.state.allocatable, fleet = {"pods": 1}, bench.agent.pod_workers
     old = bench.pod("a")
     await bench.until(lambda: bench.phase(old) == "Running")
     await fleet.stop()
     fleet.workers.clear()
-    static = from_object(static_pod(MANIFEST, "/m", "n", 0.0))
+    static = from_object(parse_static_pod(MANIFEST, "/m", "n", 0.0))
     fleet.on_change(static.uid, static)
     await bench.until(lambda: bench.runtime.calls.count("create a") == 2)
     for pod in bench.agent.pods.values():
         fleet.on_api_change(None, pod)
-    housekeeping = asyncio.create_task(fleet.housekeep())
+    housekeeping = asyncio.create_task(fleet.run_housekeeping())
     await bench.until(lambda: bench.phase(old) == "Failed")
     assert bench.api.status(old)["reason"] == "Preempting"
     housekeeping.cancel()
 
 
-async def test_a_static_pod_may_select_its_node_before_that_is_registered(bench: Bench) -> None:
+async def test_a_static_pod_may_select_its_node_before_that_is_registered(bench: KubeletHarness) -> None:
     """After a reboot, the apiserver may be such a pod itself."""
     selector = "nodeSelector: {kubernetes.io/os: linux, kubernetes.io/hostname: node-1}, "
-    static = from_object(static_pod(MANIFEST.replace("containers", f"{selector}containers"), "/m", "node-1", 0.0))
-    bench.agent.fleet.on_change(static.uid, static)
+    static = from_object(parse_static_pod(MANIFEST.replace("containers", f"{selector}containers"), "/m", "node-1", 0.0))
+    bench.agent.pod_workers.on_change(static.uid, static)
     await bench.until(lambda: "start a-0" in bench.runtime.calls, 5)
 
 
@@ -292,25 +292,25 @@ async def test_manifests_are_followed_while_the_apiserver_hangs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The manifest that somebody repairs may be that of the apiserver."""
-    api, asked, found = FakeApi(), asyncio.Event(), list[str]()
+    api, requested, found = FakeApi(), asyncio.Event(), list[str]()
 
     async def hang(path: str, body: Obj) -> None:
-        asked.set()
+        requested.set()
         await asyncio.Event().wait()
 
     monkeypatch.setattr(api, "create", hang)
     static = StaticPods(
-        folder=tmp_path,
+        manifest_path=tmp_path,
         node="node-1",
         api=api,
         clock=ManualClock(),
-        changed=lambda uid, pod: found.append(pod.metadata.name if pod else ""),
+        on_change=lambda uid, pod: found.append(pod.metadata.name if pod else ""),
         mirrors=list,
         node_uid=lambda: "node-uid",
     )
     (tmp_path / "web.yaml").write_text(MANIFEST)
     running = spawn(static.run(), "static pods")
-    await asked.wait()
+    await requested.wait()
     (tmp_path / "db.yaml").write_text(MANIFEST.replace("web", "db"))
     await until(lambda: found == ["web-node-1", "db-node-1"])
     running.cancel()

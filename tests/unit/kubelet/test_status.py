@@ -14,7 +14,7 @@ NOW = 1_700_000_000.0
 
 
 def status(pod: Pod, what: RuntimePod, **more: Any) -> dict[str, Any]:
-    given = StatusInputs(pod=pod, seen=what, now=NOW, qos_class="BestEffort", host_ips=("192.0.2.1",), **more)
+    given = StatusInputs(pod=pod, runtime_pod=what, now=NOW, qos_class="BestEffort", host_ips=("192.0.2.1",), **more)
     return generate_status(given)
 
 
@@ -101,7 +101,7 @@ def test_a_failed_init_container_fails_the_pod_under_never() -> None:
     assert status(pod, seen(pod, exited(pod, "i", 1)))["phase"] == "Failed"
 
 
-def test_a_pod_that_begins_anew_is_pending_until_its_init_containers_are_done() -> None:
+def test_restarted_pod_is_pending_until_initialized() -> None:
     pod = make_pod("a", init=("i",))
     boxes = sandbox(attempt=1), sandbox(ready=False)
     again = seen(pod, running(pod, "i", 1, sandbox_id="sb1"), exited(pod, "a", 137), exited(pod, "i"), sandboxes=boxes)
@@ -131,7 +131,7 @@ def test_crash_loop_shows_waiting_and_the_last_exit() -> None:
     assert result["phase"] == "Running"
 
 
-def test_a_container_that_stays_ended_waits_for_nothing() -> None:
+def test_terminated_container_has_no_waiting_state() -> None:
     """After a failed postStart hook."""
     pod = make_pod("a", "b", policy="Never")
     waiting = {"a": Waiting("PostStartHookError", "it failed", NOW)}
@@ -156,7 +156,7 @@ def test_a_restarted_container_remembers_its_last_exit() -> None:
 
 
 @pytest.mark.parametrize(("number", "length"), [(1, 12288), (3, 4096), (7, 1754)])
-def test_termination_messages_share_the_room_of_their_pod(number: int, length: int) -> None:
+def test_termination_messages_share_pod_limit(number: int, length: int) -> None:
     first, *others = (f"c{at}" for at in range(number))
     pod = make_pod(first, initContainers=[{"name": one, "image": "a:1"} for one in others])
     ended = exited(pod, first, message="\u00e4" * 9000), exited(pod, first, attempt=1, message="\u00e4" * 9000)
@@ -196,7 +196,7 @@ def test_transition_time_is_kept_while_the_status_is_the_same() -> None:
     assert changed["lastTransitionTime"] == "2023-11-14T22:13:20Z"
 
 
-def test_a_deleted_pod_ends_in_a_terminal_phase() -> None:
+def test_deleted_pod_reaches_terminal_phase() -> None:
     pod = make_pod("a")
     assert status(pod, seen(pod, running(pod, "a")), terminal=True)["phase"] == "Running"
     killed = seen(pod, exited(pod, "a", 137), sandboxes=(sandbox(ready=False, ips=()),))
@@ -213,7 +213,7 @@ def test_a_deleted_pod_ends_in_a_terminal_phase() -> None:
         ("ij", ["Completed", "Completed", "ContainerStatusUnknown"]),
     ],
 )
-def test_a_container_that_waits_when_its_pod_ends_has_failed_if_it_was_its_turn(done: str, reasons: list[str]) -> None:
+def test_waiting_container_fails_on_termination_if_due(done: str, reasons: list[str]) -> None:
     """Its image could not be pulled, say. Job policies and people see an end of each container that was due."""
     pod = make_pod("a", init=("i", "j"))
     result = status(pod, seen(pod, *(exited(pod, name, 0) for name in done)), terminal=True)
@@ -222,7 +222,7 @@ def test_a_container_that_waits_when_its_pod_ends_has_failed_if_it_was_its_turn(
     assert [one["reason"] for state in states for one in state.values()] == reasons
 
 
-def test_a_pod_that_is_deleted_while_it_initializes_fails_when_that_has_ended() -> None:
+def test_pod_deleted_during_init_fails_after_exit() -> None:
     pod = make_pod("a", init=("i",))
     assert status(pod, seen(pod, running(pod, "i")), terminal=True)["phase"] == "Pending"
     assert status(pod, seen(pod, exited(pod, "i", 137)), terminal=True)["phase"] == "Failed"
@@ -236,7 +236,7 @@ def test_host_network_pods_show_the_nodes_address() -> None:
     assert result["phase"] == "Running"
 
 
-def test_the_pod_as_a_whole_has_what_it_asks_for_or_its_containers_together() -> None:
+def test_pod_resources_default_to_container_sum() -> None:
     part = {"resources": {"requests": {"cpu": "100m"}, "limits": {"memory": "1Mi"}}}
     pod = make_pod("a", "b", extra={"a": part, "b": part})
     result = status(pod, seen(pod))
@@ -247,7 +247,7 @@ def test_the_pod_as_a_whole_has_what_it_asks_for_or_its_containers_together() ->
     assert "resources" not in status(make_pod("a"), seen(pod))
 
 
-def test_during_a_resize_the_status_says_what_the_whole_pod_has() -> None:
+def test_resize_status_shows_actual_pod_resources() -> None:
     old = {"limits": {"memory": "2Mi"}, "requests": {"memory": "2Mi"}}
     new = {"limits": {"memory": "1Mi"}, "requests": {"memory": "1Mi"}}
     pod = make_pod("a", resources=new, status={"resources": old, "allocatedResources": {"memory": "2Mi"}})
@@ -267,7 +267,7 @@ def test_a_new_pod_with_resources_of_its_own_is_not_being_resized() -> None:
     assert "PodResizeInProgress" not in {c["type"] for c in result["conditions"]}
 
 
-def test_during_a_resize_the_status_says_what_containers_have() -> None:
+def test_resize_status_shows_actual_container_resources() -> None:
     pod = make_pod("a", extra={"a": {"resources": {"limits": {"memory": "2Mi"}, "requests": {"memory": "2Mi"}}}})
     before, after = (f'[{{"memory": "{size}"}}, {{"memory": "{size}"}}]' for size in ("1Mi", "2Mi"))
     small = running(pod, "a", resources=before)

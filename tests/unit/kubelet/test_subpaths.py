@@ -10,7 +10,7 @@ import pytest
 
 from component_base import mount_table
 from kubelet.volumes import mounts
-from kubelet.volumes.atomic_writer import File, write_atomically
+from kubelet.volumes.atomic_writer import FileProjection, write_atomically
 from kubelet.volumes.mounts import bind_subpath, open_subpath
 from kubelet.volumes.payload import VolumeError
 
@@ -19,9 +19,7 @@ def mode(path: Path) -> int:
     return stat.S_IMODE(path.stat().st_mode)
 
 
-def test_a_folder_that_a_container_swaps_for_a_link_changes_nothing_outside(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_symlink_swap_cannot_escape_volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     volume, outside = tmp_path / "volume", tmp_path / "outside"
     volume.mkdir()
     outside.mkdir(0o700)
@@ -39,7 +37,7 @@ def test_a_folder_that_a_container_swaps_for_a_link_changes_nothing_outside(
     assert mode(outside) == before
 
 
-def test_folders_of_a_subpath_get_the_volumes_mode(tmp_path: Path) -> None:
+def test_subpath_directories_inherit_mode(tmp_path: Path) -> None:
     os.close(open_subpath(tmp_path, "new/one", 0o2770))
     assert [mode(tmp_path / "new"), mode(tmp_path / "new" / "one")] == [0o2770, 0o2770]
 
@@ -51,9 +49,9 @@ def test_a_container_starts_again_after_its_file_has_left_the_volume(
     volume, target = tmp_path / "volume", tmp_path / "target"
     mounted: list[bool] = []
     monkeypatch.setattr(mounts, "bind", lambda source, place, bidirectional: mounted.append(Path(place).is_dir()))
-    write_atomically(volume, {"key": File(b"1")})
+    write_atomically(volume, {"key": FileProjection(b"1")})
     bind_subpath(volume, "key", target)
-    write_atomically(volume, {"other": File(b"1")})
+    write_atomically(volume, {"other": FileProjection(b"1")})
     bind_subpath(volume, "key", target)
     assert mounted == [False, True]
 

@@ -38,7 +38,7 @@ def test_a_token_belongs_to_the_only_user_whatever_the_group(
         pod,
         pod.spec.volumes[0],
         objects=ConfigObjects({}, {}),
-        granted={0: {"token": b"text"}},
+        credentials={0: {"token": b"text"}},
         node=NodeProperties("n", ("192.0.2.1",)),
     )["token"]
     assert (found.uid, found.mode) == expected

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from kubelet.devices.topology import TopologyHint, TopologyManager, from_flags, hints_for
+from kubelet.devices.topology import TopologyHint, TopologyManager, from_flags, generate_hints
 
 CASES = json.loads(Path(__file__).with_name("topology_cases.json").read_text())
 
@@ -22,14 +22,14 @@ def test_the_best_of_several_hints() -> None:
 
 def test_where_there_are_enough_devices() -> None:
     assert len(CASES["hints"]) > 30
-    for places, available, again, count, nodes, wanted in CASES["hints"]:
-        found = hints_for(places, available, again, count, 2**nodes - 1)
-        answer = None if found is None else [list(one) for one in sorted(found)]
-        assert answer == wanted, (places, available, again, count)
+    for places, available, again, count, nodes, expected in CASES["hints"]:
+        found = generate_hints(places, available, again, count, 2**nodes - 1)
+        response = None if found is None else [list(one) for one in sorted(found)]
+        assert response == expected, (places, available, again, count)
 
 
 def test_flags_and_the_machine(tmp_path: Path) -> None:
-    assert from_flags("restricted", "pod", {}, tmp_path) == TopologyManager("restricted", by_pod=True)
+    assert from_flags("restricted", "pod", {}, tmp_path) == TopologyManager("restricted", is_pod_scope=True)
     for node, distances in ((0, "10 20"), (8, "20 10")):
         (tmp_path / f"node{node}").mkdir()
         (tmp_path / f"node{node}" / "distance").write_text(distances + "\n")

@@ -16,7 +16,7 @@ from kubelet.config_object_cache import ConfigObjectCache
 from kubelet.containers.config_inputs import NodeProperties
 from kubelet.pod import HostPath, Pod, TokenSource
 from kubelet.server.summary import volume_stats
-from kubelet.volumes.atomic_writer import File, write_atomically
+from kubelet.volumes.atomic_writer import FileProjection, write_atomically
 from kubelet.volumes.csi.mounting import CsiMounter
 from kubelet.volumes.csi.registry import CsiNodeInfoManager, PluginManager
 from kubelet.volumes.payload import VolumeError
@@ -25,7 +25,7 @@ from kubelet.volumes.projected_credentials import DAY, RETRY, ProjectedCredentia
 from kubelet.volumes.usage import VolumeStatsCollector
 from kubelet.volumes.volume_manager import Mounter, VolumeManager
 from tests.manual_clock import ManualClock
-from tests.unit.kubelet.csi_bench import Recorded
+from tests.unit.kubelet.csi_harness import Recorded
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 from tests.unit.kubelet.pods import make_pod
 
@@ -39,12 +39,12 @@ class Unmounted:
         self.pages: list[int] = []
         self.sizes: list[int | None] = []
 
-    def tmpfs(self, target: str, size: int | None = None) -> None:
+    def mount_tmpfs(self, target: str, size: int | None = None) -> None:
         self.sizes.append(size)
         Path(target).chmod(0o1777)  # as the kernel's are
 
-    def huge_pages(self, target: str, page: int, size: int | None = None) -> None:
-        self.pages.append(page)
+    def mount_hugetlbfs(self, target: str, page_size: int, size: int | None = None) -> None:
+        self.pages.append(page_size)
 
     def bind(self, source: str, target: str, bidirectional: bool = False) -> None:
         os.rmdir(target)
@@ -58,9 +58,9 @@ class Unmounted:
 @pytest.fixture
 def key(tmp_path: Path) -> Path:
     """A file that only its owner may read, in a folder of the volume `data`."""
-    folder = tmp_path / "data" / "below"
-    folder.mkdir(parents=True)
-    file = folder / "key"
+    directory = tmp_path / "data" / "below"
+    directory.mkdir(parents=True)
+    file = directory / "key"
     file.write_text("secret")
     protect(file)
     return file
@@ -96,7 +96,7 @@ def pod(extra: dict[str, dict[str, Any]] | None = None, **security: Any) -> Pod:
     return make_pod("a", extra=extra, securityContext=group, volumes=[source])
 
 
-async def test_a_pod_keeps_its_token_while_no_new_one_can_be_had(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_token_is_kept_when_refresh_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(path: str, body: object) -> None:
         raise httpx.ConnectError("connection refused")
 
@@ -116,16 +116,16 @@ async def test_a_token_from_before_the_clock_was_set_back_is_replaced(monkeypatc
     api, clock, source = FakeApi(), ManualClock(DAY), TokenSource(path="token")
     tokens = TokenManager(api, clock)
     await tokens.get(pod(), source)
-    asked: list[str] = []
+    requested: list[str] = []
 
     async def renew(path: str, body: object) -> dict[str, Any]:
-        asked.append(path)
+        requested.append(path)
         return {"status": {"token": "new", "expirationTimestamp": "2099-01-01T00:00:00Z"}}
 
     monkeypatch.setattr(api, "create", renew)
     clock.set(0.0)
     assert [await tokens.get(pod(), source) for _ in range(2)] == ["new", "new"]
-    assert len(asked) == 1
+    assert len(requested) == 1
 
 
 def protect(file: Path) -> None:
@@ -136,15 +136,15 @@ def mode(path: Path) -> int:
     return stat.S_IMODE(path.stat().st_mode)
 
 
-async def test_files_are_the_groups_when_a_pod_begins_and_the_pods_from_then_on(tmp_path: Path, key: Path) -> None:
+async def test_fs_group_is_applied_only_at_pod_start(tmp_path: Path, key: Path) -> None:
     data = key.parents[1]
-    made = volumes(tmp_path, data)
-    await made.set_up(pod(), ())
+    created = volumes(tmp_path, data)
+    await created.set_up(pod(), ())
     assert (mode(key), mode(data) & 0o2770) == (0o660, 0o2770)
     protect(key)
-    await made.set_up(pod(), ())  # as when a token is renewed
+    await created.set_up(pod(), ())  # as when a token is renewed
     assert mode(key) == 0o600
-    (made.pod_dir(pod().uid) / "containers").mkdir(parents=True)
+    (created.pod_dir(pod().uid) / "containers").mkdir(parents=True)
     await volumes(tmp_path, data).set_up(pod(), ())  # left by a kubelet before its restart
     assert mode(key) == 0o600
 
@@ -159,47 +159,49 @@ async def test_files_are_the_groups_when_a_pod_begins_and_the_pods_from_then_on(
         ("8Gi", None, 1 << 30),
     ],
 )
-async def test_a_volume_in_memory_is_not_larger_than_what_the_pod_may_use(
+async def test_memory_volume_is_capped_by_pod_limit(
     tmp_path: Path, wanted: str | None, limit: str | None, size: int
 ) -> None:
     mounter = Unmounted()
     source = {"medium": "Memory", **({"sizeLimit": wanted} if wanted else {})}
     more = {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}
     limits = {"resources": {"limits": {"memory": limit}}} if limit else {}
-    made = make_pod("a", extra={"a": {**more, **limits}}, volumes=[{"name": "v", "emptyDir": source}])
-    await volumes(tmp_path, tmp_path, mounter=mounter).set_up(made, ())
+    created = make_pod("a", extra={"a": {**more, **limits}}, volumes=[{"name": "v", "emptyDir": source}])
+    await volumes(tmp_path, tmp_path, mounter=mounter).set_up(created, ())
     assert mounter.sizes == [size]
 
 
 async def test_a_volume_that_no_container_uses_is_not_prepared(tmp_path: Path, key: Path) -> None:
-    made = volumes(tmp_path, key.parents[1])
+    created = volumes(tmp_path, key.parents[1])
     missing = {"name": "missing", "configMap": {"name": "missing"}}
     sources = [{"name": "data", "persistentVolumeClaim": {"claimName": "c"}}, missing]
     owner = make_pod("a", extra={"a": {"volumeMounts": None}}, volumes=sources)
-    await made.set_up(owner, ())
-    assert made.prepared(owner.uid) == {}
+    await created.set_up(owner, ())
+    assert created.volume_paths(owner.uid) == {}
     curious = make_pod("a", extra={"a": {"volumeMounts": [{"name": "data", "mountPath": "/d"}]}}, volumes=sources)
-    await made.set_up(curious, ())
-    assert made.prepared(owner.uid) == {"data": f"{made.pod_dir(owner.uid)}/volumes/kubernetes.io~local-volume/v"}
+    await created.set_up(curious, ())
+    assert created.volume_paths(owner.uid) == {
+        "data": f"{created.pod_dir(owner.uid)}/volumes/kubernetes.io~local-volume/v"
+    }
 
 
-async def test_a_volume_of_files_has_folders_for_what_is_mounted_below_it(tmp_path: Path) -> None:
+async def test_nested_mount_points_are_created(tmp_path: Path) -> None:
     item = {"path": "name", "fieldRef": {"fieldPath": "metadata.name"}}
     sources = [{"name": "files", "downwardAPI": {"items": [item]}}, {"name": "more", "emptyDir": {}}]
     places = ("/etc/x/a/b", "/etc/x/name", "/etc/xy", "/etc/x/../../../outside", "etc/x/c/")
-    wanted = [{"name": "files", "mountPath": "/etc/x/"}, *({"name": "more", "mountPath": place} for place in places)]
-    owner = make_pod("a", extra={"a": {"volumeMounts": wanted}}, volumes=sources)
-    made = volumes(tmp_path, tmp_path)
+    expected = [{"name": "files", "mountPath": "/etc/x/"}, *({"name": "more", "mountPath": place} for place in places)]
+    owner = make_pod("a", extra={"a": {"volumeMounts": expected}}, volumes=sources)
+    created = volumes(tmp_path, tmp_path)
     for _ in range(2):  # as when a file changes
-        await made.set_up(owner, ())
-        folder = Path(made.prepared(owner.uid)["files"])
-        assert {name for name in os.listdir(folder) if not name.startswith("..")} == {"a", "c", "name"}
-        assert (folder / "a/b").is_dir()
-        assert (folder / "name").read_text() == "web"
+        await created.set_up(owner, ())
+        directory = Path(created.volume_paths(owner.uid)["files"])
+        assert {name for name in os.listdir(directory) if not name.startswith("..")} == {"a", "c", "name"}
+        assert (directory / "a/b").is_dir()
+        assert (directory / "name").read_text() == "web"
 
 
-def test_programs_that_leave_out_kubernetes_own_folders_see_each_file_once(tmp_path: Path) -> None:
-    write_atomically(tmp_path, {"shop.py": File(b"")})
+def test_files_appear_once_outside_internal_directories(tmp_path: Path) -> None:
+    write_atomically(tmp_path, {"shop.py": FileProjection(b"")})
     assert {path.name for path in tmp_path.iterdir()} - {path.name for path in tmp_path.glob("..2*_*_*_*_*_*.*")} == {
         "..data",
         "shop.py",
@@ -208,55 +210,53 @@ def test_programs_that_leave_out_kubernetes_own_folders_see_each_file_once(tmp_p
 
 def test_a_path_may_begin_with_the_volume_itself(tmp_path: Path) -> None:
     for is_new in (True, False):
-        assert write_atomically(tmp_path, {"./shop.yaml": File(b"open")}) is is_new
+        assert write_atomically(tmp_path, {"./shop.yaml": FileProjection(b"open")}) is is_new
         assert (tmp_path / "shop.yaml").read_bytes() == b"open"
 
 
-def test_a_new_file_leaves_alone_what_is_mounted_in_its_place(tmp_path: Path) -> None:
-    write_atomically(tmp_path, {"a": File(b"old")})
+def test_update_preserves_nested_mount(tmp_path: Path) -> None:
+    write_atomically(tmp_path, {"a": FileProjection(b"old")})
     (tmp_path / "b").mkdir()
-    write_atomically(tmp_path, {"a": File(b"new"), "b": File(b"new")})
+    write_atomically(tmp_path, {"a": FileProjection(b"new"), "b": FileProjection(b"new")})
     assert (tmp_path / "a").read_text() == "new"
     assert not (tmp_path / "b").is_symlink()
 
 
-async def test_a_volume_that_fails_does_not_keep_the_others_of_a_running_pod_from_their_news(
-    tmp_path: Path, key: Path
-) -> None:
-    def version(label: str, *wanted: str) -> Pod:
+async def test_failed_volume_does_not_block_other_refreshes(tmp_path: Path, key: Path) -> None:
+    def version(label: str, *expected: str) -> Pod:
         field = {"path": "label", "fieldRef": {"fieldPath": "metadata.labels['is']"}}
         sources: list[dict[str, Any]] = [{"name": "about", "downwardAPI": {"items": [field]}}]
         sources += [{"name": "map", "configMap": {"name": "missing"}}]
         sources += [{"name": "data", "persistentVolumeClaim": {"claimName": "missing"}}]
-        about, *others = [{"name": name, "mountPath": f"/{name}"} for name in ("about", *wanted)]
+        about, *others = [{"name": name, "mountPath": f"/{name}"} for name in ("about", *expected)]
         debugger = [{"name": "debugger", "volumeMounts": others}]
-        made = make_pod("a", extra={"a": {"volumeMounts": [about]}}, volumes=sources, ephemeralContainers=debugger)
-        return structs.replace(made, metadata=structs.replace(made.metadata, labels={"is": label}))
+        created = make_pod("a", extra={"a": {"volumeMounts": [about]}}, volumes=sources, ephemeralContainers=debugger)
+        return structs.replace(created, metadata=structs.replace(created.metadata, labels={"is": label}))
 
-    made = volumes(tmp_path, key.parents[1])
-    await made.set_up(version("first"), ())
-    (path,) = made.prepared(pod().uid).values()
-    for wanted in ("map", "data"):
+    created = volumes(tmp_path, key.parents[1])
+    await created.set_up(version("first"), ())
+    (path,) = created.volume_paths(pod().uid).values()
+    for expected in ("map", "data"):
         with pytest.raises(VolumeError, match="not found"):
-            await made.set_up(version(wanted, wanted), ())
-        assert (Path(path) / "label").read_text() == wanted
-        assert made.prepared(pod().uid) == {"about": path}
+            await created.set_up(version(expected, expected), ())
+        assert (Path(path) / "label").read_text() == expected
+        assert created.volume_paths(pod().uid) == {"about": path}
 
 
-async def test_other_pods_may_end_while_a_volume_is_prepared(tmp_path: Path, key: Path) -> None:
-    made = volumes(tmp_path, key.parents[1])
+async def test_pods_may_terminate_during_volume_setup(tmp_path: Path, key: Path) -> None:
+    created = volumes(tmp_path, key.parents[1])
 
     class Paths(dict[str, str]):
         def values(self) -> Any:
-            made._paths.pop("uid-3", None)  # at any time, since volumes are prepared by other threads
+            created._paths.pop("uid-3", None)  # at any time, since volumes are prepared by other threads
             return super().values()
 
-    made._paths.update({"uid-2": Paths(), "uid-3": {}})
-    await made.set_up(pod(), ())
-    assert made.prepared(pod().uid)
+    created._paths.update({"uid-2": Paths(), "uid-3": {}})
+    await created.set_up(pod(), ())
+    assert created.volume_paths(pod().uid)
 
 
-async def test_a_volume_whose_root_is_right_is_left_alone_if_the_pod_says_so(tmp_path: Path, key: Path) -> None:
+async def test_fs_group_on_root_mismatch(tmp_path: Path, key: Path) -> None:
     data = key.parents[1]
     data.chmod(0o2770)
     await volumes(tmp_path, data).set_up(pod(fsGroupChangePolicy="OnRootMismatch"), ())
@@ -267,40 +267,40 @@ async def test_a_volume_whose_root_is_right_is_left_alone_if_the_pod_says_so(tmp
 
 
 async def test_volumes_are_measured_except_the_hosts_own(tmp_path: Path, key: Path) -> None:
-    made = volumes(tmp_path, key.parents[1])
+    created = volumes(tmp_path, key.parents[1])
     scratch = {"name": "scratch", "emptyDir": {}}
     owner = make_pod("a", volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "c"}}, scratch])
-    await made.set_up(owner, ())
-    (Path(made.prepared(owner.uid)["scratch"]) / "file").write_bytes(bytes(100_000))
-    found = await VolumeStatsCollector(made, made._csi, ManualClock()).look([owner])
+    await created.set_up(owner, ())
+    (Path(created.volume_paths(owner.uid)["scratch"]) / "file").write_bytes(bytes(100_000))
+    found = await VolumeStatsCollector(created, created._csi, ManualClock()).collect([owner])
     disk = os.statvfs(tmp_path)
     assert {use.capacity for use in found.values()} == {disk.f_blocks * disk.f_frsize}
     assert 100_000 <= found[owner.uid, "scratch"].used < 200_000
     assert found[owner.uid, "scratch"].inodes_used == 2
     ours, theirs = volume_stats(owner, found)
     assert (ours["pvcRef"], "pvcRef" in theirs) == ({"name": "c", "namespace": "default"}, False)
-    assert [*await VolumeStatsCollector(made, made._csi, ManualClock()).look([owner], claims_only=True)] == [
+    assert [*await VolumeStatsCollector(created, created._csi, ManualClock()).collect([owner], claims_only=True)] == [
         (owner.uid, "data")
     ]
-    made = volumes(tmp_path, key.parents[1], "hostPath")
-    await made.set_up(pod(), ())
-    assert await VolumeStatsCollector(made, made._csi, ManualClock()).look([pod()]) == {}
+    created = volumes(tmp_path, key.parents[1], "hostPath")
+    await created.set_up(pod(), ())
+    assert await VolumeStatsCollector(created, created._csi, ManualClock()).collect([pod()]) == {}
 
 
-async def test_a_folder_in_memory_stays_sticky_also_after_a_reboot(tmp_path: Path, key: Path) -> None:
-    made, memory = volumes(tmp_path, key), {"name": "fast", "emptyDir": {"medium": "Memory"}}
+async def test_memory_empty_dir_stays_sticky_after_reboot(tmp_path: Path, key: Path) -> None:
+    created, memory = volumes(tmp_path, key), {"name": "fast", "emptyDir": {"medium": "Memory"}}
     owner = make_pod("a", securityContext={"fsGroup": os.getgid()}, volumes=[memory])
     for _ in range(2):  # a reboot unmounts it
-        await made.set_up(owner, ())
-        assert mode(Path(made.prepared(owner.uid)["fast"])) == 0o3777
+        await created.set_up(owner, ())
+        assert mode(Path(created.volume_paths(owner.uid)["fast"])) == 0o3777
 
 
-async def test_a_folder_that_was_made_just_before_the_kubelet_stopped_is_for_everybody(tmp_path: Path) -> None:
-    made, owner = volumes(tmp_path, tmp_path), make_pod("a", volumes=[{"name": "own", "emptyDir": {}}])
-    folder = made.pod_dir(owner.uid) / "volumes/kubernetes.io~empty-dir/own"
-    folder.mkdir(mode=0o750, parents=True)
-    await made.set_up(owner, ())
-    assert mode(folder) == 0o777
+async def test_interrupted_directory_setup_becomes_world_writable(tmp_path: Path) -> None:
+    created, owner = volumes(tmp_path, tmp_path), make_pod("a", volumes=[{"name": "own", "emptyDir": {}}])
+    directory = created.pod_dir(owner.uid) / "volumes/kubernetes.io~empty-dir/own"
+    directory.mkdir(mode=0o750, parents=True)
+    await created.set_up(owner, ())
+    assert mode(directory) == 0o777
 
 
 async def test_storage_that_keeps_its_owners_can_be_used(
@@ -312,19 +312,19 @@ async def test_storage_that_keeps_its_owners_can_be_used(
         raise PermissionError(1, "Operation not permitted")
 
     monkeypatch.setattr(os, "chown", refuse)
-    made = volumes(tmp_path, key.parents[1])
-    await made.set_up(pod(), ())
-    assert made.prepared(pod().uid)
+    created = volumes(tmp_path, key.parents[1])
+    await created.set_up(pod(), ())
+    assert created.volume_paths(pod().uid)
 
 
 @pytest.mark.parametrize(("kind", "fits"), [("", True), ("File", True), ("Directory", False)])
 async def test_a_file_of_the_host_can_be_a_persistent_volume(tmp_path: Path, key: Path, kind: str, fits: bool) -> None:
-    made = volumes(tmp_path, key, hostPath={"path": str(key), "type": kind}, local=None)
+    created = volumes(tmp_path, key, hostPath={"path": str(key), "type": kind}, local=None)
     with nullcontext() if fits else pytest.raises(VolumeError, match="is not a directory"):
-        await made.set_up(pod(), ())
+        await created.set_up(pod(), ())
 
 
-async def test_what_a_type_allows_to_create_is_created(tmp_path: Path) -> None:
+async def test_host_path_or_create_types(tmp_path: Path) -> None:
     kinds = {"new/folder": "DirectoryOrCreate", "file": "FileOrCreate"}
     listed = [{"name": f"v{len(at)}", "hostPath": {"path": str(tmp_path / at), "type": kinds[at]}} for at in kinds]
     await volumes(tmp_path, tmp_path).set_up(make_pod("a", volumes=listed), ())
@@ -332,13 +332,13 @@ async def test_what_a_type_allows_to_create_is_created(tmp_path: Path) -> None:
     assert (tmp_path / "file").is_file()
 
 
-def test_two_volumes_may_need_the_same_new_folder_of_the_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_host_paths_share_new_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     looks = iter([False, True])  # another thread makes it after the first look
     monkeypatch.setattr(Path, "exists", lambda _: next(looks, True))
     check_host_path(HostPath(path=str(tmp_path), type="DirectoryOrCreate"))
 
 
-async def test_the_hosts_own_files_never_become_a_groups(tmp_path: Path, key: Path) -> None:
+async def test_fs_group_skips_host_path(tmp_path: Path, key: Path) -> None:
     await volumes(tmp_path, key.parents[1], "hostPath").set_up(pod(), ())
     assert mode(key) == 0o600
 
@@ -351,11 +351,11 @@ async def test_a_claim_that_may_only_be_read_stays_as_it_is(tmp_path: Path, key:
 
 
 async def test_files_that_another_pod_works_with_stay_as_they_are(tmp_path: Path, key: Path) -> None:
-    made = volumes(tmp_path, key.parents[1])
-    await made.set_up(pod(), ())
+    created = volumes(tmp_path, key.parents[1])
+    await created.set_up(pod(), ())
     protect(key)
     other = structs.replace(pod(), metadata=structs.replace(pod().metadata, uid="uid-2"))
-    await made.set_up(other, ())
+    await created.set_up(other, ())
     assert mode(key) == 0o600
 
 
@@ -378,19 +378,19 @@ async def test_a_claim_gives_no_volume_that_is_not_its_own(
         await volumes(tmp_path, key.parents[1], **spec).set_up(pod(extra=mounted), ())
 
 
-async def test_a_claim_made_for_another_pod_is_not_this_ones(tmp_path: Path, key: Path) -> None:
-    made = volumes(tmp_path, key.parents[1])
-    api = made._api
+async def test_ephemeral_pvc_of_other_pod_is_rejected(tmp_path: Path, key: Path) -> None:
+    created = volumes(tmp_path, key.parents[1])
+    api = created._api
     assert isinstance(api, FakeApi)
     claim = api.objects["/api/v1/namespaces/default/persistentvolumeclaims/c"]
     owned = {"name": "web-data", "uid": "uid-c", "ownerReferences": [{"uid": "another", "controller": True}]}
     api.put("/api/v1/namespaces/default/persistentvolumeclaims/web-data", {**claim, "metadata": owned})
     wants = make_pod("a", volumes=[{"name": "data", "ephemeral": {}}])
     with pytest.raises(VolumeError, match="pod is not owner"):
-        await made.set_up(wants, ())
+        await created.set_up(wants, ())
     owned["ownerReferences"] = [{"uid": wants.uid, "controller": True}]
     api.put("/api/v1/namespaces/default/persistentvolumeclaims/web-data", {**claim, "metadata": owned})
-    await made.set_up(wants, ())
+    await created.set_up(wants, ())
 
 
 @pytest.mark.parametrize(
@@ -403,16 +403,16 @@ async def test_a_claim_made_for_another_pod_is_not_this_ones(tmp_path: Path, key
     ],
 )
 async def test_a_volume_of_huge_pages(tmp_path: Path, medium: str, requested: list[str], page: int) -> None:
-    made, requests = volumes(tmp_path, tmp_path), {f"hugepages-{size}": "1Gi" for size in requested}
+    created, requests = volumes(tmp_path, tmp_path), {f"hugepages-{size}": "1Gi" for size in requested}
     source = {"name": "pages", "emptyDir": {"medium": medium}}
     wants = make_pod("a", extra={"a": {"resources": {"requests": requests}}}, volumes=[source])
     with nullcontext() if page else pytest.raises(VolumeError, match=r"huge ?page"):
-        await made.set_up(wants, ())
-    assert isinstance(made._mounter, Unmounted)
-    assert made._mounter.pages == ([page] if page else [])
+        await created.set_up(wants, ())
+    assert isinstance(created._mounter, Unmounted)
+    assert created._mounter.pages == ([page] if page else [])
 
 
-async def test_a_groups_volume_does_not_give_away_what_its_links_point_to(tmp_path: Path, key: Path) -> None:
+async def test_fs_group_does_not_follow_symlinks(tmp_path: Path, key: Path) -> None:
     volume = tmp_path / "volume"
     volume.mkdir()
     (volume / "file").symlink_to(key)
@@ -422,27 +422,27 @@ async def test_a_groups_volume_does_not_give_away_what_its_links_point_to(tmp_pa
 
 
 @pytest.mark.parametrize("lost", ["file-of-the-host", "claim-after-a-restart"])
-async def test_a_volume_that_is_lost_does_not_keep_later_ones_from_their_news(
-    tmp_path: Path, key: Path, lost: str
-) -> None:
+async def test_lost_volume_does_not_block_other_refreshes(tmp_path: Path, key: Path, lost: str) -> None:
     """The volume with a pod's token is its last one."""
     field = {"path": "label", "fieldRef": {"fieldPath": "metadata.labels['is']"}}
     sources: list[dict[str, Any]] = [{"name": "host", "hostPath": {"path": str(key), "type": "File"}}]
     sources += [{"name": "data", "persistentVolumeClaim": {"claimName": "c"}}]
     first = make_pod("a", volumes=[*sources, {"name": "about", "downwardAPI": {"items": [field]}}])
-    made = volumes(tmp_path, key.parents[1])
-    await made.set_up(first, ())
-    folder = made.prepared(first.uid)["about"]
+    created = volumes(tmp_path, key.parents[1])
+    await created.set_up(first, ())
+    directory = created.volume_paths(first.uid)["about"]
     if lost == "file-of-the-host":
         os.unlink(key)
     else:
-        os.unlink(made.prepared(first.uid)["data"])  # its mount is gone, too
-        made = volumes(tmp_path, tmp_path / "absent")
+        os.unlink(created.volume_paths(first.uid)["data"])  # its mount is gone, too
+        created = volumes(tmp_path, tmp_path / "absent")
     # A hostPath is checked again only when a container starts.
     with nullcontext() if lost == "file-of-the-host" else pytest.raises(VolumeError):
-        await made.set_up(structs.replace(first, metadata=structs.replace(first.metadata, labels={"is": "new"})), ())
-    assert (Path(folder) / "label").read_text() == "new"
-    assert bool(made.prepared(first.uid)) == (lost == "file-of-the-host"), "containers start only with all volumes"
+        await created.set_up(structs.replace(first, metadata=structs.replace(first.metadata, labels={"is": "new"})), ())
+    assert (Path(directory) / "label").read_text() == "new"
+    assert bool(created.volume_paths(first.uid)) == (lost == "file-of-the-host"), (
+        "containers start only with all volumes"
+    )
 
 
 async def test_sub_paths_are_unmounted_before_a_driver_takes_its_volume_back(
@@ -450,16 +450,16 @@ async def test_sub_paths_are_unmounted_before_a_driver_takes_its_volume_back(
 ) -> None:
     """Otherwise the driver disconnects a disk whose file system is still mounted."""
     mounter = Recorded()
-    made = volumes(tmp_path, tmp_path)
-    monkeypatch.setattr(made, "_mounter", mounter)
-    own = str(made.pod_dir("uid-1") / "volumes/kubernetes.io~csi/v/mount")
+    created = volumes(tmp_path, tmp_path)
+    monkeypatch.setattr(created, "_mounter", mounter)
+    own = str(created.pod_dir("uid-1") / "volumes/kubernetes.io~csi/v/mount")
     mounter.bind("disk", own)
-    mounter.bind(own, str(made.pod_dir("uid-1") / "volume-subpaths/data/a/0"))
+    mounter.bind(own, str(created.pod_dir("uid-1") / "volume-subpaths/data/a/0"))
     mounted: list[str] = []
 
     async def take_back(uid: str) -> None:
         mounted.extend(mounter.points)
 
-    monkeypatch.setattr(made._csi, "take_back", take_back)
-    await made.tear_down("uid-1")
+    monkeypatch.setattr(created._csi, "unmount_pod_volumes", take_back)
+    await created.tear_down("uid-1")
     assert mounted == [own]

@@ -42,7 +42,7 @@ async def test_equal_events_are_a_series_about_one_pod() -> None:
     assert event["involvedObject"] == about
 
 
-async def test_an_unschedulable_pods_condition_says_for_which_spec_it_is() -> None:
+async def test_unschedulable_condition_has_observed_generation() -> None:
     api = MemoryApi()
     api.put("/api/v1/namespaces/x/pods/web", {"metadata": {"name": "web", "namespace": "x", "uid": "u"}})
     recorders = {"default-scheduler": SeriesRecorder(api.client(), "default-scheduler", ManualClock())}
@@ -56,7 +56,9 @@ async def test_a_pod_names_the_claim_for_its_extended_resources_last() -> None:
     """If the claim gets no devices, the pod may go to a node with a device plugin, whose kubelet would look for it."""
     api, pod = MemoryApi(), Pod(Meta("web", "x", uid="u"))
     api.put("/api/v1/namespaces/x/pods/web", {"metadata": {"name": "web", "namespace": "x", "uid": "u"}})
-    made = ExtendedClaim({"metadata": {"name": "made", "namespace": "x", "uid": "c"}}, [])
-    await SchedulerClient(api.client(), {}).reserve_devices([Reservation(made.claim, {"devices": {}}, made)], pod, 0.0)
+    created = ExtendedClaim({"metadata": {"name": "made", "namespace": "x", "uid": "c"}}, [])
+    await SchedulerClient(api.client(), {}).reserve_devices(
+        [Reservation(created.claim, {"devices": {}}, created)], pod, 0.0
+    )
     claim = "/apis/resource.k8s.io/v1/namespaces/x/resourceclaims/made/status"
     assert api.log[-2:] == [f"PATCH {claim}", "PATCH /api/v1/namespaces/x/pods/web/status"]

@@ -16,7 +16,7 @@ from scheduler.extenders import ExtenderResult
 from scheduler.preemption import Preemption
 from scheduler.views import Node, PodStatus
 from tests.unit.scheduler.test_devices import Lab
-from tests.unit.scheduler.test_service import SLOW, World, world
+from tests.unit.scheduler.test_service import SLOW, SchedulerHarness, world
 from tests.unit.scheduler.worlds import WRITTEN, make_node, make_pod
 
 __all__ = ["world"]
@@ -29,7 +29,7 @@ def affinity(kind: str, **term: Any) -> dict[str, Any]:
     return {kind: {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
 
 
-async def test_label_keys_of_a_term_mean_the_values_with_which_its_pod_was_created(world: World) -> None:
+async def test_label_keys_of_a_term_mean_the_values_with_which_its_pod_was_created(world: SchedulerHarness) -> None:
     """The apiserver has put them into the selector."""
     world.add_nodes("a")
     selector = {"matchExpressions": [{"key": "track", "operator": "In", "values": ["old"]}]}
@@ -40,7 +40,7 @@ async def test_label_keys_of_a_term_mean_the_values_with_which_its_pod_was_creat
     assert not world.cluster.bound
 
 
-async def test_a_pod_that_is_next_seen_when_it_has_ended_makes_room(world: World) -> None:
+async def test_pod_next_seen_terminated_frees_capacity(world: SchedulerHarness) -> None:
     """As after a gap in the watch."""
     world.add_nodes("a", cpu="1")
     first = make_pod("first", cpu="1")
@@ -52,7 +52,7 @@ async def test_a_pod_that_is_next_seen_when_it_has_ended_makes_room(world: World
     assert world.cluster.bound == {"first": "a", "second": "a"}
 
 
-async def test_a_pod_goes_when_the_namespace_of_those_it_wants_gets_its_label(world: World) -> None:
+async def test_namespace_label_change_satisfies_pod_affinity(world: SchedulerHarness) -> None:
     world.add_nodes("a")
     world.service.on_pod(None, make_pod("web", node="a", labels=WEB))
     near = affinity("podAffinity", namespaceSelector={"matchLabels": {"team": "shop"}})
@@ -74,7 +74,7 @@ SPREAD = {"maxSkew": 1, "topologyKey": HOST, "whenUnsatisfiable": "DoNotSchedule
         {"topologySpreadConstraints": [{**SPREAD, "labelSelector": {"matchLabels": WEB}}]},
     ],
 )
-async def test_no_pod_relies_on_a_nominated_one_that_may_never_come(world: World, rule: dict[str, Any]) -> None:
+async def test_scheduling_does_not_rely_on_nominated_pods(world: SchedulerHarness, rule: dict[str, Any]) -> None:
     for name in "ab":
         world.service.on_node(None, make_node(name, cpu="1", labels={"zone": "z"}))
     world.service.on_pod(None, make_pod("running", node="a", labels=WEB))
@@ -89,7 +89,7 @@ async def test_no_pod_relies_on_a_nominated_one_that_may_never_come(world: World
     assert world.cluster.bound == {"high": "b", "p": "a"}
 
 
-async def test_a_device_is_free_if_its_claim_got_it_and_gave_it_back_during_a_gap(world: World) -> None:
+async def test_a_device_is_free_if_its_claim_got_it_and_gave_it_back_during_a_gap(world: SchedulerHarness) -> None:
     lab = Lab(world)
     lab.offer("a", [{"name": "only"}])
     lab.offer("b", [])
@@ -104,7 +104,9 @@ async def test_a_device_is_free_if_its_claim_got_it_and_gave_it_back_during_a_ga
 
 
 @pytest.mark.parametrize("plugin", ["VolumeBinding", "DynamicResources"])
-async def test_a_pod_does_not_wait_for_the_volumes_or_devices_of_a_deleted_node(world: World, plugin: str) -> None:
+async def test_a_pod_does_not_wait_for_the_volumes_or_devices_of_a_deleted_node(
+    world: SchedulerHarness, plugin: str
+) -> None:
     lab, node = Lab(world), {"metadata": {"name": "c"}, "status": {"allocatable": {"pods": "9"}}}
     world.show("/api/v1/nodes", Node, node)
     for other in "ab":
@@ -119,21 +121,23 @@ async def test_a_pod_does_not_wait_for_the_volumes_or_devices_of_a_deleted_node(
         lab.claim("gpu")
         await lab.pod("p", "gpu")
     assert world.cluster.nominated == {"p": "c"}
-    world.informers.of("/api/v1/nodes", Node).apply(WatchEvent("DELETED", msgspec.json.encode(node)))
+    world.informers.informer_for("/api/v1/nodes", Node).apply(WatchEvent("DELETED", msgspec.json.encode(node)))
     await world.settle()
     assert world.cluster.nominated == {"p": ""}
     assert 'failed to get node "c"' in world.cluster.conditions["p"]
 
 
-async def test_a_node_may_be_deleted_while_an_extender_is_asked_about_victims(
-    world: World, monkeypatch: pytest.MonkeyPatch
+async def test_node_deleted_during_extender_preemption(
+    world: SchedulerHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def displace(*_: object) -> Sequence[Preemption]:
         world.service.on_node(make_node("b"), None)
         return []
 
     opinion = ExtenderResult({"b": ""}, {})
-    extenders = AsyncMock(concern=lambda pod: True, displace=displace, **{"judge.return_value": (opinion, opinion)})
+    extenders = AsyncMock(
+        is_interested=lambda pod: True, process_preemption=displace, **{"judge.return_value": (opinion, opinion)}
+    )
     monkeypatch.setattr(world.service, "_extenders", extenders)
     world.add_nodes("a", "b", cpu="1")
     world.service.on_pod(None, make_pod("low", cpu="1", node="a"))
@@ -142,9 +146,7 @@ async def test_a_node_may_be_deleted_while_an_extender_is_asked_about_victims(
     assert "no candidate node for preemption" in world.cluster.conditions["p"]
 
 
-async def test_a_pod_for_which_no_room_is_made_any_more_does_not_stay_nominated(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_stale_nomination_is_cleared(world: SchedulerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """An autoscaler adds no node for a pod that names one."""
     monkeypatch.setattr(world.cluster, "evict", AsyncMock(side_effect=service_unavailable("busy")))
     world.add_nodes("a", cpu="1")

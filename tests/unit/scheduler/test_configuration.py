@@ -10,7 +10,7 @@ from component_base.rng import seeded
 from kubeclient.views import LabelSelector
 from scheduler.__main__ import flags
 from scheduler.cache import Cache
-from scheduler.framework.cycle import EquivalenceCache, decide
+from scheduler.framework.cycle import EquivalenceCache, schedule_pod
 from scheduler.framework.profile import Profile, ProfileConfig
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
@@ -46,7 +46,7 @@ def placed(choice: ProfileConfig, cache: Cache, *pods: Any) -> list[str | None]:
     found = []
     for pod in map(PodInfo, pods):
         alike = alike or EquivalenceCache(cache.table, chosen)
-        decision = decide(pod, cache.table, chosen, rng, alike=alike)
+        decision = schedule_pod(pod, cache.table, chosen, rng, equivalence_cache=alike)
         found.append(decision.node)
         if decision.node:
             cache.assume(pod, decision.node)
@@ -66,9 +66,9 @@ def fit(arguments: str) -> str:
 
 @pytest.mark.parametrize("text", ["", "profiles: []"])
 def test_a_file_without_profiles_changes_nothing(file: Path, text: str) -> None:
-    said, usual = (profile(nodes(), choice) for choice in (choices(file, text)["default-scheduler"], ProfileConfig()))
-    assert [one.name for one in said.filters] == [one.name for one in usual.filters]
-    assert [(one.name, weight) for one, weight in said.scores] == [(one.name, weight) for one, weight in usual.scores]
+    output, usual = (profile(nodes(), choice) for choice in (choices(file, text)["default-scheduler"], ProfileConfig()))
+    assert [one.name for one in output.filters] == [one.name for one in usual.filters]
+    assert [(one.name, weight) for one, weight in output.scores] == [(one.name, weight) for one, weight in usual.scores]
 
 
 def test_each_profile_places_its_own_pods(file: Path) -> None:
@@ -112,7 +112,7 @@ def test_plugins_come_in_upstreams_order(file: Path, plugins: str, order: str) -
     assert " ".join(found[:3]) == order
 
 
-def test_what_is_off_refuses_no_node(file: Path) -> None:
+def test_disabled_plugin_filters_no_node(file: Path) -> None:
     world, large = nodes(make_node("a")), make_pod("p", cpu="9")
     assert placed(only(file), world, large) == [None]
     assert placed(only(file, "{filter: {disabled: [{name: NodeResourcesFit}]}}"), world, large) == ["a"]
@@ -125,7 +125,9 @@ def test_all_pods_have_the_added_affinity(file: Path) -> None:
     choice = only(file, arguments=f"[{{name: NodeAffinity, args: {{addedAffinity: {{{added}}}}}}}]")
     world = nodes(make_node("a", cpu="9"), make_node("b", labels={"disk": "ssd"}))
     assert placed(choice, world, make_pod("p")) == ["b"]
-    decision = decide(PodInfo(make_pod("q", nodeSelector={"x": "y"})), world.table, profile(world, choice), seeded(3))
+    decision = schedule_pod(
+        PodInfo(make_pod("q", nodeSelector={"x": "y"})), world.table, profile(world, choice), seeded(3)
+    )
     assert decision.message == (
         "0/2 nodes are available: 1 node(s) didn't match Pod's node affinity/selector, "
         "1 node(s) didn't match scheduler-enforced node affinity."
@@ -153,12 +155,12 @@ def test_only_resources_that_a_node_has_count(file: Path, resources: str, score:
 
 
 def test_devices_that_a_pod_does_not_want_need_no_balance(file: Path) -> None:
-    wanted = "[{name: NodeResourcesBalancedAllocation, args: {resources: [{name: cpu}, {name: a.com/gpu}]}}]"
+    expected = "[{name: NodeResourcesBalancedAllocation, args: {resources: [{name: cpu}, {name: a.com/gpu}]}}]"
     cache = nodes(make_node("a", extended={"a.com/gpu": "4"}))
     there = make_pod("there", node="a")
     there.spec.containers[0].resources.requests["a.com/gpu"] = "1"
     cache.set_pod(PodInfo(there))
-    chosen = profile(cache, only(file, arguments=wanted))
+    chosen = profile(cache, only(file, arguments=expected))
     scoring = next(one for one, _ in chosen.scores if one.name == "NodeResourcesBalancedAllocation")
     found = scoring.score(PodInfo(make_pod("p", cpu="1")), cache.table, cache.table.live)
     assert found is not None
@@ -284,6 +286,6 @@ def test_the_node_with_the_fewest_wanted_pods_scores_0(file: Path) -> None:
         ("extenders: [{urlPrefix: 'https://a', tlsConfig: {caFile: /no}}]", "extenders: caFile: /no: No such file"),
     ],
 )
-def test_what_upstream_refuses_is_refused(file: Path, text: str, complaint: str) -> None:
+def test_invalid_configuration_is_rejected(file: Path, text: str, complaint: str) -> None:
     with pytest.raises(FlagError, match=f"^--config: {file}: .*{complaint}"):
         choices(file, text)

@@ -18,11 +18,11 @@ from kubeclient.contracts.devices import (
 )
 from kubeclient.rest import WatchEvent
 from scheduler.devices.allocator import MAX_TRIES, Allocator
-from scheduler.devices.extended import extended_claim
+from scheduler.devices.extended import build_extended_claim
 from scheduler.devices.pools import Pool
 from scheduler.devices.state import DeviceState
 from scheduler.plugins import dynamic_resources
-from tests.unit.scheduler.test_service import World, world
+from tests.unit.scheduler.test_service import SchedulerHarness, world
 from tests.unit.scheduler.worlds import make_node, make_pod
 
 __all__ = ["world"]
@@ -32,7 +32,7 @@ GPU = {"name": "gpu", "exactly": {"deviceClassName": "gpus"}}
 class Lab:
     """Two nodes, each with two devices of the driver `x.dev`; those of `b` are `big`."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: SchedulerHarness) -> None:
         self.world = world
         world.add_nodes("a", "b")
         self.put(DEVICE_CLASSES, DeviceClass, "gpus", spec={"selectors": [cel('device.driver == "x.dev"')]})
@@ -49,8 +49,8 @@ class Lab:
     def put(self, path: str, kind: type[Any], name: str, **body: Any) -> None:
         space = {"namespace": "default"} if path == CLAIMS else {}
         meta = {"name": name, "uid": f"uid-{name}", "resourceVersion": body.pop("revision", "5"), **space}
-        made = msgspec.json.encode({"metadata": meta, **body})
-        self.world.informers.of(path, kind).apply(WatchEvent("ADDED", made))
+        created = msgspec.json.encode({"metadata": meta, **body})
+        self.world.informers.informer_for(path, kind).apply(WatchEvent("ADDED", created))
 
     def claim(
         self,
@@ -80,7 +80,7 @@ def exactly(name: str, **more: Any) -> dict[str, Any]:
 
 
 @pytest.fixture
-async def lab(world: World) -> Lab:
+async def lab(world: SchedulerHarness) -> Lab:
     return Lab(world)
 
 
@@ -111,7 +111,7 @@ async def test_devices_of_a_pod_that_could_not_be_bound_are_free(lab: Lab) -> No
     assert lab.world.cluster.bound == {"p1": "a"}
 
 
-async def test_devices_are_nobody_elses_until_the_watch_shows_who_has_them(lab: Lab) -> None:
+async def test_assumed_devices_stay_reserved(lab: Lab) -> None:
     """The claim has got its device, but then its pod could not be bound."""
     here = {"kubernetes.io/hostname": "a"}
     lab.offer("a", [{"name": "only"}])
@@ -129,7 +129,7 @@ async def test_devices_are_nobody_elses_until_the_watch_shows_who_has_them(lab: 
     assert lab.world.cluster.bound == {"p0": "a"}
 
 
-async def test_a_pod_leaves_devices_on_a_node_that_has_no_room_for_it(lab: Lab) -> None:
+async def test_devices_are_released_on_node_that_cannot_fit_pod(lab: Lab) -> None:
     """It has got them before, and then something kept it from being bound."""
     at_b = {"nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["b"]}]}]}
     result = {"request": "gpu", "driver": "x.dev", "pool": "b", "device": "b1"}
@@ -196,13 +196,13 @@ async def test_a_claim_with_many_combinations_holds_others_up_only_once(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tried = itertools.count()
-    take = Allocator._take
+    take = Allocator._try_device
 
     def counted(*arguments: Any) -> bool:
         next(tried)
         return take(*arguments)
 
-    monkeypatch.setattr(Allocator, "_take", counted)
+    monkeypatch.setattr(Allocator, "_try_device", counted)
     nodes = [f"n{number}" for number in range(5)]
     lab.world.add_nodes(*nodes)
     for node in nodes:
@@ -219,13 +219,13 @@ async def test_requests_for_all_devices_count_those_that_they_look_at(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     looks = itertools.count()
-    selects = dynamic_resources._selects
+    selects = dynamic_resources._device_matches
 
     def counted(*arguments: Any) -> bool:
         next(looks)
         return selects(*arguments)
 
-    monkeypatch.setattr(dynamic_resources, "_selects", counted)
+    monkeypatch.setattr(dynamic_resources, "_device_matches", counted)
     lab.offer("a", [{"name": f"a{number}"} for number in range(100)])
     every = exactly("every", allocationMode="All", selectors=[cel('device.driver == "y.dev"')])
     lab.claim("many", exactly("r", count=4), every)
@@ -234,8 +234,8 @@ async def test_requests_for_all_devices_count_those_that_they_look_at(
     assert next(looks) <= 2 * (MAX_TRIES + 3 * 102), "once to place the pod, and once to find others to evict"
 
 
-async def test_dear_selectors_hold_others_up_only_once(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dynamic_resources, "MAX_COST", 50_000)
+async def test_expensive_selectors_block_only_once(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(dynamic_resources, "MAX_CEL_COST", 50_000)
     ten = "[0,1,2,3,4,5,6,7,8,9]"
     dear = f"{ten}.all(a, {ten}.all(b, {ten}.all(c, {ten}.all(d, a + b + c + d >= 0))))"
     lab.claim("dear", exactly("r", selectors=[cel(dear)]))
@@ -245,14 +245,14 @@ async def test_dear_selectors_hold_others_up_only_once(lab: Lab, monkeypatch: py
 
 async def test_compiling_selectors_costs_as_well(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     """A pod may bring hundreds of long ones. What was compiled is kept, so that later attempts get further."""
-    monkeypatch.setattr(dynamic_resources, "MAX_COST", 50_000)
+    monkeypatch.setattr(dynamic_resources, "MAX_CEL_COST", 50_000)
     lab.claim("long", exactly("r", selectors=[cel(f"{number} > 0{' && true' * 200}") for number in range(1, 11)]))
     assert await lab.pod("p", "long") == ""
     assert "device selectors exceed the CEL cost limit" in lab.world.cluster.conditions["p"]
     assert any([await lab.pod(f"q{number}", "long") for number in range(10)])
 
 
-async def test_who_is_evicted_does_not_change_who_has_devices(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_preemption_does_not_alter_device_allocations(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     looks = itertools.count()
     pools = DeviceState.pools
 
@@ -400,7 +400,7 @@ async def test_a_waiting_pod_uses_the_device_plugin_that_has_replaced_a_class(la
     assert (lab.world.cluster.bound, lab.world.cluster.devices) == ({"p": "a"}, {})
 
 
-async def test_a_pod_with_an_extended_resource_of_a_class_pushes_out_others(lab: Lab) -> None:
+async def test_extended_resource_pod_preempts(lab: Lab) -> None:
     lab.put(DEVICE_CLASSES, DeviceClass, "gpus", spec={"extendedResourceName": "x.dev/gpu"})
     for node, priority in (("a", 1), ("b", 2)):
         lab.world.service.on_pod(None, make_pod(f"low-{node}", cpu="4", node=node, priority=priority))
@@ -429,15 +429,15 @@ def test_init_containers_use_the_devices_of_later_ones() -> None:
 
     first = [container("early", 4), container("side", 2, restartPolicy="Always"), container("late", 3)]
     pod = make_pod("p", initContainers=first, containers=[container("main", 1)])
-    made = extended_claim(pod, {"x.dev/gpu": "gpus"})
-    requests = made.body["spec"]["devices"]["requests"]
+    created = build_extended_claim(pod, {"x.dev/gpu": "gpus"})
+    requests = created.body["spec"]["devices"]["requests"]
     assert {one["name"]: one["exactly"]["count"] for one in requests} == {
         "container-1-request-1": 2,
         "container-2-request-1": 2,
         "container-3-request-1": 1,
     }
-    served: dict[str, list[str]] = {one["containerName"]: [] for one in made.mappings}
-    for one in made.mappings:
+    served: dict[str, list[str]] = {one["containerName"]: [] for one in created.mappings}
+    for one in created.mappings:
         served[one["containerName"]].append(one["requestName"])
     assert served == {
         "side": ["container-1-request-1"],
@@ -507,22 +507,22 @@ async def test_an_allocated_claim_draws_its_pods_to_its_node(lab: Lab) -> None:
     assert lab.world.cluster.released == ["stranded"]
 
 
-async def test_a_pod_waits_for_its_claims_without_a_word(lab: Lab) -> None:
+async def test_pod_waits_silently_for_resource_claims(lab: Lab) -> None:
     pod = make_pod("p", resourceClaims=[{"name": "x", "resourceClaimTemplateName": "t"}])
     lab.world.service.on_pod(None, pod)
     await lab.world.settle()
     assert not lab.world.cluster.events
     owner = {"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "uid-p", "controller": True}
     body = {"metadata": {"name": "p-x-1", "namespace": "default", "uid": "u", "ownerReferences": [owner]}}
-    made = msgspec.json.encode({**body, "spec": {"devices": {"requests": [GPU]}}})
-    lab.world.informers.of(CLAIMS, ResourceClaim).apply(WatchEvent("ADDED", made))
+    created = msgspec.json.encode({**body, "spec": {"devices": {"requests": [GPU]}}})
+    lab.world.informers.informer_for(CLAIMS, ResourceClaim).apply(WatchEvent("ADDED", created))
     known = msgspec.convert({"resourceClaimStatuses": [{"name": "x", "resourceClaimName": "p-x-1"}]}, type(pod.status))
     lab.world.service.on_pod(pod, msgspec.structs.replace(pod, status=known))
     await lab.world.settle()
     assert "p" in lab.world.cluster.bound
 
 
-async def test_what_is_missing_is_told(lab: Lab) -> None:
+async def test_missing_dependencies_are_reported(lab: Lab) -> None:
     assert await lab.pod("p", "nowhere") == ""
     assert 'resourceclaim "nowhere" not found' in lab.world.cluster.conditions["p"]
     lab.claim("c", {"name": "r", "exactly": {"deviceClassName": "unknown"}})

@@ -8,7 +8,7 @@ from component_base.rng import seeded
 from kinds.podspec.node_matching import tolerates
 from kubeclient.contracts import node_features
 from scheduler.cache import Cache
-from scheduler.framework.cycle import EquivalenceCache, SchedulingDecision, decide
+from scheduler.framework.cycle import EquivalenceCache, SchedulingDecision, schedule_pod
 from scheduler.framework.profile import Profile
 from scheduler.plugins import taints
 from scheduler.plugins.volume_binding import VolumeBinding
@@ -26,7 +26,9 @@ def where(
         cache.set_pod(PodInfo(other))
     storage = storage or MemoryStorage()
     profile = Profile(cache, lambda namespace: {}, VolumeBinding(storage), storage, NoDevices())
-    return decide(PodInfo(pod), cache.table, profile, seeded(3), alike=EquivalenceCache(cache.table, profile))
+    return schedule_pod(
+        PodInfo(pod), cache.table, profile, seeded(3), equivalence_cache=EquivalenceCache(cache.table, profile)
+    )
 
 
 NO_SCHEDULE = {"key": "dedicated", "value": "db", "effect": "NoSchedule"}
@@ -75,9 +77,9 @@ def test_nodes_that_a_pod_does_not_name_are_left_out_first() -> None:
     terms = [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["own"]}]}]
     required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}
     pod = make_pod("p", cpu="2", affinity={"nodeAffinity": required})
-    said = where(pod, make_node("own", cpu="1"), make_node("b", taints=[NO_SCHEDULE]), make_node("c")).message
+    output = where(pod, make_node("own", cpu="1"), make_node("b", taints=[NO_SCHEDULE]), make_node("c")).message
     others = "2 node(s) didn't satisfy plugin(s) [NodeAffinity]"
-    assert said == f"0/3 nodes are available: 1 Insufficient cpu, {others}."
+    assert output == f"0/3 nodes are available: 1 Insufficient cpu, {others}."
 
 
 def test_a_toleration_lets_the_pod_in() -> None:
@@ -202,7 +204,7 @@ def test_a_node_counts_once_for_each_filter() -> None:
     assert message.startswith("0/1 nodes are available: 1 node(s) didn't match pod topology spread")
 
 
-def test_pods_go_where_they_balance_cpu_and_memory() -> None:
+def test_balanced_allocation() -> None:
     """Compared is what the pod changes: a node that is out of balance anyway is no worse for it."""
     nodes = (make_node("a"), make_node("b"))
     placed = (make_pod("much-memory", cpu="100m", memory="2Gi", node="a"), make_pod("even", cpu="1", node="b"))

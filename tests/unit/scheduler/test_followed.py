@@ -44,19 +44,19 @@ class Followed:
         self.storage = StorageCache(self.informers)
 
     def show(self, type: str, path: str, body: dict[str, Any]) -> None:
-        self.informers.of(path, VIEWS[path]).apply(WatchEvent(type, msgspec.json.encode(body)))
+        self.informers.informer_for(path, VIEWS[path]).apply(WatchEvent(type, msgspec.json.encode(body)))
 
     def offered(self, claim: str, kind: str) -> list[str]:
-        wanted = PersistentVolumeClaim(Meta(name=claim, namespace="default"), ClaimSpec(storageClassName=kind))
-        return sorted(volume.metadata.name for volume in self.storage.volumes_for(wanted))
+        expected = PersistentVolumeClaim(Meta(name=claim, namespace="default"), ClaimSpec(storageClassName=kind))
+        return sorted(volume.metadata.name for volume in self.storage.volumes_for(expected))
 
     def known(self) -> list[object]:
         """All that plugins read."""
         return [
-            self.devices.used,
+            self.devices.allocated,
             [[repr(pool.slices) for pool in self.devices.pools(node)] for node in NODES],
             self.storage.limits,
-            [sorted(self.storage.attached(node)) for node in NODES],
+            [sorted(self.storage.attached_volumes(node)) for node in NODES],
             [self.offered(name, kind) for name in NODES for kind in ("fast", "slow")],
         ]
 
@@ -98,7 +98,7 @@ def test_volumes_of_other_claims_are_not_looked_at() -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
-async def test_what_is_known_is_what_the_present_objects_say(seed: int) -> None:
+async def test_cache_matches_current_objects(seed: int) -> None:
     rng = random.Random(seed)
     followed = Followed()
     present: dict[tuple[str, str], dict[str, Any]] = {}
@@ -119,7 +119,7 @@ async def test_what_is_known_is_what_the_present_objects_say(seed: int) -> None:
                 decided.pop(before["metadata"]["uid"], None)
             if path == CLAIMS and body["status"]:
                 decided.pop(body["metadata"]["uid"], None)
-        for claim in followed.informers.of(CLAIMS, ResourceClaim).values():
+        for claim in followed.informers.informer_for(CLAIMS, ResourceClaim).values():
             if claim.status.allocation is None and rng.random() < 0.2:
                 uid = claim.metadata.uid
                 if uid in decided:

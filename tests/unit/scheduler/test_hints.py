@@ -7,13 +7,13 @@ import pytest
 from msgspec.structs import replace
 
 from scheduler import preemption
-from scheduler.framework.cycle import feasible
+from scheduler.framework.cycle import find_feasible_nodes
 from scheduler.framework.profile import ProfileConfig
 from scheduler.queue import QueueState
 from scheduler.views import Pod
 from tests.steps import lines_run
-from tests.unit.scheduler.test_growth import HOST, cluster, refused, shown
-from tests.unit.scheduler.test_service import World
+from tests.unit.scheduler.test_scalability import HOST, cluster, refused, shown
+from tests.unit.scheduler.test_service import SchedulerHarness
 from tests.unit.scheduler.worlds import make_pod
 
 SPREAD = {"topologyKey": HOST, "maxSkew": 1, "minDomains": 3, "whenUnsatisfiable": "DoNotSchedule"}
@@ -30,7 +30,7 @@ def rule(kind: str, app: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("kind", RULES[:3])
-async def test_the_life_of_another_application_wakes_nobody(kind: str) -> None:
+async def test_unrelated_pod_events_requeue_nothing(kind: str) -> None:
     world = cluster(1)
     first = shown(world, "first", "", node="n0", labels={"app": "a"}, **rule(kind, "a"))
     for number in range(20):
@@ -46,7 +46,7 @@ async def test_the_life_of_another_application_wakes_nobody(kind: str) -> None:
     assert len(world.cluster.bound) == 1
 
 
-async def test_any_pod_may_leave_the_room_with_which_preemption_for_a_port_is_of_use() -> None:
+async def test_any_pod_deletion_may_enable_port_preemption() -> None:
     world = cluster(1)
     shown(world, "low", "1", node="n0", hostPorts=[80])
     other = shown(world, "other", "3", node="n0", priority=5)
@@ -60,7 +60,7 @@ async def test_any_pod_may_leave_the_room_with_which_preemption_for_a_port_is_of
 
 async def test_the_default_constraints_of_a_profile_count() -> None:
     defaults = {"defaultingType": "List", "defaultConstraints": [SPREAD]}
-    world = World(**{"default-scheduler": ProfileConfig(arguments={"PodTopologySpread": defaults})})
+    world = SchedulerHarness(**{"default-scheduler": ProfileConfig(arguments={"PodTopologySpread": defaults})})
     world.add_nodes("n0")
     service = {"metadata": {"name": "a", "namespace": "default"}, "spec": {"selector": {"app": "a"}}}
     world.show("/api/v1/services", object, service)
@@ -72,7 +72,7 @@ async def test_the_default_constraints_of_a_profile_count() -> None:
     assert world.cluster.bound == {"new": "n0"}
 
 
-async def test_the_port_of_a_pod_that_somebody_bound_elsewhere_is_free() -> None:
+async def test_external_binding_frees_assumed_port() -> None:
     world = cluster(1)
     first, _ = (shown(world, name, "", hostPorts=[80]) for name in "ab")
     assert await refused(world) == ["b"]
@@ -81,7 +81,7 @@ async def test_the_port_of_a_pod_that_somebody_bound_elsewhere_is_free() -> None
     assert "b" in world.cluster.bound
 
 
-async def test_no_pod_sleeps_that_fits_or_could_preempt() -> None:
+async def test_schedulable_pods_are_always_requeued() -> None:
     rng = Random(1)
 
     def some(name: str, node: str = "") -> Pod:
@@ -98,13 +98,13 @@ async def test_no_pod_sleeps_that_fits_or_could_preempt() -> None:
             continue
         relabelled = replace(placed[1], metadata=replace(placed[1].metadata, labels={"app": rng.choice("abc")}))
         changes = [(None, placed[0]), (placed[1], relabelled), (placed[2], None), (placed[3], None)]
-        waiting, profile = service.queue.waiting["uid-new"], service._profiles["default-scheduler"]
+        waiting, profile = service.queue.pods["uid-new"], service._profiles["default-scheduler"]
         for old, new in rng.sample(changes, 4):
             service.on_pod(old, new)
-            if waiting.place is QueueState.UNSCHEDULABLE:
-                assert not feasible(waiting.pod, cache.table, profile.filters).any(), turn
+            if waiting.state is QueueState.UNSCHEDULABLE:
+                assert not find_feasible_nodes(waiting.pod, cache.table, profile.filters).any(), turn
                 if new is None:
-                    assert not preemption.find(waiting.pod, cache, profile, lambda namespace: ())[0], turn
+                    assert not preemption.find_candidates(waiting.pod, cache, profile, lambda namespace: ())[0], turn
 
 
 async def test_a_flood_of_other_pods_is_not_compared_with_each_that_waits() -> None:

@@ -13,7 +13,7 @@ from scheduler.node_table import NodeTable
 from scheduler.plugins import FilterResult
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
-from scheduler.views import Budget, BudgetSpec, Pod, PodStatus
+from scheduler.views import PdbSpec, Pod, PodDisruptionBudget, PodStatus
 from tests.unit.scheduler.worlds import MemoryStorage, NoDevices, make_node, make_pod
 
 
@@ -24,7 +24,7 @@ def placed(name: str, priority: int, cpu: str = "1", started: int = 0, **labels:
     return msgspec.structs.replace(pod, status=msgspec.structs.replace(pod.status, startTime=start))
 
 
-def victims(pods: Sequence[Pod], *budgets: Budget, cpu: str = "1") -> set[str]:
+def victims(pods: Sequence[Pod], *budgets: PodDisruptionBudget, cpu: str = "1") -> set[str]:
     """The names of those that a pod of priority 10 pushes out; each node has one CPU."""
     cache, storage = Cache(), MemoryStorage()
     for node in sorted({pod.spec.nodeName for pod in pods}):
@@ -33,19 +33,19 @@ def victims(pods: Sequence[Pod], *budgets: Budget, cpu: str = "1") -> set[str]:
         cache.set_pod(PodInfo(pod))
     profile = Profile(cache, lambda namespace: {}, VolumeBinding(storage), storage, NoDevices())
     new = PodInfo(make_pod("new", cpu=cpu, priority=10))
-    found, _ = preemption.find(new, cache, profile, lambda namespace: budgets)
-    chosen, _ = preemption.best(found)
+    found, _ = preemption.find_candidates(new, cache, profile, lambda namespace: budgets)
+    chosen, _ = preemption.select_candidate(found)
     assert chosen is not None
     return {victim.pod.metadata.name for victim in chosen.victims}
 
 
-def budget(app: str, allowed: int, *disrupted: str) -> Budget:
+def budget(app: str, allowed: int, *disrupted: str) -> PodDisruptionBudget:
     spec = {"selector": {"matchLabels": {"app": app}}} if app else {"selector": {}}
     status = {"disruptionsAllowed": allowed, "disruptedPods": dict.fromkeys(disrupted, "2026-01-01T00:00:00Z")}
-    return msgspec.convert({"metadata": {"name": app or "all"}, "spec": spec, "status": status}, Budget)
+    return msgspec.convert({"metadata": {"name": app or "all"}, "spec": spec, "status": status}, PodDisruptionBudget)
 
 
-def test_the_lowest_priority_then_the_fewest_then_the_latest_go() -> None:
+def test_victim_selection_order() -> None:
     assert victims([placed("a", 2), placed("b", 1)]) == {"b"}
     assert victims([placed("a1", -5, "500m"), placed("a2", -5, "500m"), placed("b", -5)]) == {"b"}
     assert victims([placed("a", 1, started=5), placed("b", 1, started=9)]) == {"b"}
@@ -61,7 +61,7 @@ def test_the_lowest_priority_then_the_fewest_then_the_latest_go() -> None:
         ("PreemptionByScheduler", True, False),
     ],
 )
-def test_a_pod_waits_only_for_those_that_make_room_for_it(reason: str, cordoned: bool, waits: bool) -> None:
+def test_preemptor_waits_only_for_its_victims(reason: str, cordoned: bool, waits: bool) -> None:
     mark = {"type": "DisruptionTarget", "status": "True", "reason": reason}
     meta = {"name": "low", "uid": "low", "deletionTimestamp": "2026-01-01T00:00:00Z"}
     body = {"metadata": meta, "spec": {"nodeName": "a"}, "status": {"conditions": [mark]}}
@@ -74,7 +74,7 @@ def test_a_pod_waits_only_for_those_that_make_room_for_it(reason: str, cordoned:
     assert bool(preemption.ineligibility_reason(PodInfo(high), cache, profile)) == waits
 
 
-def test_pods_go_whose_budget_allows_it() -> None:
+def test_victims_allowed_by_pdb_are_preferred() -> None:
     both = [placed("a", 1, app="db"), placed("b", 2)]
     assert victims(both, budget("db", 1)) == {"a"}
     assert victims(both, budget("db", 0)) == {"b"}
@@ -85,22 +85,22 @@ def test_pods_go_whose_budget_allows_it() -> None:
 def test_a_pod_uses_up_each_of_its_budgets() -> None:
     of_two = placed("a1", 2, "500m", app="db", tier="back")
     of_one = placed("a2", 1, "500m", tier="back")
-    tier = msgspec.structs.replace(budget("tier", 1), spec=BudgetSpec(LabelSelector({"tier": "back"})))
+    tier = msgspec.structs.replace(budget("tier", 1), spec=PdbSpec(LabelSelector({"tier": "back"})))
     budgets = budget("db", 0), tier, budget("web", 0)
     assert victims([of_two, of_one, placed("b", 3, app="web")], *budgets) == {"b"}, "one protected pod, not two"
 
 
-def test_what_no_victim_can_change_is_asked_once_for_all_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
-    asked: list[int] = []
+def test_victim_independent_filters_run_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    requested: list[int] = []
     judge = VolumeBinding.filter
 
     def counted(plugin: VolumeBinding, pod: PodInfo, table: NodeTable) -> FilterResult:
-        asked.append(len(table))
+        requested.append(len(table))
         return judge(plugin, pod, table)
 
     monkeypatch.setattr(VolumeBinding, "filter", counted)
     assert victims([placed("a", 2), placed("b", 1), placed("c", 3)]) == {"b"}
-    assert asked == [3]
+    assert requested == [3]
 
 
 def test_on_one_node_the_protected_stay_first() -> None:
@@ -115,7 +115,9 @@ def test_a_resource_that_is_left_to_an_extender_keeps_no_pod_from_preempting() -
     cache.set_node(make_node("a", cpu="1"))
     cache.set_pod(PodInfo(placed("a", 1)))
     choice = ProfileConfig(arguments={"NodeResourcesFit": {"ignoredResources": ["x.dev/licence"]}})
-    profile = Profile(cache, lambda namespace: {}, VolumeBinding(storage), storage, NoDevices(), choice=choice)
-    asked = [{"name": "c", "resources": {"requests": {"cpu": "1", "x.dev/licence": "1"}}}]
-    found, said = preemption.find(PodInfo(make_pod("new", priority=10, containers=asked)), cache, profile, lambda _: ())
-    assert [one.node for one in found] == ["a"], said
+    profile = Profile(cache, lambda namespace: {}, VolumeBinding(storage), storage, NoDevices(), config=choice)
+    requested = [{"name": "c", "resources": {"requests": {"cpu": "1", "x.dev/licence": "1"}}}]
+    found, output = preemption.find_candidates(
+        PodInfo(make_pod("new", priority=10, containers=requested)), cache, profile, lambda _: ()
+    )
+    assert [one.node for one in found] == ["a"], output

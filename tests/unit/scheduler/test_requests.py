@@ -16,19 +16,19 @@ from tests.unit.scheduler.worlds import make_node, make_pod
 
 def test_amounts_of_the_pod_itself_stand_for_those_of_its_containers() -> None:
     pod = make_pod("p", cpu="1", memory="1Gi", resources={"requests": {"cpu": "3", "example.com/gpu": "1"}})
-    assert requests.of_pod(pod) == {"cpu": 3000, "memory": 1 << 30}
-    assert PodInfo(pod).weighed["cpu"] == 3000
+    assert requests.pod_requests(pod) == {"cpu": 3000, "memory": 1 << 30}
+    assert PodInfo(pod).non_zero_requests["cpu"] == 3000
 
 
 def test_overhead_comes_on_top() -> None:
     pod = make_pod("p", cpu="1", resources={"requests": {"cpu": "2"}}, overhead={"cpu": "250m"})
-    assert requests.of_pod(pod)["cpu"] == 2250
+    assert requests.pod_requests(pod)["cpu"] == 2250
 
 
 def test_a_container_without_requests_weighs_in_scores_only() -> None:
     pod = make_pod("p", initContainers=[{"name": "i", "resources": {"requests": {"cpu": "50m"}}}])
-    assert requests.of_pod(pod) == {"cpu": 50}
-    assert PodInfo(pod).weighed == {"cpu": 100, "memory": requests.DEFAULT_REQUESTS["memory"]}
+    assert requests.pod_requests(pod) == {"cpu": 50}
+    assert PodInfo(pod).non_zero_requests == {"cpu": 100, "memory": requests.DEFAULT_REQUESTS["memory"]}
 
 
 def test_amounts_beyond_64_bits_are_limited() -> None:
@@ -59,17 +59,17 @@ def test_while_a_pod_is_resized_the_largest_amount_counts(status: dict[str, Any]
     pending = [{"type": "PodResizePending", "status": "True", "reason": status.pop("pending", "")}]
     body = {"conditions": pending, "containerStatuses": [{"name": "c", **status}]}
     pod = make_pod("p", cpu="3", node="n")
-    assert requests.of_pod(msgspec.convert({**msgspec.to_builtins(pod), "status": body}, Pod)) == {"cpu": cpu}
+    assert requests.pod_requests(msgspec.convert({**msgspec.to_builtins(pod), "status": body}, Pod)) == {"cpu": cpu}
 
 
 @pytest.mark.parametrize("is_whole", [False, True])
-def test_a_pod_that_was_made_smaller_leaves_room(is_whole: bool) -> None:
+def test_downsized_pod_frees_capacity(is_whole: bool) -> None:
     cache, counted = Cache(), []
     cache.set_node(make_node("n"))
-    for wanted, held in (("3", "3"), ("1", "3"), ("1", "1")):
-        told = {"resources": {"requests": {"cpu": held}}, "allocatedResources": {"cpu": held}}
-        pod = make_pod("p", cpu="" if is_whole else wanted, node="n", resources={"requests": {"cpu": wanted}})
-        status = told if is_whole else {"containerStatuses": [{"name": "c", **told}]}
+    for expected, held in (("3", "3"), ("1", "3"), ("1", "1")):
+        reported = {"resources": {"requests": {"cpu": held}}, "allocatedResources": {"cpu": held}}
+        pod = make_pod("p", cpu="" if is_whole else expected, node="n", resources={"requests": {"cpu": expected}})
+        status = reported if is_whole else {"containerStatuses": [{"name": "c", **reported}]}
         spec = msgspec.to_builtins(pod)["spec"] | ({} if is_whole else {"resources": None})
         cache.set_pod(PodInfo(msgspec.convert({**msgspec.to_builtins(pod), "spec": spec, "status": status}, Pod)))
         counted.append(int(sum(cache.table.requested["cpu"])))

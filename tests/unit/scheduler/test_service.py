@@ -24,19 +24,19 @@ from kubeclient.rest import WatchEvent
 from scheduler.background_writes import PreemptionExecutor
 from scheduler.cache import Nomination
 from scheduler.default_selectors import SelectorOwner
-from scheduler.framework.cycle import decide
+from scheduler.framework.cycle import schedule_pod
 from scheduler.framework.profile import ProfileConfig
 from scheduler.pod_info import PodInfo
 from scheduler.preemption import Preemption
 from scheduler.queue import SchedulingQueue
-from scheduler.service import MAX_WRITING, SLI_SECONDS, SchedulerService
+from scheduler.service import BINDING_CONCURRENCY, SLI_SECONDS, SchedulerService
 from scheduler.views import Owner, Pod, PodStatus
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.scheduler.worlds import RecordingCluster, make_node, make_pod
 
 
-class World:
+class SchedulerHarness:
     def __init__(self, **choices: ProfileConfig) -> None:
         self.clock = ManualClock(1000.0)
         self.cluster = RecordingCluster()
@@ -56,7 +56,7 @@ class World:
 
     def show(self, path: str, view: type[Any], body: dict[str, Any]) -> None:
         """Sends the watch event for an object."""
-        self.informers.of(path, view).apply(WatchEvent("MODIFIED", msgspec.json.encode(body)))
+        self.informers.informer_for(path, view).apply(WatchEvent("MODIFIED", msgspec.json.encode(body)))
 
     def show_bound(self, pod: Pod) -> Pod:
         """Sends the watch event for a bound pod."""
@@ -67,15 +67,15 @@ class World:
 
 
 @pytest.fixture
-async def world() -> AsyncIterator[World]:
-    found = World()
+async def world() -> AsyncIterator[SchedulerHarness]:
+    found = SchedulerHarness()
     task = asyncio.ensure_future(found.service.run())
     yield found
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_pods_spread_over_the_nodes_with_most_room(world: World) -> None:
+async def test_least_allocated_spreading(world: SchedulerHarness) -> None:
     world.add_nodes("a", "b")
     for name in ("p1", "p2", "p3", "p4"):
         world.service.on_pod(None, make_pod(name, cpu="500m"))
@@ -89,7 +89,7 @@ async def test_pods_spread_over_the_nodes_with_most_room(world: World) -> None:
 
 
 async def test_one_process_serves_several_schedulers() -> None:
-    world = World(a=ProfileConfig(), b=ProfileConfig(filters=[], preempts=False))
+    world = SchedulerHarness(a=ProfileConfig(), b=ProfileConfig(filters=[], preempts=False))
     world.add_nodes("n", cpu="1")
     for name in "abc":
         world.service.on_pod(None, make_pod(name, cpu="2", schedulerName=name))
@@ -105,23 +105,23 @@ def test_a_pod_may_fail_very_often() -> None:
     queue.set_pod(pod, 0.0)
     for now in range(0, 20_000, 8):
         assert queue.pop(float(now)) is not None
-        queue.failed(pod.uid, frozenset(), float(now))
+        queue.requeue_failed(pod.uid, frozenset(), float(now))
     assert queue.next_due() == now + 7.0
 
 
-async def test_a_pod_that_fits_nowhere_says_why_and_goes_when_it_fits(world: World) -> None:
+async def test_unschedulable_pod_reports_reason_and_is_retried(world: SchedulerHarness) -> None:
     world.add_nodes("a", "b", cpu="1")
     world.service.on_pod(None, make_pod("big", cpu="2"))
     await world.settle()
-    said = world.cluster.conditions["big"]
-    assert said.startswith("0/2 nodes are available: 2 Insufficient cpu.")
-    assert ("big", "FailedScheduling", said) in world.cluster.events
+    output = world.cluster.conditions["big"]
+    assert output.startswith("0/2 nodes are available: 2 Insufficient cpu.")
+    assert ("big", "FailedScheduling", output) in world.cluster.events
     world.add_nodes("c", cpu="4")
     await world.settle(1.0)
     assert world.cluster.bound == {"big": "c"}
 
 
-async def test_a_pod_goes_to_a_node_whose_new_kubelet_can_run_it(world: World) -> None:
+async def test_kubelet_upgrade_makes_pod_schedulable(world: SchedulerHarness) -> None:
     world.add_nodes("a")
     rule = {"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [4]}}
     world.service.on_pod(None, make_pod("p", initContainers=[{"name": "i", "restartPolicyRules": [rule]}]))
@@ -132,7 +132,7 @@ async def test_a_pod_goes_to_a_node_whose_new_kubelet_can_run_it(world: World) -
     assert world.cluster.bound == {"p": "a"}
 
 
-async def test_without_an_empty_node_others_take_its_part_of_evenly_spread_pods(world: World) -> None:
+async def test_without_an_empty_node_others_take_its_part_of_evenly_spread_pods(world: SchedulerHarness) -> None:
     world.add_nodes("a", "full")
     world.service.on_pod(None, make_pod("large", cpu="4", node="full"))
     spread = {"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule"}
@@ -146,7 +146,7 @@ async def test_without_an_empty_node_others_take_its_part_of_evenly_spread_pods(
     assert world.cluster.bound == {"first": "a", "second": "a"}
 
 
-async def test_it_tells_how_long_pods_wait_over_all_attempts(world: World) -> None:
+async def test_scheduling_latency_spans_attempts(world: SchedulerHarness) -> None:
     world.service.on_pod(None, make_pod("late"))
     await world.settle()
     world.clock.advance(7)
@@ -156,7 +156,7 @@ async def test_it_tells_how_long_pods_wait_over_all_attempts(world: World) -> No
     assert SLI_SECONDS.distributions[("2",)].sum >= 7
 
 
-async def test_without_nodes_it_waits_for_the_first(world: World) -> None:
+async def test_without_nodes_it_waits_for_the_first(world: SchedulerHarness) -> None:
     world.service.on_pod(None, make_pod("p"))
     await world.settle()
     assert world.cluster.conditions["p"] == "no nodes available to schedule pods"
@@ -165,7 +165,7 @@ async def test_without_nodes_it_waits_for_the_first(world: World) -> None:
     assert world.cluster.bound == {"p": "a"}
 
 
-async def test_a_pod_that_leaves_makes_room(world: World) -> None:
+async def test_pod_deletion_frees_capacity(world: SchedulerHarness) -> None:
     world.add_nodes("a", cpu="1")
     first = make_pod("first", cpu="800m")
     world.service.on_pod(None, first)
@@ -179,7 +179,7 @@ async def test_a_pod_that_leaves_makes_room(world: World) -> None:
     assert world.cluster.bound["second"] == "a"
 
 
-async def test_assumed_pods_count_before_the_watch_shows_them(world: World) -> None:
+async def test_assumed_pods_count_before_the_watch_shows_them(world: SchedulerHarness) -> None:
     world.add_nodes("a", cpu="1")
     for name in ("p1", "p2"):
         world.service.on_pod(None, make_pod(name, cpu="800m"))
@@ -187,7 +187,7 @@ async def test_assumed_pods_count_before_the_watch_shows_them(world: World) -> N
     assert len(world.cluster.bound) == 1
 
 
-async def test_a_refused_binding_frees_the_room_and_is_tried_again(world: World) -> None:
+async def test_rejected_binding_is_unreserved_and_retried(world: SchedulerHarness) -> None:
     world.add_nodes("a", cpu="1")
     world.cluster.refuse = [service_unavailable("busy")]
     world.service.on_pod(None, make_pod("p", cpu="800m"))
@@ -197,7 +197,7 @@ async def test_a_refused_binding_frees_the_room_and_is_tried_again(world: World)
     assert world.cluster.bound == {"p": "a"}
 
 
-async def test_a_change_of_a_pod_during_its_failing_binding_counts_afterwards(world: World) -> None:
+async def test_a_change_of_a_pod_during_its_failing_binding_counts_afterwards(world: SchedulerHarness) -> None:
     world.show(CLASSES, StorageClass, SLOW)
     world.add_nodes("a")
     claim = {"metadata": {"name": "data", "namespace": "default", "uid": "u"}, "spec": {"storageClassName": "slow"}}
@@ -214,9 +214,11 @@ async def test_a_change_of_a_pod_during_its_failing_binding_counts_afterwards(wo
 
 
 @pytest.mark.odd_objects
-async def test_an_error_in_a_plugin_keeps_only_its_pod_waiting(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_error_in_a_plugin_keeps_only_its_pod_waiting(
+    world: SchedulerHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
     world.add_nodes("a")
-    real = decide
+    real = schedule_pod
 
     def judge(pod: PodInfo, *more: Any) -> Any:
         if pod.pod.metadata.name == "odd":
@@ -224,10 +226,10 @@ async def test_an_error_in_a_plugin_keeps_only_its_pod_waiting(world: World, mon
         return real(pod, *more)
 
     monkeypatch.setattr("scheduler.service.schedule_pod", judge)
-    for name in ("odd", *(f"p{n}" for n in range(MAX_WRITING))):
+    for name in ("odd", *(f"p{n}" for n in range(BINDING_CONCURRENCY))):
         world.service.on_pod(None, make_pod(name, cpu="1m"))
     await world.settle()
-    assert len(world.cluster.bound) == MAX_WRITING
+    assert len(world.cluster.bound) == BINDING_CONCURRENCY
     assert ("odd", "FailedScheduling", "internal scheduler error; see the scheduler's log") in world.cluster.events
     monkeypatch.undo()
     await world.settle(1.0)
@@ -237,7 +239,7 @@ async def test_an_error_in_a_plugin_keeps_only_its_pod_waiting(world: World, mon
 SLOW = {"metadata": {"name": "slow"}, "provisioner": "slow", "volumeBindingMode": "WaitForFirstConsumer"}
 
 
-async def test_pods_that_share_a_new_claim_go_where_its_volume_is(world: World) -> None:
+async def test_pods_sharing_new_pvc_follow_its_volume(world: SchedulerHarness) -> None:
     world.show(CLASSES, StorageClass, SLOW)
     world.add_nodes("a", "b")
     named = {"name": "data", "namespace": "default", "uid": "u"}
@@ -265,7 +267,7 @@ async def test_pods_that_share_a_new_claim_go_where_its_volume_is(world: World) 
     assert set(world.cluster.bound.values()) == {other}
 
 
-async def test_a_claim_whose_volume_was_given_up_is_free_for_other_pods(world: World) -> None:
+async def test_a_claim_whose_volume_was_given_up_is_free_for_other_pods(world: SchedulerHarness) -> None:
     world.show(CLASSES, StorageClass, SLOW)
     world.add_nodes("a", "b")
     claim = {"metadata": {"name": "data", "namespace": "default", "uid": "u"}, "spec": {"storageClassName": "slow"}}
@@ -288,7 +290,7 @@ async def test_a_claim_whose_volume_was_given_up_is_free_for_other_pods(world: W
 
 
 @pytest.mark.parametrize("next_name", ["1", "2"])
-async def test_a_pod_whose_reserved_volume_is_deleted_gets_another(world: World, next_name: str) -> None:
+async def test_a_pod_whose_reserved_volume_is_deleted_gets_another(world: SchedulerHarness, next_name: str) -> None:
     world.show(CLASSES, StorageClass, {**SLOW, "provisioner": "kubernetes.io/no-provisioner"})
     world.add_nodes("a")
     spec = {"storageClassName": "slow"}
@@ -299,16 +301,16 @@ async def test_a_pod_whose_reserved_volume_is_deleted_gets_another(world: World,
     world.show(VOLUMES, PersistentVolume, first)
     world.service.on_pod(None, make_pod("p", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]))
     await world.settle()
-    world.informers.of(VOLUMES, PersistentVolume).apply(WatchEvent("DELETED", msgspec.json.encode(first)))
+    world.informers.informer_for(VOLUMES, PersistentVolume).apply(WatchEvent("DELETED", msgspec.json.encode(first)))
     world.show(VOLUMES, PersistentVolume, {**first, "metadata": {"name": next_name, "uid": "new"}})
     await world.settle(2.0)
     assert world.cluster.volumes == [("data", "1", "a"), ("data", next_name, "a")]
 
 
-async def test_a_slow_provisioner_only_keeps_the_pods_waiting_that_need_it(world: World) -> None:
+async def test_a_slow_provisioner_only_keeps_the_pods_waiting_that_need_it(world: SchedulerHarness) -> None:
     world.show(CLASSES, StorageClass, SLOW)
     world.add_nodes("a")
-    claims = [{"name": f"c{n}", "namespace": "default", "uid": f"uid-{n}"} for n in range(MAX_WRITING)]
+    claims = [{"name": f"c{n}", "namespace": "default", "uid": f"uid-{n}"} for n in range(BINDING_CONCURRENCY)]
     for meta in claims:
         world.show(CLAIMS, PersistentVolumeClaim, {"metadata": meta, "spec": {"storageClassName": "slow"}})
         volume = {"name": "data", "persistentVolumeClaim": {"claimName": meta["name"]}}
@@ -319,10 +321,10 @@ async def test_a_slow_provisioner_only_keeps_the_pods_waiting_that_need_it(world
     for meta in claims:
         world.show(CLAIMS, PersistentVolumeClaim, {"metadata": {**meta, "annotations": {BIND_COMPLETED: "yes"}}})
     await world.settle()
-    assert len(world.cluster.bound) == MAX_WRITING + 1
+    assert len(world.cluster.bound) == BINDING_CONCURRENCY + 1
 
 
-async def test_what_could_not_be_evicted_is_tried_again(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_eviction_is_retried(world: SchedulerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     world.add_nodes("a", cpu="1")
     low = make_pod("low", cpu="800m", priority=0)
     world.service.on_pod(None, low)
@@ -340,18 +342,18 @@ async def test_what_could_not_be_evicted_is_tried_again(world: World, monkeypatc
     assert world.cluster.evicted == ["low"]
 
 
-async def test_nobody_is_evicted_for_a_pod_that_found_another_node(world: World) -> None:
+async def test_no_preemption_after_pod_fits_elsewhere(world: SchedulerHarness) -> None:
     nominated: dict[str, Nomination] = {}
     evictions = PreemptionExecutor(world.cluster, world.clock, nominated, pytest.fail)
     high, low = PodInfo(make_pod("high")), PodInfo(make_pod("low"))
     nominated[high.uid] = Nomination("a", high)
-    evictions.put(high.pod, Preemption("a", (low,)), ())
+    evictions.submit(high.pod, Preemption("a", (low,)), ())
     nominated[high.uid] = Nomination("b", high)
     await world.settle()
     assert (world.cluster.evicted, world.cluster.nominated) == ([], {})
 
 
-async def test_a_loser_that_is_gone_holds_nobody_up(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_deleted_victim_does_not_block(world: SchedulerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     nominate = world.cluster.nominate
 
     async def known(pod: Pod, node: str) -> None:
@@ -363,13 +365,13 @@ async def test_a_loser_that_is_gone_holds_nobody_up(world: World, monkeypatch: p
     high, low, there = (PodInfo(make_pod(name)) for name in ("high", "low", "there"))
     nominated = {high.uid: Nomination("a", high), there.uid: Nomination("b", there)}
     evictions = PreemptionExecutor(world.cluster, world.clock, nominated, pytest.fail)
-    evictions.put(high.pod, Preemption("a", (low,)), (make_pod("gone"), there.pod))
+    evictions.submit(high.pod, Preemption("a", (low,)), (make_pod("gone"), there.pod))
     await world.settle()
     assert world.cluster.evicted == ["low"]
     assert world.cluster.nominated == {"high": "a"}, "the other one has a new nomination"
 
 
-async def test_pods_of_other_schedulers_and_ended_pods_are_left_alone(world: World) -> None:
+async def test_foreign_and_terminated_pods_are_ignored(world: SchedulerHarness) -> None:
     world.add_nodes("a")
     world.service.on_pod(None, make_pod("theirs", schedulerName="other"))
     gated = make_pod("gated", schedulingGates=[{"name": "wait"}])
@@ -381,7 +383,7 @@ async def test_pods_of_other_schedulers_and_ended_pods_are_left_alone(world: Wor
     assert world.cluster.bound == {"gated": "a"}
 
 
-async def test_the_important_push_out_the_unimportant(world: World) -> None:
+async def test_higher_priority_preempts_lower(world: SchedulerHarness) -> None:
     world.add_nodes("a", cpu="1")
     world.add_nodes("b", cpu="1")
     for number, name in enumerate(("low", "middle")):
@@ -393,13 +395,13 @@ async def test_the_important_push_out_the_unimportant(world: World) -> None:
     await world.settle()
     assert world.cluster.evicted == ["low"], "the least important goes"
     assert world.cluster.nominated == {"high": world.cluster.bound["low"]}
-    told = f"found a potential placement for pod on node {world.cluster.bound['low']}, preempting 1 victims"
-    assert world.cluster.conditions["high"].endswith(f"preemption: {told}")
+    reported = f"found a potential placement for pod on node {world.cluster.bound['low']}, preempting 1 victims"
+    assert world.cluster.conditions["high"].endswith(f"preemption: {reported}")
     assert len(world.service.cache.placed) == 2, "the trial left no trace"
     assert not world.service.cache.assumed
 
 
-async def test_who_must_not_preempt_does_not(world: World) -> None:
+async def test_preemption_policy_never(world: SchedulerHarness) -> None:
     world.add_nodes("a", cpu="1")
     low = make_pod("low", cpu="800m", priority=0)
     world.service.on_pod(None, low)
@@ -413,7 +415,7 @@ async def test_who_must_not_preempt_does_not(world: World) -> None:
     )
 
 
-async def test_for_each_node_there_is_a_reason_why_preemption_does_not_help(world: World) -> None:
+async def test_for_each_node_there_is_a_reason_why_preemption_does_not_help(world: SchedulerHarness) -> None:
     world.add_nodes("equals", "lower", cpu="1")
     world.add_nodes("small", cpu="500m")
     world.add_nodes("closed", unschedulable=True)  # type: ignore[arg-type]
@@ -421,14 +423,14 @@ async def test_for_each_node_there_is_a_reason_why_preemption_does_not_help(worl
         world.service.on_pod(None, make_pod(name, cpu="500m", node=node, priority=priority))
     world.service.on_pod(None, make_pod("new", cpu="800m", priority=100))
     await world.settle()
-    said = world.cluster.conditions["new"].partition("preemption: ")[2]
+    output = world.cluster.conditions["new"].partition("preemption: ")[2]
     not_helpful = "2 Preemption is not helpful for scheduling"
-    assert said == (
+    assert output == (
         f"0/4 nodes are available: 1 Insufficient cpu, 1 No preemption victims found for incoming pod, {not_helpful}."
     )
 
 
-async def test_the_room_that_was_made_is_kept_for_the_one_it_was_made_for(world: World) -> None:
+async def test_preempted_capacity_is_reserved_for_nominee(world: SchedulerHarness) -> None:
     world.add_nodes("a", cpu="1")
     low = make_pod("low", cpu="800m", priority=1)
     world.service.on_pod(None, low)
@@ -450,7 +452,7 @@ async def test_the_room_that_was_made_is_kept_for_the_one_it_was_made_for(world:
     assert not world.service.cache.nominated
 
 
-async def test_a_nomination_ends_with_its_pod(world: World) -> None:
+async def test_pod_deletion_clears_nomination(world: SchedulerHarness) -> None:
     world.add_nodes("a", cpu="1")
     status = PodStatus(nominatedNodeName="a")
     high = msgspec.structs.replace(make_pod("high", cpu="2", priority=100), status=status)
@@ -463,7 +465,7 @@ async def test_a_nomination_ends_with_its_pod(world: World) -> None:
 
 
 @pytest.mark.parametrize("elsewhere", [True, False])
-async def test_the_room_of_a_nomination_that_has_ended_is_given_to_others(world: World, elsewhere: bool) -> None:
+async def test_cleared_nomination_frees_capacity(world: SchedulerHarness, elsewhere: bool) -> None:
     world.add_nodes("a", cpu="1")
     held = make_pod("high", cpu="800m", priority=100, schedulingGates=[{"name": "wait"}])
     high = msgspec.structs.replace(held, status=PodStatus(nominatedNodeName="a"))
@@ -476,7 +478,7 @@ async def test_the_room_of_a_nomination_that_has_ended_is_given_to_others(world:
     assert world.cluster.bound == {"low": "a"}
 
 
-async def test_the_more_important_takes_the_room_of_the_less_important(world: World) -> None:
+async def test_higher_priority_overrides_nomination(world: SchedulerHarness) -> None:
     world.add_nodes("a", cpu="1")
     low = make_pod("low", cpu="800m", priority=1)
     world.service.on_pod(None, low)
@@ -488,7 +490,7 @@ async def test_the_more_important_takes_the_room_of_the_less_important(world: Wo
     assert world.cluster.nominated == {"middle": "", "high": "a"}
 
 
-async def test_replicas_are_spread_though_some_nodes_are_emptier(world: World) -> None:
+async def test_replicas_are_spread_though_some_nodes_are_emptier(world: SchedulerHarness) -> None:
     """What selects a pod says which others are its like: labels may differ for each, as those of StatefulSets do."""
     world.add_nodes("a", "b", "c")
     for node in ("a", "b"):
@@ -505,7 +507,7 @@ async def test_replicas_are_spread_though_some_nodes_are_emptier(world: World) -
     assert sorted(world.cluster.bound.values()) == ["a", "b", "c"]
 
 
-async def test_a_node_that_has_the_image_is_preferred(world: World) -> None:
+async def test_a_node_that_has_the_image_is_preferred(world: SchedulerHarness) -> None:
     world.add_nodes("a", "b", "c", "d")
     node = make_node("c")
     with_image = make_node("c", images=["web:latest"])
@@ -519,7 +521,7 @@ async def test_a_node_that_has_the_image_is_preferred(world: World) -> None:
 
 
 @pytest.mark.odd_objects
-async def test_an_error_while_a_pod_is_bound_frees_its_room(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_bind_error_frees_capacity(world: SchedulerHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     world.add_nodes("a", cpu="1")
 
     async def bind(pod: Pod, node: str) -> None:

@@ -81,7 +81,7 @@ def own_claim_of_pod(name: str) -> Any:
     return make_pod(name, volumes=[{"name": "scratch", "ephemeral": {"volumeClaimTemplate": {}}}])
 
 
-def test_a_pod_waits_for_its_own_claim_and_takes_nobody_elses(storage: MemoryStorage) -> None:
+def test_pod_waits_for_its_own_pvc(storage: MemoryStorage) -> None:
     refused = where(own_claim_of_pod("p"), EAST, storage=storage)
     waiting = 'waiting for ephemeral volume controller to create the persistentvolumeclaim "p-scratch"'
     assert refused.message == f"0/1 nodes are available: {waiting}."
@@ -105,7 +105,7 @@ def test_a_claim_that_names_its_volume_is_left_to_the_binder(storage: MemoryStor
     assert refused.message == "0/1 nodes are available: pod has unbound immediate PersistentVolumeClaims."
 
 
-def test_a_claim_for_which_a_volume_is_being_made_keeps_its_node(storage: MemoryStorage) -> None:
+def test_provisioning_pvc_keeps_selected_node(storage: MemoryStorage) -> None:
     storage.add_class("made", LATE, "example.com/disk")
     storage.add_claim("data", "made", **{SELECTED_NODE: "w"})
     assert where(pod_with("data"), EAST, WEST, storage=storage).node == "w"
@@ -141,16 +141,16 @@ def test_pods_that_share_a_claim_follow_the_first(storage: MemoryStorage) -> Non
     assert (passing("made"), passing("found")) == ([True, True], [True, True])
 
 
-def test_a_volume_made_elsewhere_is_noticed_before_the_pod_is_bound(storage: MemoryStorage) -> None:
+def test_misplaced_volume_is_detected_before_binding(storage: MemoryStorage) -> None:
     storage.add_volume("disk", zone="west")
     storage.add_claim("data", volume="disk")
     cache = Cache()
     for node in (EAST, WEST):
         cache.set_node(node)
     written = [ClaimBinding(storage.claims["default/data"], None)]
-    VolumeBinding(storage).check(written, cache.table, "w")
+    VolumeBinding(storage).check_node_affinity(written, cache.table, "w")
     with pytest.raises(ValueError, match='pv "disk" node affinity doesn\'t match node "e"'):
-        VolumeBinding(storage).check(written, cache.table, "e")
+        VolumeBinding(storage).check_node_affinity(written, cache.table, "e")
 
 
 @pytest.mark.parametrize(
@@ -179,7 +179,7 @@ def test_a_claim_bound_to_a_volume_that_is_gone(storage: MemoryStorage) -> None:
     assert "bound to non-existent pv(s)" in where(pod_with("data"), EAST, storage=storage).message
 
 
-def test_a_claim_that_waits_goes_with_the_pod_to_a_volume_that_stands_ready(storage: MemoryStorage) -> None:
+def test_waiting_pvc_binds_available_pv(storage: MemoryStorage) -> None:
     storage.add_class("late", LATE)
     storage.add_volume("disk", "late", zone="west")
     storage.add_claim("data", "late")
@@ -204,7 +204,7 @@ def test_a_provisioner_makes_volumes_where_its_topologies_allow(storage: MemoryS
     assert where(pod_with("data"), EAST, WEST, storage=storage).node == "w"
 
 
-def test_a_provisioner_that_tells_its_free_storage_gets_claims_that_fit(storage: MemoryStorage) -> None:
+def test_storage_capacity_limits_provisioning(storage: MemoryStorage) -> None:
     storage.add_class("made", LATE, "example.com/disk")
     storage.add_claim("data", "made", size="5Gi")
 
@@ -220,7 +220,7 @@ def test_a_provisioner_that_tells_its_free_storage_gets_claims_that_fit(storage:
     assert where(pod_with("data"), EAST, storage=storage).node == "e", "nothing has to be created"
 
 
-def test_new_volumes_go_where_most_storage_is_free(storage: MemoryStorage) -> None:
+def test_new_volumes_prefer_most_free_capacity(storage: MemoryStorage) -> None:
     storage.add_class("made", LATE, "example.com/disk")
     storage.add_claim("data", "made", size="5Gi")
     cache, plugin = Cache(), VolumeBinding(storage)
@@ -255,7 +255,7 @@ def test_some_drivers_keep_pods_from_nodes_without_them(storage: MemoryStorage) 
     assert refused.message == "0/1 nodes are available: 1 disk.example.com CSI driver is not installed on the node."
 
 
-def test_what_is_to_be_written_follows_the_node(storage: MemoryStorage) -> None:
+def test_planned_bindings_follow_selected_node(storage: MemoryStorage) -> None:
     storage.add_class("late", LATE, "example.com/disk")
     storage.add_volume("disk", "late", zone="west")
     storage.add_claim("data", "late")
@@ -268,7 +268,7 @@ def test_what_is_to_be_written_follows_the_node(storage: MemoryStorage) -> None:
     assert [b.volume for b in plugin.bindings(pod, cache.table, "w")] == [storage.volumes["disk"]]
 
 
-async def test_a_volume_is_reserved_and_a_provisioner_told(storage: MemoryStorage) -> None:
+async def test_pv_is_reserved_and_provisioner_notified(storage: MemoryStorage) -> None:
     api = MemoryApi()
     for path in ("/api/v1/persistentvolumes/disk", "/api/v1/namespaces/default/persistentvolumeclaims/made"):
         api.put(path, {"metadata": {"name": path.rpartition("/")[2]}})
@@ -282,16 +282,16 @@ async def test_a_volume_is_reserved_and_a_provisioner_told(storage: MemoryStorag
     ]
     written = await SchedulerClient(api.client(), {}).bind_volumes(bindings, "e")
     assert api.objects["/api/v1/persistentvolumes/disk"]["spec"]["claimRef"]["uid"] == "uid-data"
-    told = api.objects["/api/v1/namespaces/default/persistentvolumeclaims/made"]["metadata"]
-    assert told["annotations"] == {SELECTED_NODE: "e"}
-    assert written[1].told_at == int(told["resourceVersion"])
+    reported = api.objects["/api/v1/namespaces/default/persistentvolumeclaims/made"]["metadata"]
+    assert reported["annotations"] == {SELECTED_NODE: "e"}
+    assert written[1].written_revision == int(reported["resourceVersion"])
 
 
 def show(informers: InformerFactory, version: int, **notes: str) -> None:
     notes = {key.replace("_", "-").replace("--", "/"): value for key, value in notes.items()}
     meta = {"name": "data", "namespace": "default", "uid": "uid-data", "resourceVersion": str(version)}
     body = {"metadata": {**meta, "annotations": notes}}
-    informers.of(CLAIMS, PersistentVolumeClaim).apply(WatchEvent("MODIFIED", json.dumps(body).encode()))
+    informers.informer_for(CLAIMS, PersistentVolumeClaim).apply(WatchEvent("MODIFIED", json.dumps(body).encode()))
 
 
 @pytest.mark.parametrize(("annotation", "outcome"), [(BIND_COMPLETED, ""), ("other", "provisioning failed for PVC")])
@@ -300,8 +300,8 @@ async def test_binding_waits_for_the_claims(storage: MemoryStorage, annotation: 
     informed = StorageCache(informers)
     storage.add_claim("data")
     show(informers, 3)
-    binding = ClaimBinding(storage.claims["default/data"], None, told_at=5)
-    waiting = asyncio.ensure_future(informed.until_bound([binding], "e", 600.0))
+    binding = ClaimBinding(storage.claims["default/data"], None, written_revision=5)
+    waiting = asyncio.ensure_future(informed.wait_until_bound([binding], "e", 600.0))
     await asyncio.sleep(0)
     assert not waiting.done(), "what was there before our own write is no answer"
     show(informers, 6, **{annotation: "yes"})
@@ -316,7 +316,7 @@ def user_of(claim: str, name: str, node: str) -> Any:
     return make_pod(name, node=node, volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": claim}}])
 
 
-def test_a_volume_for_one_pod_is_not_given_to_two(storage: MemoryStorage) -> None:
+def test_read_write_once_pod_is_exclusive(storage: MemoryStorage) -> None:
     storage.add_volume("disk")
     storage.add_claim("data", volume="disk")
     assert where(pod_with("data"), EAST, placed=(user_of("data", "o", "e"),), storage=storage).node == "e"

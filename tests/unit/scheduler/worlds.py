@@ -53,9 +53,9 @@ class NoDevices(DynamicResources):
     """For pods without ResourceClaims."""
 
     def __init__(self) -> None:
-        self._found = "", {}
+        self._last_allocations = "", {}
 
-    def is_provided(self, resource: str) -> bool:
+    def is_dra_resource(self, resource: str) -> bool:
         return False
 
 
@@ -95,10 +95,10 @@ class MemoryStorage(StorageCache):
         body = {"metadata": {"name": name}, "provisioner": maker, "volumeBindingMode": mode}
         self.classes[name] = msgspec.convert({**body, "allowedTopologies": expressions}, StorageClass)
 
-    def nodes_with(self, driver: str) -> set[str] | None:
+    def nodes_with_driver(self, driver: str) -> set[str] | None:
         return self.needed.get(driver)
 
-    def attached(self, node: str) -> list[str]:
+    def attached_volumes(self, node: str) -> list[str]:
         return self.attachments.get(node, [])
 
     def capacities(self, storage_class: StorageClass) -> list[StorageCapacity] | None:
@@ -149,8 +149,8 @@ class RecordingCluster(SchedulerClient):
             self.devices[one.claim.metadata.name] = [result["device"] for result in results]
             configs = one.allocation["devices"].get("config", ()) if one.allocation else ()
             self.configured[one.claim.metadata.name] = [config.get("requests") for config in configs]
-        made = (one.claim.metadata for one in reservations)
-        named = (structs.replace(meta, name=meta.name or "made", uid=meta.uid or "uid-made") for meta in made)
+        created = (one.claim.metadata for one in reservations)
+        named = (structs.replace(meta, name=meta.name or "made", uid=meta.uid or "uid-made") for meta in created)
         return [ResourceClaim(structs.replace(meta, resourceVersion=WRITTEN)) for meta in named]
 
     async def release_devices(self, claim: ResourceClaim) -> None:
@@ -162,7 +162,7 @@ class RecordingCluster(SchedulerClient):
     async def nominate(self, pod: Pod, node: str) -> None:
         self.nominated[pod.metadata.name] = node
 
-    async def evict(self, victim: Pod, by: Pod, now: float) -> None:
+    async def evict(self, victim: Pod, preemptor: Pod, now: float) -> None:
         self.evicted.append(victim.metadata.name)
 
     def event(self, pod: Pod, type: str, reason: str, message: str, by: Pod | None = None) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 
-from serving.cohorts import Cohorts
+from serving.cohorts import CohortScheduler
 
 MANY = 10
 
@@ -14,7 +14,7 @@ class Requests:
     """Requests with two steps. `seen` has what happened, in order."""
 
     def __init__(self) -> None:
-        self.cohorts = Cohorts()
+        self.cohorts = CohortScheduler()
         self.seen: list[str] = []
         self.tasks: list[asyncio.Task[None]] = []
 
@@ -34,7 +34,7 @@ class Requests:
             await asyncio.sleep(0)
         self.seen.append(f"{name}2")
         if cohort:
-            self.cohorts.answered(cohort)
+            self.cohorts.on_response_started(cohort)
 
     async def turns(self, count: int) -> str:
         for _ in range(count):
@@ -42,7 +42,7 @@ class Requests:
         return " ".join(self.seen)
 
 
-async def test_many_take_each_step_together_and_who_comes_later_waits_for_the_next_cohort() -> None:
+async def test_cohort_advances_together_and_latecomers_wait() -> None:
     requests = Requests()
     requests.come("abc")
     assert await requests.turns(2) == "a1 b1 c1"
@@ -50,7 +50,7 @@ async def test_many_take_each_step_together_and_who_comes_later_waits_for_the_ne
     assert await requests.turns(5) == "a1 b1 c1 a2 b2 c2 d1 e1 d2 e2"
 
 
-async def test_like_requests_follow_each_other_in_the_order_of_their_coming() -> None:
+async def test_similar_requests_keep_arrival_order() -> None:
     requests = Requests()
     for pod, secret, lease in ("zyx", "cba"):
         requests.come(pod, path="/api/v1/namespaces/{0}/pods/{0}")
@@ -59,7 +59,7 @@ async def test_like_requests_follow_each_other_in_the_order_of_their_coming() ->
     assert await requests.turns(2) == "z1 c1 y1 b1 x1 a1"
 
 
-async def test_a_few_go_alone() -> None:
+async def test_few_requests_are_not_batched() -> None:
     requests = Requests()
     requests.come("ab", unanswered=2)
     assert await requests.turns(1) == "a1 a2 b1 b2"
@@ -74,7 +74,7 @@ async def test_a_request_that_waits_for_something_does_not_hold_the_next_cohort(
     requests.tasks[0].cancel()
 
 
-async def test_the_first_who_come_back_after_a_crowd_go_together_too() -> None:
+async def test_requests_after_burst_are_batched() -> None:
     requests = Requests()
     requests.come("a", unanswered=32)
     await requests.turns(5)
@@ -86,7 +86,7 @@ async def test_the_first_who_come_back_after_a_crowd_go_together_too() -> None:
     assert (await requests.turns(1)).endswith("y1 y2 z1 z2"), "the crowd is over"
 
 
-async def test_a_crowd_goes_in_two_halves() -> None:
+async def test_burst_is_split_in_two_cohorts() -> None:
     requests = Requests()
     requests.come("a" * 10 + "b" * 10, unanswered=20)
     await requests.turns(10)

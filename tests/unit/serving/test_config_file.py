@@ -44,8 +44,8 @@ def read(files: tuple[Path, Path], text: str, *arguments: str) -> Values:
         flags.strings(name, (), "")
     flags.string("eviction", "", "")
     flags.duration("period", 2.0, "")
-    flags.switches("feature-gates", "")
-    config_file.declare(flags, files[0])
+    flags.bool_map("feature-gates", "")
+    config_file.add_flags(flags, files[0])
     files[1].write_text(f"apiVersion: example.com/v1\nkind: Configuration\n{text}")
     return flags.parse_or_raise([*arguments, f"--config={files[1]}"])
 
@@ -81,10 +81,10 @@ def test_flags_win_but_features_are_merged(files: tuple[Path, Path]) -> None:
     values = read(files, text, "--max-pods=8", "--feature-gates=B=false")
     assert (values["max-pods"], values["dns"]) == (8, ("10.0.0.1",))
     assert values["feature-gates"] == {"A": True, "B": False}
-    assert values.given("dns")
+    assert values.is_set("dns")
 
 
-def test_what_has_no_effect_is_named_once(files: tuple[Path, Path], capsys: pytest.CaptureFixture[str]) -> None:
+def test_ineffective_fields_warn_once(files: tuple[Path, Path], capsys: pytest.CaptureFixture[str]) -> None:
     read(files, "idle: 3s\nquota: true")
     read(files, "idle: 0s\nmaxPod: 7\nquota: false")
     assert capsys.readouterr().err.splitlines() == [
@@ -102,7 +102,7 @@ def test_what_has_no_effect_is_named_once(files: tuple[Path, Path], capsys: pyte
         ("{", "error converting YAML to JSON"),
     ],
 )
-def test_a_wrong_file_is_refused(files: tuple[Path, Path], text: str, complaint: str) -> None:
+def test_invalid_file_is_rejected(files: tuple[Path, Path], text: str, complaint: str) -> None:
     with pytest.raises(FlagError, match=f"^--config: {files[1]}: .*{complaint}"):
         read(files, text)
 
@@ -111,7 +111,7 @@ def test_an_empty_name_means_no_file() -> None:
     assert scheduler_flags().parse_or_raise(["--config="])["config"] == ""
 
 
-def test_a_missing_file_is_refused(files: tuple[Path, Path]) -> None:
+def test_missing_file_is_rejected(files: tuple[Path, Path]) -> None:
     with pytest.raises(FlagError, match="/nowhere: No such file or directory"):
         read(files, "", "--config=/nowhere")
 

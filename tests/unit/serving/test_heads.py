@@ -2,7 +2,7 @@
 
 import pytest
 
-from serving.heads import RequestHead, RequestHeadCache
+from serving.request_head_cache import RequestHead, RequestHeadCache
 
 POST = b"POST /a HTTP/1.1\r\nHost: a\r\n%b\r\n\r\n%b"
 
@@ -10,7 +10,7 @@ POST = b"POST /a HTTP/1.1\r\nHost: a\r\n%b\r\n\r\n%b"
 def knowing(line: bytes) -> tuple[RequestHeadCache, RequestHead]:
     heads, head = RequestHeadCache(), RequestHead({"headers": [(b"host", b"a"), (b"content-length", b"3")]})
     for _ in range(2):
-        heads.keep(POST % (line, b"abc"), len(POST % (line, b"")), head)
+        heads.add(POST % (line, b"abc"), len(POST % (line, b"")), head)
     assert heads.find(POST % (line, b"def"))[0] is head
     return heads, head
 
@@ -26,5 +26,5 @@ def test_each_request_has_its_own_length() -> None:
 
 @pytest.mark.parametrize("known", [b"Content-Length: 3", b"content-length: 3"])
 @pytest.mark.parametrize("body", [b"", b"ab", b"abcd"])
-def test_the_parser_gets_what_is_shorter_or_longer_than_it_says(known: bytes, body: bytes) -> None:
+def test_length_mismatch_falls_back_to_parser(known: bytes, body: bytes) -> None:
     assert knowing(known)[0].find(POST % (known, body))[0] is None

@@ -70,7 +70,7 @@ async def test_health_by_check() -> None:
     assert 'kubernetes_healthcheck{name="ping",type="readyz"} 1\n' in (await ask(app, "/metrics/slis")).text
 
 
-async def test_metrics_are_for_those_who_may(auth: DelegatedAuth) -> None:
+async def test_metrics_require_authorization(auth: DelegatedAuth) -> None:
     app = HealthApp(auth)
     assert (await ask(app, "/healthz")).status_code == 200, "health is for everybody"
     assert (await ask(app, "/metrics")).status_code == 403
@@ -86,22 +86,22 @@ class Things:
     def attributes(self, verb: str, path: str) -> ResourceAttributes:
         return ResourceAttributes(verb, "things")
 
-    async def answer(self, method: str, path: str, query: Any, accept: str) -> Any:
+    async def handle(self, method: str, path: str, query: Any, accept: str) -> Any:
         if path != "/apis/things":
             raise errors.path_not_found()
         return {"method": method, "query": query, "accept": accept}
 
 
-async def test_a_part_of_the_api_is_answered_beside_health(auth: DelegatedAuth) -> None:
+async def test_api_is_served_alongside_health(auth: DelegatedAuth) -> None:
     app = HealthApp(auth, Things())
     assert (await ask(app, "/apis/things")).status_code == 403
-    answer = await ask(app, "/apis/things?a=b", "good")
-    assert answer.json() == {"method": "GET", "query": {"a": "b"}, "accept": "*/*"}
+    response = await ask(app, "/apis/things?a=b", "good")
+    assert response.json() == {"method": "GET", "query": {"a": "b"}, "accept": "*/*"}
     missing = await ask(app, "/apis/other", "good")
     assert (missing.status_code, missing.json()["reason"]) == (404, "NotFound")
 
 
-async def test_answers_are_kept_for_a_while(auth: DelegatedAuth, reviews: Reviews, clock: ManualClock) -> None:
+async def test_reviews_are_cached(auth: DelegatedAuth, reviews: Reviews, clock: ManualClock) -> None:
     question = ResourceAttributes("get", "nodes", "proxy", "n1")
     for _ in range(3):
         user = await auth.authenticate({"authorization": "Bearer good"}, None)
@@ -113,7 +113,7 @@ async def test_answers_are_kept_for_a_while(auth: DelegatedAuth, reviews: Review
     assert reviews.asked[-1] == "tokenreviews"
 
 
-async def test_without_the_apiserver_nobody_new_is_let_in(auth: DelegatedAuth, reviews: Reviews) -> None:
+async def test_new_clients_are_denied_without_apiserver(auth: DelegatedAuth, reviews: Reviews) -> None:
     reviews.down = True
     assert await auth.authenticate({"authorization": "Bearer good"}, None) is None
     with pytest.raises(AuthorizationUnavailableError):
@@ -158,7 +158,7 @@ async def test_clients_of_the_apiserver_are_known_by_their_certificates() -> Non
     client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(answer))
     trust = ClusterClientCas(client, clock)
     assert clients.certificate_pem != trust.files[0].read_bytes()
-    await trust.look()
+    await trust.refresh()
     assert [file.read_bytes() for file in trust.files] == [clients.certificate_pem, proxies.certificate_pem]
 
     async def who(authority: CertificateAuthority, name: str, **headers: str) -> User | None:
@@ -167,7 +167,7 @@ async def test_clients_of_the_apiserver_are_known_by_their_certificates() -> Non
         pem = authority.sign(ec.generate_private_key(ec.SECP256R1()).public_key(), subject)
         der = x509.load_pem_x509_certificate(pem).public_bytes(serialization.Encoding.DER)
         sent = {key.replace("_", "-"): value for key, value in headers.items()}
-        return await DelegatedAuth(client, clock, who=trust.user).authenticate(sent, der)
+        return await DelegatedAuth(client, clock, cert_authenticator=trust.authenticate).authenticate(sent, der)
 
     ann = await who(clients, "ann", x_remote_user="root")
     assert ann is not None
@@ -181,7 +181,7 @@ async def test_clients_of_the_apiserver_are_known_by_their_certificates() -> Non
     assert await who(CertificateAuthority.create("clients", clock=clock), "ann") is None
 
 
-async def test_a_stranger_with_a_certificate_is_told_so_unless_he_has_a_token(auth: DelegatedAuth) -> None:
+async def test_unknown_certificate_is_rejected_unless_token_is_sent(auth: DelegatedAuth) -> None:
     der = x509.load_pem_x509_certificate(CertificateAuthority.create("x").certificate_pem)
     shown = der.public_bytes(serialization.Encoding.DER)
     assert await auth.authenticate({}, shown) is None

@@ -73,7 +73,7 @@ def test_early_bytes_of_both_sides_pass_after_the_switch() -> None:
     [((b"Content-Length", b"2"), b"ab"), ((b"Transfer-Encoding", b"chunked"), b"2\r\nab\r\n0\r\n\r\n")],
 )
 @pytest.mark.parametrize("response", [b"HTTP/1.1 204 \r\n\r\n", SWITCHED])
-def test_an_ordinary_request_ends_with_its_body(header: Header, body: bytes, response: bytes) -> None:
+def test_plain_request_stops_after_body(header: Header, body: bytes, response: bytes) -> None:
     assert proxied([header], body + SECOND, response)[0] == body
 
 
@@ -123,7 +123,7 @@ def test_a_slow_client_that_pings_gets_every_byte_over_tls(tmp_path: Path, monke
 
         digest = hashlib.sha256()
         async with asyncio.timeout(SECONDS), https(kubelet, tmp_path) as backend, https(apiserver, tmp_path) as port:
-            with closing(await dial("127.0.0.1", port, server_trust.unverified())) as client:
+            with closing(await dial("127.0.0.1", port, server_trust.insecure_context())) as client:
                 await client.write(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
                 while chunk := await client.read():
                     digest.update(chunk)

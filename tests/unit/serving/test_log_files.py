@@ -27,14 +27,14 @@ def folder(tmp_path: Path) -> Path:
     return logs
 
 
-async def ask(folder: Path, path: str, **headers: str) -> httpx.Response:
+async def ask(directory: Path, path: str, **headers: str) -> httpx.Response:
     app = plain_app("test")
-    add_log_files(app, folder)
+    add_log_files(app, directory)
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://x") as client:
         return await client.get(path, headers=headers)
 
 
-async def test_folders_are_listed_and_files_shown(folder: Path) -> None:
+async def test_serves_directories_and_files(folder: Path) -> None:
     top = await ask(folder, "/logs/")
     assert '<a href="containers/">containers/</a>\n' in top.text
     assert '<a href="%3Ci%3E">&lt;i&gt;</a>' in (await ask(folder, "/logs/pods/")).text
@@ -48,10 +48,10 @@ async def test_folders_are_listed_and_files_shown(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["way-out", "way-up/secret", "way-up/", "pipe", "none", "%2e%2e/secret", "a%00b"])
-async def test_nothing_outside_the_folder_is_shown(folder: Path, name: str) -> None:
+async def test_path_traversal_is_denied(folder: Path, name: str) -> None:
     before = len(os.listdir("/proc/self/fd"))
-    answer = await ask(folder, f"/logs/{name}")
-    assert (answer.status_code, answer.text) == (404, "404 page not found\n")
+    response = await ask(folder, f"/logs/{name}")
+    assert (response.status_code, response.text) == (404, "404 page not found\n")
     assert len(os.listdir("/proc/self/fd")) == before
 
 

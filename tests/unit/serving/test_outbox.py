@@ -22,27 +22,27 @@ class Wire(asyncio.Transport):
         return self.closing
 
 
-async def test_an_answer_that_nobody_waits_beside_leaves_at_once() -> None:
+async def test_lone_response_is_sent_immediately() -> None:
     written: list[bytes] = []
     ResponseBatcher().send(Wire(written), b"one")
     assert written == [b"one"]
 
 
-async def test_while_others_wait_answers_leave_at_the_end_of_the_turn_in_their_order() -> None:
+async def test_batched_responses_flush_in_order() -> None:
     written: list[bytes] = []
     outbox = ResponseBatcher()
-    for left, answer in ((2, b"one"), (1, b"two"), (0, b"three")):
-        outbox.unanswered = left
-        outbox.send(Wire(written), answer)
+    for left, response in ((2, b"one"), (1, b"two"), (0, b"three")):
+        outbox.in_flight = left
+        outbox.send(Wire(written), response)
     assert written == []
     await asyncio.sleep(0)
     assert written == [b"one", b"two", b"three"]
 
 
-async def test_what_is_flushed_is_not_written_again_and_nothing_to_who_has_gone() -> None:
+async def test_flush_skips_sent_data_and_closed_clients() -> None:
     written: list[bytes] = []
     outbox, gone = ResponseBatcher(), Wire(written)
-    outbox.unanswered = 1
+    outbox.in_flight = 1
     outbox.send(gone, b"one")
     outbox.send(Wire(written), b"two")
     gone.closing = True

@@ -32,7 +32,7 @@ async def read_all(peer: socket.socket) -> bytes:
 @pytest.mark.parametrize("ends_first", ["client", "server"])
 @pytest.mark.parametrize("half", [True, False], ids=["its own direction", "the connection"])
 @pytest.mark.parametrize("is_sending", [True, False], ids=["the other is sending", "the other waits"])
-async def test_the_first_end_ends_both(ends_first: str, half: bool, is_sending: bool) -> None:
+async def test_closing_either_side_closes_both(ends_first: str, half: bool, is_sending: bool) -> None:
     loop = asyncio.get_running_loop()
     (client, near), (server, far) = connection(), connection()
     first, other = (client, server) if ends_first == "client" else (server, client)

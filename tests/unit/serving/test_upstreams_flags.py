@@ -11,7 +11,7 @@ from serving import component_flags, version
 
 def flag_set() -> FlagSet:
     found = FlagSet("program", "does something")
-    component_flags.declare(found)
+    component_flags.add_flags(found)
     return found
 
 

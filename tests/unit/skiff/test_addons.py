@@ -7,7 +7,7 @@ from skiff.commands.addons import ADDONS
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 
-async def test_all_classes_of_our_ingress_controller_go_and_no_others() -> None:
+async def test_only_own_ingress_classes_are_deleted() -> None:
     api, addon = MemoryApi(), ADDONS["ingress"]
     for name, controller in (("skiff", INGRESS_CONTROLLER), ("nginx", INGRESS_CONTROLLER), ("theirs", "example.com/x")):
         body: dict[str, Any] = {"metadata": {"name": name}, "spec": {"controller": controller}}

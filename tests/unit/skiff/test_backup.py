@@ -34,10 +34,10 @@ def saved(tmp_path: Path) -> Path:
     return path
 
 
-def restored(path: Path, folder: Path) -> ClusterSettings:
-    layout = Layout.of(folder)
+def restored(path: Path, directory: Path) -> ClusterSettings:
+    layout = Layout.of(directory)
     restore.run(layout, restore.Options(file=path, node_ip="127.0.0.2"), Prompts(True, None), lambda _: None)
-    return settings.of(layout)
+    return settings.require(layout)
 
 
 def crafted(path: Path, entry: tarfile.TarInfo, form: int = archive.FORMAT) -> Path:
@@ -45,21 +45,21 @@ def crafted(path: Path, entry: tarfile.TarInfo, form: int = archive.FORMAT) -> P
     contents = json.dumps({"format": form, "sums": {entry.name: hashlib.sha256().hexdigest()}}).encode()
     first = tarfile.TarInfo(archive.CONTENTS)
     first.size = len(contents)
-    with tarfile.open(path, "w") as made:
-        made.addfile(first, io.BytesIO(contents))
-        made.addfile(entry)
+    with tarfile.open(path, "w") as created:
+        created.addfile(first, io.BytesIO(contents))
+        created.addfile(entry)
     return path
 
 
 def test_keys_and_settings_come_back_for_the_new_address(saved: Path, tmp_path: Path) -> None:
     assert saved.stat().st_mode & 0o777 == 0o600
-    folder = tmp_path / "new"
-    wanted = restored(saved, folder)
-    assert (wanted.node_name, wanted.node_ip, wanted.server) == ("a", "127.0.0.2", "https://127.0.0.2:6443")
-    assert settings.load(folder / "cluster.json") == wanted
-    assert (folder / "pki/etcd/ca.key").read_bytes() == b"secret" * 500
-    assert (folder / "pki/etcd/ca.key").stat().st_mode & 0o777 == 0o600
-    assert sorted(path.name for path in folder.iterdir()) == ["cluster.json", "kubelet", "node.json", "pki"]
+    directory = tmp_path / "new"
+    expected = restored(saved, directory)
+    assert (expected.node_name, expected.node_ip, expected.server) == ("a", "127.0.0.2", "https://127.0.0.2:6443")
+    assert settings.load(directory / "cluster.json") == expected
+    assert (directory / "pki/etcd/ca.key").read_bytes() == b"secret" * 500
+    assert (directory / "pki/etcd/ca.key").stat().st_mode & 0o777 == 0o600
+    assert sorted(path.name for path in directory.iterdir()) == ["cluster.json", "kubelet", "node.json", "pki"]
 
 
 def cut(data: bytes) -> bytes:
@@ -82,9 +82,7 @@ def without_the_last_file(data: bytes) -> bytes:
         lambda data: b"no archive at all" * 100,
     ],
 )
-def test_a_damaged_file_is_refused_and_nothing_is_left(
-    saved: Path, tmp_path: Path, damage: Callable[[bytes], bytes]
-) -> None:
+def test_corrupt_backup_is_rejected_cleanly(saved: Path, tmp_path: Path, damage: Callable[[bytes], bytes]) -> None:
     data = saved.read_bytes()
     assert damage(data) != data
     saved.write_bytes(damage(data))
@@ -98,7 +96,7 @@ def test_a_damaged_file_is_refused_and_nothing_is_left(
 
 
 @pytest.mark.parametrize("name", ["pki/../../outside", "/outside", "pki", "pki//x", "kubelet/x", "../outside"])
-def test_no_file_leaves_its_place(tmp_path: Path, name: str) -> None:
+def test_archive_path_traversal_is_rejected(tmp_path: Path, name: str) -> None:
     (tmp_path / "new").mkdir()
     with pytest.raises(ArchiveError, match="unexpected file"):
         archive.unpack(crafted(tmp_path / "made", tarfile.TarInfo(name)), tmp_path / "new")
@@ -115,6 +113,6 @@ def test_only_plain_files_are_taken(tmp_path: Path, kind: bytes) -> None:
 
 
 def test_a_later_format_is_named(tmp_path: Path) -> None:
-    made = crafted(tmp_path / "made", tarfile.TarInfo("pki/ca.key"), archive.FORMAT + 1)
+    created = crafted(tmp_path / "made", tarfile.TarInfo("pki/ca.key"), archive.FORMAT + 1)
     with pytest.raises(ArchiveError, match="it has format 2, and this skiff reads format 1"):
-        archive.unpack(made, tmp_path / "new")
+        archive.unpack(created, tmp_path / "new")

@@ -13,7 +13,7 @@ from component_base.clock import SystemClock
 from kubeclient.contracts.revocations import Revocation
 from skiff.cluster.backup import inventory, node_backup, restore, worker_passwords
 from skiff.cluster.backup.catalog import NodeBackup
-from skiff.cluster.backup.restic import Access, Restic
+from skiff.cluster.backup.restic import RepositoryAccess, Restic
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.phases import restore as phases
@@ -38,7 +38,7 @@ def test_derivation_needs_a_main_password_and_a_node_name(password: str, node: s
 @pytest.mark.parametrize(("main", "prefix"), [("s3:host/b/", "s3:host/b/"), ("b2:b", "b2:b:"), ("/nas", "/nas/")])
 def test_the_password_selects_the_repository(main: str, prefix: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RESTIC_PASSWORD", PASSWORD)
-    assert Access.of(main, None).location == f"{prefix}worker-w"
+    assert RepositoryAccess.from_flags(main, None).location == f"{prefix}worker-w"
 
 
 @pytest.mark.parametrize(
@@ -48,29 +48,29 @@ def test_a_node_neither_uses_nor_stores_the_password_of_another(
     role: str, node: str, password: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = Mock(role=role, node_name=node)
-    monkeypatch.setattr(settings, "of", Mock(return_value=config))
+    monkeypatch.setattr(settings, "require", Mock(return_value=config))
     flags = [f"--state-dir={tmp_path}", f"--repository={tmp_path / 'repository'}", "--every=1h"]
     assert "password" in str(CliRunner().invoke(backup, flags, env={"RESTIC_PASSWORD": password}).exception)
     assert not list(tmp_path.iterdir())
     with pytest.raises(SettingsError, match="password"):  # a schedule from before a change of role
-        node_backup.BackupRun(config, Layout.of(tmp_path), Mock(access=Access("/nas", password)), print)
+        node_backup.BackupRun(config, Layout.of(tmp_path), Mock(access=RepositoryAccess("/nas", password)), print)
 
 
 def test_a_worker_does_not_restore_with_the_main_password(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(restore, "current_settings", Mock(return_value=Mock(role="worker", node_name="w")))
     with pytest.raises(SettingsError, match="--worker-password w"):
-        phases.run(Layout.of(tmp_path), phases.Options(repository=Access("/nas", "main")), Mock(), print)
+        phases.run(Layout.of(tmp_path), phases.Options(repository=RepositoryAccess("/nas", "main")), Mock(), print)
 
 
 def test_no_datastore_is_restored_from_a_workers_repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     tags = NodeBackup(node="a", cluster_id="ours", time=1, has_datastore=True).tags()
     monkeypatch.setattr(Restic, "snapshots", Mock(return_value=[{"id": "1", "tags": tags}]))
     with pytest.raises(SettingsError, match="contains control-plane backups"):
-        phases.run(Layout.of(tmp_path), phases.Options(repository=Access("/nas", PASSWORD)), Mock(), print)
+        phases.run(Layout.of(tmp_path), phases.Options(repository=RepositoryAccess("/nas", PASSWORD)), Mock(), print)
 
 
 def test_a_workers_repository_counts_only_for_its_own_volumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    main = Restic(Access(str(tmp_path / "repository"), "main"), None, print)
+    main = Restic(RepositoryAccess(str(tmp_path / "repository"), "main"), None, print)
     worker = Restic(main.access.for_worker("w"), None, print)
     worker.snapshots(create=True)
     (tmp_path / "file").write_text("data")
@@ -108,4 +108,4 @@ def test_restoring_keys_keeps_the_clusters_revocations(
         (layout.pki / revocation.FILE).write_bytes(msgspec.json.encode(entries))
     plan = restore.RestorePlan(Mock(directory=staged.state), Mock(), is_same_cluster, False, tmp_path / "aside")
     assert (staged.pki / revocation.FILE, node.pki / revocation.FILE) in restore.moves(plan, node)
-    assert set(revocation.local(staged).entries) == {new if is_same_cluster else old, other}
+    assert set(revocation.read_local(staged).entries) == {new if is_same_cluster else old, other}

@@ -10,9 +10,9 @@ import pytest
 
 from skiff.cluster.backup import catalog, namespace_plan
 from skiff.cluster.backup.catalog import NodeBackup
-from skiff.cluster.backup.namespace_plan import Saved
+from skiff.cluster.backup.namespace_plan import SavedObject
 from skiff.cluster.backup.node_backup import fingerprint
-from skiff.cluster.backup.restic import Access, Restic
+from skiff.cluster.backup.restic import RepositoryAccess, Restic
 from skiff.cluster.config.settings import SettingsError
 
 
@@ -49,9 +49,11 @@ def test_a_write_changes_the_fingerprint(tmp_path: Path) -> None:
     assert fingerprint(tmp_path) != before
 
 
-def saved(resource: str, name: str, namespace: str = "ns", owner: str = "", **fields: Any) -> Saved:
+def saved(resource: str, name: str, namespace: str = "ns", owner: str = "", **fields: Any) -> SavedObject:
     owners = [{"kind": owner, "controller": True}] if owner else []
-    return Saved(resource, {"metadata": {"name": name, "namespace": namespace, "ownerReferences": owners}, **fields})
+    return SavedObject(
+        resource, {"metadata": {"name": name, "namespace": namespace, "ownerReferences": owners}, **fields}
+    )
 
 
 def test_data_precede_workloads_and_finished_work_is_not_repeated() -> None:
@@ -90,4 +92,4 @@ def test_a_link_is_not_restored_as_a_volume(tmp_path: Path, monkeypatch: pytest.
     monkeypatch.setattr(Restic, "_run", Mock(return_value=Mock(stdout=b"")))
     (tmp_path / "pvc-1").symlink_to(tmp_path)
     with pytest.raises(SettingsError, match="symbolic link"):
-        Restic(Access("repository", "password"), None, print).restore("0123abcd", ["pvc-1"], tmp_path)
+        Restic(RepositoryAccess("repository", "password"), None, print).restore("0123abcd", ["pvc-1"], tmp_path)

@@ -43,7 +43,7 @@ def test_the_unit_of_another_cluster_stays(tmp_path: Path) -> None:
     systemd.install(second, tmp_path)  # an upgrade writes it again
 
 
-def test_systemd_hears_that_the_cluster_is_ready(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_systemd_is_notified_of_readiness(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
         listener.bind(str(tmp_path / "notify"))
         monkeypatch.setenv(systemd.NOTIFY_SOCKET, str(tmp_path / "notify"))
@@ -54,13 +54,13 @@ def test_systemd_hears_that_the_cluster_is_ready(tmp_path: Path, monkeypatch: py
 
 def test_the_unit_waits_for_the_data_disks(tmp_path: Path) -> None:
     layout = Layout.of(tmp_path / "my state")
-    (line,) = re.findall("^RequiresMountsFor=(.*)", systemd.text(layout), re.MULTILINE)
+    (line,) = re.findall("^RequiresMountsFor=(.*)", systemd.render_unit(layout), re.MULTILINE)
     assert {str(layout.etcd), str(layout.kubelet / "node-folders")} <= set(shlex.split(line))
 
 
 @pytest.mark.parametrize(("python", "code"), [(sys.executable, 0), ("/moved/bin/python", 1), ("/bin/false", 1)])
 def test_the_unit_explains_a_broken_python(python: str, code: int, tmp_path: Path) -> None:
-    (line,) = re.findall("^ExecStartPre=(.*)", systemd.text(Layout.of(tmp_path), python), re.MULTILINE)
+    (line,) = re.findall("^ExecStartPre=(.*)", systemd.render_unit(Layout.of(tmp_path), python), re.MULTILINE)
     done = subprocess.run(shlex.split(line.replace("$$", "$")), capture_output=True, text=True, check=False)
     assert (done.returncode, "sudo make up" in done.stdout) == (code, code == 1)
 
@@ -70,9 +70,9 @@ def test_an_outdated_unit_is_rewritten_unless_another_installation_owns_it(
     python: str, changes: bool, tmp_path: Path
 ) -> None:
     layout, unit = Layout.of(tmp_path / "state"), tmp_path / systemd.UNIT
-    unit.write_text(systemd.text(layout, python).replace("RequiresMountsFor", "#"))
+    unit.write_text(systemd.render_unit(layout, python).replace("RequiresMountsFor", "#"))
     assert systemd.refresh(layout, tmp_path) == changes
-    assert (unit.read_text() == systemd.text(layout)) == changes
+    assert (unit.read_text() == systemd.render_unit(layout)) == changes
 
 
 @pytest.mark.parametrize(

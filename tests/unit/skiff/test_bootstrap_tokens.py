@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from component_base.rng import seeded
-from kubeclient.contracts.bootstrap_tokens import TOKEN, BootstrapToken
+from kubeclient.contracts.bootstrap_tokens import TOKEN_PATTERN, BootstrapToken
 from skiff.cluster.addons import manifests
 from skiff.cluster.pki import bootstrap_tokens
 
@@ -13,18 +13,18 @@ NOW = 1_800_000_000.0
 
 
 def made(expires: float | None = NOW + 3600) -> BootstrapToken:
-    identifier, _, secret = bootstrap_tokens.draw(seeded(1)).partition(".")
+    identifier, _, secret = bootstrap_tokens.generate(seeded(1)).partition(".")
     return BootstrapToken(identifier, secret, expires, ("authentication", "signing"), (manifests.BOOTSTRAPPERS,), "x")
 
 
 def test_a_drawn_token_has_the_form_and_differs() -> None:
-    tokens = {bootstrap_tokens.draw(seeded(seed)) for seed in range(50)}
+    tokens = {bootstrap_tokens.generate(seeded(seed)) for seed in range(50)}
     assert len(tokens) == 50
-    assert all(TOKEN.fullmatch(token) for token in tokens)
+    assert all(TOKEN_PATTERN.fullmatch(token) for token in tokens)
 
 
 @pytest.mark.parametrize("expires", [None, NOW + 3600])
-def test_what_is_written_is_read_again(expires: float | None) -> None:
+def test_token_secret_round_trip(expires: float | None) -> None:
     token = made(expires)
     secret = bootstrap_tokens.secret_object(token)
     assert secret["type"] == "bootstrap.kubernetes.io/token"
@@ -48,6 +48,6 @@ def test_durations(text: str, seconds: float) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "24", "h", "1d", "-1h", "1h x"])
-def test_what_is_no_duration_is_refused(text: str) -> None:
+def test_invalid_duration_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration"):
         bootstrap_tokens.parse_ttl(text)

@@ -23,9 +23,7 @@ from tests.manual_clock import ManualClock
 WANTED = ClusterSettings(node_name="n1", node_ip="127.0.0.1", server="https://127.0.0.1:1")
 
 
-def test_services_get_the_new_certificates_although_the_apiserver_does_not_answer(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_renewal_works_without_apiserver(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     layout = Layout.of(tmp_path)
     layout.run.mkdir()
     settings.save(layout.settings, WANTED)
@@ -42,7 +40,7 @@ def test_services_get_the_new_certificates_although_the_apiserver_does_not_answe
     with subprocess.Popen(argv) as scheduler:
         try:
             process = status.ProcessStatus(name="scheduler", pid=scheduler.pid, argv=argv)
-            status.note(layout.status, status.ClusterStatus(supervisor_pid=1, started=0, processes=[process]))
+            status.write_json(layout.status, status.ClusterStatus(supervisor_pid=1, started=0, processes=[process]))
             done = CliRunner().invoke(root, ["certs", "renew", "--due", f"--state-dir={tmp_path}"])
             assert done.exit_code == 0
             assert "Restarted with new certificates: scheduler" in done.stdout
@@ -54,7 +52,7 @@ def test_services_get_the_new_certificates_although_the_apiserver_does_not_answe
             scheduler.kill()
 
 
-def test_a_renewal_that_ended_between_a_key_and_its_certificate_is_completed(tmp_path: Path) -> None:
+def test_renewal_interrupted_after_key_is_completed(tmp_path: Path) -> None:
     layout = Layout.of(tmp_path)
     certificates.ensure(WANTED, layout, SystemClock())
     earlier = (layout.pki / "apiserver.crt").read_bytes()
@@ -78,9 +76,7 @@ def test_services_start_again_also_if_the_renewal_was_interrupted(
     assert ["scheduler.conf" in one.args[1] for one in restart.call_args_list] == [True, True, False]
 
 
-def test_a_users_kubeconfig_that_cannot_be_written_is_tried_again_without_a_further_renewal(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_kubeconfig_write_is_retried_without_renewal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Or else all services would start again each day."""
     layout, context, in_the_way = Layout.of(tmp_path), tmp_path / "config", tmp_path / "config.skiff-part"
     settings.save(layout.settings, WANTED)

@@ -12,13 +12,13 @@ import pytest
 
 from apiserver.encryption import configuration
 from component_base.pki import CertificateAuthority, Usage
-from kubeclient.kubeconfig import document
+from kubeclient.kubeconfig import build_kubeconfig
 from skiff.cluster.addons import manifests
 from skiff.cluster.config import plan, settings, user_kubeconfig
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import directories, removal
 from skiff.cluster.pki import certificates, encryption
-from skiff.commands.up import check_extra_flags, extra_flags, kept_history, say_what_next
+from skiff.commands.up import check_extra_flags, parse_extra_config, parse_history, print_next_steps
 from tests.manual_clock import ManualClock
 
 NOW = 1_800_000_000.0
@@ -31,8 +31,8 @@ def wanted(**more: Any) -> ClusterSettings:
 @pytest.fixture
 def layout() -> Iterator[Layout]:
     """A short path, since paths of unix sockets are limited to 108 bytes."""
-    with tempfile.TemporaryDirectory(prefix="sk", dir="/tmp") as folder:
-        yield Layout.of(Path(folder) / "s")
+    with tempfile.TemporaryDirectory(prefix="sk", dir="/tmp") as directory:
+        yield Layout.of(Path(directory) / "s")
 
 
 # Settings
@@ -56,7 +56,7 @@ def layout() -> Iterator[Layout]:
         ),
     ],
 )
-def test_settings_that_cannot_work_are_refused_by_flag(change: dict[str, Any], sentence: str) -> None:
+def test_invalid_settings_name_the_flag(change: dict[str, Any], sentence: str) -> None:
     with pytest.raises(SettingsError, match=sentence):
         settings.validate(wanted(**change))
 
@@ -74,18 +74,18 @@ def test_a_cluster_of_two_ip_families_uses_addresses_of_both(layout: Layout) -> 
     assert flags >= {"--node-ip=fd77::1,10.0.0.1", "--node-cidr-mask-size-ipv6=72", "--healthz-bind-address=[::]:10256"}
 
 
-def test_an_existing_cluster_keeps_what_is_spread_over_its_certificates() -> None:
+def test_settings_embedded_in_certificates_are_immutable() -> None:
     with pytest.raises(SettingsError, match="--service-cidr: this cluster has"):
         settings.merge(wanted(), wanted(service_cidr="10.97.0.0/16"), frozenset({"service_cidr"}))
     both = {"service_cidr": f"{wanted().service_cidr},fd00:1::/112", "pod_cidr": f"{wanted().pod_cidr},fd00:2::/56"}
-    assert settings.merge(wanted(), wanted(**both), frozenset(both)).versions == (4, 6)
+    assert settings.merge(wanted(), wanted(**both), frozenset(both)).ip_versions == (4, 6)
     with pytest.raises(SettingsError, match="--pod-cidr: this cluster has"):
         settings.merge(wanted(**both), wanted(), frozenset({"pod_cidr"}))
     merged = settings.merge(wanted(), wanted(extra_names=("lb",)), frozenset({"extra_names"}))
     assert merged.extra_names == ("lb",)
 
 
-def test_a_further_mirror_leaves_the_others() -> None:
+def test_adding_mirror_keeps_others() -> None:
     def merge(existing: ClusterSettings, mirrors: dict[str, str]) -> ClusterSettings:
         return settings.merge(existing, wanted(registry_mirrors=mirrors), frozenset({"registry_mirrors"}))
 
@@ -107,21 +107,21 @@ def test_settings_survive_the_disk(layout: Layout) -> None:
 # Plan
 
 
-def test_the_runtime_is_told_of_mirrors() -> None:
+def test_runtime_is_configured_with_mirrors() -> None:
     given = {"quay.io": "https://m/q", "docker.io": "http://m:5000"}
     shim = plan.cri_shim(wanted(registry_mirrors=given), Layout.of(Path("/x")))
     assert "--registry-mirrors=docker.io=http://m:5000,quay.io=https://m/q" in shim.argv
     assert not any("mirror" in argument for argument in plan.cri_shim(wanted(), Layout.of(Path("/x"))).argv)
 
 
-def test_services_get_the_flags_that_were_asked_for() -> None:
-    extra = extra_flags(["scheduler.v=4", "apiserver.audit-log-path=/var/log/a=b.log", "kubelet.--v=2"])
-    made = {p.name: p.argv for p in plan.processes(wanted(extra_config=extra), Layout.of(Path("/x")))}
-    assert made["scheduler"][-1] == "--v=4"
-    assert made["apiserver"][-1] == "--audit-log-path=/var/log/a=b.log"
-    assert made["kubelet"][-1] == "--v=2"
-    assert not any("--v=" in flag for flag in made["etcd"])
-    assert extra_flags([""]) == {}
+def test_components_get_extra_flags() -> None:
+    extra = parse_extra_config(["scheduler.v=4", "apiserver.audit-log-path=/var/log/a=b.log", "kubelet.--v=2"])
+    created = {p.name: p.argv for p in plan.processes(wanted(extra_config=extra), Layout.of(Path("/x")))}
+    assert created["scheduler"][-1] == "--v=4"
+    assert created["apiserver"][-1] == "--audit-log-path=/var/log/a=b.log"
+    assert created["kubelet"][-1] == "--v=2"
+    assert not any("--v=" in flag for flag in created["etcd"])
+    assert parse_extra_config([""]) == {}
     configured = wanted(extra_config={"apiserver.authorization-config": "/file"})
     (apiserver,) = [one for one in plan.processes(configured, Layout.of(Path("/x"))) if one.name == "apiserver"]
     assert not any(flag.startswith("--authorization-mode") for flag in apiserver.argv), "they do not go together"
@@ -130,10 +130,10 @@ def test_services_get_the_flags_that_were_asked_for() -> None:
 def test_some_lists_of_the_user_replace_ours() -> None:
     extra = {"apiserver.etcd-servers": "https://127.0.0.1:2379", "kubelet.cluster-dns": "169.254.20.10"}
     extra |= {"apiserver.authorization-mode": "RBAC", "apiserver.service-account-issuer": "https://a"}
-    made = {p.name: p.argv for p in plan.processes(wanted(extra_config=extra), Layout.of(Path("/x")))}
+    created = {p.name: p.argv for p in plan.processes(wanted(extra_config=extra), Layout.of(Path("/x")))}
     for name, value in extra.items():
         service, _, flag = name.partition(".")
-        found = [argument for argument in made[service] if argument.startswith(f"--{flag}=")]
+        found = [argument for argument in created[service] if argument.startswith(f"--{flag}=")]
         assert found[-1] == f"--{flag}={value}"
         assert len(found) == (2 if flag == "service-account-issuer" else 1), "issuers are added"
 
@@ -151,20 +151,20 @@ def test_some_lists_of_the_user_replace_ours() -> None:
         ("v=1", "'v=1' must look like apiserver"),
     ],
 )
-def test_flags_that_a_service_does_not_take_are_refused(entry: str, sentence: str) -> None:
+def test_unknown_component_flags_are_rejected(entry: str, sentence: str) -> None:
     def ask() -> None:
-        extra = extra_flags([entry])
+        extra = parse_extra_config([entry])
         check_extra_flags(extra, plan.processes(wanted(extra_config=extra), Layout.of(Path("/x"))))
 
     with pytest.raises(SettingsError, match=f"^--extra-config: {sentence}"):
         ask()
 
 
-def test_what_has_no_effect_in_a_configuration_file_is_said(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+def test_ineffective_config_fields_are_reported(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     (file := tmp_path / "kubelet.yaml").write_text(
         "{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, maxPods: 9, runOnce: true}"
     )
-    extra = extra_flags([f"kubelet.config={file}"])
+    extra = parse_extra_config([f"kubelet.config={file}"])
     check_extra_flags(extra, plan.processes(wanted(extra_config=extra), Layout.of(Path("/x"))))
     assert capfd.readouterr().err == f"kubelet: --config: {file}: runOnce has no effect here\n"
 
@@ -190,7 +190,7 @@ def test_a_control_plane_runs_everything_and_a_worker_its_part() -> None:
     assert "cri_shim" not in names(container_runtime="containerd")
 
 
-def test_every_need_is_part_of_the_plan() -> None:
+def test_plan_includes_all_dependencies() -> None:
     for variant in (
         {},
         {"role": "worker"},
@@ -222,7 +222,7 @@ def test_the_apiserver_is_known_by_all_its_names(layout: Layout) -> None:
     assert {"10.96.0.1", "10.0.0.1", "127.0.0.1", "192.0.2.9"} == set(ips)
 
 
-def test_what_is_good_is_kept_and_what_ends_is_made_again(layout: Layout) -> None:
+def test_only_expiring_certificates_are_reissued(layout: Layout) -> None:
     clock = ManualClock(NOW)
     first = certificates.ensure(wanted(), layout, clock)
     assert {"ca", "etcd/ca", "front-proxy-ca", "sa", "apiserver", "admin.conf"} <= set(first)
@@ -235,7 +235,7 @@ def test_what_is_good_is_kept_and_what_ends_is_made_again(layout: Layout) -> Non
     assert not {"ca", "sa", "etcd/ca"} & set(again), "authorities and the token key stay"
 
 
-def test_a_missing_file_makes_no_new_authority_and_no_new_token_key(layout: Layout) -> None:
+def test_missing_file_does_not_regenerate_ca_or_token_key(layout: Layout) -> None:
     """People take the key of an authority off the host. The next daily renewal must not make all others strangers."""
     certificates.ensure(wanted(), layout, ManualClock(NOW))
     before = [(layout.pki / name).read_bytes() for name in ("ca.crt", "sa.key")]
@@ -247,7 +247,7 @@ def test_a_missing_file_makes_no_new_authority_and_no_new_token_key(layout: Layo
     assert [(layout.pki / name).read_bytes() for name in ("ca.crt", "sa.key")] == before
 
 
-def test_secrets_are_encrypted_with_a_key_that_all_masters_have(layout: Layout) -> None:
+def test_control_plane_nodes_share_encryption_key(layout: Layout) -> None:
     certificates.ensure(wanted(), layout, ManualClock(NOW))
     file = layout.pki / encryption.FILE
     first = file.read_bytes()
@@ -273,21 +273,21 @@ def test_the_keys_of_a_file_that_is_not_named_any_more_stay_in_use(layout: Layou
     first = file.read_bytes()
     own.write_text("keys")
     settings.save(layout.settings, configured := wanted(extra_config={encryption.FLAG: str(own)}))
-    encryption.take_over(layout, configured)
+    encryption.adopt_custom_config(layout, configured)
     assert file.read_bytes() == first
     for _ in range(2):  # the first attempt may have failed after it
-        encryption.take_over(layout, wanted())
+        encryption.adopt_custom_config(layout, wanted())
         assert file.read_text() == "keys"
         assert file.with_suffix(".earlier-1").read_bytes() == first
     own.write_text("others")
-    encryption.take_over(layout, wanted())
+    encryption.adopt_custom_config(layout, wanted())
     assert [file.with_suffix(f".earlier-{number}").read_bytes() for number in (1, 2)] == [first, b"keys"]
     own.unlink()
     with pytest.raises(SettingsError, match=r"own\.yaml to copy its keys .*: No such file"):
-        encryption.take_over(layout, wanted())
+        encryption.adopt_custom_config(layout, wanted())
 
 
-def test_certificates_of_another_authority_or_user_are_replaced(layout: Layout) -> None:
+def test_certificates_with_wrong_ca_or_user_are_replaced(layout: Layout) -> None:
     clock = ManualClock(NOW)
     certificates.ensure(wanted(), layout, clock)
     ca = CertificateAuthority.load(layout.pki / "ca.crt", layout.pki / "ca.key", clock)
@@ -332,10 +332,10 @@ def test_private_files_are_private(layout: Layout) -> None:
 
 
 def test_collectors_find_logs_where_kubernetes_has_them_unless_another_kubelet_does(layout: Layout) -> None:
-    folder = layout.state.parent
-    logs = folder / "log"
+    directory = layout.state.parent
+    logs = directory / "log"
     (logs / "pods").mkdir(parents=True)
-    layout = Layout(folder / "state", folder / "run", logs / "skiff")
+    layout = Layout(directory / "state", directory / "run", logs / "skiff")
     directories.prepare(wanted(), layout)
     directories.prepare(wanted(), layout)
     assert (logs / "containers").samefile(logs / "skiff" / "containers")
@@ -344,7 +344,7 @@ def test_collectors_find_logs_where_kubernetes_has_them_unless_another_kubelet_d
     assert [one.name for one in logs.iterdir()] == ["pods"]
 
 
-def test_a_path_too_long_for_sockets_is_refused(tmp_path: Path) -> None:
+def test_overlong_socket_path_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="too long a path for unix sockets"):
         directories.prepare(wanted(), Layout.of(tmp_path / ("x" * 60)))
 
@@ -387,15 +387,15 @@ def test_other_contexts_stay_as_they_were() -> None:
         "extensions": [{"name": "mine"}],
     }
     cluster = {"server": "https://10.0.0.1:6443", "certificate-authority-data": "Y2E="}
-    ours = document(cluster, {}, "skiff")
+    ours = build_kubeconfig(cluster, {}, "skiff")
     merged = user_kubeconfig.add_context(theirs, ours, "skiff")
     assert merged["current-context"] == "skiff"
     assert [c["name"] for c in merged["clusters"]] == ["work", "skiff"]
     assert merged["extensions"] == [{"name": "mine"}]
-    assert user_kubeconfig.leads_to(merged, "skiff", ours)
-    another = document(cluster | {"certificate-authority-data": "b3RoZXI="}, {}, "skiff")
-    assert not user_kubeconfig.leads_to(merged, "skiff", another), "it stays when another cluster is purged"
-    assert not user_kubeconfig.leads_to(merged, "skiff", None), "a worker has written none"
+    assert user_kubeconfig.points_to_cluster(merged, "skiff", ours)
+    another = build_kubeconfig(cluster | {"certificate-authority-data": "b3RoZXI="}, {}, "skiff")
+    assert not user_kubeconfig.points_to_cluster(merged, "skiff", another), "it stays when another cluster is purged"
+    assert not user_kubeconfig.points_to_cluster(merged, "skiff", None), "a worker has written none"
     left = user_kubeconfig.remove_context(merged, "skiff")
     assert left["current-context"] == "work"
     assert left["clusters"] == theirs["clusters"]
@@ -404,34 +404,34 @@ def test_other_contexts_stay_as_they_were() -> None:
 def test_a_broken_kubeconfig_keeps_no_other_user_from_a_renewed_certificate(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ours = document({"server": "https://10.0.0.1:6443", "certificate-authority-data": "Y2E="}, {}, "skiff")
+    ours = build_kubeconfig({"server": "https://10.0.0.1:6443", "certificate-authority-data": "Y2E="}, {}, "skiff")
     broken, good = tmp_path / "broken", tmp_path / "good"
     broken.write_text("clusters: [")
     user_kubeconfig.write(good, ours)
-    monkeypatch.setattr(user_kubeconfig, "paths_of_user", lambda _: [broken, good])
-    assert [path for path, _ in user_kubeconfig.with_context({}, ours)] == [good]
+    monkeypatch.setattr(user_kubeconfig, "user_paths", lambda _: [broken, good])
+    assert [path for path, _ in user_kubeconfig.find_with_context({}, ours)] == [good]
 
 
 def test_with_sudo_the_calling_user_gets_the_context_too() -> None:
     caller = pwd.getpwnam("daemon")
-    assert user_kubeconfig.paths_of_user({"HOME": "/root", "SUDO_USER": "daemon"}) == [
+    assert user_kubeconfig.user_paths({"HOME": "/root", "SUDO_USER": "daemon"}) == [
         Path("/root/.kube/config"),
         Path(caller.pw_dir) / ".kube" / "config",
     ]
-    assert user_kubeconfig.paths_of_user({"HOME": "/root", "SUDO_USER": "root"}) == [Path("/root/.kube/config")]
-    assert user_kubeconfig.paths_of_user({"KUBECONFIG": "/a:/b", "SUDO_USER": "daemon"}) == [Path("/a")]
+    assert user_kubeconfig.user_paths({"HOME": "/root", "SUDO_USER": "root"}) == [Path("/root/.kube/config")]
+    assert user_kubeconfig.user_paths({"KUBECONFIG": "/a:/b", "SUDO_USER": "daemon"}) == [Path("/a")]
 
 
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
-def test_a_kubeconfig_belongs_to_whom_its_folder_belongs(tmp_path: Path) -> None:
+def test_kubeconfig_owner_matches_directory(tmp_path: Path) -> None:
     home = tmp_path / "home"
     home.mkdir()
     os.chown(home, 1234, 1235)
     path = home / ".kube" / "config"
     user_kubeconfig.write(path, {"apiVersion": "v1"})
-    for made in (path.parent, path):
-        assert (made.stat().st_uid, made.stat().st_gid) == (1234, 1235)
+    for created in (path.parent, path):
+        assert (created.stat().st_uid, created.stat().st_gid) == (1234, 1235)
     assert tmp_path.stat().st_uid == os.geteuid()
     other = tmp_path / "other"
     other.write_text("stays")
@@ -443,22 +443,20 @@ def test_a_kubeconfig_belongs_to_whom_its_folder_belongs(tmp_path: Path) -> None
 @pytest.mark.parametrize(
     ("folder", "status"), [("/var/lib/skiff", " status\n"), ("/srv/other", " status --state-dir=/srv/other\n")]
 )
-def test_what_to_try_next_is_about_the_cluster_that_came_up(
-    folder: str, status: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    say_what_next(with_context=True, layout=Layout.of(Path(folder)))
-    said = capsys.readouterr().out
-    assert said.endswith(status)
-    sample = next(line for line in said.splitlines() if " apply -f " in line).split()[-1]
+def test_next_steps_refer_to_started_cluster(folder: str, status: str, capsys: pytest.CaptureFixture[str]) -> None:
+    print_next_steps(with_context=True, layout=Layout.of(Path(folder)))
+    output = capsys.readouterr().out
+    assert output.endswith(status)
+    sample = next(line for line in output.splitlines() if " apply -f " in line).split()[-1]
     assert Path(sample).is_absolute()
     assert Path(sample).exists()
 
 
-def test_history_is_kept_for_as_long_as_one_wants() -> None:
-    for seconds, flags in ((0, []), (kept_history("1h"), ["--etcd-compaction-interval=3600s"])):
+def test_history_retention_is_configurable() -> None:
+    for seconds, flags in ((0, []), (parse_history("1h"), ["--etcd-compaction-interval=3600s"])):
         apiserver = plan.processes(wanted(history=seconds), Layout.of(Path("/x")))
         found = [flag for one in apiserver if one.name == "apiserver" for flag in one.argv if "compaction" in flag]
         assert found == flags
     for text in ("30s", "25h", "long", "0"):
         with pytest.raises(settings.SettingsError, match="--history"):
-            kept_history(text)
+            parse_history(text)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from apimachinery import Obj
 from apiserver.authz.roles.namespaces import CONTROLLER_ROLES, NAMESPACE_ROLES
-from controller_manager.catalog import ENTRIES
-from controller_manager.entry import EXTRA_PERMISSIONS, additions
+from controller_manager.catalog import CONTROLLER_DESCRIPTORS
+from controller_manager.entry import EXTRA_PERMISSIONS, extra_rbac_objects
 
 UPSTREAM = [role.as_object() for role in CONTROLLER_ROLES]
 
@@ -13,19 +13,23 @@ UPSTREAM = [role.as_object() for role in CONTROLLER_ROLES]
 def rules_of(account: str, present: list[Obj]) -> list[Obj]:
     name = f"skiff:controller:{account}"
     return next(
-        (body["rules"] for _, body in additions(present, {}) if body.get("rules") and body["metadata"]["name"] == name),
+        (
+            body["rules"]
+            for _, body in extra_rbac_objects(present, {})
+            if body.get("rules") and body["metadata"]["name"] == name
+        ),
         [],
     )
 
 
-def test_every_controller_has_rights() -> None:
+def test_every_controller_has_permissions() -> None:
     roles = (*CONTROLLER_ROLES, *NAMESPACE_ROLES)
     granted = {role.name.removeprefix("system:controller:") for role in roles} | EXTRA_PERMISSIONS.keys()
-    accounts = {entry.account or name for name, entry in ENTRIES.items()}
+    accounts = {entry.service_account or name for name, entry in CONTROLLER_DESCRIPTORS.items()}
     assert accounts - granted == set()
 
 
-def test_who_may_update_may_patch() -> None:
+def test_update_implies_patch() -> None:
     rules = [
         {"apiGroups": ["apps"], "resources": ["replicasets", "replicasets/finalizers"], "verbs": ["get", "update"]},
         {"apiGroups": [""], "resources": ["pods"], "verbs": ["patch", "update"]},
@@ -39,6 +43,6 @@ def test_who_may_update_may_patch() -> None:
     assert rules_of("edit", [role, other]) == []
 
 
-def test_some_have_further_rights() -> None:
+def test_additional_controller_permissions() -> None:
     assert {"apiGroups": [""], "resources": ["nodes"], "verbs": ["get"]} in rules_of("certificate-controller", UPSTREAM)
     assert rules_of("load-balancer-controller", UPSTREAM)[0]["verbs"] == ["create"]

@@ -46,15 +46,15 @@ class Api:
         )
 
 
-async def test_a_login_removes_what_a_killed_command_has_left_and_nothing_of_the_users() -> None:
+async def test_login_removes_only_own_leftovers() -> None:
     now = SystemClock().now()
     api = Api()
     api.add("dashboard-admin")  # introductions to Kubernetes let their readers create this one
     for name, expires in (("dashboard-admin-old", now - 60), ("dashboard-admin-other", now + 600)):
         api.add(name, labels={dashboard.LABEL: ""}, annotations={dashboard.EXPIRES: timestamps.format(expires)})
     client = RestClient(KubeConfig("https://10.0.0.1:6443"), transport=httpx.MockTransport(api.answer))
-    assert await dashboard.lend(client, "dashboard-admin-new", 600) == "secret"
+    assert await dashboard.create_temporary_admin(client, "dashboard-admin-new", 600) == "secret"
     kept = ["dashboard-admin", "dashboard-admin-new", "dashboard-admin-other"]
     assert api.names == sorted(kept * 2)
-    await dashboard.take_back(client, "dashboard-admin-new")
+    await dashboard.delete_temporary_admin(client, "dashboard-admin-new")
     assert "dashboard-admin-new" not in api.names

@@ -26,15 +26,15 @@ from skiff.commands.down import deletion_summary
 
 @pytest.fixture
 def layout(tmp_path: Path) -> Layout:
-    made = Layout.of(tmp_path / "state")
-    settings.save(made.settings, ClusterSettings(node_name="a", node_ip="10.0.0.1"))
-    (made.kubelet / "node-folders" / "pvc-1").mkdir(parents=True)
-    return made
+    created = Layout.of(tmp_path / "state")
+    settings.save(created.settings, ClusterSettings(node_name="a", node_ip="10.0.0.1"))
+    (created.kubelet / "node-folders" / "pvc-1").mkdir(parents=True)
+    return created
 
 
 @pytest.mark.parametrize("answer", ["n\n", "", None])
 @pytest.mark.parametrize("command", [("delete",), ("down", "--purge")])
-def test_without_a_yes_nothing_is_deleted(
+def test_deletion_requires_confirmation(
     layout: Layout, command: tuple[str, ...], answer: str | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
@@ -45,7 +45,7 @@ def test_without_a_yes_nothing_is_deleted(
     assert settings.load(layout.settings) is not None
 
 
-def test_a_folder_without_a_cluster_is_left_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_non_cluster_directory_is_untouched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """`--state-dir=/srv`, by mistake."""
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     (tmp_path / "log").mkdir()
@@ -55,7 +55,7 @@ def test_a_folder_without_a_cluster_is_left_alone(tmp_path: Path, monkeypatch: p
     assert (tmp_path / "log" / "mine").exists()
 
 
-def test_what_is_left_of_a_cluster_is_deleted_after_a_question(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_leftovers_are_deleted_after_confirmation(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     layout.settings.unlink()
     layout.shim.mkdir()
@@ -72,7 +72,7 @@ def test_a_deletion_that_had_to_be_repeated_leaves_no_context(
     monkeypatch.setattr(os, "chown", Mock())
     monkeypatch.setattr(control_plane_join, "leave", AsyncMock(return_value=""))
     monkeypatch.setattr(network, "is_used_by_another_node", lambda: False)
-    certificates.ensure(settings.of(layout), layout, SystemClock())
+    certificates.ensure(settings.require(layout), layout, SystemClock())
     theirs = tmp_path / "config"
     theirs.write_bytes(layout.admin_kubeconfig.read_bytes())
     monkeypatch.setenv("KUBECONFIG", str(theirs))
@@ -87,20 +87,20 @@ def test_a_deletion_that_had_to_be_repeated_leaves_no_context(
 
 
 @pytest.mark.parametrize("has_kubeconfig", [True, False])
-def test_a_master_whose_store_is_outside_takes_its_node_and_its_version_along(
+def test_down_with_external_etcd_removes_node_and_version(
     layout: Layout, monkeypatch: pytest.MonkeyPatch, has_kubeconfig: bool
 ) -> None:
     """Workers would wait for its upgrade for ever. A deletion that is repeated has no kubeconfig any more."""
-    wanted = ClusterSettings(
+    expected = ClusterSettings(
         node_name="a", node_ip="10.0.0.1", server="https://10.0.0.1:6443", etcd_servers=("http://10.0.1.1:2379",)
     )
-    settings.save(layout.settings, wanted)
+    settings.save(layout.settings, expected)
     if has_kubeconfig:
-        certificates.ensure(wanted, layout, SystemClock())
+        certificates.ensure(expected, layout, SystemClock())
     monkeypatch.setenv("KUBECONFIG", str(layout.state / "config"))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(network, "is_used_by_another_node", lambda: False)
-    monkeypatch.setattr(versions, "forget", forget := AsyncMock())
+    monkeypatch.setattr(versions, "remove", forget := AsyncMock())
     monkeypatch.setattr(RestClient, "delete", delete := AsyncMock())
     assert CliRunner().invoke(root, ["delete", "--yes", f"--state-dir={layout.state}"]).exit_code == 0
     assert forget.await_count == has_kubeconfig
@@ -113,7 +113,7 @@ def test_files_of_others_stay(layout: Layout) -> None:
     assert [path.name for path in layout.state.iterdir()] == ["photos"]
 
 
-def test_others_are_named_who_go_on(layout: Layout) -> None:
+def test_remaining_nodes_are_listed(layout: Layout) -> None:
     joined = ClusterSettings(node_name="a", node_ip="10.0.0.1", store_members=("https://10.0.0.2:2379",))
     settings.save(layout.settings, joined)
     assert "control-plane node a; the cluster continues on 10.0.0.2" in deletion_summary(layout)
@@ -123,7 +123,7 @@ def test_others_are_named_who_go_on(layout: Layout) -> None:
     assert "node w; https://m:6443 lists it until `kubectl delete node w`" in deletion_summary(layout)
 
 
-def test_whoever_is_told_to_delete_a_cluster_is_told_what_that_costs() -> None:
+def test_delete_hint_warns_of_data_loss() -> None:
     """All strings except docstrings; most of them use `settings.PURGE`."""
     found = []
     for path in Path(skiff.__file__).parent.rglob("*.py"):

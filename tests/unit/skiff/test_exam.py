@@ -10,20 +10,20 @@ from typing import Any
 import pytest
 
 from skiff.ctl.commands import learn
-from skiff.learn.exam import TASKS, draw, report
+from skiff.learn.exam import TASKS, format_report, pick_tasks
 from skiff.learn.lesson import LESSONS_DIRECTORY, Lesson
 
 
 def test_a_seed_repeats_a_choice_with_repairs_from_many_chapters() -> None:
     for seed in range(5):
-        drawn = draw(seed, lambda lesson: lesson.folder.name != "own-image")
-        assert drawn == draw(seed, lambda lesson: lesson.folder.name != "own-image")
+        drawn = pick_tasks(seed, lambda lesson: lesson.directory.name != "own-image")
+        assert drawn == pick_tasks(seed, lambda lesson: lesson.directory.name != "own-image")
         assert len(drawn) == TASKS
         assert not {"own-image", "reserved", "lost-node"} & drawn.keys()
         assert sum(Lesson.read(LESSONS_DIRECTORY / name).title.startswith("Repair") for name in drawn) >= 5
 
 
-def test_the_log_becomes_commands_with_what_took_long_and_several_tries() -> None:
+def test_log_yields_commands_durations_and_retries() -> None:
     shop = {"about": "services", "namespace": "learn-quiet-shop", "object": "service/shop"}
     log = [
         {"at": 10.0, "show": "quiet-shop"},
@@ -36,8 +36,10 @@ def test_the_log_becomes_commands_with_what_took_long_and_several_tries() -> Non
         {"at": 410.1, **shop, "change": "spec.selector.app: shap → shop"},
         {"at": 430.0, "show": "one-name"},
     ]
-    told = report({"quiet-shop": 4, "one-name": 6}, {"quiet-shop": [], "one-name": ["A Service."]}, log, 490.0)
-    assert told.splitlines() == [
+    reported = format_report(
+        {"quiet-shop": 4, "one-name": 6}, {"quiet-shop": [], "one-name": ["A Service."]}, log, 490.0
+    )
+    assert reported.splitlines() == [
         "4 of 10 points: 40 %. CKA and CKAD require 66 %.",
         "",
         "✓  1  Repair: a Service that leads nowhere: 4 points, in 0:07:00",
@@ -53,18 +55,18 @@ def test_the_log_becomes_commands_with_what_took_long_and_several_tries() -> Non
     ]
 
 
-def test_a_full_disk_leaves_the_notes_of_what_was_done(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_disk_preserves_progress(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(learn, "PROGRESS", tmp_path / "learn.json")
     session: Any = SimpleNamespace()
     learner = learn.Learner(session)
-    learner.notes["done"] = ["first-pod"]
-    learner.keep()
-    learner.notes["done"] = ["first-pod", "label"]
+    learner.progress["done"] = ["first-pod"]
+    learner.save()
+    learner.progress["done"] = ["first-pod", "label"]
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (0, limits[1]))
     try:
         with pytest.raises(OSError, match="too large"):
-            learner.keep()
+            learner.save()
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
-    assert learn.Learner(session).notes["done"] == ["first-pod"]
+    assert learn.Learner(session).progress["done"] == ["first-pod"]

@@ -7,13 +7,13 @@ from pathlib import Path
 ROOT = Path(__file__).parents[3]
 
 
-def test_only_what_an_interrupted_installation_has_left_is_removed(tmp_path: Path) -> None:
+def test_only_interrupted_install_leftovers_are_removed(tmp_path: Path) -> None:
     for name, text in {"id": "echo 0", "debootstrap": "exit 1"}.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / name).chmod(0o755)
-    (folder := tmp_path / "machines").mkdir()
-    (notes := folder / "notes").touch()
-    environment = os.environ | {"PATH": f"{tmp_path}:{os.environ['PATH']}", "KEEP": str(folder)}
+    (directory := tmp_path / "machines").mkdir()
+    (notes := directory / "notes").touch()
+    environment = os.environ | {"PATH": f"{tmp_path}:{os.environ['PATH']}", "KEEP": str(directory)}
 
     def install() -> None:
         script = ROOT / "deploy/setup/fresh-machine.sh"
@@ -22,6 +22,6 @@ def test_only_what_an_interrupted_installation_has_left_is_removed(tmp_path: Pat
 
     install()
     assert notes.exists()
-    (folder / "debootstrap").mkdir()
+    (directory / "debootstrap").mkdir()
     install()
-    assert not folder.exists()
+    assert not directory.exists()

@@ -31,10 +31,10 @@ WANTED = ClusterSettings(node_name="a", node_ip="127.0.0.1", server="https://127
 @pytest.fixture
 def layout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Layout:
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=100 << 30, free=16 << 30))
-    made = Layout.of(tmp_path)
-    settings.save(made.settings, WANTED)
-    certificates.ensure(WANTED, made, ManualClock(NOW))
-    return made
+    created = Layout.of(tmp_path)
+    settings.save(created.settings, WANTED)
+    certificates.ensure(WANTED, created, ManualClock(NOW))
+    return created
 
 
 def wrong(layout: Layout, now: float = NOW, wanted: ClusterSettings = WANTED) -> dict[str, str]:
@@ -47,7 +47,7 @@ def test_a_cluster_in_good_health(layout: Layout) -> None:
     assert wrong(layout) == {}
 
 
-def test_a_clock_that_went_back_is_named_and_what_was_issued_ahead_of_time_is_renewed(layout: Layout) -> None:
+def test_clock_rollback_is_reported_and_certificates_renewed(layout: Layout) -> None:
     assert wrong(layout, NOW - 2 * DAY) == {"clock": "24.0 h before certificates are valid"}
     # The clock was ahead for days, when the certificates were renewed but not when the authorities were made.
     ahead, back = ManualClock(NOW + 320 * DAY), ManualClock(NOW + 318 * DAY)
@@ -64,21 +64,21 @@ def test_a_clock_that_has_not_been_set_makes_no_certificates(tmp_path: Path) -> 
     assert not list(tmp_path.iterdir())
 
 
-def test_certificates_that_have_ended_are_named_and_renewed(layout: Layout) -> None:
+def test_expired_certificates_are_reported_and_renewed(layout: Layout) -> None:
     late = ManualClock(NOW + 400 * DAY)
     assert wrong(layout, late.now())["certificates"].endswith(" has expired")
     certificates.ensure(WANTED, layout, late)
     assert wrong(layout, late.now()) == {}
 
 
-def test_the_end_of_an_authority_is_told_a_year_ahead(layout: Layout) -> None:
+def test_ca_expiry_warns_a_year_ahead(layout: Layout) -> None:
     late = ManualClock(NOW + 3400 * DAY)
     certificates.ensure(WANTED, layout, late)  # what it issues now ends with it
     assert wrong(layout, late.now()) == {"certificates": "ca expires in 250 days"}
-    assert any("`skiff certs rotate-ca`" in one.advice for one in health.inspect_cluster(WANTED, layout, late))
+    assert any("`skiff certs rotate-ca`" in one.hint for one in health.inspect_cluster(WANTED, layout, late))
 
 
-def test_what_the_host_lacks_is_named(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_prerequisites_are_reported(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
     moved = msgspec.structs.replace(WANTED, node_ip="198.51.100.7")
     assert "no longer has 198.51.100.7" in wrong(layout, wanted=moved)["node IP"]
     with socket.create_server(("0.0.0.0", 0)) as other:
@@ -89,10 +89,10 @@ def test_what_the_host_lacks_is_named(layout: Layout, monkeypatch: pytest.Monkey
     assert wrong(layout) == {f"disk of {layout.state}": "14% free, 14.0 GiB"}
 
 
-async def test_a_worker_that_was_off_for_too_long_is_told_how_it_comes_back(layout: Layout) -> None:
+async def test_expired_worker_gets_rejoin_instructions(layout: Layout) -> None:
     worker = msgspec.structs.replace(WANTED, role="worker")
     long_ago = CertificateAuthority.create("kubernetes", clock=ManualClock(NOW - 400 * DAY))
-    own = layout.kubelet / "pki" / certificate_files.CLIENT
+    own = layout.kubelet / "pki" / certificate_files.CLIENT_CERT_FILE
     own.parent.mkdir(parents=True)
     certificate_files.write(own, long_ago.issue("system:node:a", ("system:nodes",)))
     assert wrong(layout, wanted=worker)["node credentials"] == "its certificate has expired"
@@ -108,10 +108,10 @@ async def test_a_worker_that_was_off_for_too_long_is_told_how_it_comes_back(layo
 def test_a_damaged_certificate_is_named(
     layout: Layout, name: str, command: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skiff.cluster.membership.leaders.SECONDS", 0.0)  # nobody answers
+    monkeypatch.setattr("skiff.cluster.membership.leaders.TIMEOUT_SECONDS", 0.0)  # nobody answers
     (layout.state / name).write_bytes(b"")
     layout.run.mkdir()
-    status.note(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=[]))
+    status.write_json(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=[]))
     done = CliRunner().invoke(root, [*command.split(), f"--state-dir={layout.state}"], catch_exceptions=False)
     assert done.exit_code == 1
     assert f"{layout.state / name} is damaged" in done.output

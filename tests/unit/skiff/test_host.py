@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.hosts import has_address
+from component_base.hosts import is_local_ip
 from cri_shim import settings as shim
 from cri_shim.oci import apparmor_profile
 from skiff.cluster.config.settings import ClusterSettings, SettingsError
@@ -28,16 +28,16 @@ ADVICE = {
     [("127.0.0.1", True), ("192.0.2.1", False), ("2001:db8::1", False), ("nonsense.invalid", False)],
 )
 def test_a_node_can_only_have_an_address_of_its_host(address: str, is_here: bool) -> None:
-    assert has_address(address) is is_here
+    assert is_local_ip(address) is is_here
 
 
-def test_a_process_of_ours_is_known_by_its_arguments_whichever_program_runs_it() -> None:
+def test_own_process_is_identified_by_arguments() -> None:
     me = os.getpid()
     argv = Path("/proc/self/cmdline").read_text().rstrip("\0").split("\0")
     assert is_running(me, argv)
-    assert is_running(me, ["/other/python", *argv[1:]], any_program=True)
+    assert is_running(me, ["/other/python", *argv[1:]], any_executable=True)
     assert not is_running(me, ["/other/python", *argv[1:]])
-    assert not is_running(me, [*argv, "more"], any_program=True)
+    assert not is_running(me, [*argv, "more"], any_executable=True)
 
 
 def test_a_cluster_keeps_its_address_while_the_host_has_it_and_moves_with_the_host(
@@ -65,9 +65,7 @@ def test_a_cluster_keeps_its_address_while_the_host_has_it_and_moves_with_the_ho
 
 
 @pytest.mark.parametrize("able", [True, False])
-def test_doctor_names_what_only_some_pods_or_clusters_need(
-    able: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_doctor_reports_optional_prerequisites(able: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     runc = tmp_path / "runc"
     runc.write_text(f"#!/bin/sh\necho '{FEATURES if able else '{}'}'\n")
     runc.chmod(0o755)
@@ -84,7 +82,7 @@ def test_doctor_names_what_only_some_pods_or_clusters_need(
     found = {one.subject: one for one in preflight.inspect_host()}
     for subject, advice in ADVICE.items():
         assert found[subject].ok is able
-        assert able or advice in found[subject].advice
+        assert able or advice in found[subject].hint
         assert not found[subject].fatal
 
 
@@ -94,4 +92,4 @@ def test_doctor_knows_how_a_raspberry_pi_gets_limits_of_memory(tmp_path: Path, m
     (found,) = (one for one in preflight.inspect_host() if one.subject == "cgroups")
     assert (found.ok, found.fatal) == (False, True)
     assert found.detail.startswith("v2, without memory")
-    assert "`cgroup_enable=memory`" in found.advice
+    assert "`cgroup_enable=memory`" in found.hint

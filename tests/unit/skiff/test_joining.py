@@ -52,11 +52,11 @@ def invited(authority: CertificateAuthority) -> JoinTarget:
     return JoinTarget(SERVER, TOKEN, spki_hash(authority.certificate_pem))
 
 
-def client(*answers: tuple[str, int, dict[str, Any]]) -> RestClient:
+def client(*responses: tuple[str, int, dict[str, Any]]) -> RestClient:
     """Answers by the end of the path; all other paths give 404."""
 
     def answer(request: httpx.Request) -> httpx.Response:
-        for end, code, body in answers:
+        for end, code, body in responses:
             if request.url.path.endswith(end):
                 return httpx.Response(code, json=body)
         status = {"kind": "Status", "code": 404, "reason": "NotFound", "message": "not found"}
@@ -71,8 +71,8 @@ def settings_map() -> tuple[str, int, dict[str, Any]]:
 
 def test_the_server_may_be_given_without_scheme_and_port() -> None:
     good = "sha256:" + "a" * 64
-    assert token_discovery.invitation("10.0.0.1", TOKEN, good).server == SERVER
-    assert token_discovery.invitation("https://[fd00::1]:7443/", TOKEN, good).server == "https://[fd00::1]:7443"
+    assert token_discovery.parse_join_target("10.0.0.1", TOKEN, good).server == SERVER
+    assert token_discovery.parse_join_target("https://[fd00::1]:7443/", TOKEN, good).server == "https://[fd00::1]:7443"
 
 
 @pytest.mark.parametrize(
@@ -86,23 +86,23 @@ def test_the_server_may_be_given_without_scheme_and_port() -> None:
         (SERVER, TOKEN, "sha256:abc", "--ca-hash"),
     ],
 )
-def test_a_flag_that_cannot_be_right_is_named(server: str, token: str, ca_hash: str, flag: str) -> None:
+def test_invalid_flag_is_reported(server: str, token: str, ca_hash: str, flag: str) -> None:
     with pytest.raises(SettingsError, match=flag):
-        token_discovery.invitation(server, token, ca_hash)
+        token_discovery.parse_join_target(server, token, ca_hash)
 
 
-def test_the_authority_of_the_right_hash_is_trusted(authority: CertificateAuthority) -> None:
+def test_ca_with_matching_hash_is_trusted(authority: CertificateAuthority) -> None:
     shown = manifests.cluster_info(authority.certificate_pem.decode(), SERVER)
     assert token_discovery.verified_ca(shown, invited(authority)) == authority.certificate_pem
 
 
-def test_another_authority_is_not(authority: CertificateAuthority) -> None:
+def test_ca_with_other_hash_is_untrusted(authority: CertificateAuthority) -> None:
     shown = manifests.cluster_info(CertificateAuthority.create("kubernetes").certificate_pem.decode(), SERVER)
     with pytest.raises(SettingsError, match=r"--ca-hash: .* no credentials were sent"):
         token_discovery.verified_ca(shown, invited(authority))
 
 
-def test_what_is_shown_beside_the_right_authority_is_not_trusted(authority: CertificateAuthority) -> None:
+def test_extra_ca_in_bundle_is_untrusted(authority: CertificateAuthority) -> None:
     """An attacker between the hosts could add an authority of his own behind the real one."""
     other = CertificateAuthority.create("kubernetes").certificate_pem
     for both in (authority.certificate_pem + other, other + authority.certificate_pem):
@@ -128,13 +128,13 @@ async def test_cluster_info_has_to_be_signed_with_the_token(
 
 
 @pytest.mark.parametrize("data", [{}, {"kubeconfig": "]["}, {"kubeconfig": "clusters: []"}])
-def test_a_cluster_info_without_authority_is_refused(authority: CertificateAuthority, data: dict[str, str]) -> None:
+def test_cluster_info_without_ca_is_rejected(authority: CertificateAuthority, data: dict[str, str]) -> None:
     with pytest.raises(SettingsError, match="contains no CA"):
         token_discovery.verified_ca({"data": data}, invited(authority))
 
 
 async def test_a_worker_learns_the_clusters_settings(authority: CertificateAuthority) -> None:
-    learnt = await token_discovery.learn(client(settings_map()), invited(authority), "w")
+    learnt = await token_discovery.fetch_settings(client(settings_map()), invited(authority), "w")
     assert (learnt.role, learnt.server) == ("worker", SERVER)
     assert (learnt.service_cidr, learnt.cluster_domain) == ("10.97.0.0/16", "lab.local")
     assert learnt.dns_ip == "10.97.0.10"
@@ -143,7 +143,7 @@ async def test_a_worker_learns_the_clusters_settings(authority: CertificateAutho
 @pytest.mark.parametrize(("ready", "free"), [("True", False), ("Unknown", True)])
 async def test_the_name_of_a_ready_node_is_taken(authority: CertificateAuthority, ready: str, free: bool) -> None:
     node = {"status": {"conditions": [{"type": "Ready", "status": ready}]}}
-    asking = token_discovery.learn(client(settings_map(), ("/nodes/w", 200, node)), invited(authority), "w")
+    asking = token_discovery.fetch_settings(client(settings_map(), ("/nodes/w", 200, node)), invited(authority), "w")
     if free:
         assert (await asking).node_name == "w"
     else:
@@ -152,30 +152,32 @@ async def test_the_name_of_a_ready_node_is_taken(authority: CertificateAuthority
 
 
 @pytest.mark.parametrize(("code", "sentence"), [(401, "wrong or has expired"), (403, "does not allow joining")])
-async def test_a_token_that_is_refused_is_named(authority: CertificateAuthority, code: int, sentence: str) -> None:
+async def test_rejected_token_is_reported(authority: CertificateAuthority, code: int, sentence: str) -> None:
     status = {"kind": "Status", "code": code, "reason": "Unauthorized", "message": "no"}
     with pytest.raises(SettingsError, match=f"--token: it .*{sentence}"):
-        await token_discovery.learn(client(("skiff-settings", code, status)), invited(authority), "w")
+        await token_discovery.fetch_settings(client(("skiff-settings", code, status)), invited(authority), "w")
 
 
-async def test_agents_ask_for_certificates_of_their_own(authority: CertificateAuthority) -> None:
-    asked: list[dict[str, Any]] = []
+async def test_agents_request_own_certificates(authority: CertificateAuthority) -> None:
+    requested: list[dict[str, Any]] = []
 
     def answer(request: httpx.Request) -> httpx.Response:
         if request.method == "POST":
-            asked.append(json.loads(request.content))
-            return httpx.Response(201, json={"metadata": {"name": f"csr-{len(asked)}"}})
+            requested.append(json.loads(request.content))
+            return httpx.Response(201, json={"metadata": {"name": f"csr-{len(requested)}"}})
         certificate = authority.issue("x").certificate
         return httpx.Response(200, json={"status": {"certificate": base64.b64encode(certificate).decode()}})
 
     api = RestClient(KubeConfig(SERVER, token=TOKEN), transport=httpx.MockTransport(answer))
-    made = await worker_certificates.obtain_agents(api, "w", SERVER, authority.certificate_pem, SystemClock())
-    assert sorted(made) == ["cluster-dns.conf", "kube-proxy.conf"]
-    assert {body["spec"]["signerName"] for body in asked} == {"kubernetes.io/kube-apiserver-client"}
-    assert all(body["spec"]["usages"] == ["digital signature", "client auth"] for body in asked)
-    (subject,) = (x509.load_pem_x509_csr(base64.b64decode(body["spec"]["request"])).subject for body in asked)
+    created = await worker_certificates.request_agent_kubeconfigs(
+        api, "w", SERVER, authority.certificate_pem, SystemClock()
+    )
+    assert sorted(created) == ["cluster-dns.conf", "kube-proxy.conf"]
+    assert {body["spec"]["signerName"] for body in requested} == {"kubernetes.io/kube-apiserver-client"}
+    assert all(body["spec"]["usages"] == ["digital signature", "client auth"] for body in requested)
+    (subject,) = (x509.load_pem_x509_csr(base64.b64decode(body["spec"]["request"])).subject for body in requested)
     assert subject.rfc4514_string() == "CN=system:node-agent:w,O=system:node-agents"
-    document = yaml.safe_load(made["kube-proxy.conf"])
+    document = yaml.safe_load(created["kube-proxy.conf"])
     assert document["clusters"][0]["cluster"]["server"] == SERVER
 
 
@@ -189,17 +191,17 @@ def test_a_host_that_joins_keeps_past_states_for_as_long_as_the_others() -> None
     assert token_discovery.worker_settings(without, SERVER, "m2").history == 0
 
 
-def test_a_master_that_joins_gives_no_tokens_that_the_cluster_does_not_want(tmp_path: Path) -> None:
+def test_joining_control_plane_inherits_token_setting(tmp_path: Path) -> None:
     published = manifests.cluster_settings(msgspec.structs.replace(CLUSTER, classic_tokens=False))["data"]
     learnt = token_discovery.worker_settings(published, SERVER, "m2")
-    wanted = control_plane_join.control_plane_settings(learnt, SharedKeys(files={}, apiserver_port=6443))
-    assert not wanted.classic_tokens
-    assert "--classic-tokens=false" in plan.controller_manager(wanted, Layout.of(tmp_path)).argv
+    expected = control_plane_join.control_plane_settings(learnt, SharedKeys(files={}, apiserver_port=6443))
+    assert not expected.classic_tokens
+    assert "--classic-tokens=false" in plan.controller_manager(expected, Layout.of(tmp_path)).argv
 
 
-def test_a_worker_runs_only_what_a_worker_needs(tmp_path: Path) -> None:
-    wanted = token_discovery.worker_settings(manifests.cluster_settings(CLUSTER)["data"], SERVER, "w")
-    processes = {process.name: process for process in plan.processes(wanted, Layout.of(tmp_path))}
+def test_worker_runs_only_node_components(tmp_path: Path) -> None:
+    expected = token_discovery.worker_settings(manifests.cluster_settings(CLUSTER)["data"], SERVER, "w")
+    processes = {process.name: process for process in plan.processes(expected, Layout.of(tmp_path))}
     assert sorted(processes) == ["cluster_dns", "containerd", "cri_shim", "kube_proxy", "kubelet"]
     assert f"--bootstrap-kubeconfig={tmp_path}/kubeconfig/bootstrap-kubelet.conf" in processes["kubelet"].argv
 
@@ -213,7 +215,7 @@ def test_files_of_a_worker_keep_the_token_private(tmp_path: Path, authority: Cer
 
 
 @pytest.mark.parametrize("name", ["", "Under_score", "UPPER"])
-def test_a_name_that_no_node_can_have_is_refused(name: str) -> None:
+def test_invalid_node_name_is_rejected(name: str) -> None:
     with pytest.raises(SettingsError, match="--node-name"):
         token_discovery.worker_settings(manifests.cluster_settings(CLUSTER)["data"], SERVER, name)
 
@@ -226,10 +228,10 @@ async def test_a_certificate_for_another_name_is_explained(authority: Certificat
     server = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0, ssl=context)
     url = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     api = RestClient(KubeConfig(url, authority.certificate_pem, token=TOKEN))
-    asked = JoinTarget(url, TOKEN, spki_hash(authority.certificate_pem))
+    requested = JoinTarget(url, TOKEN, spki_hash(authority.certificate_pem))
     try:
         with pytest.raises(SettingsError, match=r"--server: .*`skiff up --apiserver-name 127.0.0.1`"):
-            await token_discovery.learn(api, asked, "w")
+            await token_discovery.fetch_settings(api, requested, "w")
     finally:
         server.close()
         await api.close()
@@ -249,29 +251,31 @@ async def test_a_kubelet_counts_as_serving_once_its_certificate_is_the_clusters(
         server = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0, ssl=context)
         ports = Ports(kubelet=server.sockets[0].getsockname()[1])
         node = ClusterSettings(node_name="w", node_ip="127.0.0.1", role="worker", ports=ports)
-        verdicts[name] = await worker_certificates.serves_verified(node, layout, SystemClock(), 0.2)
+        verdicts[name] = await worker_certificates.wait_for_serving_certificate(node, layout, SystemClock(), 0.2)
         server.close()
     assert verdicts == {"own": False, "cluster": True}
 
 
 async def test_a_worker_follows_its_control_plane_to_another_address_only_with_proof(tmp_path: Path) -> None:
     """No server listens at the new address, so nothing may change."""
-    layout, authority = Layout.of(tmp_path), CertificateAuthority.create("kubernetes")
-    pair = authority.issue("system:node:w", ["system:nodes"])
-    for name in token_discovery.FILES:
-        write_private(layout.kubeconfigs / name, certificates.kubeconfig(SERVER, authority.certificate_pem, pair))
+    layout, ca = Layout.of(tmp_path), CertificateAuthority.create("kubernetes")
+    pair = ca.issue("system:node:w", ["system:nodes"])
+    for name in token_discovery.WORKER_KUBECONFIGS:
+        write_private(layout.kubeconfigs / name, certificates.kubeconfig(SERVER, ca.certificate_pem, pair))
     worker = ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER)
     with pytest.raises(SettingsError, match=f"belongs to {SERVER}, and https://127.0.0.1:1 is not"):
-        await token_discovery.follow(worker, layout, "https://127.0.0.1:1", QuickClock())
-    assert {KubeConfig.load(layout.kubeconfigs / name).server for name in token_discovery.FILES} == {SERVER}
-    token_discovery.lead(layout.kubeconfigs / "kubelet.conf", "https://10.0.0.9:6443")
+        await token_discovery.switch_server(worker, layout, "https://127.0.0.1:1", QuickClock())
+    assert {KubeConfig.load(layout.kubeconfigs / name).server for name in token_discovery.WORKER_KUBECONFIGS} == {
+        SERVER
+    }
+    token_discovery.set_server(layout.kubeconfigs / "kubelet.conf", "https://10.0.0.9:6443")
     moved = KubeConfig.load(layout.kubeconfigs / "kubelet.conf")
     assert (moved.server, moved.client_certificate) == ("https://10.0.0.9:6443", pair.certificate)
 
 
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root joins")
-async def test_a_worker_that_slept_until_its_certificate_had_ended_goes_on_with_the_next(
+async def test_suspended_worker_resumes_with_next_certificate(
     tmp_path: Path, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its services run, and have read the old one."""
@@ -280,7 +284,7 @@ async def test_a_worker_that_slept_until_its_certificate_had_ended_goes_on_with_
     write_file(layout.pki / "ca.crt", authority.certificate_pem, 0o644)
     worker = ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER)
     settings.save(layout.settings, worker)
-    pem = layout.kubelet / "pki" / certificate_files.CLIENT
+    pem = layout.kubelet / "pki" / certificate_files.CLIENT_CERT_FILE
     certificate_files.write(pem, CertificateAuthority.create("old", clock=ManualClock(0)).issue("system:node:w"))
 
     def restart_readers(_: Layout, files: tuple[str, ...]) -> list[str]:
@@ -292,7 +296,7 @@ async def test_a_worker_that_slept_until_its_certificate_had_ended_goes_on_with_
     monkeypatch.setattr(join, "discover", AsyncMock())
     monkeypatch.setattr(join, "_request_certificates", AsyncMock())
     monkeypatch.setattr(launch, "restart_readers", restart_readers)
-    monkeypatch.setattr(preflight, "need_tools", lambda _: None)
+    monkeypatch.setattr(preflight, "require_tools", lambda _: None)
     wish = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
     assert await asyncio.to_thread(join.join_node, layout, wish, clock, print) == worker
     assert not worker_certificates.has_expired(layout, clock)
@@ -306,7 +310,7 @@ async def test_a_worker_does_not_seem_to_join_a_new_cluster_at_the_address_of_it
     write_file(layout.pki / "ca.crt", CertificateAuthority.create("old").certificate_pem, 0o644)
     settings.save(layout.settings, ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(preflight, "need_tools", lambda _: None)
+    monkeypatch.setattr(preflight, "require_tools", lambda _: None)
     wish = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
     published = {"clusterID": "another"}
     monkeypatch.setattr(join, "discover", AsyncMock(return_value=authority.certificate_pem))

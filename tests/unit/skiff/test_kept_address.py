@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from component_base.hosts import has_address
+from component_base.hosts import is_local_ip
 from skiff.cluster.config.settings import SettingsError
 from skiff.cluster.host import fallback_address
 from tests.manual_clock import ManualClock
@@ -57,44 +57,48 @@ def hears_of(neighbour: Place) -> bool:
 
 def test_the_address_stays_for_the_host_alone_until_a_network_gives_it_back(places: tuple[Place, Place]) -> None:
     host, neighbour = places
-    assert not host.do(lambda: fallback_address.settle(OURS)), "the network device has it"
+    assert not host.do(lambda: fallback_address.reconcile(OURS)), "the network device has it"
     assert hears_of(neighbour)
 
     host.run("ip", "address", "delete", f"{OURS}/24", "dev", "eth0")
     host.run("ip", "address", "add", "192.0.2.99/24", "dev", "eth0")  # as in another network
-    assert not host.do(lambda: has_address(OURS))
-    assert host.do(lambda: fallback_address.settle(OURS))
-    assert host.do(lambda: has_address(OURS) and fallback_address.is_kept(OURS))
+    assert not host.do(lambda: is_local_ip(OURS))
+    assert host.do(lambda: fallback_address.reconcile(OURS))
+    assert host.do(lambda: is_local_ip(OURS) and fallback_address.is_fallback(OURS))
     assert not hears_of(neighbour), "there, the address may be somebody else's"
 
     host.run("ip", "address", "add", f"{OURS}/24", "dev", "eth0")
-    assert not host.do(lambda: fallback_address.settle(OURS))
-    assert not host.do(lambda: fallback_address.is_kept(OURS))
+    assert not host.do(lambda: fallback_address.reconcile(OURS))
+    assert not host.do(lambda: fallback_address.is_fallback(OURS))
     assert hears_of(neighbour)
 
 
-def test_a_cluster_that_ends_or_moves_leaves_nothing_behind(places: tuple[Place, Place]) -> None:
+def test_stopped_or_moved_cluster_releases_address(places: tuple[Place, Place]) -> None:
     host, _ = places
     other = "198.51.100.7"
-    assert host.do(lambda: fallback_address.settle(other))
-    assert not host.do(lambda: fallback_address.settle(OURS))
-    assert not host.do(lambda: has_address(other)), "the cluster has another address now"
-    assert host.do(lambda: fallback_address.settle(other))
-    assert not host.do(lambda: fallback_address.settle()), "the cluster has ended"
-    assert not host.do(lambda: has_address(other))
+    assert host.do(lambda: fallback_address.reconcile(other))
+    assert not host.do(lambda: fallback_address.reconcile(OURS))
+    assert not host.do(lambda: is_local_ip(other)), "the cluster has another address now"
+    assert host.do(lambda: fallback_address.reconcile(other))
+    assert not host.do(lambda: fallback_address.reconcile()), "the cluster has ended"
+    assert not host.do(lambda: is_local_ip(other))
     assert host.do(fallback_address.ARP_IGNORE.read_text) == "0\n"
 
 
-def test_a_container_that_may_not_keep_it_says_so_once(
+def test_unprivileged_container_warns_once(
     places: tuple[Place, Place], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     host, _ = places
     with pytest.raises(SettingsError, match=r"cannot add it to the loopback interface: .*192\.0\.2\.300"):
-        host.do(lambda: fallback_address.settle("192.0.2.300"))
+        host.do(lambda: fallback_address.reconcile("192.0.2.300"))
     monkeypatch.setattr(fallback_address, "ARP_IGNORE", Path("/proc/sys/not-there"))
-    host.do(lambda: asyncio.run(fallback_address.keep(["198.51.100.7"], ManualClock())))
-    assert [record.getMessage() for record in caplog.records if "cannot add it to the loopback interface" in record.getMessage()]
-    assert not host.do(lambda: has_address("198.51.100.7")), "others would be told that it is here"
+    host.do(lambda: asyncio.run(fallback_address.maintain(["198.51.100.7"], ManualClock())))
+    assert [
+        record.getMessage()
+        for record in caplog.records
+        if "cannot add it to the loopback interface" in record.getMessage()
+    ]
+    assert not host.do(lambda: is_local_ip("198.51.100.7")), "others would be told that it is here"
 
 
 def test_a_worker_moves_when_its_host_has_had_another_address_for_some_seconds(places: tuple[Place, Place]) -> None:
@@ -107,7 +111,7 @@ def test_a_worker_moves_when_its_host_has_had_another_address_for_some_seconds(p
         async def move() -> None:
             moving.set()
 
-        keeping = asyncio.ensure_future(fallback_address.keep([OURS], clock, move))
+        keeping = asyncio.ensure_future(fallback_address.maintain([OURS], clock, move))
         for _ in range(60):
             await asyncio.sleep(0)
             clock.advance(1)

@@ -66,7 +66,7 @@ def trusts(client: Layout, server: Layout, ca: str = "etcd/ca", certificate: str
 def accepts_token(verifier: Layout, signer: Layout) -> bool:
     token = jwt.parse(jwt.sign({}, jwt.load_private_key(signer.pki / "sa.key")))
     assert token is not None
-    return jwt.verified(token, jwt.load_public_keys(verifier.pki / "sa.pub"))
+    return jwt.is_signed_by_any(token, jwt.load_public_keys(verifier.pki / "sa.pub"))
 
 
 def test_nodes_trust_each_other_after_every_step_and_a_removed_one_is_left_out(first: Layout) -> None:
@@ -154,7 +154,7 @@ def test_control_plane_nodes_restart_one_by_one_and_workers_in_batches() -> None
 def test_a_new_encryption_key_is_readable_before_it_is_used_and_old_data_stay_readable(first: Layout) -> None:
     def loaded() -> providers.Providers:
         parsed = configuration.parse((first.pki / encryption.FILE).read_bytes())
-        found = providers.build(parsed, lambda _: providers.Identity()).of("", "secrets")
+        found = providers.build(parsed, lambda _: providers.Identity()).for_resource("", "secrets")
         assert found is not None
         return found
 

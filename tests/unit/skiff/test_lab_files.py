@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 import yaml
 
-from lab.installations import MOST_WORKERS, installation, numbers
+from tools.lab.installations import MAX_WORKERS, get_installation, host_octets
 
 ROOT = Path(__file__).resolve().parents[3]
-SCRIPT = ROOT / "lab" / "compose.sh"
+SCRIPT = ROOT / "tools" / "lab" / "compose.sh"
 #: The keys of a service in schema 3.8 of docker-compose 1.29 that compose v2 also has, as far as we use them.
 KNOWN = {
     "image", "privileged", "restart", "stop_grace_period", "tmpfs", "command", "hostname", "environment", "ports",
@@ -23,7 +23,7 @@ KNOWN = {
 
 
 def compose_file(lab: str, workers: str = "", *flags: str) -> dict[str, Any]:
-    command = [sys.executable, "-m", "lab.compose_file", lab, workers, *flags]
+    command = [sys.executable, "-m", "tools.lab.compose_file", lab, workers, *flags]
     document: dict[str, Any] = yaml.safe_load(subprocess.run(command, capture_output=True, check=True, cwd=ROOT).stdout)
     return document
 
@@ -51,17 +51,17 @@ def test_both_compose_generations_know_the_keys(lab: str, flags: tuple[str, ...]
         ("etcd", "0", ["control-plane", "store-1"]),
     ],
 )
-def test_who_is_in_a_lab(lab: str, workers: str, names: list[str]) -> None:
+def test_lab_members(lab: str, workers: str, names: list[str]) -> None:
     assert list(compose_file(lab, workers)["services"]) == names
 
 
 def test_a_lab_has_no_more_workers_than_addresses() -> None:
-    assert max(numbers(installation("workers", str(MOST_WORKERS))).values()) < 254
+    assert max(host_octets(get_installation("workers", str(MAX_WORKERS))).values()) < 254
     with pytest.raises(ValueError, match="addresses for"):
-        installation("workers", str(MOST_WORKERS + 1))
+        get_installation("workers", str(MAX_WORKERS + 1))
 
 
-def test_without_privilege_each_service_says_what_it_needs() -> None:
+def test_unprivileged_services_declare_requirements() -> None:
     for service in compose_file("full", "", "--unprivileged")["services"].values():
         assert service["privileged"] is False
         assert (service["cap_add"], service["cap_drop"]) == (["ALL"], ["SYS_RESOURCE"])
@@ -69,27 +69,27 @@ def test_without_privilege_each_service_says_what_it_needs() -> None:
         assert not any("systempaths" in option for option in service["security_opt"])
 
 
-def test_the_image_may_be_made_on_any_base() -> None:
+def test_base_image_is_configurable() -> None:
     lines = (ROOT / "deploy" / "images" / "node" / "Dockerfile").read_text().splitlines()
     code = [line for line in lines if line and not line.startswith("#")]
     assert code[:2] == ["ARG BASE=debian:bookworm-slim", "FROM ${BASE}"]
 
 
-def test_the_base_carries_what_the_image_would_install() -> None:
+def test_base_image_includes_required_packages() -> None:
     images = ROOT / "deploy" / "images"
     script, dockerfile = (images / "base.sh").read_text(), (images / "node" / "Dockerfile").read_text()
     listed = re.search(r"^packages=(\S+)$", script, re.MULTILINE)
-    wanted = re.search(r"for package in (.*?); do", dockerfile, re.DOTALL)
+    expected = re.search(r"for package in (.*?); do", dockerfile, re.DOTALL)
     assert listed is not None
-    assert wanted is not None
-    assert listed.group(1).split(",") == wanted.group(1).replace("\\\n", " ").split()
+    assert expected is not None
+    assert listed.group(1).split(",") == expected.group(1).replace("\\\n", " ").split()
 
 
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
     [(["up", "huge"], "unknown lab 'huge'"), (["sideways", "small"], "usage: compose.sh")],
 )
-def test_the_script_refuses_what_it_does_not_know(arguments: list[str], sentence: str) -> None:
+def test_script_rejects_unknown_arguments(arguments: list[str], sentence: str) -> None:
     refused = subprocess.run([SCRIPT, *arguments], capture_output=True, text=True, check=False)
     assert refused.returncode == 1
     assert sentence in refused.stderr

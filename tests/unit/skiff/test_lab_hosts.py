@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 
 from component_base.processes import start_ticks
-from lab import machine
-from lab.hosts import cut_power
-from lab.machine import LabError
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.supervisor import status
 from skiff.cluster.supervisor.status import ClusterStatus, ProcessStatus
+from tools.lab import machine
+from tools.lab.hosts import cut_power
+from tools.lab.machine import LabError
 
 
-def test_notes_from_before_a_reboot_end_no_other_process(tmp_path: Path) -> None:
+def test_stale_pid_files_kill_nothing(tmp_path: Path) -> None:
     layout = Layout.of(tmp_path)
     layout.http_proxy.mkdir(parents=True)
     service, other = (subprocess.Popen(["sleep", "60"], start_new_session=True) for _ in range(2))
@@ -30,7 +30,7 @@ def test_notes_from_before_a_reboot_end_no_other_process(tmp_path: Path) -> None
             ProcessStatus(name="etcd", pid=service.pid, argv=["sleep", "60"]),
             ProcessStatus(name="apiserver", pid=other.pid, argv=["apiserver"]),
         ]
-        status.note(layout.status, ClusterStatus(supervisor_pid=other.pid, started=0, processes=noted))
+        status.write_json(layout.status, ClusterStatus(supervisor_pid=other.pid, started=0, processes=noted))
         cut_power(tmp_path)
         assert service.wait(10) == -9
         assert start_ticks(other.pid), "it still runs"
@@ -42,7 +42,7 @@ def test_notes_from_before_a_reboot_end_no_other_process(tmp_path: Path) -> None
 
 def test_one_command_at_a_time_changes_the_lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(machine, "LOCK", tmp_path / "lock")
-    with machine.alone(), pytest.raises(LabError, match="another command"), machine.alone():
+    with machine.exclusive_lock(), pytest.raises(LabError, match="another command"), machine.exclusive_lock():
         pytest.fail("both run")
-    with machine.alone():
+    with machine.exclusive_lock():
         pass

@@ -68,7 +68,10 @@ def bind(tmp_path: Path) -> Iterator[Bind]:
 
 
 def mounted(directory: Path) -> list[str]:
-    return [os.path.relpath(point, directory) for point in mount_table.points_below(str(directory), mount_table.read())]
+    return [
+        os.path.relpath(point, directory)
+        for point in mount_table.mount_points_under(str(directory), mount_table.read())
+    ]
 
 
 @pytest.mark.parametrize(
@@ -190,7 +193,7 @@ def test_components_that_run_old_code_are_reported(layout: Layout) -> None:
         process.stdout.readline()
         started = {"kubelet": -1.0, "etcd": 1e12}
         both = [status.ProcessStatus(name=name, pid=process.pid, argv=argv, since=at) for name, at in started.items()]
-        status.note(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=both))
+        status.write_json(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=both))
         (finding,) = health.inspect_node(layout)
     assert finding.detail.endswith("old code is still running in kubelet")
 
@@ -203,7 +206,7 @@ def test_delete_keeps_volumes_that_another_host_uses(layout: Layout, tmp_path: P
     settings.save(layout.settings, ClusterSettings(node_name="a", volumes_dir=str(nas)))
     storage.accept(layout)
     assert any("1 volume" in line for line in deletion_summary(layout)) != is_shared
-    teardown.DELETE[-1].run(teardown.Teardown(layout, print))
+    teardown.DELETE[-1].run(teardown.TeardownContext(layout, print))
     assert rows.exists() == is_shared
     assert dump.exists()
 
@@ -220,7 +223,7 @@ def test_a_running_node_is_found_under_another_path(layout: Layout, tmp_path: Pa
         assert command.make_context("any", [f"--state-dir={tmp_path / alias}"]).params["state_dir"] == layout.state
 
 
-def test_delete_keeps_what_the_state_directory_held_before(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_delete_keeps_preexisting_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("skiff.cluster.host.network.claim", lambda _: None)
     layout = Layout.of(tmp_path / "project")
     owned = {touch(layout.state / name) for name in ("log/my app.log", "builds/1/app", "pki/web.key")}

@@ -12,13 +12,13 @@ import pytest
 
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.supervisor import status
-from skiff.ctl.__main__ import changes_something
+from skiff.ctl.__main__ import is_mutating_command
 
 PROGRAM = """
 import sys
 from pathlib import Path
-from skiff.pipes import accept_lost_readers
-accept_lost_readers(lambda: sys.argv[1] == "changes")
+from skiff.pipes import wrap_std_streams
+wrap_std_streams(lambda: sys.argv[1] == "changes")
 print("one", flush=True)
 print("two", file=sys.stderr, flush=True)
 Path(sys.argv[2]).write_text("done")
@@ -36,17 +36,17 @@ def without_reader(*command: str) -> tuple[int, str]:
 
 
 @pytest.mark.parametrize(("kind", "code", "is_done"), [("changes", 3, True), ("looks", 0, False)])
-def test_only_what_changes_something_goes_on(kind: str, code: int, is_done: bool, tmp_path: Path) -> None:
+def test_only_mutating_commands_survive_broken_pipe(kind: str, code: int, is_done: bool, tmp_path: Path) -> None:
     assert without_reader("-c", PROGRAM, kind, str(tmp_path / "file"))[0] == code
     assert (tmp_path / "file").exists() is is_done
 
 
-def test_status_and_logs_are_silent_about_it(tmp_path: Path) -> None:
+def test_status_and_logs_ignore_broken_pipe(tmp_path: Path) -> None:
     layout = Layout.of(tmp_path)
     layout.logs.mkdir(parents=True)
     layout.run.mkdir(parents=True)
-    layout.log_of("etcd").write_text("line\n" * 100)
-    status.note(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=[]))
+    layout.log_path("etcd").write_text("line\n" * 100)
+    status.write_json(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=[]))
     assert without_reader("-m", "skiff", "logs", "etcd", f"--state-dir={tmp_path}") == (0, "")
     complaint = "skiff: the supervisor is not running, so nothing is restarted; run `skiff up`\n"
     assert without_reader("-m", "skiff", "status", f"--state-dir={tmp_path}") == (1, complaint)
@@ -56,7 +56,7 @@ def test_control_characters_are_shown() -> None:
     """A terminal would obey them, and anybody can write them into an event. Bytes, as of logs, stay as they are."""
     odd = "a\x1b[2J\x07\x9b1m\x7f\r\u00e9\tb"
     program = (
-        "import sys; from skiff.pipes import accept_lost_readers; accept_lost_readers(lambda: True)\n"
+        "import sys; from skiff.pipes import wrap_std_streams; wrap_std_streams(lambda: True)\n"
         f"print({odd!r}, file=sys.stderr); print({odd!r}, flush=True); sys.stdout.buffer.write({odd.encode()!r})"
     )
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
@@ -68,10 +68,10 @@ def test_control_characters_are_shown() -> None:
     ("words", "expected"),
     [("skiffctl apply", True), ("skiffctl rollout restart", True), ("skiffctl get", False), ("skiffctl", False)],
 )
-def test_what_changes_something(words: str, expected: bool) -> None:
+def test_mutating_commands(words: str, expected: bool) -> None:
     context = None
     for word in words.split():
         context = click.Context(click.Command(word), info_name=word, parent=context)
     assert context is not None
     with context.scope(cleanup=False):
-        assert changes_something() is expected
+        assert is_mutating_command() is expected

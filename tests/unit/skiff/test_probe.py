@@ -10,10 +10,12 @@ from skiff.cluster.config.plan import Probe
 from skiff.cluster.host.probe import Prober
 
 
-async def test_a_service_on_this_host_is_asked_without_the_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_local_probe_bypasses_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        asked = await reader.readline()
-        writer.write(b"HTTP/1.1 %d x\r\nContent-Length: 0\r\n\r\n" % (200 if asked.startswith(b"GET /readyz") else 502))
+        requested = await reader.readline()
+        writer.write(
+            b"HTTP/1.1 %d x\r\nContent-Length: 0\r\n\r\n" % (200 if requested.startswith(b"GET /readyz") else 502)
+        )
         writer.close()
 
     listening = await asyncio.start_server(answer, "127.0.0.1", 0)

@@ -46,7 +46,7 @@ def test_a_removed_interpreter_is_noticed(clone: Path) -> None:
     assert is_rebuilt(clone)
 
 
-def test_after_a_python_upgrade_the_command_says_what_to_do(clone: Path) -> None:
+def test_python_upgrade_prints_instructions(clone: Path) -> None:
     script = clone / ".venv/bin/skiff"
     script.write_text("import sys\nfrom skiff import main\nsys.exit(main())\n")
     subprocess.run([sys.executable, clone / "deploy/setup/guard_scripts.py", script], check=True)

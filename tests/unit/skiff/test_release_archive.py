@@ -22,7 +22,7 @@ def test_the_same_image_gives_the_same_bytes_which_old_dockers_read(tmp_path: Pa
     subprocess.run([*buildah, "bud", "-q", "--timestamp=7", "-t", "skiff.local/try:1", tmp_path], check=True)
     (tmp_path / "buildah").write_text(f'#!/bin/sh\nexec {shutil.which("buildah")} {" ".join(buildah[1:])} "$@"\n')
     (tmp_path / "buildah").chmod(0o755)
-    made = []
+    created = []
     for name in ("one.tar", "two.tar"):
         words: list[str | Path] = [
             sys.executable,
@@ -32,8 +32,8 @@ def test_the_same_image_gives_the_same_bytes_which_old_dockers_read(tmp_path: Pa
         ]
         path = f"{tmp_path}:{os.environ['PATH']}"
         subprocess.run([*words, tmp_path / name, "1000000000"], check=True, env={**os.environ, "PATH": path})
-        made.append((tmp_path / name).read_bytes())
-    assert made[0] == made[1]
+        created.append((tmp_path / name).read_bytes())
+    assert created[0] == created[1]
     with tarfile.open(tmp_path / "one.tar") as archive:
         assert {member.mtime for member in archive} == {1000000000}
         (listed,) = json.load(archive.extractfile("manifest.json"))  # type: ignore[arg-type]

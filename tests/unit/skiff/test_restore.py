@@ -97,7 +97,7 @@ def test_in_place_keeps_name_and_rotated_keys(node: Layout, saved: Path, templat
     for _ in range(2):
         skiff(node, "restore", saved, "--yes")
     assert_restored(node)
-    assert settings.of(node).node_name == "a"
+    assert settings.require(node).node_name == "a"
     assert (node.pki / "ca.key").read_bytes() == (template / "pki/ca.key").read_bytes()
     assert encryption_keys(node.state) == encryption_keys(template) + encryption_keys(saved.parent)
 
@@ -143,10 +143,12 @@ def test_a_new_disk_is_accepted(tmp_path: Path, saved: Path) -> None:
 def test_other_control_plane_nodes_must_be_down(node: Layout, saved: Path) -> None:
     with socket.create_server(("127.0.0.2", 0)) as peer:
         ports, members = Ports(etcd_peer=peer.getsockname()[1]), ("https://127.0.0.2:2379",)
-        settings.save(node.settings, msgspec.structs.replace(settings.of(node), ports=ports, store_members=members))
+        settings.save(
+            node.settings, msgspec.structs.replace(settings.require(node), ports=ports, store_members=members)
+        )
         assert "run `skiff down` on all other" in skiff(node, "restore", saved, "--yes", code=1).output
     skiff(node, "restore", saved, "--yes")
-    assert settings.of(node).store_members == ()
+    assert settings.require(node).store_members == ()
 
 
 def interrupted(template: Path, parent: Path, is_cross_device: bool, *words: str | Path) -> Iterator[Layout]:
@@ -198,7 +200,7 @@ def test_an_interrupted_move_of_volumes_resumes(template: Path, tmp_path: Path, 
         skiff(node, "volumes", "move", node.default_volumes)
         shutil.rmtree(disk)
         assert (node.default_volumes / "pvc-1/file").read_text() == "data"
-        assert settings.of(node).volumes_dir == ""
+        assert settings.require(node).volumes_dir == ""
 
 
 def test_volumes_do_not_move_among_other_files(node: Layout, tmp_path: Path) -> None:
@@ -233,7 +235,7 @@ def test_an_interrupted_key_rotation_does_not_drop_the_backups_key(node: Layout,
 
 def test_a_new_host_keeps_its_own_directory_at_the_backups_volumes_path(node: Layout, tmp_path: Path) -> None:
     write_private(tmp_path / "disk/photo", b"")
-    settings.save(node.settings, msgspec.structs.replace(settings.of(node), volumes_dir=str(tmp_path / "disk")))
+    settings.save(node.settings, msgspec.structs.replace(settings.require(node), volumes_dir=str(tmp_path / "disk")))
     files = {archive.SETTINGS: node.settings, archive.STORE: node.etcd / WAL}
     archive.write_archive(tmp_path / "saved.tar", files, archive.Summary())
     assert "has other files" in skiff(Layout.of(tmp_path / "new"), "restore", tmp_path / "saved.tar", code=1).output

@@ -9,7 +9,7 @@ import pytest
 
 from skiff.cluster.backup import archive, retention
 from skiff.cluster.config import schedule
-from skiff.cluster.config.schedule import Backups
+from skiff.cluster.config.schedule import BackupSchedule
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.supervisor import periodic_tasks
 from tests.manual_clock import ManualClock
@@ -19,17 +19,17 @@ HOUR = 3600.0
 
 
 @pytest.fixture
-def wanted(tmp_path: Path) -> Backups:
-    return Backups(folder=str(tmp_path), node="a", every_seconds=6 * HOUR, keep=2)
+def wanted(tmp_path: Path) -> BackupSchedule:
+    return BackupSchedule(folder=str(tmp_path), node="a", every_seconds=6 * HOUR, keep=2)
 
 
-def save(wanted: Backups, now: float, cluster: str = "ours", *defects: str) -> Path:
-    path = schedule.file_for(wanted, now)
+def save(wanted: BackupSchedule, now: float, cluster: str = "ours", *defects: str) -> Path:
+    path = schedule.backup_path(wanted, now)
     archive.write_archive(path, {}, archive.Summary(cluster_id=cluster, defects=frozenset(defects)))
     return path
 
 
-def test_the_oldest_of_this_node_go(wanted: Backups, tmp_path: Path) -> None:
+def test_oldest_backups_of_node_are_pruned(wanted: BackupSchedule, tmp_path: Path) -> None:
     others = [
         tmp_path / "notes.tar",
         tmp_path / "skiff-b-20200101T000000Z.tar",
@@ -46,24 +46,24 @@ def test_the_oldest_of_this_node_go(wanted: Backups, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("newer", [("other",), ("ours", "empty"), ("ours", "no-quorum")])
-def test_worse_backups_only_displace_each_other(wanted: Backups, tmp_path: Path, newer: tuple[str, ...]) -> None:
+def test_worse_backups_only_displace_each_other(wanted: BackupSchedule, tmp_path: Path, newer: tuple[str, ...]) -> None:
     good = [save(wanted, NOW - 3, ""), save(wanted, NOW - 2), save(wanted, NOW - 1)]
     worse = [save(wanted, NOW + number, *newer) for number in range(5)]
-    (damaged := schedule.file_for(wanted, NOW + 9)).touch()
+    (damaged := schedule.backup_path(wanted, NOW + 9)).touch()
     retention.rotate_files(wanted, NOW + HOUR)
     assert sorted(tmp_path.iterdir()) == [*good, *worse[-2:], damaged]
 
 
 def test_control_plane_nodes_have_a_schedule_by_default(tmp_path: Path) -> None:
     layout = Layout.of(tmp_path)
-    default = Backups(folder=str(layout.auto_backups), node="a", every_seconds=12 * HOUR, keep=7)
+    default = BackupSchedule(folder=str(layout.auto_backups), node="a", every_seconds=12 * HOUR, keep=7)
     assert ClusterSettings(node_name="a").backup_schedule(layout) == default
     assert ClusterSettings(node_name="a", default_backups=False).backup_schedule(layout) is None
     assert ClusterSettings(node_name="a", role="worker").backup_schedule(layout) is None
 
 
 async def test_a_backup_that_fails_is_tried_again_before_the_next_is_due(
-    wanted: Backups, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    wanted: BackupSchedule, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clock, tried = ManualClock(NOW), []
 
@@ -73,7 +73,7 @@ async def test_a_backup_that_fails_is_tried_again_before_the_next_is_due(
             save(wanted, clock.now())
         return len(tried) > 1
 
-    monkeypatch.setattr(periodic_tasks, "_run", run)
+    monkeypatch.setattr(periodic_tasks, "_run_skiff", run)
     working = asyncio.ensure_future(periodic_tasks.back_up(wanted, Layout.of(tmp_path), clock))
     for _ in range(14 * 10):
         await asyncio.sleep(0)
@@ -83,8 +83,8 @@ async def test_a_backup_that_fails_is_tried_again_before_the_next_is_due(
     assert tried == pytest.approx([0.0, 0.6, 6.6, 12.6])
 
 
-async def test_backups_go_on_when_a_clock_that_was_ahead_is_set_right(
-    wanted: Backups, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+async def test_backups_continue_after_clock_correction(
+    wanted: BackupSchedule, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ahead = NOW + 365 * 24 * HOUR
     clock, tried = ManualClock(ahead), []
@@ -95,7 +95,7 @@ async def test_backups_go_on_when_a_clock_that_was_ahead_is_set_right(
         retention.rotate_files(wanted, clock.now())
         return True
 
-    monkeypatch.setattr(periodic_tasks, "_run", run)
+    monkeypatch.setattr(periodic_tasks, "_run_skiff", run)
     working = asyncio.ensure_future(periodic_tasks.back_up(wanted, Layout.of(tmp_path), clock))
     await asyncio.sleep(0)
     clock.set(NOW)
@@ -103,5 +103,5 @@ async def test_backups_go_on_when_a_clock_that_was_ahead_is_set_right(
         clock.advance(HOUR)
         await asyncio.sleep(0)
     working.cancel()
-    assert tried == [schedule.file_for(wanted, time) for time in (ahead, NOW + HOUR, NOW + 7 * HOUR)]
+    assert tried == [schedule.backup_path(wanted, time) for time in (ahead, NOW + HOUR, NOW + 7 * HOUR)]
     assert all(path.exists() for path in tried), "those of the wrong time do not push out the new ones"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from skiff.commands.service import places_of
+from skiff.commands.service import service_addresses
 
 NODES = [
     {"status": {"addresses": [{"type": "Hostname", "address": "n"}, {"type": "InternalIP", "address": "10.0.0.1"}]}}
@@ -27,4 +27,4 @@ NODES = [
 def test_the_address_that_is_reached_from_farthest_away(spec: Any, balancer: Any, expected: str) -> None:
     ports = [{"port": 80, "nodePort": spec.pop("nodePort", None)}, {"port": 53, "protocol": "UDP"}]
     found = {"spec": {**spec, "ports": ports}, "status": {"loadBalancer": {"ingress": balancer}}}
-    assert [address for _, address in places_of(found, NODES)] == ([expected] if expected else [])
+    assert [address for _, address in service_addresses(found, NODES)] == ([expected] if expected else [])

@@ -24,7 +24,7 @@ from skiff.cluster.config.plan import Probe, Process
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.phases import startup
 from skiff.cluster.supervisor import launch, log_rotation, status
-from skiff.cluster.supervisor.daemon import Supervisor, backoff_seconds, execute_next
+from skiff.cluster.supervisor.daemon import Supervisor, backoff_seconds, exec_next_supervisor
 from tests.quick_clock import QuickClock
 from tests.waiting import until
 
@@ -58,7 +58,7 @@ def state(layout: Layout, name: str) -> status.ProcessStatus:
     return next(p for p in found.processes if p.name == name)
 
 
-async def test_what_is_needed_starts_first_and_what_dies_comes_back(layout: Layout) -> None:
+async def test_dependencies_start_first_and_crashes_restart(layout: Layout) -> None:
     running = supervisor(layout, Process("store", SLEEP, Probe()), Process("server", SLEEP, Probe(), needs=("store",)))
     task = asyncio.ensure_future(running.run())
     await until(lambda: layout.status.exists() and state(layout, "server").state == "ready")
@@ -74,7 +74,7 @@ async def test_what_is_needed_starts_first_and_what_dies_comes_back(layout: Layo
     assert not status.is_running(state(layout, "store").pid, list(SLEEP))
 
 
-async def test_services_start_although_the_folder_of_their_logs_was_deleted(layout: Layout) -> None:
+async def test_components_start_without_log_directory(layout: Layout) -> None:
     layout.logs.rmdir()
     running = supervisor(layout, Process("server", SLEEP, Probe()))
     task = asyncio.ensure_future(running.run())
@@ -84,7 +84,7 @@ async def test_services_start_although_the_folder_of_their_logs_was_deleted(layo
     await task
 
 
-async def test_what_does_not_need_each_other_ends_together(layout: Layout, tmp_path: Path) -> None:
+async def test_independent_components_stop_together(layout: Layout, tmp_path: Path) -> None:
     """Each of the two ends only after both were told."""
     program = f"""
 trap 'touch {tmp_path}/$0; until [ -e {tmp_path}/one -a -e {tmp_path}/two ]; do sleep 0.05; done; exit' TERM
@@ -97,7 +97,7 @@ touch {tmp_path}/$0-runs; while true; do sleep 0.05; done"""
     await asyncio.wait_for(task, 60)
 
 
-async def test_a_new_supervisor_adopts_what_the_killed_one_left(layout: Layout) -> None:
+async def test_new_supervisor_adopts_components(layout: Layout) -> None:
     process = Process("server", SLEEP, Probe())
     first = supervisor(layout, process)
     task = asyncio.ensure_future(first.run())
@@ -118,13 +118,13 @@ async def test_a_new_supervisor_adopts_what_the_killed_one_left(layout: Layout) 
     await task
 
 
-async def test_a_new_supervisor_starts_again_what_is_to_have_other_flags(layout: Layout) -> None:
+async def test_changed_flags_restart_component(layout: Layout) -> None:
     same, before, after = (Process(name, (*SLEEP, name, flag), Probe()) for name, flag in ("a1", "b1", "b2"))
     first = supervisor(layout, same, before)
     task = asyncio.ensure_future(first.run())
     await until(lambda: layout.status.exists() and all(state(layout, name).state == "ready" for name in "ab"))
-    assert launch.changed(layout, [same, before]) == []
-    assert launch.changed(layout, [same, after]) == ["b"]
+    assert launch.changed_components(layout, [same, before]) == []
+    assert launch.changed_components(layout, [same, after]) == ["b"]
     pids = {name: state(layout, name).pid for name in "ab"}
     second = supervisor(layout, same, after)
     other = asyncio.ensure_future(second.run())
@@ -138,10 +138,10 @@ async def test_a_new_supervisor_starts_again_what_is_to_have_other_flags(layout:
     await task
 
 
-def test_what_has_failed_or_read_an_older_file_starts_again(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_or_outdated_components_restart(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(launch, "supervisor_pid", lambda layout: NO_SUCH_PID)
     (file := layout.state / "scheduler.yaml").write_text("kind: KubeSchedulerConfiguration")
-    wanted: list[tuple[str, str, status.State, float]] = [
+    expected: list[tuple[str, str, status.State, float]] = [
         ("old", "config", "ready", -9),
         ("audited", "audit-policy-file", "ready", -9),
         ("new", "config", "ready", 9),
@@ -150,10 +150,10 @@ def test_what_has_failed_or_read_an_older_file_starts_again(layout: Layout, monk
     read = file.stat().st_mtime
     found = [
         status.ProcessStatus(name=name, state=state, since=read + later, argv=["it", f"--{flag}={file}"])
-        for name, flag, state, later in wanted
+        for name, flag, state, later in expected
     ]
-    status.note(layout.status, status.ClusterStatus(supervisor_pid=1, started=0.0, processes=found))
-    assert [process.name for process in launch.stale(layout)] == ["old", "audited", "failed"]
+    status.write_json(layout.status, status.ClusterStatus(supervisor_pid=1, started=0.0, processes=found))
+    assert [process.name for process in launch.stale_components(layout)] == ["old", "audited", "failed"]
 
 
 @pytest.mark.parametrize("wait", [True, False])
@@ -189,14 +189,14 @@ async def test_the_kubelet_of_a_node_that_was_deleted_starts_again(
         (startup, "prepare", nothing),
     ):
         monkeypatch.setattr(module, name, value)
-    wanted = ClusterSettings(node_name="a", node_ip="192.0.2.1", role="worker")
+    expected = ClusterSettings(node_name="a", node_ip="192.0.2.1", role="worker")
     for there.return_value, read in (({}, []), (None, ["kubelet.conf"])):
         nothing.return_value = []
-        await start(wanted, layout, wait=True)
+        await start(expected, layout, wait=True)
         restart.assert_called_with(layout, read)
 
 
-async def test_a_service_that_ends_leaves_its_last_words(layout: Layout) -> None:
+async def test_exited_component_records_last_error(layout: Layout) -> None:
     """Also if a program that it has started writes on."""
     source = """
 import logging, subprocess, sys
@@ -210,7 +210,7 @@ code = run_service(main)
 subprocess.run(["echo", "[NOTICE] (7) : haproxy goes on"])
 sys.exit(code)
 """
-    layout.log_of("server").write_text("server: an older story\n")
+    layout.log_path("server").write_text("server: an older story\n")
     running = supervisor(layout, Process("server", (sys.executable, "-c", source), Probe()))
     task = asyncio.ensure_future(running.run())
     await until(lambda: layout.status.exists() and state(layout, "server").restarts > 0)
@@ -228,12 +228,12 @@ sys.exit(code)
         ("2026-01-02T03:04:05.678Z INFO    a.b c\n", ""),
     ],
 )
-def test_last_words(tmp_path: Path, log: str, said: str) -> None:
+def test_last_error_extraction(tmp_path: Path, log: str, said: str) -> None:
     (tmp_path / "log").write_text(f"server: before\n{log}")
     assert launch.last_logged_error(tmp_path / "log", since=len("server: before\n")) == said
 
 
-async def test_a_program_that_does_not_exist_is_noted_and_tried_again(layout: Layout) -> None:
+async def test_missing_executable_is_reported_and_retried(layout: Layout) -> None:
     running = supervisor(layout, Process("broken", ("/no/such/program",), Probe()))
     task = asyncio.ensure_future(running.run())
     await until(lambda: layout.status.exists() and "could not start" in state(layout, "broken").last_exit)
@@ -244,7 +244,7 @@ async def test_a_program_that_does_not_exist_is_noted_and_tried_again(layout: La
 async def test_the_status_appears_when_the_disk_takes_files_again(
     layout: Layout, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skiff.cluster.supervisor.daemon.PUBLISH_AGAIN_SECONDS", 0.05)
+    monkeypatch.setattr("skiff.cluster.supervisor.daemon.PUBLISH_RETRY_SECONDS", 0.05)
     obstacle = layout.status.with_suffix(".part")
     obstacle.mkdir()
     running = supervisor(layout, Process("server", SLEEP, Probe()))
@@ -257,10 +257,10 @@ async def test_the_status_appears_when_the_disk_takes_files_again(
     await task
 
 
-def test_a_supervisor_goes_on_if_the_next_one_cannot_begin(layout: Layout, caplog: pytest.LogCaptureFixture) -> None:
-    status.note(layout.next_supervisor, ["/removed/bin/python", "-m", "skiff.cluster.supervisor"])
+def test_supervisor_continues_if_successor_fails(layout: Layout, caplog: pytest.LogCaptureFixture) -> None:
+    status.write_json(layout.next_supervisor, ["/removed/bin/python", "-m", "skiff.cluster.supervisor"])
     handler = signal.getsignal(signal.SIGHUP)
-    execute_next(layout)
+    exec_next_supervisor(layout)
     assert signal.getsignal(signal.SIGHUP) == handler
     assert "cannot exec the new supervisor /removed/bin/python (No such file or directory)" in caplog.text
 
@@ -279,10 +279,12 @@ async def test_a_slow_start_is_followed_as_long_as_services_become_ready(
 
     def ready(count: int) -> None:
         processes = [status.ProcessStatus(name=n, state="ready" if n in names[:count] else "starting") for n in names]
-        status.note(layout.status, status.ClusterStatus(supervisor_pid=NO_SUCH_PID, started=0, processes=processes))
+        status.write_json(
+            layout.status, status.ClusterStatus(supervisor_pid=NO_SUCH_PID, started=0, processes=processes)
+        )
 
     ready(0)
-    async for process in launch.follow(layout, clock, 100):
+    async for process in launch.watch_startup(layout, clock, 100):
         seen.append(process)
         if len(seen) >= len(names):  # all were shown as starting; each takes 90 s
             clock.advance(90)
@@ -290,12 +292,10 @@ async def test_a_slow_start_is_followed_as_long_as_services_become_ready(
     assert [process.name for process in seen[len(names) :]] == list(names)
     ready(4)
     with pytest.raises(TimeoutError):
-        [_ async for _ in launch.follow(layout, clock, 100)]
+        [_ async for _ in launch.watch_startup(layout, clock, 100)]
 
 
-async def test_a_supervisor_that_does_not_give_way_ends_the_command(
-    layout: Layout, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_failed_handover_aborts_command(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
     code = (
         "import signal, time; signal.signal(signal.SIGHUP, signal.SIG_IGN); print('ready', flush=True); time.sleep(300)"
     )
@@ -311,7 +311,7 @@ async def test_a_supervisor_that_does_not_give_way_ends_the_command(
         await stubborn.wait()
 
 
-async def test_a_chore_that_fails_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+async def test_failed_periodic_task_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     async def chore() -> None:
         raise OSError("no space left")
 
@@ -325,7 +325,7 @@ def test_delays_grow_to_half_a_minute() -> None:
     assert [backoff_seconds(n) for n in (0, 1, 2, 50)] == [0.25, 0.5, 1.0, 30.0]
 
 
-def test_ends_are_described() -> None:
+def test_exit_statuses_are_described() -> None:
     assert describe_exit(3) == "exited with code 3"
     assert describe_exit(-15) == "was killed by SIGTERM"
 
@@ -338,16 +338,16 @@ async def test_a_start_does_not_keep_the_command_lines_of_an_interrupted_command
     layout: Layout, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """`skiff upgrade` notes those of the earlier version, and `skiff down` leaves the folder."""
-    status.note(layout.held_back, {"etcd": ["/earlier/bin/python"]})
+    status.write_json(layout.held_back, {"etcd": ["/earlier/bin/python"]})
     found, nothing = list[str](), AsyncMock(return_value=[])
     monkeypatch.setattr(launch, "start_supervisor", lambda _: found.append(layout.held_back.read_text()))
-    monkeypatch.setattr(launch, "taken_ports", lambda _: None)
+    monkeypatch.setattr(launch, "find_port_conflict", lambda _: None)
     monkeypatch.setattr(startup, "prepare", nothing)
     await start(ClusterSettings(node_name="a", node_ip="192.0.2.1"), layout, True)
     assert found == ["{}"]
 
 
-async def test_a_stop_is_not_lost_while_a_service_ends_that_was_never_ready(layout: Layout) -> None:
+async def test_stop_survives_exit_of_unready_component(layout: Layout) -> None:
     class SlowToGiveUp:
         async def is_ready(self, probe: Probe) -> bool:
             try:
@@ -364,7 +364,7 @@ async def test_a_stop_is_not_lost_while_a_service_ends_that_was_never_ready(layo
     assert task.done(), "the service is started again"
 
 
-async def test_a_supervisor_that_was_told_to_stop_hands_nothing_over(layout: Layout) -> None:
+async def test_stopping_supervisor_does_not_hand_over(layout: Layout) -> None:
     """The next one would start all services again, and `skiff down` would wait in vain."""
     running, become_next = supervisor(layout), Mock()
     running.stop()
@@ -372,14 +372,16 @@ async def test_a_supervisor_that_was_told_to_stop_hands_nothing_over(layout: Lay
     become_next.assert_not_called()
 
 
-def test_a_second_request_to_hand_over_does_not_end_the_next_supervisor_while_it_begins(layout: Layout) -> None:
-    status.note(layout.next_supervisor, [sys.executable, "-c", "import signal; signal.raise_signal(signal.SIGHUP)"])
+def test_second_handover_does_not_kill_starting_successor(layout: Layout) -> None:
+    status.write_json(
+        layout.next_supervisor, [sys.executable, "-c", "import signal; signal.raise_signal(signal.SIGHUP)"]
+    )
     source = """
 import pathlib, signal, sys
 from skiff.cluster.config import settings
 from skiff.cluster.supervisor import daemon
 signal.signal(signal.SIGHUP, print)
-daemon.execute_next(settings.Layout.of(pathlib.Path(sys.argv[1])))
+daemon.exec_next_supervisor(settings.Layout.of(pathlib.Path(sys.argv[1])))
 sys.exit("it has not begun")
 """
     assert subprocess.run([sys.executable, "-c", source, layout.state], check=False).returncode == 0
@@ -401,8 +403,8 @@ async def test_services_get_their_new_certificates_also_after_an_interrupted_sta
         monkeypatch.setattr(module, name, value)
     for _ in range(3):
         with suppress(InterruptedError):
-            wanted = ClusterSettings(node_name="a", node_ip="192.0.2.1")
-            await start(wanted, layout, wait=False)
+            expected = ClusterSettings(node_name="a", node_ip="192.0.2.1")
+            await start(expected, layout, wait=False)
     assert ["scheduler.conf" in one.args[1] for one in restart.call_args_list] == [True, True, False]
 
 
@@ -429,7 +431,7 @@ async def test_components_request_their_oom_scores_and_start_where_that_is_denie
 async def test_the_log_of_a_running_component_is_rotated(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_rotation, "MAX_BYTES", 1000)
     monkeypatch.setattr(log_rotation, "CHECK_SECONDS", 0.02)
-    log = layout.log_of("noisy")
+    log = layout.log_path("noisy")
     script = f"seq 1000; while [ -s {log} ]; do sleep 0.02; done; echo later; exec sleep 300"
     running = supervisor(layout, Process("noisy", ("sh", "-c", script), Probe()))
     task = asyncio.ensure_future(running.run())
@@ -441,7 +443,7 @@ async def test_the_log_of_a_running_component_is_rotated(layout: Layout, monkeyp
 
 
 async def start(node: ClusterSettings, layout: Layout, wait: bool) -> None:
-    run = startup.Start(node, layout, print, wait, QuickClock())
+    run = startup.StartContext(node, layout, print, wait, QuickClock())
     await startup.write_files(run)
     await startup.ensure_supervisor(run)
 

@@ -15,32 +15,32 @@ from skiff.cluster.config.settings import Layout
 from skiff.cluster.phases import containers, teardown
 
 
-def test_cgroups_of_our_pods_go_and_those_of_others_stay(tmp_path: Path) -> None:
+def test_only_own_pod_cgroups_are_removed(tmp_path: Path) -> None:
     layout = Layout.of(tmp_path / "state")
     (layout.kubelet / "pods" / "ours").mkdir(parents=True)
     root = tmp_path / "cgroup"
     gone = [root / "kubepods/podours", root / "memory/kubepods/podours", root / "cpu/kubepods/burstable/podours"]
     gone.append(root / "cpu/chosen/kubepods/burstable/podours")
     kept = [root / "memory/kubepods/podother", root / "cpu/kubepods/burstable/podother"]
-    for folder in (*gone, *kept):
-        (folder / "container").mkdir(parents=True)
+    for directory in (*gone, *kept):
+        (directory / "container").mkdir(parents=True)
     busy = root / "pids/kubepods/podours/container/process"
     busy.parent.mkdir(parents=True)
     busy.write_text("1")
     containers.remove_cgroups(layout, root)
-    assert not any(folder.exists() for folder in gone)
-    assert all(folder.exists() for folder in kept)
+    assert not any(directory.exists() for directory in gone)
+    assert all(directory.exists() for directory in kept)
     assert busy.exists()
 
 
-def test_the_proxy_for_ingresses_ends_and_whoever_has_its_old_number_does_not(tmp_path: Path) -> None:
+def test_ingress_proxy_is_stopped_but_not_reused_pid(tmp_path: Path) -> None:
     layout = Layout.of(tmp_path / "state")
     layout.http_proxy.mkdir(parents=True)
     for offset, code in ((0, -15), (1, None)):
         process = subprocess.Popen(["sleep", "60"])
         began = int(start_ticks(process.pid)) - offset
         (layout.http_proxy / "pid").write_text(f"{process.pid} {began}\n")
-        teardown.end_http_proxy(layout)
+        teardown.stop_http_proxy(layout)
         assert process.poll() == code
         process.kill()
         process.wait()
@@ -57,7 +57,7 @@ def network() -> Iterator[list[str]]:
 
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")
-def test_rules_for_our_pods_go_and_those_of_others_stay(network: list[str], tmp_path: Path) -> None:
+def test_only_own_firewall_rules_are_removed(network: list[str], tmp_path: Path) -> None:
     def iptables(*words: str) -> str:
         return subprocess.run([*network, "iptables", "-w", *words], check=True, capture_output=True, text=True).stdout
 

@@ -44,7 +44,7 @@ async def layout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     plan(found, "1")
     await launch.replace_supervisor(found, SystemClock())
-    async for _ in launch.follow(found, SystemClock(), 60):
+    async for _ in launch.watch_startup(found, SystemClock(), 60):
         pass
     yield found
     await launch.stop_supervisor(found)
@@ -61,7 +61,7 @@ def versions(layout: Layout) -> list[str]:
     return [version for version, _ in running(layout).values()]
 
 
-async def test_services_change_one_after_the_other_and_the_shim_last(layout: Layout) -> None:
+async def test_components_upgrade_in_order_with_shim_last(layout: Layout) -> None:
     plan(layout, "2", store=service("1"))  # it is the same in both versions
     supervisor, before, seen = launch.supervisor_pid(layout), running(layout), []
 
@@ -74,21 +74,21 @@ async def test_services_change_one_after_the_other_and_the_shim_last(layout: Lay
     assert launch.supervisor_pid(layout) == supervisor
 
 
-async def test_all_go_back_if_one_does_not_get_ready(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unready_component_rolls_back_all(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("skiff.cluster.phases.upgrade.MAX_CRASHES", 1)
     plan(layout, "2", agent=service("2", "exit('it cannot start')"))
-    said: list[str] = []
+    output: list[str] = []
 
     async def after(_: str) -> None: ...
 
-    upgrade = Upgrade(small_supervisor.processes(None, layout), layout, SystemClock(), said.append)
+    upgrade = Upgrade(small_supervisor.processes(None, layout), layout, SystemClock(), output.append)
     plan_of_the_earlier_version = json.dumps({name: service("1") for name in NAMES})
 
     async def earlier_returns() -> None:
         """The earlier supervisor has the earlier plan; here it is the same program."""
-        while not any("rolling back" in line for line in said):  # noqa: ASYNC110 - another task says it
+        while not any("rolling back" in line for line in output):  # noqa: ASYNC110 - another task says it
             await asyncio.sleep(0.01)
-        monkeypatch.setattr(launch, "BEGIN_SECONDS", 0.0)  # this host is busy
+        monkeypatch.setattr(launch, "START_TIMEOUT_SECONDS", 0.0)  # this host is busy
         (layout.state / "plan.json").write_text(plan_of_the_earlier_version)
 
     restoring = asyncio.ensure_future(earlier_returns())
@@ -96,7 +96,7 @@ async def test_all_go_back_if_one_does_not_get_ready(layout: Layout, monkeypatch
     with pytest.raises(RolledBackError):
         await upgrade.run(after)
     await restoring
-    assert "it cannot start" in said[-1]
+    assert "it cannot start" in output[-1]
     assert versions(layout) == ["1", "1", "1"]
     assert running(layout)["cri_shim"] == shim, "an earlier one would not know the pods that a later one has made"
     assert os.getpid() != launch.supervisor_pid(layout) != 0
@@ -121,7 +121,7 @@ async def test_a_repeated_upgrade_completes_the_service_at_which_it_was_interrup
     assert [call.args[0] for call in after.await_args_list] == ["store", "agent", "cri_shim"]
 
 
-async def test_a_repeated_upgrade_goes_back_to_the_earlier_version(layout: Layout) -> None:
+async def test_repeated_upgrade_rolls_back(layout: Layout) -> None:
     """The supervisor that it finds is of the new version already."""
     await interrupted(layout)
     after = AsyncMock(side_effect=SettingsError("it fails"))

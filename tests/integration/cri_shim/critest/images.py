@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cri_shim.images.built_in import pause_program, static_program, toolbox_entries
+from cri_shim.images.built_in import pause_binary, static_elf, toolbox_entries
 from cri_shim.images.image_build import BuiltImage, FileEntry, build_image
 
 PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -50,7 +50,7 @@ def privileges() -> bytes:
         "bf01000000b8010000000f05"  # write(1, …)
         "31ffb8e70000000f05"  # exit_group(0)
     )
-    return static_program(code + texts[0] + texts[1], "x86_64")
+    return static_elf(code + texts[0] + texts[1], "x86_64")
 
 
 def images() -> list[BuiltImage]:
@@ -68,7 +68,7 @@ def images() -> list[BuiltImage]:
     tools, tests = "e2e-test-images", "k8s-staging-cri-tools"
     same = made("tags")
     #: Not the bytes of our own pause image, which has a name of its own.
-    pause = FileEntry("/pause", pause_program("x86_64"), 0o755)
+    pause = FileEntry("/pause", pause_binary("x86_64"), 0o755)
     return [
         made(f"{tools}/busybox:1.29-2"),
         made(f"{tools}/nginx:1.14-2", "/usr/sbin/nginx", "master process", "80", more=(nginx,)),

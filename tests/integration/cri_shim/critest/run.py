@@ -15,7 +15,7 @@ from pathlib import Path
 
 from tests.integration.cri_shim.critest.images import images
 from tests.integration.cri_shim.docker_node import DockerNode
-from tests.integration.cri_shim.node import Node, new_folder, running
+from tests.integration.cri_shim.node import Node, new_directory, running
 from tests.integration.cri_shim.registry import Registry, started_registry
 
 #: The registries whose images critest uses. Here their names lead to a registry on loopback.
@@ -28,13 +28,13 @@ NOT_HERE = "public image with digest should be pulled|runtime should support Mas
 class PluginNode(Node):
     def prepare(self) -> None:
         super().prepare()
-        hosts = self.folder / "hosts"
+        hosts = self.directory / "hosts"
         for name in REGISTRIES:
             (hosts / name).mkdir(parents=True)
             (hosts / name / "hosts.toml").write_text(
                 '[host."http://127.0.0.1"]\n  capabilities = ["pull", "resolve"]\n'
             )
-        with (self.folder / "containerd.toml").open("a") as file:
+        with (self.directory / "containerd.toml").open("a") as file:
             file.write(f'  [plugins."io.containerd.grpc.v1.cri".registry]\n    config_path = "{hosts}"\n')
 
 
@@ -45,9 +45,9 @@ class ShimNode(Node):
 
 
 RUNTIMES: dict[str, Callable[[], Node]] = {
-    "containerd": lambda: PluginNode(new_folder(), own_plugin=True, subnet=81),
-    "shim": lambda: ShimNode(new_folder(), own_plugin=False, subnet=82),
-    "docker": lambda: DockerNode(new_folder(), subnet=83),
+    "containerd": lambda: PluginNode(new_directory(), own_plugin=True, subnet=81),
+    "shim": lambda: ShimNode(new_directory(), own_plugin=False, subnet=82),
+    "docker": lambda: DockerNode(new_directory(), subnet=83),
 }
 #: Programs and the Debian packages that have them.
 NEEDED = {"containerd": "containerd", "docker-registry": "docker-registry", "busybox": "busybox-static"}
@@ -81,7 +81,7 @@ async def fill(registry: Registry) -> None:
 
 def results(node: Node, program: str, log: Path, options: list[str]) -> dict[str, str]:
     """What became of each test, by its name."""
-    report = node.folder / "critest.json"
+    report = node.directory / "critest.json"
     command = [
         program,
         f"-runtime-endpoint=unix://{node.socket}",

@@ -123,7 +123,7 @@ def test_unsigned_numbers_have_no_sign(x: int, y: int) -> None:
         "1" * 5000,
     ],
 )
-def test_deep_nesting_is_refused(text: str) -> None:
+def test_deep_nesting_is_rejected(text: str) -> None:
     with pytest.raises(CelCompileError) as caught:
         ANYTHING.compile(text)
     assert len(str(caught.value)) < 50_000

@@ -190,13 +190,13 @@ def test_errors(text: str, expected: str) -> None:
         ("'" + "a" * 100_000, "ERROR: <input>:-1:0: expression code point size exceeds limit"),
     ],
 )
-def test_complaints(text: str, expected: str) -> None:
+def test_compile_errors(text: str, expected: str) -> None:
     with pytest.raises(CelCompileError) as caught:
         ENVIRONMENT.compile(text)
     assert str(caught.value).startswith(expected)
 
 
-def test_all_type_errors_are_told_at_once() -> None:
+def test_all_type_errors_are_reported() -> None:
     assert complaint("a == b").count("undeclared reference") == 2
 
 

@@ -121,7 +121,7 @@ def test_errors(text: str, expected: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["math.greatest(1, 2)", "base64.encode(b'a')", "'a'.reverse()", "cel.bind(a, 1, a)"])
-def test_what_kubernetes_leaves_out(text: str) -> None:
+def test_functions_omitted_by_kubernetes(text: str) -> None:
     with pytest.raises(CelCompileError):
         ENVIRONMENT.compile(text)
 

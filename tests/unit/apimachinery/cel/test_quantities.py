@@ -36,7 +36,7 @@ def test_which_quantities_are_integers() -> None:
         assert integer is None or result(f"{quantity}.asInteger()") == integer, text
 
 
-def test_what_is_no_quantity() -> None:
+def test_invalid_quantities() -> None:
     assert [text for text in NONE if result(f"isQuantity('{text}')")] == []
     with pytest.raises(CelError):
         result("quantity('1K')")

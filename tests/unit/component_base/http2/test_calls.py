@@ -18,8 +18,8 @@ import uvloop
 
 from component_base import pki
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import GrpcServer
 from component_base.http2.plain import PlainRequest, PlainResponse
+from component_base.http2.server import GrpcServer
 from component_base.rpc import CallContext, ClientTls, Code, RpcError, RpcService, ServerTls
 from skiff_pb.etcd import rpc_pb2
 from skiff_pb.raft import peer_pb2
@@ -88,7 +88,7 @@ class Handler:
             yield rpc_pb2.SnapshotResponse(blob=bytes(300_000))
 
 
-class Ends:
+class ClientAndServer:
     def __init__(self, channel: Any, handler: Handler) -> None:
         self.channel = channel
         self.handler = handler
@@ -119,42 +119,42 @@ def hosted(host_type: type, handler: Handler) -> Any:
 
 
 @asynccontextmanager
-async def meeting(host_type: type, channel_type: type) -> AsyncIterator[Ends]:
+async def meeting(host_type: type, channel_type: type) -> AsyncIterator[ClientAndServer]:
     handler = Handler()
     host = hosted(host_type, handler)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = channel_type(f"127.0.0.1:{port}")
-    yield Ends(channel, handler)
+    yield ClientAndServer(channel, handler)
     await channel.close()
     await host.stop(0)
 
 
 @pytest.fixture(params=[(GrpcServer, Http2Channel), (GrpcHost, Http2Channel), (GrpcServer, GrpcChannel)])
-async def ends(request: pytest.FixtureRequest) -> AsyncIterator[Ends]:
+async def ends(request: pytest.FixtureRequest) -> AsyncIterator[ClientAndServer]:
     async with meeting(*request.param) as both:
         if request.param == (GrpcServer, Http2Channel):
             assert await both.put(b"first") == b"", "from now on, both know each other and send calls in one frame"
         yield both
 
 
-async def test_a_call_is_answered(ends: Ends) -> None:
+async def test_unary_call(ends: ClientAndServer) -> None:
     assert await ends.put(b"k", b"value") == b"value"
     assert await ends.put(b"metadata", metadata={"hasleader": "true"}) == b"true"
 
 
-async def test_many_calls_share_the_connection(ends: Ends) -> None:
-    answers = await asyncio.gather(*(ends.put(b"k", b"%d" % number) for number in range(300)))
-    assert answers == [b"%d" % number for number in range(300)]
+async def test_many_calls_share_the_connection(ends: ClientAndServer) -> None:
+    responses = await asyncio.gather(*(ends.put(b"k", b"%d" % number) for number in range(300)))
+    assert responses == [b"%d" % number for number in range(300)]
 
 
-async def test_messages_larger_than_all_windows(ends: Ends) -> None:
+async def test_messages_larger_than_all_windows(ends: ClientAndServer) -> None:
     for size in (16_379, 65_536, 9_000_000):
         value = bytes([size % 251]) * size
         assert await ends.put(b"k", value) == value
 
 
-async def test_refusals_keep_their_code_and_text(ends: Ends) -> None:
+async def test_errors_keep_code_and_message(ends: ClientAndServer) -> None:
     with pytest.raises(RpcError) as caught:
         await ends.put(b"refuse")
     assert (caught.value.code, caught.value.message) == (Code.NOT_FOUND, "not höre: 100%")
@@ -167,7 +167,7 @@ async def test_refusals_keep_their_code_and_text(ends: Ends) -> None:
     assert caught.value.code is Code.UNIMPLEMENTED
 
 
-async def test_a_long_error_text_is_the_trouble_of_its_own_call(ends: Ends) -> None:
+async def test_long_error_affects_only_its_call(ends: ClientAndServer) -> None:
     other = asyncio.create_task(ends.put(b"hang", timeout=30))
     await ends.handler.hangs.wait()
     for text in ("x" * 100_000, "\N{PILE OF POO}" * 20_000):
@@ -179,7 +179,7 @@ async def test_a_long_error_text_is_the_trouble_of_its_own_call(ends: Ends) -> N
     other.cancel()
 
 
-async def test_large_headers_are_the_trouble_of_their_own_call() -> None:
+async def test_large_headers_affect_only_their_call() -> None:
     async with meeting(GrpcServer, Http2Channel) as ends:
         other = asyncio.create_task(ends.put(b"hang"))
         await ends.handler.hangs.wait()
@@ -199,7 +199,7 @@ async def test_a_status_that_does_not_exist_is_unknown() -> None:
         assert await ends.put(b"k", b"still") == b"still"
 
 
-async def test_a_deadline_ends_both_sides(ends: Ends) -> None:
+async def test_deadline_cancels_both_sides(ends: ClientAndServer) -> None:
     while not ends.handler.hangs.is_set():  # On a busy machine a deadline may pass before the call has arrived.
         with pytest.raises(RpcError) as caught:
             await ends.put(b"hang", timeout=0.05)
@@ -208,24 +208,24 @@ async def test_a_deadline_ends_both_sides(ends: Ends) -> None:
     assert await ends.put(b"k", b"still") == b"still"
 
 
-async def test_a_caller_that_leaves_cancels_the_handler(ends: Ends) -> None:
+async def test_a_caller_that_leaves_cancels_the_handler(ends: ClientAndServer) -> None:
     call = asyncio.ensure_future(ends.put(b"hang"))
     await ends.handler.hangs.wait()
     call.cancel()
     await asyncio.wait_for(ends.handler.cancelled.wait(), 30)
 
 
-async def test_streams_in_both_directions(ends: Ends) -> None:
-    assert [answer.ID async for answer in ends.keep_alive(1, 2, 3)] == [1, 2, 3]
+async def test_streams_in_both_directions(ends: ClientAndServer) -> None:
+    assert [response.ID async for response in ends.keep_alive(1, 2, 3)] == [1, 2, 3]
     # Send nothing after a request that is refused: grpcio may report its own failed write instead of the refusal.
-    answers = ends.keep_alive(1, 13, then=asyncio.Event().wait())
-    assert (await anext(answers)).ID == 1
+    responses = ends.keep_alive(1, 13, then=asyncio.Event().wait())
+    assert (await anext(responses)).ID == 1
     with pytest.raises(RpcError) as caught:
-        await anext(answers)
+        await anext(responses)
     assert (caught.value.code, caught.value.message) == (Code.OUT_OF_RANGE, "thirteen")
 
 
-async def test_a_stream_of_requests_with_one_response(ends: Ends) -> None:
+async def test_a_stream_of_requests_with_one_response(ends: ClientAndServer) -> None:
     async def parts() -> AsyncIterator[peer_pb2.SnapshotPart]:
         for _ in range(30):
             yield peer_pb2.SnapshotPart(chunk=bytes(300_000))
@@ -249,13 +249,13 @@ async def test_the_caller_gets_the_error_of_its_own_requests(caplog: pytest.LogC
     assert not caplog.records
 
 
-async def test_closing_a_stream_cancels_the_handler(ends: Ends) -> None:
-    async with aclosing(ends.keep_alive(1, then=asyncio.Event().wait())) as answers:
-        assert (await anext(answers)).ID == 1
+async def test_closing_a_stream_cancels_the_handler(ends: ClientAndServer) -> None:
+    async with aclosing(ends.keep_alive(1, then=asyncio.Event().wait())) as responses:
+        assert (await anext(responses)).ID == 1
     await asyncio.wait_for(ends.handler.cancelled.wait(), 30)
 
 
-async def test_a_stream_larger_than_the_window_waits_for_its_reader(ends: Ends) -> None:
+async def test_a_stream_larger_than_the_window_waits_for_its_reader(ends: ClientAndServer) -> None:
     total = 0
     async for part in ends.channel.stream(MAINTENANCE, "Snapshot", rpc_pb2.Empty()):
         total += len(part.blob)
@@ -266,11 +266,11 @@ async def test_a_stream_larger_than_the_window_waits_for_its_reader(ends: Ends) 
 @pytest.mark.parametrize(
     "story",
     [
-        test_a_call_is_answered,
+        test_unary_call,
         test_many_calls_share_the_connection,
         test_messages_larger_than_all_windows,
-        test_refusals_keep_their_code_and_text,
-        test_a_deadline_ends_both_sides,
+        test_errors_keep_code_and_message,
+        test_deadline_cancels_both_sides,
         test_a_caller_that_leaves_cancels_the_handler,
         test_streams_in_both_directions,
         test_a_stream_of_requests_with_one_response,
@@ -279,7 +279,7 @@ async def test_a_stream_larger_than_the_window_waits_for_its_reader(ends: Ends) 
     ],
     ids=lambda story: story.__name__.removeprefix("test_"),
 )
-def test_all_this_over_uvloop(story: Callable[[Ends], Awaitable[None]]) -> None:
+def test_all_this_over_uvloop(story: Callable[[ClientAndServer], Awaitable[None]]) -> None:
     """The same tests on uvloop, which the services use: its transports buffer differently and call back at other
     times.
     """
@@ -293,12 +293,12 @@ def test_all_this_over_uvloop(story: Callable[[Ends], Awaitable[None]]) -> None:
 
 @pytest.mark.parametrize("channel_type", [Http2Channel, GrpcChannel])
 async def test_certificates_on_both_sides(tmp_path: Path, channel_type: type) -> None:
-    authority = pki.CertificateAuthority.create("ca")
-    server = authority.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"])
-    client = authority.issue("client", usages=pki.Usage.CLIENT)
+    ca = pki.CertificateAuthority.create("ca")
+    server = ca.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"])
+    client = ca.issue("client", usages=pki.Usage.CLIENT)
     files = {}
     for name, content in {
-        "ca": authority.certificate_pem,
+        "ca": ca.certificate_pem,
         "server.crt": server.certificate,
         "server.key": server.key,
         "client.crt": client.certificate,
@@ -313,28 +313,26 @@ async def test_certificates_on_both_sides(tmp_path: Path, channel_type: type) ->
     )
     await host.start()
     channel = channel_type(f"127.0.0.1:{port}", ClientTls(files["ca"], files["client.crt"], files["client.key"]))
-    ends = Ends(channel, handler)
+    ends = ClientAndServer(channel, handler)
     assert await ends.put(b"k", b"value" * 100_000) == b"value" * 100_000
     assert handler.certificate
     await channel.close()
     stranger = Http2Channel(f"127.0.0.1:{port}", ClientTls(files["ca"]))
     with pytest.raises(RpcError):
-        await Ends(stranger, handler).put(b"k")
+        await ClientAndServer(stranger, handler).put(b"k")
     await stranger.close()
-    host.admits = lambda certificate: certificate is None
+    host.is_peer_allowed = lambda certificate: certificate is None
     unwanted = channel_type(f"127.0.0.1:{port}", ClientTls(files["ca"], files["client.crt"], files["client.key"]))
     with pytest.raises(RpcError):
-        await Ends(unwanted, handler).put(b"k", timeout=30.0)
+        await ClientAndServer(unwanted, handler).put(b"k", timeout=30.0)
     await unwanted.close()
     await host.stop(0)
 
 
-async def test_whoever_cannot_connect_learns_that_nothing_was_sent(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_connect_failure_reports_nothing_sent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Also if another call begins the next attempt in the same moment: only then may a write be repeated."""
     monkeypatch.setattr("component_base.http2.channel._RETRY_SECONDS", 0.0)
-    ends = Ends(Http2Channel(f"unix://{tmp_path / 'socket'}"), Handler())
+    ends = ClientAndServer(Http2Channel(f"unix://{tmp_path / 'socket'}"), Handler())
 
     async def insist() -> None:
         for _ in range(10):
@@ -352,7 +350,7 @@ async def test_an_abstract_socket_is_reached_from_the_loop_of_services() -> None
 
     async def ask() -> None:
         channel = Http2Channel(f"unix:///@{name}")
-        assert await Ends(channel, handler).put(b"k", b"v") == b"v"
+        assert await ClientAndServer(channel, handler).put(b"k", b"v") == b"v"
         await channel.close()
 
     try:
@@ -361,10 +359,10 @@ async def test_an_abstract_socket_is_reached_from_the_loop_of_services() -> None
         await host.stop(0)
 
 
-async def test_a_connection_is_made_again_after_the_host_was_restarted(tmp_path: Path) -> None:
+async def test_reconnects_after_server_restart(tmp_path: Path) -> None:
     address = f"unix://{tmp_path / 'socket'}"
     channel = Http2Channel(address)
-    ends = Ends(channel, Handler())
+    ends = ClientAndServer(channel, Handler())
     with pytest.raises(RpcError, match="failed to connect to all addresses"):
         await ends.put(b"k")
     for _ in range(2):
@@ -379,13 +377,13 @@ async def test_a_connection_is_made_again_after_the_host_was_restarted(tmp_path:
     await channel.close()
 
 
-async def test_stopping_lets_calls_finish_and_breaks_off_what_takes_longer() -> None:
+async def test_stop_drains_then_aborts_calls() -> None:
     handler = Handler()
     host = hosted(GrpcServer, handler)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")
-    hanging = asyncio.ensure_future(Ends(channel, handler).put(b"hang"))
+    hanging = asyncio.ensure_future(ClientAndServer(channel, handler).put(b"hang"))
     await handler.hangs.wait()
     await host.stop(0.05)
     with pytest.raises(RpcError) as caught:
@@ -399,7 +397,7 @@ async def test_http1_on_the_same_port() -> None:
     async def answer(request: PlainRequest) -> PlainResponse:
         return PlainResponse(200, "text/plain", request.path.encode())
 
-    host = GrpcServer([], plain=answer)
+    host = GrpcServer([], http_handler=answer)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -448,7 +446,7 @@ async def test_nothing_is_left_of_a_connection_that_is_over() -> None:
         b"\0\0\4\x08\0\0\0\0\0\x7f\xff\xff\xff",
     ],
 )
-async def test_a_peer_that_breaks_the_protocol_is_told_and_left(garbage: bytes) -> None:
+async def test_protocol_violation_closes_connection(garbage: bytes) -> None:
     host = hosted(GrpcServer, Handler())
     port = host.add_listener("127.0.0.1:0")
     await host.start()
@@ -491,7 +489,7 @@ async def test_calls_are_counted() -> None:
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")
-    ends = Ends(channel, handler)
+    ends = ClientAndServer(channel, handler)
     await ends.put(b"k")
     with pytest.raises(RpcError):
         await ends.put(b"refuse")
@@ -523,7 +521,7 @@ async def test_a_channel_shows_the_certificate_that_its_file_holds_now(tmp_path:
     port = host.add_listener("127.0.0.1:0", tls)
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}", ClientTls(ca, certificate, key))
-    await Ends(channel, handler).put(b"k")
+    await ClientAndServer(channel, handler).put(b"k")
     first = handler.certificate
     await host.stop(0)
     authority.issue("second", usages=pki.Usage.CLIENT).write(certificate, key)
@@ -533,7 +531,7 @@ async def test_a_channel_shows_the_certificate_that_its_file_holds_now(tmp_path:
     async with asyncio.timeout(30):
         while handler.certificate == first:
             with suppress(RpcError):  # the client is just noticing that the old connection is gone
-                await Ends(channel, handler).put(b"k")
+                await ClientAndServer(channel, handler).put(b"k")
             await asyncio.sleep(0.01)
     await channel.close()
     await host.stop(0)
@@ -542,28 +540,28 @@ async def test_a_channel_shows_the_certificate_that_its_file_holds_now(tmp_path:
 async def test_a_new_certificate_is_used_without_a_restart(tmp_path: Path) -> None:
     old, new = pki.CertificateAuthority.create("old"), pki.CertificateAuthority.create("new")
     certificate, key = tmp_path / "server.crt", tmp_path / "server.key"
-    for name, authority in (("old", old), ("new", new)):
-        (tmp_path / name).write_bytes(authority.certificate_pem)
+    for name, ca in (("old", old), ("new", new)):
+        (tmp_path / name).write_bytes(ca.certificate_pem)
     old.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"]).write(certificate, key)
     handler = Handler()
     host = hosted(GrpcServer, handler)
     port = host.add_listener("127.0.0.1:0", ServerTls(certificate, key))
     await host.start()
     first = Http2Channel(f"127.0.0.1:{port}", ClientTls(tmp_path / "old"))
-    assert await Ends(first, handler).put(b"k", b"1") == b"1"
+    assert await ClientAndServer(first, handler).put(b"k", b"1") == b"1"
     pair = new.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"])
     certificate.write_bytes(pair.certificate)  # Only the certificate without its key, so the old pair stays in use.
     second = Http2Channel(f"127.0.0.1:{port}", ClientTls(tmp_path / "old"))
-    assert await Ends(second, handler).put(b"k", b"2") == b"2"
+    assert await ClientAndServer(second, handler).put(b"k", b"2") == b"2"
     key.write_bytes(pair.key)
     third = Http2Channel(f"127.0.0.1:{port}", ClientTls(tmp_path / "new"))
-    assert await Ends(third, handler).put(b"k", b"3") == b"3"
-    assert await Ends(first, handler).put(b"k", b"4") == b"4", "connections that exist go on"
+    assert await ClientAndServer(third, handler).put(b"k", b"3") == b"3"
+    assert await ClientAndServer(first, handler).put(b"k", b"4") == b"4", "connections that exist go on"
     for channel in (first, second, third):
         await channel.close()
     await host.stop(0)
 
 
-def test_errors_are_told_as_gos_clients_tell_them() -> None:
-    assert RpcError(Code.NOT_FOUND, "no pod").told == "rpc error: code = NotFound desc = no pod"
-    assert [code.spelled for code in (Code.OK, Code.CANCELLED, Code.DATA_LOSS)] == ["OK", "Canceled", "DataLoss"]
+def test_error_messages_match_go() -> None:
+    assert RpcError(Code.NOT_FOUND, "no pod").go_message == "rpc error: code = NotFound desc = no pod"
+    assert [code.display_name for code in (Code.OK, Code.CANCELLED, Code.DATA_LOSS)] == ["OK", "Canceled", "DataLoss"]

@@ -10,24 +10,24 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from component_base import pki
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import GrpcServer
+from component_base.http2.server import GrpcServer
 from component_base.rpc import ClientTls, RpcError, ServerTls
-from tests.unit.component_base.http2.test_calls import Ends, Handler, hosted
+from tests.unit.component_base.http2.test_calls import ClientAndServer, Handler, hosted
 
 
-def authority_in(folder: Path) -> pki.CertificateAuthority:
+def authority_in(directory: Path) -> pki.CertificateAuthority:
     """Writes its certificate and a pair for a client."""
-    authority = pki.CertificateAuthority.create(folder.name)
-    folder.mkdir()
-    (folder / "ca.crt").write_bytes(authority.certificate_pem)
-    authority.issue("ann").write(folder / "ann.crt", folder / "ann.key")
-    return authority
+    ca = pki.CertificateAuthority.create(directory.name)
+    directory.mkdir()
+    (directory / "ca.crt").write_bytes(ca.certificate_pem)
+    ca.issue("ann").write(directory / "ann.crt", directory / "ann.key")
+    return ca
 
 
 async def call(port: int, tls: ClientTls) -> None:
     channel = Http2Channel(f"127.0.0.1:{port}", tls)
     try:
-        await Ends(channel, Handler()).put(b"k")
+        await ClientAndServer(channel, Handler()).put(b"k")
     finally:
         await channel.close()
 
@@ -49,7 +49,7 @@ async def test_a_certificate_is_replaced_also_by_one_with_another_kind_of_key(tm
         await host.stop(0)
 
 
-async def test_a_new_authority_of_clients_is_added_and_the_old_one_stays(tmp_path: Path) -> None:
+async def test_new_client_ca_is_added_to_old(tmp_path: Path) -> None:
     old, new = authority_in(tmp_path / "old"), authority_in(tmp_path / "new")
     files, trusted = (tmp_path / "server.crt", tmp_path / "server.key"), tmp_path / "clients.crt"
     old.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"]).write(*files)

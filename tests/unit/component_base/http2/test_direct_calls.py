@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import GrpcServer
+from component_base.http2.server import GrpcServer
 from component_base.rpc import CallContext, Code, DirectCall, RpcError, RpcService
 from skiff_pb.etcd import rpc_pb2
 
@@ -37,9 +37,9 @@ class Handler:
             self.held.append(call)
             self.holds.set()
         elif request.key == b"refuse later":
-            asyncio.get_running_loop().call_soon(call.refuse, RpcError(Code.ABORTED, "not now"))
+            asyncio.get_running_loop().call_soon(call.fail, RpcError(Code.ABORTED, "not now"))
         else:
-            asyncio.get_running_loop().call_soon(call.answer, answer(request.value))
+            asyncio.get_running_loop().call_soon(call.respond, answer(request.value))
         return True
 
 
@@ -47,7 +47,7 @@ def answer(value: bytes) -> bytes:
     return rpc_pb2.PutResponse(prev_kv={"value": value}).SerializeToString()
 
 
-class Ends:
+class ClientAndServer:
     def __init__(self, handler: Handler, host: GrpcServer, channel: Http2Channel) -> None:
         self.handler = handler
         self.host = host
@@ -64,28 +64,28 @@ class Ends:
 
 
 @pytest.fixture
-async def ends() -> AsyncIterator[Ends]:
+async def ends() -> AsyncIterator[ClientAndServer]:
     handler = Handler()
     host = GrpcServer([RpcService(KV, handler)])
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")
-    both = Ends(handler, host, channel)
+    both = ClientAndServer(handler, host, channel)
     assert await both.put(b"first") == b"", "from now on, both ends know each other and send calls in one frame"
     assert channel._connection is not None
-    assert channel._connection.takes_whole
+    assert channel._connection.supports_unary_frame
     yield both
     await channel.close()
     await host.stop(0)
 
 
-async def test_a_handler_answers_itself_or_leaves_the_call_to_a_task(ends: Ends) -> None:
+async def test_handler_responds_inline_or_defers(ends: ClientAndServer) -> None:
     assert await ends.put(b"k", b"value") == b"value"
     assert await ends.put(b"k", bytes(200_000)) == bytes(200_000), "also what is larger than all windows"
     assert await ends.put(b"task") == b"by a task"
 
 
-async def test_refusals_at_once_and_later(ends: Ends) -> None:
+async def test_immediate_and_deferred_errors(ends: ClientAndServer) -> None:
     assert await ends.refusal(b"refuse") == (Code.NOT_FOUND, "not here")
     assert await ends.refusal(b"refuse later") == (Code.ABORTED, "not now")
     code, text = await ends.refusal(b"break")
@@ -93,7 +93,7 @@ async def test_refusals_at_once_and_later(ends: Ends) -> None:
     assert "secret" not in text
 
 
-async def test_a_refusal_at_once_is_not_followed_by_a_reset(ends: Ends) -> None:
+async def test_immediate_error_sends_no_reset(ends: ClientAndServer) -> None:
     """Clients leave a server that resets often, so the end of our requests comes in a separate frame."""
     await ends.refusal(b"refuse")
     await ends.put(b"k")
@@ -102,7 +102,7 @@ async def test_a_refusal_at_once_is_not_followed_by_a_reset(ends: Ends) -> None:
     assert connection._resets == 0
 
 
-async def test_an_answer_to_who_has_left_goes_nowhere(ends: Ends) -> None:
+async def test_response_to_departed_client_is_dropped(ends: ClientAndServer) -> None:
     asking = asyncio.ensure_future(ends.put(b"hold"))
     await ends.handler.holds.wait()
     [call] = ends.handler.held
@@ -110,22 +110,22 @@ async def test_an_answer_to_who_has_left_goes_nowhere(ends: Ends) -> None:
     asking.cancel()
     assert await ends.put(b"k", b"behind the reset") == b"behind the reset"
     assert call.cancelled()
-    call.answer(answer(b"late"))
-    call.refuse(RpcError(Code.ABORTED, "late"))
+    call.respond(answer(b"late"))
+    call.fail(RpcError(Code.ABORTED, "late"))
     assert await ends.put(b"k", b"still") == b"still"
 
 
-async def test_a_deadline_passes_and_the_answer_comes_too_late(ends: Ends) -> None:
+async def test_response_after_deadline(ends: ClientAndServer) -> None:
     while not ends.handler.held:  # On a busy machine a deadline may pass before the call has arrived.
         with pytest.raises(RpcError) as caught:
             await ends.put(b"hold", timeout=0.05)
         assert caught.value.code is Code.DEADLINE_EXCEEDED
     for call in ends.handler.held:
-        call.answer(answer(b"late"))
+        call.respond(answer(b"late"))
     assert await ends.put(b"k", b"still") == b"still"
 
 
-async def test_stopping_waits_for_the_answer(ends: Ends) -> None:
+async def test_stop_waits_for_response(ends: ClientAndServer) -> None:
     asking = asyncio.ensure_future(ends.put(b"hold"))
     await ends.handler.holds.wait()
     stopping = asyncio.ensure_future(ends.host.stop(60))
@@ -133,12 +133,12 @@ async def test_stopping_waits_for_the_answer(ends: Ends) -> None:
         await asyncio.sleep(0)
     assert ends.host.is_stopping
     assert not stopping.done()
-    ends.handler.held[0].answer(answer(b"in time"))
+    ends.handler.held[0].respond(answer(b"in time"))
     assert await asyncio.wait_for(asking, 30) == b"in time"
     await asyncio.wait_for(stopping, 30)
 
 
-async def test_stopping_breaks_off_what_takes_longer(ends: Ends) -> None:
+async def test_stop_aborts_slow_calls(ends: ClientAndServer) -> None:
     asking = asyncio.ensure_future(ends.put(b"hold"))
     await ends.handler.holds.wait()
     await ends.host.stop(0)
@@ -147,16 +147,16 @@ async def test_stopping_breaks_off_what_takes_longer(ends: Ends) -> None:
     assert caught.value.code in (Code.CANCELLED, Code.UNAVAILABLE)
 
 
-async def test_no_byte_leaves_a_host_that_was_cut_off(ends: Ends) -> None:
+async def test_no_byte_leaves_a_host_that_was_cut_off(ends: ClientAndServer) -> None:
     """Not even the answer of a call that was answered just before."""
     await ends.put(b"connects")
-    asked = [asyncio.ensure_future(ends.put(b"hold")) for _ in range(2)]
+    requested = [asyncio.ensure_future(ends.put(b"hold")) for _ in range(2)]
     await asyncio.sleep(0)
     await ends.put(b"comes after them")
     assert len(ends.handler.held) == 2
-    ends.handler.held[0].answer(answer(b"a secret"))
-    ends.host.cut_off()
-    for one in asked:
+    ends.handler.held[0].respond(answer(b"a secret"))
+    ends.host.abort()
+    for one in requested:
         with pytest.raises(RpcError) as caught:
             await one
         assert caught.value.code is Code.UNAVAILABLE

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 
 from component_base.http2.channel import Http2Channel, RequestStream
-from component_base.http2.host import GrpcServer
+from component_base.http2.server import GrpcServer
 from component_base.rpc import Code, DirectStream, RpcError, RpcService
 from skiff_pb.raft import peer_pb2
 
@@ -38,7 +38,7 @@ class Handler:
         return take
 
 
-class Ends:
+class ClientAndServer:
     def __init__(self, handler: Handler, channel: Http2Channel) -> None:
         self.handler = handler
         self.channel = channel
@@ -62,18 +62,18 @@ class Ends:
 
 
 @pytest.fixture
-async def ends() -> AsyncIterator[Ends]:
+async def ends() -> AsyncIterator[ClientAndServer]:
     handler = Handler()
     host = GrpcServer([RpcService(PEER, handler)])
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")
-    yield Ends(handler, channel)
+    yield ClientAndServer(handler, channel)
     await channel.close()
     await host.stop(0)
 
 
-async def test_messages_arrive_in_order_and_answers_come_when_there_are_any(ends: Ends) -> None:
+async def test_messages_are_ordered_and_responses_optional(ends: ClientAndServer) -> None:
     receipts = ends.open(1, 2, 10)
     assert (await anext(receipts)).sequence == 10
     ends.send(11)
@@ -82,7 +82,7 @@ async def test_messages_arrive_in_order_and_answers_come_when_there_are_any(ends
     assert ends.handler.seen == [1, 2, 10, 11, 20]
 
 
-async def test_a_refusal_ends_the_stream_with_its_code(ends: Ends) -> None:
+async def test_error_closes_stream_with_code(ends: ClientAndServer) -> None:
     for number, code, text in ((13, Code.FAILED_PRECONDITION, "not this one"), (14, Code.INTERNAL, "Exchange failed")):
         with pytest.raises(RpcError) as caught:
             await anext(ends.open(1, number, 2))
@@ -92,17 +92,17 @@ async def test_a_refusal_ends_the_stream_with_its_code(ends: Ends) -> None:
         assert 2 not in ends.handler.seen
 
 
-async def test_what_the_peer_does_not_take_yet_blocks_the_stream_until_it_is_sent(ends: Ends) -> None:
+async def test_backpressure_blocks_stream(ends: ClientAndServer) -> None:
     receipts = ends.open(1, 10, size=40_000_000)
     arriving = asyncio.ensure_future(anext(receipts))
     await ends.opened.wait()
     assert ends.is_blocked()
-    await ends.requests.drained()
+    await ends.requests.drain()
     assert not ends.is_blocked()
     assert (await arriving).sequence == 10
 
 
-async def test_who_has_left_is_sent_nothing(ends: Ends) -> None:
+async def test_departed_client_is_sent_nothing(ends: ClientAndServer) -> None:
     receipts = ends.open(1, 10)
     await anext(receipts)
     await receipts.aclose()  # type: ignore[attr-defined]

@@ -9,9 +9,9 @@ import subprocess
 import pytest
 
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import GrpcServer
+from component_base.http2.server import GrpcServer
 from component_base.rpc import Code, RpcError
-from tests.unit.component_base.http2.test_calls import Ends, Handler, hosted
+from tests.unit.component_base.http2.test_calls import ClientAndServer, Handler, hosted
 from tests.unit.kube_proxy.places import Place
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
@@ -23,7 +23,7 @@ async def _lose_the_network() -> list[Code]:
     host = hosted(GrpcServer, handler)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
-    busy, idle = (Ends(Http2Channel(f"127.0.0.1:{port}", gone_seconds=1.0), handler) for _ in range(2))
+    busy, idle = (ClientAndServer(Http2Channel(f"127.0.0.1:{port}", dead_peer_timeout=1.0), handler) for _ in range(2))
     assert await busy.put(b"k", b"value") == b"value"
     watch = idle.keep_alive(1, then=asyncio.Event().wait())
     await anext(watch)
@@ -36,7 +36,7 @@ async def _lose_the_network() -> list[Code]:
     return found
 
 
-def test_calls_and_streams_to_a_lost_host_end() -> None:
+def test_calls_and_streams_to_lost_host_fail() -> None:
     place = Place("skiff-lost-host")
     try:
         place.run("ip", "link", "set", "lo", "up")

@@ -8,9 +8,9 @@ from collections.abc import AsyncGenerator, AsyncIterator
 import pytest
 
 from component_base.http2 import headers as hpack
-from component_base.http2.connection import DATA, END_HEADERS, END_STREAM, HEADERS, PREFACE, SETTINGS, frame
-from component_base.http2.host import GrpcServer
+from component_base.http2.connection import DATA, END_HEADERS, END_STREAM, HEADERS, PREFACE, SETTINGS, encode_frame
 from component_base.http2.plain import PlainRequest, PlainResponse
+from component_base.http2.server import GrpcServer
 
 
 async def echo(request: PlainRequest) -> PlainResponse:
@@ -25,7 +25,7 @@ async def echo(request: PlainRequest) -> PlainResponse:
 
 @pytest.fixture
 async def port() -> AsyncIterator[int]:
-    host = GrpcServer([], max_message_bytes=50_000, plain=echo)
+    host = GrpcServer([], max_message_bytes=50_000, http_handler=echo)
     found = host.add_listener("127.0.0.1:0")
     await host.start()
     yield found
@@ -54,7 +54,7 @@ async def test_one_connection_serves_requests_one_after_the_other(port: int) -> 
     assert reply.endswith(b"Connection: close\r\n\r\n" + 3 * b"2\r\ncd\r\n" + b"0\r\n\r\n")
 
 
-async def test_who_asks_before_sending_much_is_told_to_go_on(port: int) -> None:
+async def test_expect_100_continue(port: int) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     writer.write(b"POST / HTTP/1.0\r\nExpect: 100-continue\r\nContent-Length: 60000\r\n\r\n")
     assert await reader.readuntil(b"\r\n\r\n") == b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -73,7 +73,7 @@ async def test_who_asks_before_sending_much_is_told_to_go_on(port: int) -> None:
         (b"GET /fails HTTP/1.0\r\n\r\n", 500),
     ],
 )
-async def test_what_cannot_be_served_is_refused(port: int, request_: bytes, status: int) -> None:
+async def test_unsupported_requests_are_rejected(port: int, request_: bytes, status: int) -> None:
     reply = await said(port, request_)
     assert reply.startswith(b"HTTP/1.1 %d " % status)
     assert b"strangers" not in reply
@@ -83,8 +83,8 @@ async def test_what_cannot_be_served_is_refused(port: int, request_: bytes, stat
 async def test_the_same_over_http2_as_curl_sends_it_with_tls(port: int, path: str, times: int) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     head = hpack.encode(((":method", "POST"), (":path", path), ("content-type", "application/json")))
-    writer.write(PREFACE + frame(SETTINGS, 0, 0) + frame(HEADERS, END_HEADERS, 1, head))
-    writer.write(frame(DATA, 0, 1, b"\0\0\0\0\1") + frame(DATA, END_STREAM, 1, b"abc"))
+    writer.write(PREFACE + encode_frame(SETTINGS, 0, 0) + encode_frame(HEADERS, END_HEADERS, 1, head))
+    writer.write(encode_frame(DATA, 0, 1, b"\0\0\0\0\1") + encode_frame(DATA, END_STREAM, 1, b"abc"))
     body, ended = b"", False
     while not ended:
         found = await reader.readexactly(9)

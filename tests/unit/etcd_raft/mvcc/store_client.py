@@ -25,7 +25,7 @@ class StoreClient:
 
     @property
     def revision(self) -> int:
-        return self.store.space.revision
+        return self.store.keyspace.revision
 
     def apply(self, *requests: bytes) -> list[object]:
         start = self.store.applied_index + 1
@@ -39,24 +39,24 @@ class StoreClient:
         return result
 
     def put(self, key: bytes, value: bytes = b"", **fields: Any) -> rpc_pb2.PutResponse:
-        reply = self.propose(requests.entry(rpc_pb2.PutRequest(key=key, value=value, **fields)))
+        reply = self.propose(requests.encode_request(rpc_pb2.PutRequest(key=key, value=value, **fields)))
         return rpc_pb2.PutResponse.FromString(reply.body)
 
     def delete(self, key: bytes, range_end: bytes = b"", **fields: Any) -> rpc_pb2.DeleteRangeResponse:
         request = rpc_pb2.DeleteRangeRequest(key=key, range_end=range_end, **fields)
-        return rpc_pb2.DeleteRangeResponse.FromString(self.propose(requests.entry(request)).body)
+        return rpc_pb2.DeleteRangeResponse.FromString(self.propose(requests.encode_request(request)).body)
 
     def txn(self, **fields: Any) -> rpc_pb2.TxnResponse:
-        reply = self.propose(requests.entry(rpc_pb2.TxnRequest(**fields)))
+        reply = self.propose(requests.encode_request(rpc_pb2.TxnRequest(**fields)))
         return rpc_pb2.TxnResponse.FromString(reply.body)
 
     def compact(self, revision: int) -> None:
-        self.propose(requests.entry(rpc_pb2.CompactionRequest(revision=revision)))
+        self.propose(requests.encode_request(rpc_pb2.CompactionRequest(revision=revision)))
 
     def range(self, key: bytes, range_end: bytes = b"", **fields: Any) -> rpc_pb2.RangeResponse:
         request = rpc_pb2.RangeRequest(key=key, range_end=range_end, **fields)
-        check_revision(self.store.space, request.revision)
-        return rpc_pb2.RangeResponse.FromString(range_body(self.store.space, request))
+        check_revision(self.store.keyspace, request.revision)
+        return rpc_pb2.RangeResponse.FromString(range_body(self.store.keyspace, request))
 
     def get(self, key: bytes, revision: int = 0) -> bytes | None:
         kvs = self.range(key, revision=revision).kvs
@@ -73,7 +73,7 @@ class Reader:
         self.responses: list[tuple[int, list[rpc_pb2.Event]]] = []
 
     def watch(self, key: bytes, range_end: bytes = b"", start: int = 0, **options: bool) -> Watcher:
-        needs = start or self.store.space.revision + 1
+        needs = start or self.store.keyspace.revision + 1
         self.watcher = Watcher(self, 1, key, range_bounds(range_end), needs, **options)
         self.store.watches.add(self.watcher)
         return self.watcher
@@ -85,12 +85,12 @@ class Reader:
         self.responses.append((revision, list(rpc_pb2.WatchResponse.FromString(events).events)))
         return True
 
-    def fall_behind(self, watcher: Watcher) -> None:
+    def on_unsynced(self, watcher: Watcher) -> None:
         self.behind = True
 
     def catch_up(self, revisions: int = 2) -> None:
         """Reads the history until the watch has caught up."""
-        while not self.watcher.current:
+        while not self.watcher.is_synced:
             batch = self.store.watches.catch_up(self.watcher, revisions, 1 << 20)
             if batch is not None:
                 watcher = self.watcher

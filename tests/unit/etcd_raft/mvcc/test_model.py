@@ -14,7 +14,7 @@ from etcd_raft.interfaces import EtcdError
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.hashing import hash_steps
-from etcd_raft.store.mvcc.shelving import RecentRecords
+from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.spill_files import SpillFiles
 from skiff_pb.etcd import rpc_pb2
 from tests.unit.etcd_raft.mvcc.store_client import Reader, StoreClient
@@ -34,7 +34,7 @@ class StoreModel(RuleBasedStateMachine):
         super().__init__()
         shelf = SpillFiles(Path(tempfile.gettempdir()))
         self.client = StoreClient(StoreMachine(lambda: RecentRecords(shelf, recent_bytes=1000, chunk_bytes=500)))
-        self.client.propose(requests.entry(requests.LeaseGrant(LEASE, 100)))
+        self.client.propose(requests.encode_request(requests.LeaseGrant(LEASE, 100)))
         self.states: list[dict[bytes, Row]] = [{}, {}]
         self.changes: list[tuple[str, bytes, int]] = []
         self.compacted = 0
@@ -99,7 +99,7 @@ class StoreModel(RuleBasedStateMachine):
 
     @rule(revisions=st.integers(1, 5))
     def prune(self, revisions: int) -> None:
-        self.client.store.space.prune(revisions)
+        self.client.store.keyspace.prune(revisions)
 
     @rule(start=KEYS, end=ENDS, limit=st.integers(0, 3), data=st.data())
     def read(self, start: bytes, end: bytes, limit: int, data: st.DataObject) -> None:
@@ -146,16 +146,16 @@ class StoreModel(RuleBasedStateMachine):
     def restart_from_snapshot(self) -> None:
         other = StoreMachine()
         other.restore(self.client.store.snapshot())
-        assert list(hash_steps(other.space, self.revision))[-1] == self.hash()
+        assert list(hash_steps(other.keyspace, self.revision))[-1] == self.hash()
         self.client.store.restore(iter([b"".join(self.client.store.snapshot())]))
 
     def hash(self) -> int:
-        return list(hash_steps(self.client.store.space, self.revision))[-1]
+        return list(hash_steps(self.client.store.keyspace, self.revision))[-1]
 
     @invariant()
     def revisions_agree(self) -> None:
         assert self.client.revision == self.revision
-        assert list(self.client.store.space.order) == sorted(self.states[-1])
+        assert list(self.client.store.keyspace.sorted_keys) == sorted(self.states[-1])
 
 
 StoreModel.TestCase.settings = settings(max_examples=60, stateful_step_count=40, deadline=None)

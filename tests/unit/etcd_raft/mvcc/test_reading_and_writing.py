@@ -35,7 +35,7 @@ def test_each_write_is_a_revision_and_a_key_counts_its_own(client: StoreClient) 
     assert client.revision == 4
 
 
-def test_a_deletion_ends_a_generation(client: StoreClient) -> None:
+def test_delete_closes_key_generation(client: StoreClient) -> None:
     client.put(b"a", b"1")
     assert client.delete(b"a", prev_kv=True).prev_kvs[0].value == b"1"
     assert client.delete(b"a").deleted == 0
@@ -64,7 +64,7 @@ def test_the_past_stays_readable_until_it_is_compacted(client: StoreClient) -> N
         client.get(b"a", 6)
 
 
-def test_compaction_is_refused_backwards_and_ahead(client: StoreClient) -> None:
+def test_compaction_rejects_past_and_future_revisions(client: StoreClient) -> None:
     client.put(b"a")
     client.put(b"a")
     client.compact(2)
@@ -74,14 +74,14 @@ def test_compaction_is_refused_backwards_and_ahead(client: StoreClient) -> None:
         client.compact(4)
 
 
-def test_compaction_frees_what_nobody_can_read(client: StoreClient) -> None:
+def test_compaction_frees_unreachable_revisions(client: StoreClient) -> None:
     for number in range(20):
         client.put(b"k", b"%d" % number)
         client.put(b"gone%d" % number, b"x")
         client.delete(b"gone%d" % number)
-    before = client.store.space.size
+    before = client.store.keyspace.size
     client.compact(client.revision)
-    space = client.store.space
+    space = client.store.keyspace
     while space.must_prune:
         space.prune(3)
     assert space.past == {}
@@ -90,21 +90,23 @@ def test_compaction_frees_what_nobody_can_read(client: StoreClient) -> None:
     assert client.get(b"k") == b"19"
 
 
-def test_what_a_lease_will_remove_takes_little_memory(client: StoreClient) -> None:
-    client.propose(requests.entry(requests.LeaseGrant(1, 3600)))
+def test_leased_keys_use_little_memory(client: StoreClient) -> None:
+    client.propose(requests.encode_request(requests.LeaseGrant(1, 3600)))
     words = [hashlib.sha256(b"%d" % number).hexdigest().encode() for number in range(20)]
     values = {b"event%d" % number: b" ".join([*words, b"%d" % number]) for number in range(20)}
     for key, value in values.items():
         client.put(key, value, lease=1)
     client.compact(client.revision)
-    client.store.space.prune(100)
-    packed = [record.kept for record in client.store.space.live.values() if isinstance(record.kept, CompressedValue)]
+    client.store.keyspace.prune(100)
+    packed = [
+        record.payload for record in client.store.keyspace.live.values() if isinstance(record.payload, CompressedValue)
+    ]
     assert len(packed) == 19, "all but the model"
     assert sum(len(one.data) for one in packed) < sum(map(len, values.values())) / 10
     assert {kv.key: kv.value for kv in client.range(b"event", b"f").kvs} == values
     other = StoreMachine()
     other.restore(client.store.snapshot())
-    assert other.space.live == client.store.space.live
+    assert other.keyspace.live == client.store.keyspace.live
 
 
 @pytest.mark.parametrize(
@@ -146,7 +148,7 @@ def test_keys_only_leaves_out_the_values(client: StoreClient) -> None:
     assert (client.range(b"a", b"b", keys_only=True).kvs[0].value, client.get(b"a")) == (b"", b"long")
 
 
-def test_a_page_of_the_past_does_not_see_what_came_later(client: StoreClient) -> None:
+def test_historical_page_excludes_later_writes(client: StoreClient) -> None:
     for number in range(6):
         client.put(b"%d" % number)
     first = client.range(b"0", b"\0", limit=3)
@@ -179,16 +181,16 @@ def test_a_range_end_of_one_zero_byte_means_everything_from_the_key_on(client: S
 
 
 def test_a_page_of_the_past_looks_up_only_its_own_keys(client: StoreClient) -> None:
-    asked: list[bytes] = []
+    requested: list[bytes] = []
 
     class Noting(dict[bytes, Any]):
         def get(self, key: bytes, default: Any = None) -> Any:
-            asked.append(key)
+            requested.append(key)
             return super().get(key, default)
 
     for number in range(200):
         client.put(b"k%02d" % (number % 100), b"%d" % number)
     client.delete(b"k00")
-    client.store.space.past = Noting(client.store.space.past)
+    client.store.keyspace.past = Noting(client.store.keyspace.past)
     page = client.range(b"k", b"l", revision=101, limit=2)
-    assert ([kv.value for kv in page.kvs], page.count, asked) == ([b"0", b"1"], 100, [b"k00", b"k01"])
+    assert ([kv.value for kv in page.kvs], page.count, requested) == ([b"0", b"1"], 100, [b"k00", b"k01"])

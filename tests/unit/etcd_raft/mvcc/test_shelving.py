@@ -12,7 +12,7 @@ import pytest
 
 from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.record import Chunk
-from etcd_raft.store.mvcc.shelving import RecentRecords
+from etcd_raft.store.mvcc.spilling import RecentRecords
 from etcd_raft.store.spill_files import SpillFiles
 from tests.unit.etcd_raft.mvcc.store_client import StoreClient
 
@@ -20,8 +20,8 @@ from tests.unit.etcd_raft.mvcc.store_client import StoreClient
 class CountedShelf(SpillFiles):
     """Knows how many bytes are still needed by somebody."""
 
-    def __init__(self, folder: Path) -> None:
-        super().__init__(folder)
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory)
         self.sizes: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
 
     def add(self, data: bytes) -> bytes | mmap.mmap:
@@ -51,7 +51,7 @@ def value(number: int) -> bytes:
 
 
 def shelved(client: StoreClient) -> int:
-    return sum(isinstance(record.kept, Chunk) for record in client.store.space.live.values())
+    return sum(isinstance(record.payload, Chunk) for record in client.store.keyspace.live.values())
 
 
 def test_only_the_newest_values_stay_in_the_heap(client: StoreClient, tmp_path: Path) -> None:
@@ -63,12 +63,12 @@ def test_only_the_newest_values_stay_in_the_heap(client: StoreClient, tmp_path: 
     assert not list(tmp_path.iterdir()), "the files have no names"
 
 
-def test_files_go_with_their_last_record(client: StoreClient, shelf: CountedShelf) -> None:
+def test_file_is_deleted_with_last_record(client: StoreClient, shelf: CountedShelf) -> None:
     for number in range(500):
         client.put(b"same", value(number))
     assert shelf.held > 200_000
     client.compact(client.revision)
-    client.store.space.prune(1000)
+    client.store.keyspace.prune(1000)
     assert shelf.held < 10_000
 
 
@@ -76,7 +76,7 @@ def test_a_snapshot_moves_the_few_that_keep_a_file(client: StoreClient, shelf: C
     for number in range(1000):
         client.put(b"stays%d" % number if number % 20 == 0 else b"changes", value(number))
     client.compact(client.revision)
-    client.store.space.prune(2000)
+    client.store.keyspace.prune(2000)
     assert shelf.held > 200_000, "every third file has one that stays"
     for _ in client.store.snapshot():
         pass
@@ -85,10 +85,10 @@ def test_a_snapshot_moves_the_few_that_keep_a_file(client: StoreClient, shelf: C
 
 
 @pytest.mark.parametrize(("folder", "free"), [("absent", 0), ("", 1 << 60)])
-def test_without_room_on_the_disk_values_stay_in_memory(
+def test_full_disk_keeps_values_in_memory(
     folder: str, free: int, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("etcd_raft.store.spill_files.FREE_BYTES", free)
+    monkeypatch.setattr("etcd_raft.store.spill_files.MIN_FREE_BYTES", free)
     shelf = CountedShelf(tmp_path / folder)
     client = StoreClient(StoreMachine(lambda: RecentRecords(shelf, recent_bytes=10_000, chunk_bytes=5_000)))
     for number in range(100):
@@ -103,10 +103,10 @@ def test_a_restored_store_is_as_large_as_the_first(client: StoreClient, shelf: C
         client.put(b"%d" % number, value(number))
     client.delete(b"1", b"2")
     client.compact(client.revision)
-    client.store.space.prune(100)
+    client.store.keyspace.prune(100)
     restored = StoreMachine(lambda: RecentRecords(shelf, recent_bytes=1, chunk_bytes=5_000))
     restored.restore(client.store.snapshot())
-    assert restored.space.size == client.store.space.size
+    assert restored.keyspace.size == client.store.keyspace.size
 
 
 def test_half_of_the_open_files_stay_for_others(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -123,8 +123,8 @@ def test_a_snapshot_does_not_keep_all_that_it_has_read_mapped(
     client: StoreClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def mapped() -> int:
-        told = Path("/proc/self/smaps").read_text().split(str(tmp_path))[1:]
-        return sum(int(one.partition("Rss:")[2].split()[0]) > 0 for one in told)
+        reported = Path("/proc/self/smaps").read_text().split(str(tmp_path))[1:]
+        return sum(int(one.partition("Rss:")[2].split()[0]) > 0 for one in reported)
 
     monkeypatch.setattr("etcd_raft.store.mvcc.dump.CHUNK_BYTES", 5000)
     for number in range(700):  # a hundred files

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from component_base.varints import sized
+from component_base.varints import bytes_field
 from etcd_raft.interfaces import EtcdError
 from etcd_raft.store.lease.table import LeaseTable
 from etcd_raft.store.mvcc import swap, transaction
@@ -40,7 +40,7 @@ def written(key: bytes, value: bytes, revision: int, lease: int = 0, gets: bool 
         max_size=12,
     )
 )
-def test_both_ways_have_the_same_results_and_leave_the_same_state(
+def test_fast_and_general_paths_agree(
     writes: list[tuple[bytes, bytes, int, int, bool]],
 ) -> None:
     spaces, tables = (Keyspace(), Keyspace()), (LeaseTable(), LeaseTable())
@@ -54,8 +54,8 @@ def test_both_ways_have_the_same_results_and_leave_the_same_state(
             reply = swap.swap(space, table, b"T" + request.SerializeToString()) if is_short else None
             try:
                 replies.append(reply or transaction.transact(space, table, request))
-            except EtcdError as refusal:
-                replies.append(refusal.message)
+            except EtcdError as rejection:
+                replies.append(rejection.message)
         assert replies[0] == replies[1]
     short, general = spaces
     assert (short.live, short.past, short.log, short.size) == (general.live, general.past, general.log, general.size)
@@ -64,33 +64,37 @@ def test_both_ways_have_the_same_results_and_leave_the_same_state(
     ]
 
 
-def test_an_apiservers_write_goes_the_short_way() -> None:
+def test_apiserver_write_takes_fast_path() -> None:
     for gets in (True, False):
         data = b"T" + written(b"/registry/pods/a/b", b"value", 300, 2**40, gets).SerializeToString()
-        found = swap.read(data)
+        found = swap.parse(data)
         assert found is not None
         key, revision, start, end, lease = found
         assert (key, revision, data[start:end], lease) == (b"/registry/pods/a/b", 300, b"value", 2**40)
 
 
-def test_numbers_that_protobuf_refuses_go_the_general_way() -> None:
+def test_invalid_varints_take_general_path() -> None:
     """A member stops at an entry of the log that it cannot read, also after each new start."""
 
     def request(revision: bytes, size: bytes, lease: bytes) -> bytes:
         put = b"\x0a\x03key\x12" + size + b"value\x18" + lease
-        return b"T" + sized(b"\x0a", b"\x10\x02\x1a\x03key\x30" + revision) + sized(b"\x12", sized(b"\x12", put))
+        return (
+            b"T"
+            + bytes_field(b"\x0a", b"\x10\x02\x1a\x03key\x30" + revision)
+            + bytes_field(b"\x12", bytes_field(b"\x12", put))
+        )
 
-    assert swap.read(request(b"\x05", b"\x05", b"\x07")) == (b"key", 5, 23, 28, 7)
+    assert swap.parse(request(b"\x05", b"\x05", b"\x07")) == (b"key", 5, 23, 28, 7)
     for zeros in (1, 4, 9, 10, 100_000):
         padded = b"\x85" + b"\x80" * zeros + b"\x00"
-        assert swap.read(request(padded, b"\x05", b"\x07")) is None
-        assert swap.read(request(b"\x05", padded, b"\x07")) is None
-        assert swap.read(request(b"\x05", b"\x05", padded)) is None
+        assert swap.parse(request(padded, b"\x05", b"\x07")) is None
+        assert swap.parse(request(b"\x05", padded, b"\x07")) is None
+        assert swap.parse(request(b"\x05", b"\x05", padded)) is None
 
 
-def test_every_other_transaction_goes_the_general_way() -> None:
+def test_other_transactions_take_general_path() -> None:
     whole, without_get = (written(b"key", b"value", 5, 3, gets).SerializeToString() for gets in (True, False))
-    readable = [cut for cut in range(len(whole)) if swap.read(b"T" + whole[:cut]) is not None]
+    readable = [cut for cut in range(len(whole)) if swap.parse(b"T" + whole[:cut]) is not None]
     assert readable == [len(without_get)]
     other_key, options, more, less = (written(b"key", b"value", 5) for _ in range(4))
     other_key.failure[0].request_range.key = b"other"
@@ -103,7 +107,7 @@ def test_every_other_transaction_goes_the_general_way() -> None:
     ranged.compare[0].range_end = b"kez"
     empty = written(b"", b"value", 5)
     for request in (other_key, options, more, less, put_elsewhere, ranged, empty, rpc_pb2.TxnRequest()):
-        assert swap.read(b"T" + request.SerializeToString()) is None
+        assert swap.parse(b"T" + request.SerializeToString()) is None
 
 
 @pytest.mark.parametrize(
@@ -111,7 +115,7 @@ def test_every_other_transaction_goes_the_general_way() -> None:
     [(b"v", 0, 0), (bytes(20_000), 2**33, 2**62), (b"v", 128, -7)],
     ids=["small", "large", "negative"],
 )
-async def test_our_client_writes_by_hand_what_protobuf_would(value: bytes, revision: int, lease: int) -> None:
+async def test_manual_encoding_matches_protobuf(value: bytes, revision: int, lease: int) -> None:
     client, key = AsyncMock(), b"k" * 200
-    await EtcdClient.swap(client, key, value, revision, lease)
+    await EtcdClient.compare_and_swap(client, key, value, revision, lease)
     assert client._call.call_args.args[2] == written(key, value, revision, lease, gets=False).SerializeToString()

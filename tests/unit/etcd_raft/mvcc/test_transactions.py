@@ -15,10 +15,10 @@ Compare = rpc_pb2.Compare
 
 @pytest.fixture
 def client() -> StoreClient:
-    made = StoreClient()
-    made.put(b"a", b"1")
-    made.put(b"b", b"2")
-    return made
+    created = StoreClient()
+    created.put(b"a", b"1")
+    created.put(b"b", b"2")
+    return created
 
 
 def put(key: bytes, value: bytes = b"", **fields: Any) -> rpc_pb2.RequestOp:
@@ -59,13 +59,13 @@ def test_comparisons(client: StoreClient, comparison: rpc_pb2.Compare, holds: bo
     assert client.revision == 3
 
 
-def test_an_operator_that_nobody_knows_holds(client: StoreClient) -> None:
+def test_unknown_comparison_operator_succeeds(client: StoreClient) -> None:
     comparison = Compare(key=b"a", target=Compare.VERSION, version=1)
     comparison.result = 8  # type: ignore[assignment]
     assert client.txn(compare=[comparison]).succeeded
 
 
-def test_the_first_reason_to_refuse_is_told_as_etcd_tells_it(client: StoreClient) -> None:
+def test_first_error_matches_etcd(client: StoreClient) -> None:
     """A single put checks its lease first; a put inside a transaction checks its key first."""
     fields: dict[str, Any] = {"lease": 99, "ignore_value": True}
     with pytest.raises(EtcdError, match="requested lease not found"):
@@ -105,7 +105,7 @@ def test_inner_comparisons_see_the_state_before_the_outer_transaction(client: St
     assert client.revision == 4
 
 
-def test_a_refused_operation_changes_nothing(client: StoreClient) -> None:
+def test_rejected_operation_changes_nothing(client: StoreClient) -> None:
     with pytest.raises(EtcdError, match="requested lease not found"):
         client.txn(success=[put(b"c"), nested(success=[put(b"d", lease=9)])])
     with pytest.raises(EtcdError, match="future revision"):
@@ -114,7 +114,7 @@ def test_a_refused_operation_changes_nothing(client: StoreClient) -> None:
     assert client.revision == 3
 
 
-def test_reading_a_compacted_revision_refuses_the_whole_transaction_on_every_member(client: StoreClient) -> None:
+def test_compacted_read_fails_transaction_on_all_members(client: StoreClient) -> None:
     """etcd issue 18667: members applied it differently, depending on how far each had compacted."""
     client.compact(3)
     with pytest.raises(EtcdError, match="has been compacted"):

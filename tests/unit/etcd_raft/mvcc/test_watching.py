@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
-from etcd_raft.store.mvcc.watching import all_current
+from etcd_raft.store.mvcc.watching import all_synced
 from skiff_pb.etcd import rpc_pb2
 from tests.unit.etcd_raft.mvcc.store_client import Reader, StoreClient
 
 
 def put(key: bytes) -> bytes:
-    return requests.entry(rpc_pb2.PutRequest(key=key))
+    return requests.encode_request(rpc_pb2.PutRequest(key=key))
 
 
 def test_a_watch_sees_its_range_from_now_on() -> None:
@@ -64,7 +64,7 @@ def test_a_batch_of_entries_is_one_response_and_encoded_once() -> None:
     assert readers[0].events == [("PUT", b"a1", 2), ("PUT", b"a2", 4)]
 
 
-def test_a_slow_reader_goes_on_from_the_history() -> None:
+def test_slow_watcher_catches_up_from_history() -> None:
     """etcd issue 17529: events were lost while a stream was starved."""
     client = StoreClient()
     reader = Reader(client.store, room=1)
@@ -87,7 +87,7 @@ def test_no_deletion_is_missed_while_compaction_passes_over_it() -> None:
     client.put(b"k")
     client.delete(b"k")
     client.compact(3)
-    client.store.space.prune(100)
+    client.store.keyspace.prune(100)
     assert client.store.watches.is_compacted(reader.watcher)
 
     late = Reader(client.store, room=0)
@@ -95,7 +95,7 @@ def test_no_deletion_is_missed_while_compaction_passes_over_it() -> None:
     client.put(b"k")
     client.delete(b"k")
     client.compact(4)
-    client.store.space.prune(100)
+    client.store.keyspace.prune(100)
     late.catch_up()
     assert late.events == [("PUT", b"k", 4), ("DELETE", b"k", 5)]
 
@@ -107,25 +107,25 @@ def test_the_compacted_revision_itself_can_still_be_watched() -> None:
     client.put(b"other")
     client.delete(b"k")
     client.compact(4)
-    client.store.space.prune(100)
+    client.store.keyspace.prune(100)
     reader = Reader(client.store)
     reader.watch(b"k", start=4)
     reader.catch_up()
     assert reader.events == [("DELETE", b"k", 4)]
 
 
-def test_a_watch_of_the_future_hears_nothing_of_before() -> None:
+def test_future_watch_skips_earlier_events() -> None:
     """etcd issue 20221: it received old events and progress notices."""
     client = StoreClient()
     reader = Reader(client.store)
     watcher = reader.watch(b"k", start=5)
-    assert not all_current([watcher], client.revision)
+    assert not all_synced([watcher], client.revision)
     client.apply(put(b"k"), put(b"k"))
     assert reader.events == []
-    assert not all_current([watcher], client.revision)
+    assert not all_synced([watcher], client.revision)
     client.apply(put(b"k"), put(b"k"), put(b"k"))
     assert reader.events == [("PUT", b"k", 5), ("PUT", b"k", 6)]
-    assert all_current([watcher], client.revision)
+    assert all_synced([watcher], client.revision)
 
 
 def test_progress_is_not_true_for_a_watch_that_is_behind() -> None:
@@ -134,12 +134,12 @@ def test_progress_is_not_true_for_a_watch_that_is_behind() -> None:
     reader = Reader(client.store, room=0)
     watcher = reader.watch(b"k")
     client.put(b"k")
-    assert not all_current([watcher], client.revision)
+    assert not all_synced([watcher], client.revision)
     reader.catch_up()
-    assert all_current([watcher], client.revision)
+    assert all_synced([watcher], client.revision)
 
 
-def test_watches_go_on_where_they_were_after_a_snapshot_replaced_the_state() -> None:
+def test_watches_resume_after_snapshot_install() -> None:
     """etcd issue 15271: after a member had been cut off, its clients saw older revisions."""
     leader, follower = StoreClient(), StoreClient()
     for member in (leader, follower):
@@ -162,11 +162,11 @@ def test_a_compaction_in_the_same_batch_hides_nothing_from_current_watches() -> 
     client = StoreClient()
     reader = Reader(client.store)
     reader.watch(b"k", b"l")
-    client.apply(put(b"k1"), put(b"k1"), requests.entry(rpc_pb2.CompactionRequest(revision=3)), put(b"k2"))
+    client.apply(put(b"k1"), put(b"k1"), requests.encode_request(rpc_pb2.CompactionRequest(revision=3)), put(b"k2"))
     assert reader.events == [("PUT", b"k1", 2), ("PUT", b"k1", 3), ("PUT", b"k2", 4)]
 
 
-def test_a_watch_that_ended_leaves_nothing_behind() -> None:
+def test_cancelled_watch_leaves_no_state() -> None:
     store = StoreMachine()
     reader = Reader(store)
     for key, end in ((b"k", b""), (b"k", b"l"), (b"k", b"m")):

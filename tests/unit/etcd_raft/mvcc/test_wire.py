@@ -7,7 +7,7 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from component_base.varints import number
+from component_base.varints import varint_field
 from etcd_raft.store.mvcc.wire import decode_kv, encode_kv, plain_key, plain_value
 from skiff_pb.etcd import rpc_pb2
 
@@ -30,7 +30,7 @@ def test_a_key_with_its_value(key: bytes, value: bytes, create: int, mod: int, v
 @settings(deadline=None)
 @given(COUNTS | st.integers(-(2**63), 0))
 def test_numbers(value: int) -> None:
-    assert number(b"\x18", value) == rpc_pb2.ResponseHeader(revision=value).SerializeToString()
+    assert varint_field(b"\x18", value) == rpc_pb2.ResponseHeader(revision=value).SerializeToString()
 
 
 @given(st.binary(max_size=140), st.binary(max_size=300), st.sampled_from(["", "lease", "prev_kv", "ignore_value"]))

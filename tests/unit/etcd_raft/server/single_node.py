@@ -38,10 +38,10 @@ class SingleNode:
     async def propose(self, data: bytes) -> object:
         return self.store.apply([AppliedEntry(self.store.applied_index + 1, self.term, data)])[0]
 
-    def begin(self, data: bytes, waiter: Waiter, is_patient: bool = False) -> None:
-        self.patient += is_patient
+    def propose_nowait(self, data: bytes, waiter: Waiter, deferrable: bool = False) -> None:
+        self.patient += deferrable
         result = self.store.apply([AppliedEntry(self.store.applied_index + 1, self.term, data)])[0]
-        asyncio.get_running_loop().call_soon(waiter.applied, result)
+        asyncio.get_running_loop().call_soon(waiter.on_applied, result)
 
     async def read_index(self) -> None:
         self.reads += 1

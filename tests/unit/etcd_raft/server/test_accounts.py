@@ -13,8 +13,8 @@ import pytest
 from component_base.pki import CertificateAuthority
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
-from etcd_raft.front.server.access import ServiceBackend, StoreLimits
 from etcd_raft.front.server.auth import AuthService
+from etcd_raft.front.server.backend import ServiceBackend, StoreLimits
 from etcd_raft.front.server.cluster import ClusterService
 from etcd_raft.front.server.kv import KvService
 from etcd_raft.front.server.lease import LeaseService
@@ -63,8 +63,8 @@ class Member:
 
     async def log_in(self, name: str, password: str | None = None) -> Context:
         request = rpc_pb2.AuthenticateRequest(name=name, password=password or name + "-password")
-        answer = rpc_pb2.AuthenticateResponse.FromString(await self.auth.authenticate(request, Context()))
-        return Context(token=answer.token)
+        response = rpc_pb2.AuthenticateResponse.FromString(await self.auth.authenticate(request, Context()))
+        return Context(token=response.token)
 
     async def enable(self) -> Context:
         await self.user("root", "root")
@@ -77,13 +77,13 @@ class Member:
 
 @pytest.fixture
 async def member() -> Member:
-    made = Member()
-    await made.role("part", (rpc_pb2.Permission.READWRITE, b"/a/", b"/a0"), (rpc_pb2.Permission.READ, b"/b", b""))
-    await made.user("ann", "part")
-    return made
+    created = Member()
+    await created.role("part", (rpc_pb2.Permission.READWRITE, b"/a/", b"/a0"), (rpc_pb2.Permission.READ, b"/b", b""))
+    await created.user("ann", "part")
+    return created
 
 
-async def test_nothing_counts_until_it_is_enabled(member: Member) -> None:
+async def test_auth_is_not_enforced_until_enabled(member: Member) -> None:
     await member.put(b"/z", Context())
     with pytest.raises(RpcError, match="root user does not exist"):
         await member.auth.auth_enable(rpc_pb2.Empty(), Context())
@@ -91,7 +91,7 @@ async def test_nothing_counts_until_it_is_enabled(member: Member) -> None:
         await member.log_in("ann")
 
 
-async def test_users_do_what_their_roles_permit(member: Member) -> None:
+async def test_roles_limit_user_access(member: Member) -> None:
     root = await member.enable()
     ann = await member.log_in("ann")
     await member.put(b"/a/1", ann)
@@ -157,21 +157,21 @@ async def test_history_is_compacted_by_administrators_and_by_the_clock(member: M
     with pytest.raises(RpcError, match="user name is empty"):
         await member.kv.compact(rpc_pb2.CompactionRequest(revision=2), Context())
     await member.kv.compact(rpc_pb2.CompactionRequest(revision=2), root)
-    StoreClient(member.store).propose(requests.entry(rpc_pb2.CompactionRequest(revision=3)))
-    assert member.store.space.compacted == 3
+    StoreClient(member.store).propose(requests.encode_request(rpc_pb2.CompactionRequest(revision=3)))
+    assert member.store.keyspace.compacted == 3
 
 
-async def test_who_keeps_a_lease_alive_may_write_its_keys(member: Member) -> None:
+async def test_lease_keepalive_requires_write_permission(member: Member) -> None:
     root = await member.enable()
-    StoreClient(member.store).propose(requests.entry(requests.LeaseGrant(7, 100)))
+    StoreClient(member.store).propose(requests.encode_request(requests.LeaseGrant(7, 100)))
     await member.put(b"/z", root, lease=7)
 
     async def renewed(by: Context) -> int:
         async def asked() -> AsyncIterator[rpc_pb2.LeaseId]:
             yield rpc_pb2.LeaseId(ID=7)
 
-        answer = await anext(member.leases.lease_keep_alive(asked(), by))
-        return answer.TTL
+        response = await anext(member.leases.lease_keep_alive(asked(), by))
+        return response.TTL
 
     assert await renewed(root) == 100
     for stranger, reason in ((Context(), "user name is empty"), (await member.log_in("ann"), "permission denied")):
@@ -196,12 +196,14 @@ async def test_a_permission_of_an_unknown_kind_is_kept_and_permits_nothing(membe
     assert [(each.permType, each.key) for each in role.perm] == [(5, b"/z")]
 
 
-async def test_rights_that_were_taken_away_do_not_slip_through_the_log(member: Member) -> None:
+async def test_revoked_permissions_are_checked_on_apply(member: Member) -> None:
     root = await member.enable()
     client = StoreClient(member.store)
     caller = Caller("ann", member.store.accounts.revision)
-    late = requests.entry(
-        requests.AuthenticatedRequest(caller.user, caller.revision, requests.entry(rpc_pb2.PutRequest(key=b"/a/1")))
+    late = requests.encode_request(
+        requests.AuthenticatedRequest(
+            caller.user, caller.revision, requests.encode_request(rpc_pb2.PutRequest(key=b"/a/1"))
+        )
     )
     await member.auth.user_revoke_role(rpc_pb2.AuthUserRevokeRoleRequest(name="ann", role="part"), root)
     with pytest.raises(EtcdError, match="revision of auth store is old"):
@@ -229,11 +231,11 @@ async def test_certificates_name_users_only_if_that_is_wanted(member: Member) ->
     await member.enable()
     context = Context()
     context.peer_certificate = CertificateAuthority.create("ca").issue("ann").certificate
-    for is_wanted in (True, False):
+    for is_expected in (True, False):
         tokens = SimpleTokens(member.store.accounts, member.clock, seeded(1))
-        limits = StoreLimits(certificates_name_users=is_wanted)
+        limits = StoreLimits(cert_auth=is_expected)
         caller = ServiceBackend(SingleNode(member.store), member.store, limits, tokens).caller(context)
-        assert (caller is not None and caller.user == "ann") is is_wanted
+        assert (caller is not None and caller.user == "ann") is is_expected
 
 
 async def test_a_token_of_another_member_may_still_be_on_its_way(
@@ -244,11 +246,11 @@ async def test_a_token_of_another_member_may_still_be_on_its_way(
     async def catch_up() -> None:
         member.store.accounts.on_assigned("ann", "new")
 
-    monkeypatch.setattr(member.kv.access.node, "read_index", catch_up)
+    monkeypatch.setattr(member.kv.backend.node, "read_index", catch_up)
     await member.put(b"/a/1", Context(token="new"))
 
 
-async def test_tokens_end_unused_and_with_their_user(member: Member) -> None:
+async def test_tokens_expire_when_idle_or_user_is_deleted(member: Member) -> None:
     root = await member.enable()
     with pytest.raises(RpcError, match="authentication failed, invalid user ID or password"):
         await member.log_in("ann", "wrong")

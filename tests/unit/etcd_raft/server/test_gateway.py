@@ -11,11 +11,11 @@ from typing import Any
 import httpx
 import pytest
 
-from component_base.http2.host import GrpcServer
 from component_base.http2.plain import not_found
+from component_base.http2.server import GrpcServer
 from component_base.rng import seeded
 from etcd_raft.front.cors import CorsPolicy
-from etcd_raft.front.server import services
+from etcd_raft.front.server import create_services
 from etcd_raft.front.server.gateway import Gateway
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import rpc_pb2
@@ -41,10 +41,10 @@ class Store:
 @pytest.fixture
 async def store() -> AsyncIterator[Store]:
     machine, clock = StoreMachine(), ManualClock()
-    hosted = services(SingleNode(machine), machine, clock, seeded(1))
+    hosted = create_services(SingleNode(machine), machine, clock, seeded(1))
     host = GrpcServer(hosted, max_message_bytes=100_000)
     gateway = Gateway(hosted, host, lambda: machine.accounts.is_enabled, not_found)
-    host.plain = CorsPolicy(("https://good",), ("127.0.0.1",)).guard(gateway.answer)
+    host.http_handler = CorsPolicy(("https://good",), ("127.0.0.1",)).wrap(gateway.handle)
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", trust_env=False) as client:
@@ -53,24 +53,24 @@ async def store() -> AsyncIterator[Store]:
 
 
 async def test_keys_and_values_travel_in_base64(store: Store) -> None:
-    status, answer = await store.post("/v3/kv/put", {"key": b64("foo"), "value": b64("bar")})
-    assert (status, answer["header"]["revision"]) == (200, "2")
-    _, answer = await store.post("/v3/kv/range", {"key": b64("foo")})
-    assert answer["count"] == "1"
-    assert answer["kvs"] == [
+    status, response = await store.post("/v3/kv/put", {"key": b64("foo"), "value": b64("bar")})
+    assert (status, response["header"]["revision"]) == (200, "2")
+    _, response = await store.post("/v3/kv/range", {"key": b64("foo")})
+    assert response["count"] == "1"
+    assert response["kvs"] == [
         {"key": b64("foo"), "value": b64("bar"), "create_revision": "2", "mod_revision": "2", "version": "1"}
     ]
-    _, answer = await store.post("/v3beta/kv/range", {"key": b64("foo"), "countOnly": True, "unheard_of": 1})
-    assert "kvs" not in answer
+    _, response = await store.post("/v3beta/kv/range", {"key": b64("foo"), "countOnly": True, "unheard_of": 1})
+    assert "kvs" not in response
 
 
 async def test_every_rpc_has_a_path_but_the_one_that_etcd_gives_none(store: Store) -> None:
     methods = [m for service in rpc_pb2.DESCRIPTOR.services_by_name.values() for m in service.methods]
     options: list[Any] = [method.GetOptions() for method in methods]
-    without = [m.name for m, told in zip(methods, options, strict=True) if not told.Extensions[rpc_pb2.post]]
+    without = [m.name for m, reported in zip(methods, options, strict=True) if not reported.Extensions[rpc_pb2.post]]
     assert without == ["RangeStream"]
-    for told in options:
-        for path in told.Extensions[rpc_pb2.post]:
+    for reported in options:
+        for path in reported.Extensions[rpc_pb2.post]:
             assert (await store.client.get(path)).status_code == 501, path
 
 
@@ -89,18 +89,18 @@ async def test_every_rpc_has_a_path_but_the_one_that_etcd_gives_none(store: Stor
         ("/v3/kv/put", json.dumps({"key": "Zm9v", "value": "A" * 150_000}), 429, 8, "larger than max"),
     ],
 )
-async def test_refusals_carry_the_code_and_the_text(
+async def test_errors_carry_code_and_message(
     store: Store, path: str, body: str, status: int, code: int, words: str
 ) -> None:
-    found, answer = await store.post(path, body)
-    assert (found, answer["code"]) == (status, code)
-    assert answer["error"] == answer["message"]
-    assert words in answer["message"]
+    found, response = await store.post(path, body)
+    assert (found, response["code"]) == (status, code)
+    assert response["error"] == response["message"]
+    assert words in response["message"]
 
 
-async def test_a_watch_is_a_stream_of_lines_that_ends_with_its_reader(store: Store) -> None:
-    wanted = json.dumps({"create_request": {"key": b64("foo")}})
-    async with store.client.stream("POST", "/v3/watch", content=wanted) as response:
+async def test_watch_streams_lines_until_disconnect(store: Store) -> None:
+    expected = json.dumps({"create_request": {"key": b64("foo")}})
+    async with store.client.stream("POST", "/v3/watch", content=expected) as response:
         lines = response.aiter_lines()
         assert json.loads(await anext(lines))["result"]["created"]
         await store.post("/v3/kv/put", {"key": b64("foo")})
@@ -131,9 +131,9 @@ async def test_a_token_stands_in_the_authorization_header(store: Store) -> None:
     assert (refused.status_code, refused.headers["WWW-Authenticate"]) == (401, "etcdserver: invalid auth token")
 
 
-async def test_browsers_are_told_what_they_may_do(store: Store) -> None:
-    answer = await store.client.options("/v3/kv/range", headers={"Origin": "https://good"})
-    assert (answer.status_code, answer.headers["Access-Control-Allow-Origin"]) == (200, "https://good")
-    answer = await store.client.options("/v3/kv/range", headers={"Origin": "https://bad"})
-    assert "Access-Control-Allow-Origin" not in answer.headers
+async def test_cors_headers(store: Store) -> None:
+    response = await store.client.options("/v3/kv/range", headers={"Origin": "https://good"})
+    assert (response.status_code, response.headers["Access-Control-Allow-Origin"]) == (200, "https://good")
+    response = await store.client.options("/v3/kv/range", headers={"Origin": "https://bad"})
+    assert "Access-Control-Allow-Origin" not in response.headers
     assert (await store.client.post("/v3/kv/range", headers={"Host": "rebound.example"})).status_code == 421

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from component_base.rng import seeded
-from etcd_raft.front.server.access import ServiceBackend, StoreLimits
+from etcd_raft.front.server.backend import ServiceBackend, StoreLimits
 from etcd_raft.front.server.lease import LeaseService, Lessor
 from etcd_raft.interfaces import AppliedEntry, EtcdError
 from etcd_raft.store import requests
@@ -60,15 +60,15 @@ class Member:
 
 @pytest.fixture
 async def member() -> AsyncIterator[Member]:
-    made = Member()
-    made.lead()
+    created = Member()
+    created.lead()
     await asyncio.sleep(0)
-    yield made
-    made.node.follow()
+    yield created
+    created.node.follow()
     await asyncio.sleep(0)
 
 
-async def test_a_lease_ends_with_its_keys_unless_it_is_kept_alive(member: Member) -> None:
+async def test_lease_expires_without_keepalive(member: Member) -> None:
     lease, other = (await member.grant(10)).ID, (await member.grant(10)).ID
     member.client.put(b"a", lease=lease)
     member.client.put(b"b", lease=lease)
@@ -83,7 +83,7 @@ async def test_a_lease_ends_with_its_keys_unless_it_is_kept_alive(member: Member
     assert await member.left(other) == 5
 
 
-async def test_a_renewal_says_nothing_about_later_revisions(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_keepalive_does_not_report_later_revisions(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     lease, before = (await member.grant(10)).ID, member.client.revision
 
     async def others_write() -> None:
@@ -96,9 +96,7 @@ async def test_a_renewal_says_nothing_about_later_revisions(member: Member, monk
     assert (await anext(member.service.lease_keep_alive(asked(), Caller()))).header.revision == before
 
 
-async def test_a_member_that_lost_the_others_lets_clients_go_on_in_time(
-    member: Member, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_partitioned_member_releases_clients_in_time(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     lease = (await member.grant(10)).ID
     monkeypatch.setattr(member.node, "read_index", asyncio.Event().wait)
     monkeypatch.setattr("etcd_raft.front.server.lease._RENEWAL_SECONDS", 0.01)
@@ -106,14 +104,14 @@ async def test_a_member_that_lost_the_others_lets_clients_go_on_in_time(
         await member.keep_alive(lease)
 
 
-async def test_all_keys_of_a_lease_go_in_one_revision(member: Member) -> None:
+async def test_lease_keys_are_deleted_in_single_revision(member: Member) -> None:
     lease = (await member.grant(10)).ID
     for key in (b"c", b"a", b"b"):
         member.client.put(key, lease=lease)
     revision = member.client.revision
     await member.service.lease_revoke(rpc_pb2.LeaseId(ID=lease), Caller())
     assert member.client.revision == revision + 1
-    assert [record.key for record in member.store.space.log[-3:]] == [b"a", b"b", b"c"]
+    assert [record.key for record in member.store.keyspace.log[-3:]] == [b"a", b"b", b"c"]
 
 
 async def test_grants_are_checked(member: Member) -> None:
@@ -167,12 +165,12 @@ async def test_many_long_leases_keep_no_short_one_alive(member: Member) -> None:
     assert member.client.get(b"a") is None
 
 
-async def test_a_deposed_leader_ends_no_lease(member: Member) -> None:
+async def test_deposed_leader_expires_no_leases(member: Member) -> None:
     """etcd issue 15247: a leader that was cut off revoked a lease that clients had renewed elsewhere."""
     lease = (await member.grant(10)).ID
     member.client.put(b"k", lease=lease)
     index = member.store.applied_index + 1
-    stale = requests.entry(requests.LeaseRevoke(lease, term=member.node.term - 1))
+    stale = requests.encode_request(requests.LeaseRevoke(lease, term=member.node.term - 1))
     assert not isinstance(member.store.apply([AppliedEntry(index, member.node.term, stale)])[0], EtcdError)
     assert member.client.get(b"k") == b""
     assert await member.keep_alive(lease) == 10
@@ -189,7 +187,7 @@ async def test_a_follower_hands_renewals_to_the_log(member: Member) -> None:
     assert await member.left(lease) == 10
 
 
-async def test_a_lease_whose_end_is_in_the_log_already_is_not_renewed(member: Member) -> None:
+async def test_lease_with_logged_revocation_is_not_renewed(member: Member) -> None:
     """Found by simulation: the leader promised a new time to live, and then its own revocation was applied."""
     lease = (await member.grant(10)).ID
     member.client.put(b"lock", lease=lease)
@@ -203,13 +201,13 @@ async def test_a_renewal_that_came_before_the_revocation_in_the_log_wins(member:
     lease, term = (await member.grant(10)).ID, member.node.term
     member.client.put(b"k", lease=lease)
     index = member.store.applied_index + 1
-    renewal = AppliedEntry(index, term, requests.entry(requests.LeaseRenew(lease)))
-    late = AppliedEntry(index + 1, term, requests.entry(requests.LeaseRevoke(lease, term, renewals=0)))
+    renewal = AppliedEntry(index, term, requests.encode_request(requests.LeaseRenew(lease)))
+    late = AppliedEntry(index + 1, term, requests.encode_request(requests.LeaseRevoke(lease, term, renewals=0)))
     member.store.apply([renewal, late])
     assert member.client.get(b"k") == b""
     other = StoreMachine()
     other.restore(member.store.snapshot())
     for store in (member.store, other):
-        due = requests.entry(requests.LeaseRevoke(lease, term, renewals=1))
+        due = requests.encode_request(requests.LeaseRevoke(lease, term, renewals=1))
         store.apply([AppliedEntry(index + 2, term, due)])
         assert StoreClient(store).get(b"k") is None

@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 
 from component_base.http2.channel import Http2Channel
-from component_base.http2.host import GrpcServer
+from component_base.http2.server import GrpcServer
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
-from etcd_raft.backup import saved
-from etcd_raft.backup.saved import SnapshotFileError
-from etcd_raft.front.server import StoreLimits, services
+from etcd_raft.backup import snapshot_file
+from etcd_raft.backup.snapshot_file import SnapshotFileError
+from etcd_raft.front.server import StoreLimits, create_services
 from etcd_raft.interfaces import AppliedEntry
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
@@ -54,8 +54,8 @@ async def store() -> AsyncIterator[Connected]:
     machine, clock = StoreMachine(), ManualClock()
     node = SingleNode(machine)
     limits = StoreLimits(quota_bytes=20_000, max_txn_ops=4, max_request_bytes=10_000, watch_progress_seconds=5)
-    limits = replace(limits, patient_prefix=b"/leases/")
-    host = GrpcServer(services(node, machine, clock, seeded(1), limits))
+    limits = replace(limits, deferrable_prefix=b"/leases/")
+    host = GrpcServer(create_services(node, machine, clock, seeded(1), limits))
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")
@@ -87,14 +87,14 @@ def nested(success: list[rpc_pb2.RequestOp], failure: list[rpc_pb2.RequestOp]) -
     return rpc_pb2.RequestOp(request_txn=rpc_pb2.TxnRequest(success=success, failure=failure))
 
 
-async def test_every_response_says_where_it_comes_from(store: Connected) -> None:
+async def test_every_response_has_member_header(store: Connected) -> None:
     header = (await store.put(b"k")).header
     assert (header.cluster_id, header.member_id, header.revision, header.raft_term) == (0xC1, 0xA1, 2, 2)
     header = (await store.call("KV", "Range", rpc_pb2.RangeRequest(key=b"none"))).header
     assert header.revision == 2
 
 
-async def test_only_linearizable_reads_ask_the_leader(store: Connected) -> None:
+async def test_only_linearizable_reads_contact_leader(store: Connected) -> None:
     await store.call("KV", "Range", rpc_pb2.RangeRequest(key=b"k", serializable=True))
     assert store.node.reads == 0
     await store.call("KV", "Range", rpc_pb2.RangeRequest(key=b"k"))
@@ -172,13 +172,15 @@ async def test_only_linearizable_reads_ask_the_leader(store: Connected) -> None:
         ),
     ],
 )
-async def test_refusals(store: Connected, service: str, name: str, request_: Any, code: Code, text: str) -> None:
+async def test_rejected_requests(
+    store: Connected, service: str, name: str, request_: Any, code: Code, text: str
+) -> None:
     with pytest.raises(RpcError) as caught:
         await store.call(service, name, request_)
     assert (caught.value.code, caught.value.message) == (code, "etcdserver: " + text)
 
 
-async def test_a_put_whose_empty_key_is_written_out_is_refused_too(store: Connected) -> None:
+async def test_explicit_empty_key_is_rejected(store: Connected) -> None:
     with pytest.raises(RpcError, match="key is not provided"):
         await store.call("KV", "Put", Encoded(b"\x0a\x00\x12\x01v"))
 
@@ -213,18 +215,18 @@ async def test_only_renewals_wait_for_others(store: Connected) -> None:
     async def swap(key: bytes, expected: int) -> int:
         same = rpc_pb2.Compare(target=rpc_pb2.Compare.MOD, key=key, mod_revision=expected)
         put = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=key, value=b"v"))
-        answer = await store.call("KV", "Txn", rpc_pb2.TxnRequest(compare=[same], success=[put]))
-        assert answer.succeeded
-        return int(answer.header.revision)
+        response = await store.call("KV", "Txn", rpc_pb2.TxnRequest(compare=[same], success=[put]))
+        assert response.succeeded
+        return int(response.header.revision)
 
     for key, patient in ((b"/leases/a", 1), (b"/pods/a", 1)):
-        made = await swap(key, 0)
+        created = await swap(key, 0)
         assert store.node.patient == (key == b"/pods/a"), "whoever makes something waits for it"
-        await swap(key, made)
+        await swap(key, created)
         assert store.node.patient == patient
 
 
-async def test_a_full_store_takes_deletions_until_it_is_disarmed(store: Connected) -> None:
+async def test_nospace_alarm_allows_deletes(store: Connected) -> None:
     for number in range(3):
         await store.put(b"k%d" % number, bytes(5000))
     with pytest.raises(RpcError) as caught:
@@ -240,15 +242,15 @@ async def test_a_full_store_takes_deletions_until_it_is_disarmed(store: Connecte
     status = await store.call("Maintenance", "Status", rpc_pb2.Empty())
     assert status.errors == [f"memberID:{0xA1} alarm:NOSPACE "]
     await store.call("KV", "DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"k", range_end=b"l"))
-    compaction = rpc_pb2.CompactionRequest(revision=store.node.store.space.revision, physical=True)
+    compaction = rpc_pb2.CompactionRequest(revision=store.node.store.keyspace.revision, physical=True)
     await store.call("KV", "Compact", compaction)
     disarm = rpc_pb2.AlarmRequest(action=rpc_pb2.AlarmRequest.DEACTIVATE, memberID=0xA1, alarm=rpc_pb2.NOSPACE)
     assert len((await store.call("Maintenance", "Alarm", disarm)).alarms) == 1
     await store.put(b"small")
 
 
-async def test_compacted_history_makes_room_before_a_write_is_refused(store: Connected) -> None:
-    space = store.node.store.space
+async def test_compaction_frees_space_before_quota_rejection(store: Connected) -> None:
+    space = store.node.store.keyspace
     space.pin()  # as during a snapshot: the history stays after its compaction
     for _ in range(3):
         await store.put(b"k", bytes(5000))
@@ -259,10 +261,10 @@ async def test_compacted_history_makes_room_before_a_write_is_refused(store: Con
 
 
 async def test_a_physical_compaction_lets_others_work_meanwhile(store: Connected) -> None:
-    put = requests.entry(rpc_pb2.PutRequest(key=b"k"))
+    put = requests.encode_request(rpc_pb2.PutRequest(key=b"k"))
     for _ in range(3000):
         await store.node.propose(put)
-    space = store.node.store.space
+    space = store.node.store.keyspace
     compaction = rpc_pb2.CompactionRequest(revision=space.revision, physical=True)
     compacting = asyncio.ensure_future(store.call("KV", "Compact", compaction))
     most, before = 0, len(space.log)
@@ -273,31 +275,31 @@ async def test_a_physical_compaction_lets_others_work_meanwhile(store: Connected
     assert most <= 1000
 
 
-async def test_a_long_answer_lets_others_work_meanwhile(store: Connected) -> None:
+async def test_large_response_yields_to_event_loop(store: Connected) -> None:
     keys = [b"%05d" % n for n in range(40_000)]
-    await store.node.propose(requests.entry(rpc_pb2.TxnRequest(success=map(put_op, keys))))
-    asked = rpc_pb2.RangeRequest(key=b"0", range_end=b"\0", keys_only=True)
-    answering = asyncio.ensure_future(store.call("KV", "Range", asked))
+    await store.node.propose(requests.encode_request(rpc_pb2.TxnRequest(success=map(put_op, keys))))
+    requested = rpc_pb2.RangeRequest(key=b"0", range_end=b"\0", keys_only=True)
+    answering = asyncio.ensure_future(store.call("KV", "Range", requested))
     turns = 0
     while not answering.done():
         await asyncio.sleep(0)
         turns += 1
-    answer = await answering
-    assert [kv.key for kv in answer.kvs] == keys
-    assert answer.count == len(keys)
+    response = await answering
+    assert [kv.key for kv in response.kvs] == keys
+    assert response.count == len(keys)
     assert turns >= 40
 
 
 async def test_watches_of_one_stream(store: Connected) -> None:
-    asked: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
-    answers = store.watch(asked)
-    asked.put_nowait(create(key=b"a"))
-    asked.put_nowait(create(key=b"b", watch_id=7))
-    asked.put_nowait(create(key=b"b", watch_id=7))
-    asked.put_nowait(create(key=b"z", range_end=b"a"))
-    asked.put_nowait(create(start_revision=-1))
-    created = [await anext(answers) for _ in range(5)]
-    assert [(answer.watch_id, answer.created, answer.canceled) for answer in created] == [
+    requested: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
+    responses = store.watch(requested)
+    requested.put_nowait(create(key=b"a"))
+    requested.put_nowait(create(key=b"b", watch_id=7))
+    requested.put_nowait(create(key=b"b", watch_id=7))
+    requested.put_nowait(create(key=b"z", range_end=b"a"))
+    requested.put_nowait(create(start_revision=-1))
+    created = [await anext(responses) for _ in range(5)]
+    assert [(response.watch_id, response.created, response.canceled) for response in created] == [
         (0, True, False),
         (7, True, False),
         (-1, True, True),
@@ -305,84 +307,86 @@ async def test_watches_of_one_stream(store: Connected) -> None:
         (-1, True, True),
     ]
     await store.put(b"b", b"1")
-    event = await anext(answers)
+    event = await anext(responses)
     assert (event.watch_id, event.events[0].kv.value, event.header.revision) == (7, b"1", 2)
-    asked.put_nowait(rpc_pb2.WatchRequest(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=7)))
-    assert (await anext(answers)).canceled
-    asked.put_nowait(rpc_pb2.WatchRequest(progress_request=rpc_pb2.Empty()))
-    notice = await anext(answers)
+    requested.put_nowait(rpc_pb2.WatchRequest(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=7)))
+    assert (await anext(responses)).canceled
+    requested.put_nowait(rpc_pb2.WatchRequest(progress_request=rpc_pb2.Empty()))
+    notice = await anext(responses)
     assert (notice.watch_id, notice.header.revision, len(notice.events)) == (-1, 2, 0)
-    await answers.aclose()
+    await responses.aclose()
 
 
-async def test_quiet_watches_are_told_of_progress(store: Connected) -> None:
-    asked: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
-    answers = store.watch(asked)
-    asked.put_nowait(create(key=b"a", progress_notify=True))
-    asked.put_nowait(create(key=b"b", progress_notify=True))
-    asked.put_nowait(create(key=b"c"))
+async def test_idle_watches_get_progress_notifications(store: Connected) -> None:
+    requested: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
+    responses = store.watch(requested)
+    requested.put_nowait(create(key=b"a", progress_notify=True))
+    requested.put_nowait(create(key=b"b", progress_notify=True))
+    requested.put_nowait(create(key=b"c"))
     for _ in range(3):
-        await anext(answers)
+        await anext(responses)
     await store.put(b"a")
-    assert (await anext(answers)).watch_id == 0
+    assert (await anext(responses)).watch_id == 0
     store.clock.advance(5)
-    notice = await anext(answers)
+    notice = await anext(responses)
     assert (notice.watch_id, notice.header.revision) == (1, 2)
-    await answers.aclose()
+    await responses.aclose()
 
 
 async def test_a_watch_overtaken_by_compaction_is_cancelled(store: Connected) -> None:
     for _ in range(4):
         await store.put(b"a")
     await store.call("KV", "Compact", rpc_pb2.CompactionRequest(revision=4))
-    asked: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
-    answers = store.watch(asked)
-    asked.put_nowait(create(key=b"a", start_revision=2))
-    assert (await anext(answers)).created
-    cancelled = await anext(answers)
+    requested: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
+    responses = store.watch(requested)
+    requested.put_nowait(create(key=b"a", start_revision=2))
+    assert (await anext(responses)).created
+    cancelled = await anext(responses)
     assert (cancelled.canceled, cancelled.compact_revision) == (True, 4)
-    await answers.aclose()
+    await responses.aclose()
 
 
 async def test_a_stream_without_watches_makes_no_progress(store: Connected) -> None:
-    asked: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
-    told = store.watch(asked)
-    asked.put_nowait(rpc_pb2.WatchRequest(progress_request=rpc_pb2.Empty()))
-    asked.put_nowait(rpc_pb2.WatchRequest(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=3)))
-    asked.put_nowait(create(key=b"a"))
-    assert (await anext(told)).created
-    await told.aclose()
+    requested: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
+    reported = store.watch(requested)
+    requested.put_nowait(rpc_pb2.WatchRequest(progress_request=rpc_pb2.Empty()))
+    requested.put_nowait(rpc_pb2.WatchRequest(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=3)))
+    requested.put_nowait(create(key=b"a"))
+    assert (await anext(reported)).created
+    await reported.aclose()
 
 
 async def test_events_larger_than_a_message_are_sent_in_fragments(store: Connected) -> None:
     machine = store.node.store
     for number in range(70):
-        record, _ = machine.space.put(b"k%d" % number, bytes(9_000), 0, number + 2)
-        machine.space.commit((record,))
-    asked: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
-    answers = store.watch(asked)
-    asked.put_nowait(create(key=b"k", range_end=b"l", start_revision=2, fragment=True))
-    assert (await anext(answers)).created
-    first, second = await anext(answers), await anext(answers)
+        record, _ = machine.keyspace.put(b"k%d" % number, bytes(9_000), 0, number + 2)
+        machine.keyspace.commit((record,))
+    requested: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
+    responses = store.watch(requested)
+    requested.put_nowait(create(key=b"k", range_end=b"l", start_revision=2, fragment=True))
+    assert (await anext(responses)).created
+    first, second = await anext(responses), await anext(responses)
     assert (first.fragment, second.fragment) == (True, False)
     assert [event.kv.mod_revision for part in (first, second) for event in part.events] == list(range(2, 72))
-    await answers.aclose()
+    await responses.aclose()
 
 
 async def test_many_revisions_at_once_are_sent_in_several_responses(store: Connected) -> None:
     """Most gRPC clients refuse a message of more than 4 MB. A client resumes after the revision in the header."""
-    asked: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
-    answers = store.watch(asked)
-    asked.put_nowait(create(key=b"k", range_end=b"l"))
-    assert (await anext(answers)).created
+    requested: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
+    responses = store.watch(requested)
+    requested.put_nowait(create(key=b"k", range_end=b"l"))
+    assert (await anext(responses)).created
     counts = [3, 2, 2, 7, 1]  # five events fit into a response
     puts = [rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"k%d" % n, value=bytes(100_000))) for n in range(7)]
-    store.node.store.apply([AppliedEntry(1, 2, requests.entry(rpc_pb2.TxnRequest(success=puts[:n]))) for n in counts])
+    store.node.store.apply(
+        [AppliedEntry(1, 2, requests.encode_request(rpc_pb2.TxnRequest(success=puts[:n]))) for n in counts]
+    )
     for revisions in ([2, 2, 2, 3, 3], [4, 4], [5] * 7, [6]):
-        answer = await anext(answers)
-        assert [event.kv.mod_revision for event in answer.events] == revisions
-        assert (answer.header.revision, answer.fragment) == (revisions[-1], False)
-    await answers.aclose()
+        response = await anext(responses)
+        assert [event.kv.mod_revision for event in response.events] == revisions
+        assert (response.header.revision, response.fragment) == (revisions[-1], False)
+    await responses.aclose()
 
 
 async def test_a_saved_snapshot_can_be_read_and_carries_its_own_checksum(
@@ -398,17 +402,17 @@ async def test_a_saved_snapshot_can_be_read_and_carries_its_own_checksum(
     file = tmp_path / "saved"
     file.write_bytes(fetched)
     status = await store.call("Maintenance", "HashKV", rpc_pb2.HashKVRequest())
-    saved.main([str(file)])
+    snapshot_file.main([str(file)])
     assert capsys.readouterr().out == f"revision 21, 20 keys, hash {status.hash}, {len(fetched)} bytes\n"
     file.write_bytes(fetched[:100] + b"x" + fetched[101:])
     with pytest.raises(SnapshotFileError, match="damaged"):
-        saved.read(file, 0)
+        snapshot_file.read(file, 0)
     file.write_bytes(fetched[:512])
     with pytest.raises(SnapshotFileError, match="incomplete"):
-        saved.read(file, 0)
+        snapshot_file.read(file, 0)
 
 
-async def test_alarms_that_nobody_knows_are_not_raised(store: Connected) -> None:
+async def test_unknown_alarms_are_not_raised(store: Connected) -> None:
     for action in ("ACTIVATE", "DEACTIVATE", "GET"):
         request = rpc_pb2.AlarmRequest(action=action, memberID=5)
         request.alarm = 9  # type: ignore[assignment]
@@ -428,27 +432,29 @@ async def test_members_hash_alike(store: Connected) -> None:
 
 
 @pytest.mark.parametrize("count", [1, 40], ids=["a few bytes", "more than the connection queues"])
-async def test_no_event_leaves_in_the_turn_in_which_its_write_was_applied(store: Connected, count: int) -> None:
+async def test_events_are_sent_after_apply_iteration(store: Connected, count: int) -> None:
     """A lone member applies a write before it is durable, and cuts off its clients if the disk then fails."""
     queue: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
     queue.put_nowait(create(key=b"k"))
     responses = store.watch(queue)
     assert (await anext(responses)).created
     for _ in range(count):
-        await store.node.propose(requests.entry(rpc_pb2.PutRequest(key=b"k", value=bytes(9000))))  # it never waits
-    store.host.cut_off()
+        await store.node.propose(
+            requests.encode_request(rpc_pb2.PutRequest(key=b"k", value=bytes(9000)))
+        )  # it never waits
+    store.host.abort()
     with pytest.raises(RpcError, match="lost"):
         await anext(responses)
 
 
-async def test_events_keep_their_order_when_the_connection_has_no_room_for_some(store: Connected) -> None:
+async def test_events_stay_ordered_under_backpressure(store: Connected) -> None:
     queue: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
     queue.put_nowait(create(key=b"k"))
     responses = store.watch(queue)
     first = (await anext(responses)).header.revision + 1
     sizes = [1, 200_000, 1, 1]
     for size in sizes:
-        await store.node.propose(requests.entry(rpc_pb2.PutRequest(key=b"k", value=bytes(size))))
+        await store.node.propose(requests.encode_request(rpc_pb2.PutRequest(key=b"k", value=bytes(size))))
     seen: list[int] = []
     while len(seen) < len(sizes):
         seen += [event.kv.mod_revision for event in (await anext(responses)).events]
@@ -460,7 +466,7 @@ async def nothing() -> AsyncIterator[Any]:
     yield
 
 
-async def test_who_insists_on_a_leader_is_told_that_there_is_none(store: Connected) -> None:
+async def test_require_leader_fails_without_leader(store: Connected) -> None:
     store.node.leader_id = 0
     with pytest.raises(RpcError) as caught:
         await store.call("KV", "Range", rpc_pb2.RangeRequest(key=b"k"), metadata={"hasleader": "true"})
@@ -470,8 +476,8 @@ async def test_who_insists_on_a_leader_is_told_that_there_is_none(store: Connect
         with pytest.raises(RpcError, match="no leader"):
             await anext(stream)
     health = health_pb2.DESCRIPTOR.services_by_name["Health"]
-    answer = await store.channel.unary(health, "Check", health_pb2.HealthCheckRequest())
-    assert answer.status == health_pb2.HealthCheckResponse.NOT_SERVING
+    response = await store.channel.unary(health, "Check", health_pb2.HealthCheckRequest())
+    assert response.status == health_pb2.HealthCheckResponse.NOT_SERVING
 
 
 async def test_a_learner_serves_only_its_own_reads(store: Connected) -> None:

@@ -14,8 +14,8 @@ from component_base.pki import CertificateAuthority
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
 from etcd_raft.front import settings
-from etcd_raft.front.server.access import ServiceBackend, StoreLimits
 from etcd_raft.front.server.auth import AuthService
+from etcd_raft.front.server.backend import ServiceBackend, StoreLimits
 from etcd_raft.front.server.kv import KvService
 from etcd_raft.interfaces import EtcdError
 from etcd_raft.store.auth.jwt_tokens import SignedTokens, SigningError, SigningOptions, parse_token_flag
@@ -28,9 +28,9 @@ from tests.unit.etcd_raft.server.single_node import SingleNode
 START = 1_700_000_000.0
 
 
-def write_pair(folder: Path, private: Any, name: str = "key") -> tuple[Path, Path]:
+def write_pair(directory: Path, private: Any, name: str = "key") -> tuple[Path, Path]:
     """The files of the private and the public key."""
-    files = folder / f"{name}.pem", folder / f"{name}.pub"
+    files = directory / f"{name}.pem", directory / f"{name}.pub"
     files[0].write_bytes(private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
     files[1].write_bytes(private.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo))
     return files
@@ -50,7 +50,7 @@ def refusal(tokens: SignedTokens, token: str) -> tuple[int, str]:
 INVALID = (16, "etcdserver: invalid auth token")
 
 
-def test_every_method_signs_what_it_verifies(tmp_path: Path) -> None:
+def test_sign_and_verify_round_trip(tmp_path: Path) -> None:
     clock, secret = ManualClock(START), tmp_path / "secret"
     secret.write_bytes(b"0123456789abcdef" * 4)
     large = rsa.generate_private_key(65537, 2048)
@@ -69,7 +69,7 @@ def test_every_method_signs_what_it_verifies(tmp_path: Path) -> None:
         assert (caller.user, caller.revision) == ("ann", 7)
 
 
-def test_a_token_ends_by_its_time(pair: tuple[Path, Path]) -> None:
+def test_token_expires(pair: tuple[Path, Path]) -> None:
     clock = ManualClock(START)
     tokens = SignedTokens(SigningOptions("ES256", None, pair[0], 60.0), clock)
     token = tokens.issue("ann", 1)
@@ -79,7 +79,7 @@ def test_a_token_ends_by_its_time(pair: tuple[Path, Path]) -> None:
     assert refusal(tokens, token) == INVALID
 
 
-def test_tokens_of_strangers_are_refused(pair: tuple[Path, Path], tmp_path: Path) -> None:
+def test_foreign_tokens_are_rejected(pair: tuple[Path, Path], tmp_path: Path) -> None:
     clock = ManualClock(START)
     tokens = SignedTokens(SigningOptions("ES256", None, pair[0]), clock)
     other = ec.generate_private_key(ec.SECP256R1())
@@ -114,13 +114,13 @@ def test_a_public_key_alone_verifies_and_does_not_sign(pair: tuple[Path, Path]) 
 
 def test_a_certificate_serves_as_a_public_key(tmp_path: Path) -> None:
     certificate, key = tmp_path / "ca.crt", tmp_path / "ca.key"
-    CertificateAuthority.create("store").pair().write(certificate, key)
+    CertificateAuthority.create("store").key_pair().write(certificate, key)
     both = SignedTokens(SigningOptions("ES256", certificate, key), ManualClock(START))
     alone = SignedTokens(SigningOptions("ES256", certificate), ManualClock(START))
     assert alone.caller(both.issue("ann", 3)).user == "ann"
 
 
-def test_keys_that_do_not_fit_are_told_by_file(pair: tuple[Path, Path], tmp_path: Path) -> None:
+def test_mismatched_key_error_names_file(pair: tuple[Path, Path], tmp_path: Path) -> None:
     (tmp_path / "other").mkdir()
     other = write_pair(tmp_path / "other", ec.generate_private_key(ec.SECP256R1()))
     empty = tmp_path / "empty"
@@ -139,7 +139,7 @@ def test_keys_that_do_not_fit_are_told_by_file(pair: tuple[Path, Path], tmp_path
             SignedTokens(options, ManualClock(START))
 
 
-def test_the_flag(capsys: pytest.CaptureFixture[str]) -> None:
+def test_auth_token_flag(capsys: pytest.CaptureFixture[str]) -> None:
     found = parse_token_flag("jwt,sign-method=RS256,pub-key=/a,priv-key=/b,ttl=10m")
     assert found == SigningOptions("RS256", Path("/a"), Path("/b"), 600.0)
     assert parse_token_flag("simple") is None
@@ -154,9 +154,9 @@ def test_the_flag(capsys: pytest.CaptureFixture[str]) -> None:
     ):
         with pytest.raises(SystemExit):
             settings.parse([f"--auth-token={text}"])
-        told = capsys.readouterr().err
-        assert told.startswith("etcd_raft: --auth-token: ")
-        assert words in told
+        reported = capsys.readouterr().err
+        assert reported.startswith("etcd_raft: --auth-token: ")
+        assert words in reported
 
 
 async def test_users_of_a_member_that_signs(pair: tuple[Path, Path]) -> None:

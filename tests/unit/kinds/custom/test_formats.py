@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from apimachinery.formats import fits, known_format
+from apimachinery.formats import known_format, matches_format
 
 # fmt: off
 GOOD = {
@@ -55,18 +55,18 @@ BAD = {
 
 
 @pytest.mark.parametrize("name", GOOD)
-def test_what_a_format_allows(name: str) -> None:
-    assert [text for text in GOOD[name] if not fits(name, text)] == []
+def test_valid_format_values(name: str) -> None:
+    assert [text for text in GOOD[name] if not matches_format(name, text)] == []
 
 
 @pytest.mark.parametrize("name", BAD)
-def test_what_a_format_refuses(name: str) -> None:
-    assert [text for text in BAD[name] if fits(name, text)] == []
+def test_invalid_format_values(name: str) -> None:
+    assert [text for text in BAD[name] if matches_format(name, text)] == []
 
 
 def test_dashes_in_names_do_not_count_and_other_formats_allow_everything() -> None:
-    assert fits("date-time", "2020-01-02T03:04:05Z")
-    assert not fits("date-time", "2020-01-02")
+    assert matches_format("date-time", "2020-01-02T03:04:05Z")
+    assert not matches_format("date-time", "2020-01-02")
     assert known_format("dateti-me", ("string",))
     assert known_format("no-such", ("string",)) == ""
-    assert fits("no-such", "x")
+    assert matches_format("no-such", "x")

@@ -31,7 +31,7 @@ def spec(version: CustomVersion, **given: Any) -> tuple[Obj, list[str]]:
     """The spec after pruning and defaulting, and its unknown fields."""
     findings = DecodeReport()
     obj = version.prune({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {}, "spec": given}, findings)
-    version.default(obj)
+    version.set_defaults(obj)
     found: Obj = obj["spec"]
     return found, findings.unknown
 
@@ -43,7 +43,7 @@ def test_unknown_fields_are_dropped_and_named_in_order() -> None:
     assert unknown == ['unknown field "spec.b"', 'unknown field "spec.list[1].b"', 'unknown field "spec.z"']
 
 
-def test_what_is_preserved_is_kept_but_known_fields_in_it_are_pruned() -> None:
+def test_preserve_unknown_fields_still_prunes_known_fields() -> None:
     free = {**OBJECT, "x-kubernetes-preserve-unknown-fields": True, "properties": {"known": OBJECT}}
     given = {"any": {"thing": [1, {"x": None}]}, "known": {"not": 1}}
     assert spec(kind(free=free), free=given)[0] == {"free": {"any": {"thing": [1, {"x": None}]}, "known": {}}}
@@ -103,7 +103,7 @@ def test_defaults_are_pruned_themselves() -> None:
     assert spec(version)[0] == {"made": {"a": "x"}}
 
 
-def test_embedded_resources_keep_what_every_object_has() -> None:
+def test_embedded_resources_keep_standard_fields() -> None:
     template = {"type": "object", "x-kubernetes-embedded-resource": True, "properties": {"spec": OBJECT}}
     given = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "what": 1}, "spec": {}, "more": 1}
     found, unknown = spec(kind(template=template), template=given)
@@ -115,7 +115,7 @@ def test_embedded_resources_keep_what_every_object_has() -> None:
         spec(kind(template=template), template={**given, "metadata": [1]})
 
 
-def test_stored_resources_lose_what_is_malformed_in_their_embedded_ones() -> None:
+def test_malformed_embedded_fields_are_dropped_on_read() -> None:
     """A webhook may have written it into a status, or the schema says only since then that it is a resource."""
     template = {**OBJECT, "x-kubernetes-embedded-resource": True, "x-kubernetes-preserve-unknown-fields": True}
     inner = {"apiVersion": 1, "kind": "Pod", "metadata": {"name": "a", "labels": 1}}
@@ -125,7 +125,7 @@ def test_stored_resources_lose_what_is_malformed_in_their_embedded_ones() -> Non
     assert found["b"] == [found["a"]]
 
 
-def test_numbers_that_nobody_can_store_are_refused() -> None:
+def test_unstorable_numbers_are_rejected() -> None:
     with pytest.raises(DecodeError, match="cannot unmarshal number"):
         spec(kind(size={"type": "number"}), size=float("inf"))
     free = kind(any={**OBJECT, "x-kubernetes-preserve-unknown-fields": True})
@@ -160,7 +160,7 @@ def test_whole_numbers_are_kept_without_a_fraction_as_clients_read_them_into_int
 def test_scalars_of_the_wrong_kind_cannot_be_applied() -> None:
     """Upstream reports this before it looks at owners of fields; a string with a format may be any scalar there."""
     texts = {"name": {"type": "string"}, "day": {"type": "string", "format": "date"}}
-    typed = kind(**texts, size={"type": "integer"}, on={"type": "boolean"}, port={INT_OR_STRING: True}).typed
+    typed = kind(**texts, size={"type": "integer"}, on={"type": "boolean"}, port={INT_OR_STRING: True}).apply_type
     assert not schema_errors({"spec": {"name": "a", "day": 5, "size": 1.5, "on": True, "port": "x"}}, typed)
     wrong = {"name": 5, "day": [], "size": "x", "on": "y"}
     found = [schema_errors({"spec": {name: value}}, typed) for name, value in wrong.items()]
@@ -180,17 +180,15 @@ def test_scalars_of_the_wrong_kind_cannot_be_applied() -> None:
         ({"type": "array", "items": TEXT, "x-kubernetes-list-type": "set"}, "list", ["1"], ["2"]),
     ],
 )
-def test_what_has_become_atomic_since_somebody_applied_a_part_of_it_is_theirs(
-    part: Obj, mark: str, first: Any, second: Any
-) -> None:
+def test_partial_owner_owns_newly_atomic_field(part: Obj, mark: str, first: Any, second: Any) -> None:
     before, after = (
         ResourceInfo("example.com", "v1", "Thing", "things", custom=kind(part=one))
         for one in (part, {**part, f"x-kubernetes-{mark}-type": "atomic"})
     )
-    wanted = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "t"}}
-    live = apply(before, None, {**wanted, "spec": {"part": first}}, "a", False, "2026-01-01T00:00:01Z")
+    expected = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "t"}}
+    live = apply(before, None, {**expected, "spec": {"part": first}}, "a", False, "2026-01-01T00:00:01Z")
     with pytest.raises(StatusError, match=r'conflict with "a": \.spec\.part'):
-        apply(after, live, {**wanted, "spec": {"part": second}}, "b", False, "2026-01-01T00:00:02Z")
+        apply(after, live, {**expected, "spec": {"part": second}}, "b", False, "2026-01-01T00:00:02Z")
 
 
 def test_parts_without_a_schema_have_owners_of_their_own_unless_they_are_atomic() -> None:
@@ -215,18 +213,18 @@ def test_parts_without_a_schema_have_owners_of_their_own_unless_they_are_atomic(
 def test_null_that_is_applied_where_it_means_nothing_is_left_out() -> None:
     version = kind(any={"x-kubernetes-preserve-unknown-fields": True}, text=TEXT)
     info = ResourceInfo("example.com", "v1", "Thing", "things", custom=version)
-    wanted = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "t"}}
-    live = apply(info, None, {**wanted, "spec": {"any": 1, "text": "a"}}, "a", False, "2026-01-01T00:00:01Z")
-    config = {**wanted, "spec": {"any": None, "text": "a"}}
+    expected = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "t"}}
+    live = apply(info, None, {**expected, "spec": {"any": 1, "text": "a"}}, "a", False, "2026-01-01T00:00:01Z")
+    config = {**expected, "spec": {"any": None, "text": "a"}}
     assert apply(info, live, config, "a", False, "2026-01-01T00:00:02Z")["spec"] == {"text": "a"}
 
 
-def test_one_is_another_value_than_true() -> None:
+def test_integer_1_differs_from_true() -> None:
     version = kind(values={**OBJECT, "x-kubernetes-preserve-unknown-fields": True})
     info = ResourceInfo("example.com", "v1", "Thing", "things", custom=version, strategy=version.strategy)
-    wanted = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "t"}}
-    old = apply(info, None, {**wanted, "spec": {"values": {"debug": True}}}, "a", False, "2026-01-01T00:00:01Z")
-    changed = {**wanted, "spec": {"values": {"debug": 1}}}
+    expected = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "t"}}
+    old = apply(info, None, {**expected, "spec": {"values": {"debug": True}}}, "a", False, "2026-01-01T00:00:01Z")
+    changed = {**expected, "spec": {"values": {"debug": 1}}}
     with pytest.raises(StatusError, match=r'conflict with "a": \.spec\.values\.debug'):
         apply(info, old, changed, "b", False, "2026-01-01T00:00:02Z")
     old["metadata"]["generation"] = 1
@@ -242,8 +240,8 @@ def test_an_item_is_found_by_a_number_however_it_was_written() -> None:
     info = ResourceInfo("example.com", "v1", "Thing", "things", custom=version)
     live = None
     for sizes in ((2.0, 3.0), (3,)):
-        wanted = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "t"}}
-        body = json.dumps({**wanted, "spec": {"disks": [{"size": size} for size in sizes]}})
+        expected = {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "t"}}
+        body = json.dumps({**expected, "spec": {"disks": [{"size": size} for size in sizes]}})
         live = apply(info, live, decode(info, body.encode())[0], "a", False, "2026-01-01T00:00:01Z")
     assert live is not None
     assert live["spec"] == {"disks": [{"size": 3}]}

@@ -14,7 +14,7 @@ from kinds.apiextensions.custom_resource_definition import schemas
 
 def complaints(pattern: str) -> list[str]:
     schema = {"type": "object", "properties": {"f": {"type": "string", "pattern": pattern}}}
-    return [str(one) for one in schemas.validation({"openAPIV3Schema": schema}, False, Path("schema"))]
+    return [str(one) for one in schemas.validate_openapi_schema({"openAPIV3Schema": schema}, False, Path("schema"))]
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ def test_patterns_that_no_object_could_be_matched_with(pattern: str) -> None:
     assert "must be a valid regular expression, but isn't: error parsing regexp: " in found
 
 
-def test_searching_with_many_dear_patterns_takes_little_memory() -> None:
+def test_expensive_patterns_use_bounded_memory() -> None:
     """RE2 remembers states while it searches: 1.5 MB for each of these if it may."""
 
     def resident() -> int:

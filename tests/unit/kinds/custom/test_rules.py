@@ -9,10 +9,10 @@ import pytest
 from apimachinery import Obj
 from apimachinery.cel import values
 from apimachinery.fields import Path
-from kinds.apiextensions.custom_resource_definition.schemas import validation
+from kinds.apiextensions.custom_resource_definition.schemas import validate_openapi_schema
 from kinds.custom.rules.compiled import RuleNode
 from kinds.custom.rules.decl_types import escape
-from kinds.custom.rules.evaluate import walk
+from kinds.custom.rules.evaluate import evaluate_rules
 from kinds.custom.schema import Schema
 from kinds.custom.validate import ABSENT
 
@@ -33,11 +33,11 @@ def field(name: str, schema: Obj) -> Obj:
 
 
 def refusals(schema: Obj) -> list[str]:
-    return [str(one) for one in validation({"openAPIV3Schema": schema}, False, Path())]
+    return [str(one) for one in validate_openapi_schema({"openAPIV3Schema": schema}, False, Path())]
 
 
 def complaints(schema: Obj, value: Obj, old: Any = ABSENT) -> list[str]:
-    return [str(one) for one in walk(Schema(schema), value, old, Path()) if not one.tolerated]
+    return [str(one) for one in evaluate_rules(Schema(schema), value, old, Path()) if not one.tolerated]
 
 
 def costs(schema: Obj) -> list[int]:
@@ -62,7 +62,7 @@ def test_reserved_words_name_fields_as_they_are_and_escaped(rule: str) -> None:
     assert complaints(schema, {"x": {"namespace": "b", "loop": 1}})
 
 
-def test_wrong_rules_are_refused_with_the_place() -> None:
+def test_invalid_rules_are_rejected_with_path() -> None:
     (unknown,) = refusals(field("spec", node("object", "self.z == 100", properties={"x": INTEGER})))
     assert unknown.startswith("openAPIV3Schema.properties[spec].x-kubernetes-validations[0].rule: Invalid value: ")
     assert "compilation failed: ERROR: <input>:1:5: undefined field 'z'\n | self.z == 100\n | ....^" in unknown
@@ -74,7 +74,7 @@ def test_wrong_rules_are_refused_with_the_place() -> None:
     assert message.endswith("messageExpression must evaluate to a string")
 
 
-def test_what_old_self_may_be_used_for() -> None:
+def test_old_self_restrictions() -> None:
     (inside,) = refusals(field("a", {"type": "array", "maxItems": 9, "items": node("integer", "self == oldSelf")}))
     assert inside.endswith(
         "oldSelf cannot be used on the uncorrelatable portion of the schema within openAPIV3Schema.properties[a]"
@@ -87,7 +87,7 @@ def test_what_old_self_may_be_used_for() -> None:
     assert not refusals(field("a", {**keyed, "items": {**item, **rule}}))
 
 
-def test_rules_that_may_cost_too_much_are_refused() -> None:
+def test_expensive_rules_are_rejected() -> None:
     texts = {"type": "array", "items": node("array", "self.all(s, s == 'string constant')", items=STRING)}
     found = refusals(field("x", texts))
     assert "estimated rule cost exceeds budget by factor of more than 100x (try simplifying the rule" in found[0]
@@ -172,17 +172,17 @@ def test_transitions() -> None:
     assert complaints(schema, {"num": 2}, {"num": 1}) == []
 
 
-def test_what_was_wrong_before_may_stay() -> None:
+def test_existing_violations_are_ratcheted() -> None:
     schema = field("num", node("integer", "self > 5"))
     assert complaints(schema, {"num": 1}, {"num": 1}) == []
     assert complaints(schema, {"num": 2}, {"num": 1})
 
 
-def test_a_costly_warning_does_not_end_the_check_of_changed_values() -> None:
+def test_costly_warning_does_not_abort_validation() -> None:
     costly = {"rule": "size(self) < 2", "messageExpression": "self.all(a, self.all(b, a == b)) ? 'x' : 'y'"}
     properties = {"old": node("array", costly, items=INTEGER), "new": node("integer", "self > 5")}
     old = {"old": [1] * 1000, "new": 6}
-    found = list(walk(Schema({"type": "object", "properties": properties}), {**old, "new": 1}, old, Path()))
+    found = list(evaluate_rules(Schema({"type": "object", "properties": properties}), {**old, "new": 1}, old, Path()))
     assert [(one.path, one.tolerated) for one in found] == [("old", True), ("new", False)]
     assert "cost exceeds limit" in found[0].detail
 
@@ -223,7 +223,7 @@ def test_values_are_of_their_declared_types() -> None:
     assert not [text for text in refusals(schema) if "compilation" in text]
 
 
-def test_the_root_knows_what_every_object_has() -> None:
+def test_root_rules_see_standard_fields() -> None:
     schema = node("object", "self.metadata.name.startsWith('a') && self.kind == 'K'")
     assert not refusals(schema)
     assert complaints(schema, {"kind": "K", "apiVersion": "g/v1", "metadata": {"name": "abc", "uid": "u"}}) == []
@@ -267,7 +267,7 @@ def test_names_are_as_long_as_names_can_be() -> None:
     assert cost(metadata={"type": "object", "properties": {"name": {"type": "string", "maxLength": 999}}}) == cost()
 
 
-def test_one_rule_too_costly_ends_it_all() -> None:
+def test_cost_overrun_aborts_validation() -> None:
     rule = "self.a.all(x, self.a.all(y, x == y))"
     schema = field("spec", node("object", rule, "false", properties={"a": numbers(725)}))
     (found,) = complaints(schema, {"spec": {"a": [20] * 725}})

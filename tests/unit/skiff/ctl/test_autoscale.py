@@ -30,10 +30,10 @@ WEB = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"
     ],
 )
 def test_flags_become_targets(flags: dict[str, Any], spec: dict[str, Any]) -> None:
-    made = autoscaler_for(WEB, {"max_replicas": 5, "min_replicas": -1, "cpu": "", "memory": "", "name": "", **flags})
-    assert made["metadata"] == {"name": "web"}
+    created = autoscaler_for(WEB, {"max_replicas": 5, "min_replicas": -1, "cpu": "", "memory": "", "name": "", **flags})
+    assert created["metadata"] == {"name": "web"}
     if "metrics" in spec:
         metrics = [{"type": "Resource", "resource": {"name": name, "target": aim}} for name, aim in spec["metrics"]]
         spec = {**spec, "metrics": metrics}
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
-    assert made["spec"] == {"scaleTargetRef": target, "maxReplicas": 5, **spec}
+    assert created["spec"] == {"scaleTargetRef": target, "maxReplicas": 5, **spec}

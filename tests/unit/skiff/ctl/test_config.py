@@ -13,11 +13,11 @@ def test_a_new_certificate_takes_the_place_of_the_old_one(tmp_path: Path, monkey
     config, pem = tmp_path / "config", tmp_path / "new.pem"
     pem.write_text("new")
     monkeypatch.setenv("KUBECONFIG", str(config))
-    authority, pair = f"--certificate-authority={pem}", [f"--client-certificate={pem}", f"--client-key={pem}"]
-    run(["config", "set-cluster", "shop", "--server=https://shop", authority, "--embed-certs"])
-    run(["config", "set-cluster", "shop", authority])
+    ca, pair = f"--certificate-authority={pem}", [f"--client-certificate={pem}", f"--client-key={pem}"]
+    run(["config", "set-cluster", "shop", "--server=https://shop", ca, "--embed-certs"])
+    run(["config", "set-cluster", "shop", ca])
     run(["config", "set-cluster", "lab", "--insecure-skip-tls-verify"])
-    run(["config", "set-cluster", "lab", authority])
+    run(["config", "set-cluster", "lab", ca])
     run(["config", "set-credentials", "ann", *pair])
     run(["config", "set-credentials", "ann", *pair, "--embed-certs"])
     found = yaml.safe_load(config.read_text())

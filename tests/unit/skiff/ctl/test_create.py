@@ -62,7 +62,7 @@ def test_a_description_of_digits_stays_text(capsys: pytest.CaptureFixture[str]) 
         ("--annotation=a", "a is not of the form KEY=VALUE"),
     ],
 )
-def test_flags_of_an_ingress_that_say_nothing(flag: str, complaint: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_empty_ingress_flags(flag: str, complaint: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["create", "ingress", "x", flag, "--dry-run=client"]) == 1
     assert complaint in capsys.readouterr().err
 
@@ -72,9 +72,9 @@ def test_an_object_can_be_edited_before(
 ) -> None:
     (tmp_path / "map.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: old}}")
     words = ["create", "--edit", "-f", str(tmp_path / "map.yaml"), "--dry-run=client", "-o", "name"]
-    for editor, code, said in (("sed -i s/old/new/", 0, "configmap/new\n"), ("true", 0, ""), ("false", 1, "")):
+    for editor, code, output in (("sed -i s/old/new/", 0, "configmap/new\n"), ("true", 0, ""), ("false", 1, "")):
         monkeypatch.setenv("KUBE_EDITOR", editor)
-        assert (run(words), capsys.readouterr().out) == (code, said)
+        assert (run(words), capsys.readouterr().out) == (code, output)
 
 
 def test_a_cluster_role_joins_others(capsys: pytest.CaptureFixture[str]) -> None:
@@ -94,8 +94,8 @@ def test_a_certificate_and_its_key_may_come_through_pipes(capsys: pytest.Capture
         os.close(start)
         return f"/dev/fd/{end}"
 
-    authority = CertificateAuthority.create("x")
-    one, other = authority.issue("a"), authority.issue("b")
+    ca = CertificateAuthority.create("x")
+    one, other = ca.issue("a"), ca.issue("b")
     for key, code in ((one.key, 0), (other.key, 1), (b"", 1)):
         files = [f"--cert={pipe(one.certificate)}", f"--key={pipe(key)}"]
         assert run(["create", "secret", "tls", "x", *files, "--dry-run=client"]) == code
@@ -119,7 +119,7 @@ def test_commas_stand_between_values(
     monkeypatch.chdir(tmp_path)
     for name in "ab":
         Path(name).write_text(f"{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}}}")
-    for words, template, said in (
+    for words, template, output in (
         ("-f a,b", "{.metadata.name}", "ab"),
         ("service clusterip x --tcp=80:8080,443", "{.spec.ports[*].port}", "80 443"),
         ("deployment x --image=a,b", "{..image}", "a b"),
@@ -127,7 +127,7 @@ def test_commas_stand_between_values(
         ("clusterrole x --aggregation-rule=a=1,b=2", "{..matchLabels}", '{"a":"1","b":"2"}'),
     ):
         assert run(["create", *words.split(), "--dry-run=client", "-o", f"jsonpath={template}"]) == 0
-        assert capsys.readouterr().out == said
+        assert capsys.readouterr().out == output
 
 
 def test_the_tls_of_an_ingress(capsys: pytest.CaptureFixture[str]) -> None:
@@ -137,7 +137,7 @@ def test_the_tls_of_an_ingress(capsys: pytest.CaptureFixture[str]) -> None:
     assert tls == [{"hosts": ["a.com"], "secretName": "a.com-tls"}, {"secretName": "other"}]
 
 
-def test_the_wrong_shape_is_no_bug_of_this_program(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_wrong_shape_is_user_error(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (file := tmp_path / "map.yaml").write_text("{apiVersion: v1, kind: ConfigMap}")
     assert run(["create", "-f", str(file), "-n", "shop", "--dry-run=client"]) == 0
     file.write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}")

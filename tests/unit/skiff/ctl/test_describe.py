@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from skiff.ctl.commands.describe import describer
-from skiff.ctl.commands.rollout import progress
-from skiff.ctl.commands.tree import drawn
+from skiff.ctl.commands.rollout import rollout_status
+from skiff.ctl.commands.tree import render_tree
 from skiff.ctl.describe.sections import RelatedObjects
 from skiff.ctl.failures import CommandError
-from skiff.ctl.printing.columns import aligned
+from skiff.ctl.printing.columns import align_tabs
 
 NOW = 1767322800.0  # 2026-01-02T03:00:00Z
 META = {
@@ -29,7 +29,7 @@ def pod(**status: Any) -> dict[str, Any]:
 
 
 def described(kind: str, group: str, obj: dict[str, Any], **around: Any) -> list[str]:
-    return [line.rstrip() for line in aligned(describer(kind, group)(obj, RelatedObjects(NOW, **around)))]
+    return [line.rstrip() for line in align_tabs(describer(kind, group)(obj, RelatedObjects(NOW, **around)))]
 
 
 def test_a_pod() -> None:
@@ -80,7 +80,7 @@ def test_a_secret_shows_sizes_only() -> None:
     assert "p:  6 bytes" in found
 
 
-def test_a_node_adds_up_what_its_pods_ask_for() -> None:
+def test_node_sums_pod_requests() -> None:
     def asking(cpu: str, memory: str) -> dict[str, Any]:
         one = pod()
         requests = {"requests": {"cpu": cpu, "memory": memory}}
@@ -130,18 +130,18 @@ def deployment(generation: int = 1, **status: Any) -> dict[str, Any]:
         ),
     ],
 )
-def test_how_far_a_rollout_is(obj: dict[str, Any], line: str, done: bool) -> None:
-    said, ended = progress(obj)
-    assert said.endswith(line)
+def test_rollout_progress(obj: dict[str, Any], line: str, done: bool) -> None:
+    output, ended = rollout_status(obj)
+    assert output.endswith(line)
     assert ended is done
 
 
-def test_a_rollout_that_never_ends() -> None:
+def test_stuck_rollout() -> None:
     stuck = deployment(conditions=[{"type": "Progressing", "reason": "ProgressDeadlineExceeded"}])
     with pytest.raises(CommandError, match="exceeded its progress deadline"):
-        progress(stuck)
+        rollout_status(stuck)
     with pytest.raises(CommandError, match="no status viewer"):
-        progress({"kind": "Pod", "metadata": {"name": "x", "generation": 1}})
+        rollout_status({"kind": "Pod", "metadata": {"name": "x", "generation": 1}})
 
 
 def test_a_tree_of_owners() -> None:
@@ -152,5 +152,5 @@ def test_a_tree_of_owners() -> None:
 
     top = thing("Deployment", "d")
     pods = {name: thing("Pod", name, "r") for name in "pq"}
-    rows = drawn(top, {"d": {"r": thing("ReplicaSet", "r", "d")}, "r": pods}, NOW, {"p"})
+    rows = render_tree(top, {"d": {"r": thing("ReplicaSet", "r", "d")}, "r": pods}, NOW, {"p"})
     assert [row[0] for row in rows] == ["Deployment/d", "└─ReplicaSet/r", "  ├─Pod/p *", "  └─Pod/q"]

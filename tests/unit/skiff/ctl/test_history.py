@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from skiff.ctl.commands.history import changes, writer
+from skiff.ctl.commands.history import diff_fields, last_manager
 from skiff.ctl.failures import CommandError
-from skiff.ctl.object_history import time_of
+from skiff.ctl.object_history import parse_time
 
 NOW = datetime(2026, 1, 31, 12, 0, 0).astimezone().timestamp()
 
@@ -18,13 +18,13 @@ NOW = datetime(2026, 1, 31, 12, 0, 0).astimezone().timestamp()
     ("text", "before"), [("-5m", 300), ("5m", 300), ("1m30s", 90), ("11:59", 60), ("11:59:30", 30), ("12:01", 86_340)]
 )
 def test_times_are_past(text: str, before: int) -> None:
-    assert NOW - time_of(text, NOW) == before
+    assert NOW - parse_time(text, NOW) == before
 
 
 def test_dates() -> None:
-    assert time_of("2026-01-31T14:05:00Z", NOW) == time_of("2026-01-31T15:05:00+01:00", NOW) == 1769868300
+    assert parse_time("2026-01-31T14:05:00Z", NOW) == parse_time("2026-01-31T15:05:00+01:00", NOW) == 1769868300
     with pytest.raises(CommandError, match="is not a time"):
-        time_of("2026-31-01", NOW)
+        parse_time("2026-31-01", NOW)
 
 
 def condition(status: str, time: str) -> dict[str, Any]:
@@ -34,38 +34,38 @@ def condition(status: str, time: str) -> dict[str, Any]:
 def test_changes_name_fields_as_people_do() -> None:
     old = {"spec": {"replicas": 2}, "status": {"conditions": [condition("False", "1")]}, "metadata": {"generation": 1}}
     new = {"spec": {"replicas": 3}, "status": {"conditions": [condition("True", "2")]}, "metadata": {"generation": 2}}
-    assert list(changes(old, new)) == ["spec.replicas: 2 → 3", "status.conditions[Ready].status: False → True"]
-    assert list(changes({}, {"spec": {"nodeName": "n1", "args": ["a"]}})) == [
+    assert list(diff_fields(old, new)) == ["spec.replicas: 2 → 3", "status.conditions[Ready].status: False → True"]
+    assert list(diff_fields({}, {"spec": {"nodeName": "n1", "args": ["a"]}})) == [
         "spec.nodeName: n1",
         'spec.args: [] → ["a"]',
     ]
-    assert list(changes({"data": {"a": "1"}}, {})) == ['data: {"a": "1"} → none']
+    assert list(diff_fields({"data": {"a": "1"}}, {})) == ['data: {"a": "1"} → none']
 
 
-def test_the_writer_is_whose_entry_is_new() -> None:
+def test_writer_is_manager_with_new_entry() -> None:
     first = {"manager": "kubectl", "time": "2026-01-01T00:00:00Z"}
     second = {"manager": "kubelet", "time": "2026-01-01T00:00:05Z"}
     old, new = ({"metadata": {"managedFields": entries}} for entries in ([first], [first, second]))
-    assert writer(new, old) == ("kubelet", "2026-01-01T00:00:05Z")
-    assert writer(old, None) == ("kubectl", "2026-01-01T00:00:00Z")
-    assert writer(old, old) == ("", ""), "a Binding leaves no entry"
+    assert last_manager(new, old) == ("kubelet", "2026-01-01T00:00:05Z")
+    assert last_manager(old, None) == ("kubectl", "2026-01-01T00:00:00Z")
+    assert last_manager(old, old) == ("", ""), "a Binding leaves no entry"
 
 
 def deployment(replicas: int, *managed: dict[str, Any]) -> dict[str, Any]:
     return {"metadata": {"managedFields": list(managed)}, "spec": {"replicas": replicas}}
 
 
-def test_who_scales_is_the_writer_and_not_who_loses_the_field() -> None:
+def test_scaling_manager_is_the_writer() -> None:
     time = "2026-01-01T00:00:00Z"
     applied = {"manager": "apply", "time": time, "fieldsV1": {"f:spec": {"f:replicas": {}, "f:paused": {}}}}
     left = {**applied, "fieldsV1": {"f:spec": {"f:paused": {}}}}
     scaled = {"manager": "kubectl", "subresource": "scale", "fieldsV1": {"f:spec": {"f:replicas": {}}}}
-    assert writer(deployment(2, left, scaled), deployment(3, applied)) == ("kubectl", "")
-    assert writer(deployment(3, left, scaled), deployment(2, left, scaled)) == ("kubectl", ""), "scaled again"
-    assert writer(deployment(3, applied), deployment(2, applied)) == ("apply", time), "twice in a second"
+    assert last_manager(deployment(2, left, scaled), deployment(3, applied)) == ("kubectl", "")
+    assert last_manager(deployment(3, left, scaled), deployment(2, left, scaled)) == ("kubectl", ""), "scaled again"
+    assert last_manager(deployment(3, applied), deployment(2, applied)) == ("apply", time), "twice in a second"
     noted = {"manager": "me", "time": time, "fieldsV1": {"f:metadata": {"f:annotations": {"f:example.org/a": {}}}}}
     old, new = ({"metadata": {"annotations": {"example.org/a": text}, "managedFields": [noted]}} for text in "ab")
-    assert writer(new, old) == ("me", time)
+    assert last_manager(new, old) == ("me", time)
 
 
 @pytest.mark.parametrize(
@@ -80,4 +80,4 @@ def test_who_scales_is_the_writer_and_not_who_loses_the_field() -> None:
     ids=["one name twice", "nothing but a name"],
 )
 def test_no_change_of_a_list_is_lost(old: Any, new: Any) -> None:
-    assert list(changes({"list": old}, {"list": new}))
+    assert list(diff_fields({"list": old}, {"list": new}))

@@ -25,7 +25,7 @@ SESSION = SimpleNamespace(config=SimpleNamespace(server="https://127.0.0.1:1", s
 
 
 async def answer(path: str, *headers: str, host: str = "127.0.0.1:8000") -> str:
-    passing = partial(learn_page._pass_on, SESSION, "/secret", "/nowhere")  # type: ignore[arg-type]
+    passing = partial(learn_page._route_request, SESSION, "/secret", "/nowhere")  # type: ignore[arg-type]
     with closing(start_stream_server(passing, "127.0.0.1", 0)) as server:
         reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
         writer.write("\r\n".join([f"GET {path} HTTP/1.1", f"Host: {host}", *headers, "", ""]).encode())
@@ -34,7 +34,7 @@ async def answer(path: str, *headers: str, host: str = "127.0.0.1:8000") -> str:
     return found.decode()
 
 
-async def test_the_page_beside_the_shell_is_never_the_clusters() -> None:
+async def test_page_never_serves_cluster_content() -> None:
     assert '<div id="page">' in await answer("/secret/ui/", "Sec-Fetch-Mode: navigate")
     assert (await answer("/secret/ui/main.js")).startswith("HTTP/1.1 200 ")
     assert (await answer("/guessed/ui/")).startswith("HTTP/1.1 404 ")
@@ -63,7 +63,7 @@ async def terminal() -> AsyncIterator[ClientConnection]:
     begun: asyncio.Queue[asyncio.Task[None]] = asyncio.Queue()
 
     async def shell(browser: ServerConnection) -> None:
-        begun.put_nowait(task := asyncio.create_task(learn_page._shell(browser)))
+        begun.put_nowait(task := asyncio.create_task(learn_page._serve_shell(browser)))
         await asyncio.wait([task])
 
     async with serve(shell, "127.0.0.1", 0) as server:
@@ -89,7 +89,7 @@ def plain_shell(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("without_hangups")
 @pytest.mark.parametrize("end", ["closed tab", "crashed browser"])
 @pytest.mark.parametrize("work", ["while echo busy; do :; done", "while sleep 1; do :; done", "trap '' HUP"])
-async def test_a_shell_ends_with_its_terminal(work: str, end: str) -> None:
+async def test_shell_exits_with_terminal(work: str, end: str) -> None:
     async with terminal() as browser:
         await browser.send(frame(STDIN, f"echo $((6 * 7)); {work}\n".encode()))
         await shown(browser, b"42")
@@ -100,9 +100,7 @@ async def test_a_shell_ends_with_its_terminal(work: str, end: str) -> None:
 
 
 @pytest.mark.usefixtures("without_hangups")
-async def test_a_shell_ends_whose_tab_was_closed_while_it_started(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_shell_exits_if_tab_closes_during_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "env").write_text('#!/bin/sh\nsleep 0.5\nexec /usr/bin/env "$@"\n')
     (tmp_path / "env").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
@@ -110,7 +108,7 @@ async def test_a_shell_ends_whose_tab_was_closed_while_it_started(
         await browser.close()
 
 
-async def test_a_shell_ends_that_does_not_read_what_is_pasted() -> None:
+async def test_shell_exits_despite_unread_paste() -> None:
     async with terminal() as browser:
         await browser.send(frame(STDIN, b"echo $((6 * 7)); while sleep 1; do :; done\n"))
         await shown(browser, b"42")
@@ -118,7 +116,7 @@ async def test_a_shell_ends_that_does_not_read_what_is_pasted() -> None:
         await browser.close()
 
 
-async def test_a_long_paste_arrives_whole_and_the_terminal_ends_with_its_shell() -> None:
+async def test_long_paste_is_complete_and_terminal_closes_on_exit() -> None:
     async with terminal() as browser:
         await browser.send(frame(STDIN, b"n=0\n" + b"n=$((n + 1))\n" * 5000 + b'echo "<$n>"; exit\n'))
         await shown(browser, b"<5000>")

@@ -13,29 +13,29 @@ import yaml
 from apimachinery import timestamps
 from apimachinery.errors import StatusError
 from kubeclient.exec_credentials import ExecAuthClient
-from kubeclient.kubeconfig import KubeConfig, KubeConfigError, document
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError, build_kubeconfig
 from skiff.ctl.session import Flags, Session
 from tests.manual_clock import ManualClock
 
 V1 = "client.authentication.k8s.io/v1"
 
 
-def kubeconfig(folder: Path, answer: Any, code: int = 0, **rest: Any) -> Path:
+def kubeconfig(directory: Path, answer: Any, code: int = 0, **rest: Any) -> Path:
     """One whose program notes what it gets, writes `answer` and ends with `code`."""
-    program = folder / "bin" / "sso"
+    program = directory / "bin" / "sso"
     program.parent.mkdir(exist_ok=True)
-    (folder / "answer").write_text(answer if isinstance(answer, str) else json.dumps(answer))
+    (directory / "answer").write_text(answer if isinstance(answer, str) else json.dumps(answer))
     program.write_text(
-        f'#!/bin/sh\ncd {folder}; echo "$TEAM $1 $KUBERNETES_EXEC_INFO" > got; cat answer; exit {code}\n'
+        f'#!/bin/sh\ncd {directory}; echo "$TEAM $1 $KUBERNETES_EXEC_INFO" > got; cat answer; exit {code}\n'
     )
     program.chmod(0o755)
-    (folder / "ca.crt").write_text("an authority")
+    (directory / "ca.crt").write_text("an authority")
     cluster = {"server": "https://192.0.2.1", "certificate-authority": "ca.crt"}
     cluster["extensions"] = [{"name": "client.authentication.k8s.io/exec", "extension": {"audience": "shop"}}]  # type: ignore[assignment]
     plugin = {"apiVersion": V1, "command": "./bin/sso", "args": ["login"], "env": [{"name": "TEAM", "value": "shop"}]}
     user = {"exec": {**plugin, "provideClusterInfo": True, **rest}}
-    (folder / "config").write_text(yaml.safe_dump(document(cluster, user, "shop")))
-    return folder / "config"
+    (directory / "config").write_text(yaml.safe_dump(build_kubeconfig(cluster, user, "shop")))
+    return directory / "config"
 
 
 def credential(**status: str) -> dict[str, Any]:
@@ -46,17 +46,17 @@ def chosen(path: Path, **flags: Any) -> KubeConfig:
     """The configuration that requests use."""
     nowhere = httpx.MockTransport(lambda _: httpx.Response(503))
     client = ExecAuthClient(Session(Flags(kubeconfig=str(path), **flags)).config, transport=nowhere)
-    return asyncio.run(client.fresh())
+    return asyncio.run(client.refresh_credentials())
 
 
-def test_the_program_gets_what_kubectl_gives_it(tmp_path: Path) -> None:
+def test_exec_plugin_input_matches_kubectl(tmp_path: Path) -> None:
     path = kubeconfig(tmp_path, credential(token="t-1"))
     assert chosen(path).token == "t-1"
-    team, word, told = (tmp_path / "got").read_text().split(" ", 2)
+    team, word, reported = (tmp_path / "got").read_text().split(" ", 2)
     cluster = {"server": "https://192.0.2.1", "certificate-authority-data": base64.b64encode(b"an authority").decode()}
     spec = {"interactive": False, "cluster": {**cluster, "config": {"audience": "shop"}}}
     assert (team, word) == ("shop", "login")
-    assert json.loads(told) == {"kind": "ExecCredential", "apiVersion": V1, "spec": spec}
+    assert json.loads(reported) == {"kind": "ExecCredential", "apiVersion": V1, "spec": spec}
 
 
 def test_a_certificate_counts_as_the_users(tmp_path: Path) -> None:
@@ -64,7 +64,7 @@ def test_a_certificate_counts_as_the_users(tmp_path: Path) -> None:
     assert (found.client_certificate, found.client_key, found.token) == (b"certificate", b"key", None)
 
 
-async def test_it_is_asked_again_for_what_has_expired_or_is_refused(tmp_path: Path) -> None:
+async def test_exec_plugin_reruns_on_expiry_or_rejection(tmp_path: Path) -> None:
     clock, good, seen = ManualClock(), "Bearer t-1", []
 
     def serve(request: httpx.Request) -> httpx.Response:
@@ -87,7 +87,7 @@ async def test_it_is_asked_again_for_what_has_expired_or_is_refused(tmp_path: Pa
     assert [one[-1] for one in seen] == ["1", "1", "1", "2", "2", "3", "3"]
 
 
-def test_the_program_does_not_run_for_a_given_token(tmp_path: Path) -> None:
+def test_explicit_token_skips_exec_plugin(tmp_path: Path) -> None:
     assert chosen(kubeconfig(tmp_path, credential(token="t-1")), token="own").token == "own"
     assert not (tmp_path / "got").exists()
 
@@ -109,17 +109,17 @@ def test_the_program_does_not_run_for_a_given_token(tmp_path: Path) -> None:
         (credential(token="t"), {"apiVersion": "v1"}, f"use {V1}"),
     ],
 )
-def test_trouble_is_told_in_one_sentence(tmp_path: Path, answer: Any, rest: dict[str, Any], why: str) -> None:
+def test_exec_plugin_failure_gives_short_error(tmp_path: Path, answer: Any, rest: dict[str, Any], why: str) -> None:
     with pytest.raises(KubeConfigError, match=why):
         chosen(kubeconfig(tmp_path, answer, **rest))
 
 
-def test_services_run_no_programs(tmp_path: Path) -> None:
+def test_components_run_no_exec_plugins(tmp_path: Path) -> None:
     with pytest.raises(KubeConfigError, match="components do not support exec credential plugins"):
         KubeConfig.load(kubeconfig(tmp_path, credential(token="t-1")))
 
 
 def test_inline_data_may_have_the_line_breaks_that_base64_writes(tmp_path: Path) -> None:
-    authority = b"an authority" * 10
-    cluster = {"server": "https://192.0.2.1", "certificate-authority-data": base64.encodebytes(authority).decode()}
-    assert KubeConfig.of(document(cluster, {}, "shop"), tmp_path).ca == authority
+    ca = b"an authority" * 10
+    cluster = {"server": "https://192.0.2.1", "certificate-authority-data": base64.encodebytes(ca).decode()}
+    assert KubeConfig.from_document(build_kubeconfig(cluster, {}, "shop"), tmp_path).ca == ca

@@ -11,7 +11,7 @@ from skiff.ctl.failures import CommandError, ErrorCollector
 from skiff.ctl.manifests import load
 
 
-def test_labels_choose_among_the_objects_of_a_folder(tmp_path: Path) -> None:
+def test_selector_filters_directory_manifests(tmp_path: Path) -> None:
     """`skiffctl delete -f FOLDER -l app=web` leaves the others alone."""
     for name in ("web", "db"):
         text = f"{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}, labels: {{app: {name}}}}}}}"
@@ -20,9 +20,7 @@ def test_labels_choose_among_the_objects_of_a_folder(tmp_path: Path) -> None:
     assert found["metadata"]["name"] == "web"
 
 
-def test_what_is_wrong_in_one_file_keeps_no_other_from_being_read(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_invalid_file_does_not_block_others(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for name, text in (
         ("a", "kind: A"),
         ("b", "a: [\n"),
@@ -32,13 +30,13 @@ def test_what_is_wrong_in_one_file_keeps_no_other_from_being_read(
         (tmp_path / f"{name}.yaml").write_text(text)
     failures = ErrorCollector()
     assert [one["kind"] for _, one in load([str(tmp_path)], failures=failures)] == ["C", "D"]
-    said = capsys.readouterr().err
-    assert failures.met
-    assert "apiVersion not set" in said
-    assert "error parsing" in said
+    output = capsys.readouterr().err
+    assert failures.has_errors
+    assert "apiVersion not set" in output
+    assert "error parsing" in output
 
 
-def test_a_folder_for_kustomize_is_built(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_kustomize_directory_is_built(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "web.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: web}}")
     (tmp_path / "kustomization.yaml").write_text("{namePrefix: test-, resources: [web.yaml]}")
     ((_, found),) = load([], kustomize=str(tmp_path))

@@ -55,13 +55,13 @@ WEB = {"name": "web", "port": 80}
 @pytest.mark.parametrize(
     "guard", ["auth-type", "auth-url", "auth-tls-secret", "whitelist-source-range", "server-snippet"]
 )
-def test_what_was_protected_does_not_become_public(guard: str) -> None:
+def test_protected_routes_stay_protected(guard: str) -> None:
     _, routes, comments = made(ingress(path(), nginx={guard: "deny all;"}))
     assert routes["shop.a.example"]["rules"] == [{"matches": [{"path": {"type": "PathPrefix", "value": "/"}}]}]
     assert "default/shop: requests get status 500: add backendRefs once you have a replacement for " in comments[0]
 
 
-def test_other_sites_get_no_answers_for_a_users_cookies() -> None:
+def test_cors_does_not_expose_credentialed_responses() -> None:
     """Gateways name the origin that asks, where ingress-nginx says `*`, with which browsers send none."""
     for origins, trusts in (("", False), ("https://b.example", True)):
         given = {"enable-cors": "true", "cors-allow-origin": origins}
@@ -109,7 +109,7 @@ def test_a_path(annotations: dict[str, str], given: dict[str, Any], matched: tup
     assert {key: rule[key] for key in expected} == expected
 
 
-def test_what_has_no_equal_is_named() -> None:
+def test_unconvertible_features_are_reported() -> None:
     annotations = {
         "proxy-body-size": "8m",
         "permanent-redirect": "/x",
@@ -185,10 +185,10 @@ def test_https_is_compared_where_there_is_a_certificate() -> None:
     one = ingress(path("/a"))
     one["spec"]["rules"].append({"host": "b.example", "http": {"paths": [path("/b")]}})
     one["spec"]["tls"] = [{"hosts": ["b.example"], "secretName": "pair"}]
-    assert {host for way, host, _ in command.requests(one) if way == "https"} == {"b.example"}
+    assert {host for way, host, _ in command.probe_requests(one) if way == "https"} == {"b.example"}
 
 
-async def test_answers_are_compared(capsys: pytest.CaptureFixture[str]) -> None:
+async def test_responses_are_compared(capsys: pytest.CaptureFixture[str]) -> None:
     class Old(BaseHTTPRequestHandler):
         strange = ""
 

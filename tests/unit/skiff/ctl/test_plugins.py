@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from skiff.ctl.__main__ import plugin_for, run
+from skiff.ctl.__main__ import find_plugin, run
 
 
 @pytest.fixture
@@ -17,19 +17,19 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_the_longest_name_is_meant(folder: Path) -> None:
-    assert plugin_for(["foo", "my-bar", "x", "-n=a"]) == [f"{folder}/kubectl-foo-my_bar", "x", "-n=a"]
-    assert plugin_for(["foo", "-x", "my-bar"]) == [f"{folder}/skiffctl-foo", "-x", "my-bar"]
-    assert plugin_for(["fob"]) is None
+    assert find_plugin(["foo", "my-bar", "x", "-n=a"]) == [f"{folder}/kubectl-foo-my_bar", "x", "-n=a"]
+    assert find_plugin(["foo", "-x", "my-bar"]) == [f"{folder}/skiffctl-foo", "-x", "my-bar"]
+    assert find_plugin(["fob"]) is None
 
 
-def test_a_name_leads_to_no_other_folder(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_plugin_name_cannot_traverse_paths(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (folder / "kubectl-pod").mkdir()
     (folder / "kubectl-get").rename(folder / "kubectl-pod" / "web")
     monkeypatch.chdir(folder)
-    assert plugin_for(["pod/web"]) is None
+    assert find_plugin(["pod/web"]) is None
 
 
-def test_commands_of_our_own_stay(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_built_in_commands_take_precedence(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     started: list[str] = []
     monkeypatch.setattr("os.execv", lambda program, words: started.append(Path(program).name))
     for words in ("foo", "create foo x", "create job --help", "get --help", "create --help"):
@@ -37,10 +37,10 @@ def test_commands_of_our_own_stay(folder: Path, monkeypatch: pytest.MonkeyPatch)
     assert started == ["skiffctl-foo", "kubectl-create-foo"]
 
 
-def test_the_list_says_what_is_wrong(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_plugin_list_reports_problems(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (folder / "kubectl-foo").chmod(0o644)
     assert run(["plugin", "list"]) == 1
-    said = capsys.readouterr()
-    assert f"{folder}/kubectl-create-foo\n" in said.out
-    assert f"{folder}/kubectl-foo identified as a kubectl plugin, but it is not executable" in said.err
-    assert 'kubectl-get overwrites existing command: "kubectl get"' in said.err
+    output = capsys.readouterr()
+    assert f"{folder}/kubectl-create-foo\n" in output.out
+    assert f"{folder}/kubectl-foo identified as a kubectl plugin, but it is not executable" in output.err
+    assert 'kubectl-get overwrites existing command: "kubectl get"' in output.err

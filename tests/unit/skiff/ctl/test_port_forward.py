@@ -35,11 +35,11 @@ async def forwarded(directory: Path) -> AsyncIterator[list[Connection]]:
     connect = partial(asyncio.open_connection, *listener.sockets[0].getsockname())
     server = StreamingServer(Mock(connect=lambda *_: connect()), ManualClock())
     await server.start("127.0.0.1", 0)
-    url = urlsplit(server.issue("portforward", "pod", RequestedStreams(False, False, False, False), ports=[80]))
+    url = urlsplit(server.issue_url("portforward", "pod", RequestedStreams(False, False, False, False), ports=[80]))
     session = session_for(url.port or 0, directory)
     async with asyncio.timeout(SECONDS), asyncio.TaskGroup() as group:
         client = await connect()
-        group.create_task(port_forward._handle(session, url.path, 80, *await accepted.get()))
+        group.create_task(port_forward._handle_connection(session, url.path, 80, *await accepted.get()))
         pod = await accepted.get()
         yield [client, pod]
         client[1].close()
@@ -52,7 +52,7 @@ async def forwarded(directory: Path) -> AsyncIterator[list[Connection]]:
 
 
 @pytest.mark.parametrize("order", [1, -1], ids=["client first", "pod first"])
-async def test_each_direction_ends_on_its_own(order: int, tmp_path: Path) -> None:
+async def test_half_close(order: int, tmp_path: Path) -> None:
     async with forwarded(tmp_path) as ends:
         for (_, writer), (reader, _) in (ends[::order], ends[::-order]):
             writer.write(DATA)

@@ -10,7 +10,7 @@ import yaml
 from apimachinery.schema import yaml_body
 from kubeclient.discovery import Resource
 from skiff.ctl.failures import CommandError
-from skiff.ctl.printing.columns import Columns, aligned
+from skiff.ctl.printing.columns import Columns, align_tabs
 from skiff.ctl.printing.documents import list_of, to_json, to_kyaml, to_yaml, without_managed_fields
 from skiff.ctl.printing.go_template import GoTemplate
 from skiff.ctl.printing.server_table import TablePrinter, sort_key
@@ -78,7 +78,7 @@ def test_kyaml_quotes_only_keys_that_may_be_something_else() -> None:
 
 def test_columns_are_as_wide_as_neighbouring_lines_need() -> None:
     lines = ["Name:\tx", "Namespace:\tdefault", "Containers:", "  a:", "    Image:\ti", "    Host Port:\t0/TCP"]
-    assert aligned(lines) == [
+    assert align_tabs(lines) == [
         "Name:       x",
         "Namespace:  default",
         "Containers:",
@@ -89,7 +89,7 @@ def test_columns_are_as_wide_as_neighbouring_lines_need() -> None:
 
 
 def test_a_cell_below_a_title_stands_in_the_title_s_column() -> None:
-    assert aligned(["Labels:\ta=b", "\tc=d"]) == ["Labels:  a=b", "         c=d"]
+    assert align_tabs(["Labels:\ta=b", "\tc=d"]) == ["Labels:  a=b", "         c=d"]
 
 
 def test_a_growing_table_never_narrows() -> None:
@@ -98,7 +98,7 @@ def test_a_growing_table_never_narrows() -> None:
     assert columns.lines([["b", "2s"]]) == ["b             2s"]
 
 
-def test_yaml_quotes_what_would_be_read_as_something_else() -> None:
+def test_yaml_quotes_ambiguous_strings() -> None:
     value = {
         "a": "true",
         "b": "1",
@@ -144,7 +144,7 @@ def test_jsonpath_templates(template: str, shown: str) -> None:
 
 
 @pytest.mark.parametrize("template", ["{.a", "{range .items[*]}", "{end}", "{.a[}"])
-def test_what_is_no_template_is_refused(template: str) -> None:
+def test_invalid_template_is_rejected(template: str) -> None:
     with pytest.raises(ValueError):
         JSONPathTemplate(template)
 
@@ -175,7 +175,7 @@ def test_a_server_s_table_with_everything_added() -> None:
     everything = dict.fromkeys(("everywhere", "show_kind", "show_labels"), True)
     printer = TablePrinter(PODS, PLAIN | everything | {"output": "wide", "label_columns": ("x.io/a,a",)})
     printer.add(table(("one", 1)))
-    assert printer.text() == [
+    assert printer.flush() == [
         "NAMESPACE   NAME      AGE   IP       A     A   LABELS".replace("A     A   ", "A     A     "),
         "n           pod/one   1s    <none>         1     a=1,b=2",
     ]
@@ -184,16 +184,16 @@ def test_a_server_s_table_with_everything_added() -> None:
 def test_headings_come_once_and_narrow_tables_hide_columns() -> None:
     printer = TablePrinter(PODS, PLAIN)
     printer.add(table(("one", 1)))
-    assert printer.text() == ["NAME   AGE", "one    1s"]
+    assert printer.flush() == ["NAME   AGE", "one    1s"]
     printer.add(table(("two", 2)))
-    assert printer.text() == ["two    2s"]
-    assert printer.text() == []
+    assert printer.flush() == ["two    2s"]
+    assert printer.flush() == []
 
 
-def test_an_answer_that_is_no_table_is_made_one() -> None:
+def test_non_table_response_is_converted() -> None:
     printer = TablePrinter(PODS, PLAIN)
     printer.add({"kind": "PodList", "items": [{"metadata": {"name": "a", "creationTimestamp": "t"}}]})
-    assert printer.text() == ["NAME   CREATED AT", "a      t"]
+    assert printer.flush() == ["NAME   CREATED AT", "a      t"]
 
 
 def test_sorting_knows_numbers_quantities_and_gaps() -> None:
@@ -216,7 +216,7 @@ def test_sorting_knows_numbers_quantities_and_gaps() -> None:
         ('{{$n := "x"}}{{if .items}}{{$n = "y"}}{{end}}{{$n | printf "%3s|%q" 1}}', '  1|"y"'),
     ],
 )  # fmt: skip
-def test_go_templates_write_what_kubectl_writes(template: str, shown: str) -> None:
+def test_go_templates_match_kubectl(template: str, shown: str) -> None:
     assert GoTemplate(template).render(DOCUMENT) == shown
 
 
@@ -229,7 +229,7 @@ def test_go_templates_write_what_kubectl_writes(template: str, shown: str) -> No
         ("{{.items ~}}", "unexpected '~'"),
     ],
 )
-def test_invalid_go_templates_are_refused(template: str, complaint: str) -> None:
+def test_invalid_go_templates_are_rejected(template: str, complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint):
         GoTemplate(template)
 
@@ -243,17 +243,17 @@ def test_invalid_go_templates_are_refused(template: str, complaint: str) -> None
         ("{{.items .items}}", "only functions take arguments"),
     ],
 )
-def test_go_templates_that_do_not_fit_say_why(template: str, complaint: str) -> None:
+def test_go_template_execution_errors(template: str, complaint: str) -> None:
     with pytest.raises(CommandError, match=complaint):
         GoTemplate(template).render(DOCUMENT)
 
 
-def test_a_strict_template_names_what_an_object_lacks() -> None:
-    for template, said in (
+def test_strict_template_reports_missing_key() -> None:
+    for template, output in (
         (JSONPathTemplate("{.none}", True), "none is not found"),
         (GoTemplate("{{.none}}", True), '"none"'),
     ):
-        with pytest.raises((ValueError, CommandError), match=said):
+        with pytest.raises((ValueError, CommandError), match=output):
             template.render(DOCUMENT)
 
 

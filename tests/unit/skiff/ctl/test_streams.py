@@ -17,7 +17,7 @@ from websockets.typing import Subprotocol
 
 from kubeclient.kubeconfig import KubeConfig
 from skiff.ctl import streams
-from skiff.ctl.commands.cp import remote, unpack
+from skiff.ctl.commands.cp import parse_remote_path, unpack
 from skiff.ctl.failures import CommandError
 from skiff.ctl.session import Flags, Session
 from skiff.ctl.streams import StreamOptions, run_remote_stream
@@ -43,7 +43,7 @@ def test_exit_codes() -> None:
     assert streams.exit_code({"status": "Failure", "message": "no such file"}) == (1, "no such file")
 
 
-def test_the_query_keeps_the_order_of_the_words() -> None:
+def test_query_keeps_argument_order() -> None:
     assert StreamOptions(stdin=True, stderr=False, tty=True).query("c", ["sh", "-c", "a b&c"]) == (
         "command=sh&command=-c&command=a+b%26c&container=c&stdout=true&stdin=true&tty=true"
     )
@@ -67,19 +67,19 @@ def session_for(port: int, tmp_path: Path) -> Session:
     return session
 
 
-async def test_input_goes_out_and_the_code_comes_back(tmp_path: Path) -> None:
+async def test_sends_stdin_and_returns_exit_code(tmp_path: Path) -> None:
     async with serve(echo, "127.0.0.1", 0, subprotocols=[Subprotocol("v5.channel.k8s.io")]) as server:
         session = session_for(next(iter(server.sockets)).getsockname()[1], tmp_path)
         out = io.BytesIO()
-        answer = await run_remote_stream(
+        response = await run_remote_stream(
             session, "/exec?command=x", StreamOptions(stdin=True), out, io.BytesIO(b"hello")
         )
         await session.close()
-    assert answer == (3, "command terminated with exit code 3")
+    assert response == (3, "command terminated with exit code 3")
     assert out.getvalue() == b"HELLO"
 
 
-async def test_a_server_that_is_not_there_is_said_in_one_sentence(tmp_path: Path) -> None:
+async def test_unreachable_server_gives_short_error(tmp_path: Path) -> None:
     session = session_for(1, tmp_path)
     with pytest.raises(CommandError, match="unable to upgrade connection"):
         await run_remote_stream(session, "/exec", StreamOptions())
@@ -96,11 +96,11 @@ async def test_a_server_that_is_not_there_is_said_in_one_sentence(tmp_path: Path
         ("file", None),
     ],
 )
-def test_places_of_cp(word: str, meant: tuple[str, str, str] | None) -> None:
-    assert remote(word) == meant
+def test_cp_path_parsing(word: str, meant: tuple[str, str, str] | None) -> None:
+    assert parse_remote_path(word) == meant
 
 
-def test_cp_takes_the_working_folder_of_a_container(tmp_path: Path) -> None:
+def test_cp_uses_container_working_directory(tmp_path: Path) -> None:
     with tempfile.SpooledTemporaryFile() as packed:
         with tarfile.open(fileobj=packed, mode="w") as archive:
             for name in ("./a/b", "../outside", f"{tmp_path}/outside"):
@@ -111,7 +111,7 @@ def test_cp_takes_the_working_folder_of_a_container(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("close_code", [1000, 1011])
-async def test_a_connection_that_ends_without_an_exit_code_is_a_failure(tmp_path: Path, close_code: int) -> None:
+async def test_close_without_exit_code_is_failure(tmp_path: Path, close_code: int) -> None:
     async with serve(lambda socket: socket.close(close_code), "127.0.0.1", 0, subprotocols=[streams.V5]) as server:
         session = session_for(next(iter(server.sockets)).getsockname()[1], tmp_path)
         code, sentence = await run_remote_stream(session, "/exec", StreamOptions())

@@ -32,7 +32,7 @@ def applied(original: Obj, modified: Obj, current: Obj) -> tuple[Obj, Obj]:
     return patch, strategic.apply(current, patch, DEPLOYMENT)
 
 
-def test_what_the_server_added_stays_and_nothing_is_sent() -> None:
+def test_server_added_fields_cause_no_patch() -> None:
     mine = deployment(replicas=2, template=pods({"name": "a", "image": "i"}))
     current = deployment(
         replicas=2, paused=False, template=pods({"name": "a", "image": "i", "imagePullPolicy": "Always"})
@@ -41,7 +41,7 @@ def test_what_the_server_added_stays_and_nothing_is_sent() -> None:
     assert patch == {}
 
 
-def test_what_the_file_lost_is_deleted_and_nothing_else() -> None:
+def test_only_removed_fields_are_deleted() -> None:
     before = deployment(replicas=2, minReadySeconds=5)
     current = deployment(replicas=2, minReadySeconds=5, revisionHistoryLimit=10)
     patch, after = applied(before, deployment(replicas=2), current)
@@ -54,8 +54,8 @@ def test_containers_merge_by_name() -> None:
     current = deployment(
         template=pods({"name": "a", "image": "1"}, {"name": "b", "image": "1"}, {"name": "injected", "image": "x"})
     )
-    wanted = deployment(template=pods({"name": "c", "image": "3"}, {"name": "a", "image": "2"}))
-    _, after = applied(before, wanted, current)
+    expected = deployment(template=pods({"name": "c", "image": "3"}, {"name": "a", "image": "2"}))
+    _, after = applied(before, expected, current)
     found = {one["name"]: one["image"] for one in after["spec"]["template"]["spec"]["containers"]}
     assert found == {"c": "3", "a": "2", "injected": "x"}
 
@@ -71,19 +71,19 @@ def test_elements_with_the_same_key_that_have_not_changed_are_left_alone() -> No
 
 def test_a_volume_may_change_its_kind() -> None:
     before = deployment(template=pods(volumes=[{"name": "v", "emptyDir": {}}]))
-    wanted = deployment(template=pods(volumes=[{"name": "v", "configMap": {"name": "c"}}]))
-    _, after = applied(before, wanted, before)
+    expected = deployment(template=pods(volumes=[{"name": "v", "configMap": {"name": "c"}}]))
+    _, after = applied(before, expected, before)
     assert after["spec"]["template"]["spec"]["volumes"] == [{"name": "v", "configMap": {"name": "c"}}]
 
 
-def test_a_strategy_loses_what_does_not_belong_to_its_new_type() -> None:
+def test_strategy_change_drops_old_keys() -> None:
     current = deployment(strategy={"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1}})
-    wanted = deployment(strategy={"type": "Recreate"})
-    _, after = applied(deployment(), wanted, current)
+    expected = deployment(strategy={"type": "Recreate"})
+    _, after = applied(deployment(), expected, current)
     assert after["spec"]["strategy"] == {"type": "Recreate"}
 
 
-def test_plain_lists_that_merge_keep_what_others_added() -> None:
+def test_primitive_list_merge_keeps_foreign_items() -> None:
     def with_finalizers(*names: str) -> Obj:
         return {**deployment(), "metadata": {"name": "d", "finalizers": list(names)}}
 
@@ -99,7 +99,7 @@ def test_plain_lists_that_merge_get_the_order_of_the_file() -> None:
     assert after["metadata"]["finalizers"] == ["b", "a"]
 
 
-def test_null_in_the_file_clears_what_anybody_has_set() -> None:
+def test_null_clears_field() -> None:
     patch, after = applied(deployment(), deployment(replicas=None, paused=None), deployment(replicas=3))
     assert patch == {"spec": {"replicas": None}}
     assert after["spec"] == {}
@@ -124,15 +124,15 @@ def test_the_selector_of_a_budget_is_sent_as_a_whole() -> None:
 
     node = type_of("policy", "v1", "PodDisruptionBudget")
     assert node is not None
-    before, wanted = budget(app="web", tier="old"), budget(app="web", tier="new")
-    patch = three_way_merge.strategic_patch(before, wanted, before, node)
-    assert strategic.apply(before, patch, require("policy/v1", "poddisruptionbudgets")) == wanted
+    before, expected = budget(app="web", tier="old"), budget(app="web", tier="new")
+    patch = three_way_merge.strategic_patch(before, expected, before, node)
+    assert strategic.apply(before, patch, require("policy/v1", "poddisruptionbudgets")) == expected
 
 
 def test_lists_that_do_not_merge_are_replaced() -> None:
     before = deployment(template=pods({"name": "a", "command": ["x", "y"]}))
-    wanted = deployment(template=pods({"name": "a", "command": ["z"]}))
-    _, after = applied(before, wanted, before)
+    expected = deployment(template=pods({"name": "a", "command": ["z"]}))
+    _, after = applied(before, expected, before)
     assert after["spec"]["template"]["spec"]["containers"][0]["command"] == ["z"]
 
 
@@ -161,7 +161,7 @@ def test_null_for_a_custom_object_is_sent_once() -> None:
     assert three_way_merge.strategic_patch(file, file, current, SchemaNode()) == {}
 
 
-def test_the_file_is_remembered_without_its_memory() -> None:
+def test_last_applied_excludes_itself() -> None:
     text = three_way_merge.with_last_applied(deployment(a="<&>"))["metadata"]["annotations"][
         three_way_merge.LAST_APPLIED
     ]
@@ -175,17 +175,17 @@ def test_the_file_is_remembered_without_its_memory() -> None:
 
 
 @pytest.mark.parametrize("metadata", [{}, {"annotations": {}}])
-def test_what_was_never_applied_is_remembered_as_nothing(metadata: Obj) -> None:
+def test_missing_last_applied_is_empty(metadata: Obj) -> None:
     assert three_way_merge.last_applied({"metadata": metadata}) is None
 
 
 def test_true_is_not_one() -> None:
-    before, wanted = {"spec": {"a": 1, "l": [{"b": False}]}}, {"spec": {"a": True, "l": [{"b": 0}]}}
-    assert three_way_merge.strategic_patch(before, wanted, before, SchemaNode()) == wanted
+    before, expected = {"spec": {"a": 1, "l": [{"b": False}]}}, {"spec": {"a": True, "l": [{"b": 0}]}}
+    assert three_way_merge.strategic_patch(before, expected, before, SchemaNode()) == expected
 
 
 @pytest.mark.parametrize(("old", "new"), [("UT", "U"), ("UT", "T"), ("T", "UT"), ("U", "UT"), ("UT", "TU"), ("UT", "")])
-def test_one_of_two_ports_with_the_same_number_comes_or_goes(old: str, new: str) -> None:
+def test_duplicate_port_number_is_added_or_removed(old: str, new: str) -> None:
     known = {"U": {"containerPort": 53, "protocol": "UDP"}, "T": {"containerPort": 53}, "X": {"containerPort": 9}}
 
     def having(letters: str) -> Obj:

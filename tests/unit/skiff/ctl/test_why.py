@@ -50,7 +50,7 @@ def event(reason: str, message: str) -> dict[str, Any]:
 def cause(pod: dict[str, Any], *warnings: dict[str, Any]) -> str:
     """As the command chooses it."""
     words, container = min(causes.pod_problems(pod, warnings, NOW), key=lambda one: causes.rank(one[0]))
-    return causes.sentence(words, causes.about(pod, container))
+    return causes.explain(words, causes.pod_placeholders(pod, container))
 
 
 @pytest.mark.parametrize(
@@ -84,22 +84,24 @@ def cause(pod: dict[str, Any], *warnings: dict[str, Any]) -> str:
         ({"state": ended(2)}, "container web failed with exit code 2; read more: skiffctl logs shop-5d4-x -c web"),
     ],
 )
-def test_what_the_kubelet_says_of_a_container(state: dict[str, Any], sentence: str) -> None:
+def test_container_status_diagnosis(state: dict[str, Any], sentence: str) -> None:
     assert cause(pod(state)).startswith(sentence)
 
 
 def test_a_container_that_is_killed_by_its_probe() -> None:
-    told = event("Unhealthy", "Liveness probe failed: HTTP probe failed with statuscode: 500\n")
-    assert cause(pod(crashing(137)), told).startswith(
+    reported = event("Unhealthy", "Liveness probe failed: HTTP probe failed with statuscode: 500\n")
+    assert cause(pod(crashing(137)), reported).startswith(
         "the Liveness probe of container web fails: HTTP probe failed with statuscode: 500; "
     )
 
 
-def test_what_was_said_before_containers_have_started_is_over() -> None:
+def test_events_before_start_are_ignored() -> None:
     lost = event("FailedMount", 'MountVolume.SetUp failed for volume "v" : configmap "settings" not found')
     assert "settings does not exist" in cause(pod(waiting("ContainerCreating", "")), lost)
-    asked = event("Unhealthy", "Readiness probe failed: dial tcp 10.1.0.1:81: connect: connection refused")
-    assert cause(pod({"state": {"running": {}}}), lost, asked).startswith("the Readiness probe of container web fails")
+    requested = event("Unhealthy", "Readiness probe failed: dial tcp 10.1.0.1:81: connect: connection refused")
+    assert cause(pod({"state": {"running": {}}}), lost, requested).startswith(
+        "the Readiness probe of container web fails"
+    )
 
 
 def test_restarts_are_forgiven_after_a_while() -> None:
@@ -146,15 +148,15 @@ def node(name: str, cpu: str = "4", taint: str = "", **labels: str) -> dict[str,
         ({}, [node("n2", taint="node.kubernetes.io/unschedulable")], "node n2 is cordoned; allow pods there: skiffctl"),
     ],
 )
-def test_why_no_node_takes_a_pod(more: dict[str, Any], nodes: list[dict[str, Any]], sentence: str) -> None:
+def test_unschedulable_pod_diagnosis(more: dict[str, Any], nodes: list[dict[str, Any]], sentence: str) -> None:
     def asking(cpu: str) -> dict[str, Any]:
         return pod({}) | {"spec": {"containers": [{"name": "web", "resources": {"requests": {"cpu": cpu}}}], **more}}
 
     there = asking("2")
     there["spec"]["nodeName"] = "n1"
-    said = "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s)"
-    words = causes.unschedulable_reason(asking("3"), said, nodes, causes.requested([there]))
-    assert causes.sentence(words, causes.about(asking("3"))).startswith(sentence)
+    output = "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s)"
+    words = causes.unschedulable_reason(asking("3"), output, nodes, causes.sum_requests([there]))
+    assert causes.explain(words, causes.pod_placeholders(asking("3"))).startswith(sentence)
 
 
 def test_a_device_that_no_node_has() -> None:
@@ -163,14 +165,14 @@ def test_a_device_that_no_node_has() -> None:
     words = causes.unschedulable_reason(
         there, "0/1 nodes are available: 1 Insufficient example.com/gpu", [node("n1")], {}
     )
-    assert causes.sentence(words, causes.about(there)).startswith(
+    assert causes.explain(words, causes.pod_placeholders(there)).startswith(
         "no node offers example.com/gpu; see whether the device"
     )
 
 
 def test_an_image_that_is_on_another_node() -> None:
-    assert causes.nodes_with("shop:2", [node("n1"), node("n2")]) == "n2"
-    assert causes.nodes_with("shop", [node("n1"), node("n2")]) == ""
+    assert causes.nodes_with_image("shop:2", [node("n1"), node("n2")]) == "n2"
+    assert causes.nodes_with_image("shop", [node("n1"), node("n2")]) == ""
 
 
 @pytest.mark.parametrize(
@@ -198,15 +200,15 @@ def test_an_image_that_is_on_another_node() -> None:
         ("Strange: something new", "something new"),
     ],
 )
-def test_what_others_say(words: str, sentence: str) -> None:
-    assert causes.sentence(words, {}).startswith(sentence)
+def test_diagnosis_from_other_components(words: str, sentence: str) -> None:
+    assert causes.explain(words, {}).startswith(sentence)
 
 
 def test_class_nginx_needs_no_ingress_class() -> None:
     """The ingress controller serves it without one."""
     ingress = {"kind": "Ingress", "metadata": {"name": "a", "namespace": "x"}}
-    assert causes.needs({**ingress, "spec": {"ingressClassName": "nginx"}}) == []
-    assert causes.needs({**ingress, "spec": {"ingressClassName": "other"}}) == [("ingressclasses", "other")]
+    assert causes.dependencies({**ingress, "spec": {"ingressClassName": "nginx"}}) == []
+    assert causes.dependencies({**ingress, "spec": {"ingressClassName": "other"}}) == [("ingressclasses", "other")]
 
 
 ON_N2 = {"nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n2"]}]}]}
@@ -219,20 +221,20 @@ ON_N2 = {"nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operat
         {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": ON_N2}}},
     ],
 )
-def test_nodes_that_a_pod_does_not_ask_for_are_not_its_trouble(more: dict[str, Any]) -> None:
+def test_unselected_nodes_are_ignored(more: dict[str, Any]) -> None:
     there = pod({})
     there["spec"] = {"containers": [{"name": "web", "resources": {"requests": {"cpu": "2"}}}], **more}
-    master, said = node("n1", taint="master"), "1 Insufficient cpu, 1 node(s) had untolerated taint(s)"
-    assert causes.unschedulable_reason(there, said, [master, node("n2", "1", disk="ssd")], {}).startswith(
+    master, output = node("n1", taint="master"), "1 Insufficient cpu, 1 node(s) had untolerated taint(s)"
+    assert causes.unschedulable_reason(there, output, [master, node("n2", "1", disk="ssd")], {}).startswith(
         "too little cpu"
     )
     assert (
-        causes.unschedulable_reason(there, said, [master, node("n2", taint="gpu", disk="ssd")], {})
+        causes.unschedulable_reason(there, output, [master, node("n2", taint="gpu", disk="ssd")], {})
         == "taint gpu:NoSchedule on n2"
     )
 
 
-def test_a_node_that_has_never_reported_has_no_room() -> None:
+def test_node_without_status_has_no_capacity() -> None:
     there = pod({})
     there["spec"] = {"containers": [{"name": "web", "resources": {"requests": {"cpu": "9"}}}]}
     nodes = [node("n1"), node("n2") | {"status": {}}]
@@ -252,19 +254,19 @@ def test_a_sidecar_that_is_stopped_after_the_work_has_not_crashed() -> None:
     assert cause(failed).startswith("container web failed with exit code 3")
 
 
-def test_a_pod_waits_for_the_end_of_plain_init_containers_only() -> None:
+def test_pod_waits_only_for_non_sidecar_init_containers() -> None:
     starting = with_sidecar(waiting("PodInitializing", ""), {"state": {"running": {}}}, "Pending")
     assert cause(starting).startswith("the pod is not ready")
     del starting["spec"]["initContainers"][0]["restartPolicy"]
     assert cause(starting).startswith("the pod is waiting for init container side")
 
 
-def test_what_cannot_be_changed_has_to_be_made_anew() -> None:
+def test_immutable_field_suggests_recreation() -> None:
     image, program = "ErrImagePull: not found", 'exec: "slep": not found'
     job, bare = {"owner": "job/sum"}, {"owner": "pod/db", "container": "db"}
-    assert causes.sentence(image, job).endswith("correct the name in job/sum (delete and recreate it)")
-    assert causes.sentence(program, bare).endswith("correct the command in pod/db (delete and recreate it)")
-    assert causes.sentence(image, bare).endswith("skiffctl set image pod/db db=IMAGE")
+    assert causes.explain(image, job).endswith("correct the name in job/sum (delete and recreate it)")
+    assert causes.explain(program, bare).endswith("correct the command in pod/db (delete and recreate it)")
+    assert causes.explain(image, bare).endswith("skiffctl set image pod/db db=IMAGE")
 
 
 def test_a_container_may_wait_without_a_reason() -> None:
@@ -276,4 +278,4 @@ def test_a_missing_volume_explains_why_a_lost_container_does_not_restart() -> No
     restored = {"spec": {}, "status": {"phase": "Running", "containerStatuses": [lost]}}
     event = {"reason": "FailedMount", "message": 'volume "v" : path "/data/v" does not exist', "involvedObject": {}}
     words = min((words for words, _ in causes.pod_problems(restored, [event], 0)), key=causes.rank)
-    assert causes.sentence(words, {"node": "a"}).startswith("the volume's directory /data/v is missing on node a; ")
+    assert causes.explain(words, {"node": "a"}).startswith("the volume's directory /data/v is missing on node a; ")

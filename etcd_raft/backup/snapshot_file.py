@@ -1,0 +1,66 @@
+"""A snapshot that `etcdctl snapshot save` has fetched: `python -m etcd_raft status FILE` prints what it contains.
+
+The file is a database (see `bolt`) followed by its SHA-256. Both this store's and etcd's own files are read.
+"""
+
+import hashlib
+import mmap
+import sys
+from pathlib import Path
+
+from google.protobuf.message import DecodeError
+
+from component_base import flags
+from etcd_raft.backup.bolt import DatabaseError, Reader
+from etcd_raft.backup.contents import load
+from etcd_raft.store.machine import StoreMachine
+from etcd_raft.store.mvcc.hashing import hash_steps
+
+_DIGEST_BYTES = hashlib.sha256().digest_size
+#: Databases consist of whole pages, so the remaining bytes are the checksum. etcd's tools use the same rule.
+_BLOCK = 512
+
+
+class SnapshotFileError(Exception):
+    """The file cannot be used; the text says why."""
+
+
+def read(path: Path, applied_index: int, skip_hash_check: bool = False) -> StoreMachine:
+    """Reads the state from the file, after checking its checksum. Raises SnapshotFileError, OSError."""
+    size = path.stat().st_size
+    has_digest = size % _BLOCK == _DIGEST_BYTES
+    if size <= _BLOCK or (size % _BLOCK and not has_digest):
+        raise SnapshotFileError(
+            f"{path} is not a snapshot, or is truncated; fetch it again with `etcdctl snapshot save`"
+        )
+    if not has_digest and not skip_hash_check:
+        raise SnapshotFileError(
+            f"{path} has no checksum, as a file that was copied out of a data directory; "
+            "save one with `etcdctl snapshot save`, or use --skip-hash-check if you trust it"
+        )
+    with path.open("rb") as file:
+        data = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)  # closed with the last reference to it
+    end = size - _DIGEST_BYTES if has_digest else size
+    if not skip_hash_check and hashlib.sha256(memoryview(data)[:end]).digest() != data[end:]:
+        raise SnapshotFileError(f"{path} is damaged: checksum mismatch; use another copy")
+    try:
+        return load(Reader(memoryview(data)[:end]), applied_index)
+    except (DatabaseError, DecodeError) as error:
+        raise SnapshotFileError(
+            f"{path} is not an etcd database ({error}); it is damaged, or was saved by a version of this store "
+            "older than that format: save it again from a running member"
+        ) from None
+
+
+def main(arguments: list[str]) -> None:
+    """Prints the state in the file; the hash is the result of HashKV at that revision."""
+    if len(arguments) != 1:
+        sys.exit("usage: python -m etcd_raft status FILE")
+    path = Path(arguments[0])
+    try:
+        keyspace = read(path, 0).keyspace
+    except (SnapshotFileError, OSError) as error:
+        flags.fail("etcd_raft status", str(error))
+    *_, crc = hash_steps(keyspace, keyspace.revision)
+    size = path.stat().st_size
+    sys.stdout.write(f"revision {keyspace.revision}, {len(keyspace.live)} keys, hash {crc}, {size} bytes\n")

@@ -1,0 +1,191 @@
+"""The control API behind `skiff.testing`: object access, the clock, simulated nodes, faults and failure reports."""
+
+import asyncio
+import logging
+from collections import Counter, deque
+from dataclasses import astuple
+from pathlib import Path
+from typing import Any
+
+from apimachinery import Obj
+from apimachinery.quantity import Quantity
+from apimachinery.selectors import parse_labels
+from apiserver.request import traffic
+from component_base.logs import TextFormatter
+from component_base.rng import seeded
+from kubeclient.objects import ObjectClient, ObjectRefused
+from kubeclient.rest import RestClient
+from simcluster import pod_behavior
+from simcluster.clock import ClusterClock
+from simcluster.fake_nodes import HEARTBEAT_SECONDS, FakeNodes
+from simcluster.fault_injection import READS, WRITES, Fault, FaultInjector
+from simcluster.memory_transport import cluster_loop
+
+OWNER = "skiff-testing"
+#: `advance` moves the clock to the next deadline (a CronJob's next run, the end of a back-off). In between it moves in
+#: steps, so that periodic checks run. The steps grow with the elapsed time.
+STEP_SECONDS, STEP_FRACTION, MIN_STEP_SECONDS = 1.0, 0.05, 0.1
+REPORTED_EVENTS = 40
+#: An operator is idle if it sends no request this long after the last event or response; kopf waits 0.1 s for more.
+QUIET_SECONDS = 0.3
+#: If `settle` times out, it samples requests this long to name the busy clients.
+TRAFFIC_SAMPLE_SECONDS = 1.0
+
+
+class RecentLog(logging.Handler):
+    """A log handler that buffers the latest warnings and errors of all components."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.WARNING)
+        self.setFormatter(TextFormatter())
+        self.lines: deque[str] = deque(maxlen=50)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self.lines.append(self.format(record))
+
+
+class ControlApi(ObjectClient):
+    """The control API of a test cluster. `skiff.testing` calls its methods by name, with JSON arguments and results."""
+
+    def __init__(
+        self,
+        client: RestClient,
+        clock: ClusterClock,
+        fake_nodes: FakeNodes,
+        fault_injector: FaultInjector,
+        log: RecentLog,
+        directory: Path,
+    ) -> None:
+        """`directory` has a certificate and key for the metrics API, which starts when a test first sets pod resource
+        usage.
+        """
+        super().__init__(client, OWNER)
+        self._clock = clock
+        self._fake_nodes = fake_nodes
+        self._fault_injector = fault_injector
+        self._chaos_seeds: list[int] = []
+        self._log = log
+        self._directory = directory
+        self._has_metrics = False
+
+    # Time and nodes
+
+    async def advance(self, seconds: float) -> None:
+        """Advances the cluster's clock in steps, and lets the components finish all due work after each step."""
+        loop = cluster_loop()
+        elapsed = 0.0
+        await loop.wait_until_idle()
+        while elapsed < seconds:
+            max_step = max(STEP_SECONDS, elapsed * STEP_FRACTION)
+            step = min(seconds - elapsed, max_step, max(self._clock.seconds_to_next_deadline(), MIN_STEP_SECONDS))
+            elapsed += step
+            self._clock.shift(step)
+            if step > HEARTBEAT_SECONDS / 2 or not step < elapsed < seconds:  # short steps rely on regular heartbeats
+                await self._fake_nodes.send_heartbeats()  # first, or the nodes would become NotReady
+            await loop.wait_until_idle()
+            self._clock.fire_timers()
+            await loop.wait_until_idle()
+
+    async def settle(self, seconds: float) -> None:
+        """Waits until the components are idle and external clients have stopped sending requests."""
+        loop = cluster_loop()
+        try:
+            async with asyncio.timeout(seconds):
+                await loop.wait_until_idle()
+                while (remaining := self._fault_injector.last_activity + QUIET_SECONDS - loop.time()) > 0:
+                    await asyncio.sleep(remaining)
+                    await loop.wait_until_idle()
+        except TimeoutError:
+            raise ObjectRefused(
+                f"the cluster is not idle after {seconds:g} s; {await self._describe_traffic()}"
+            ) from None
+
+    async def _describe_traffic(self) -> str:
+        before = await self._client.get(traffic.PATH)  # makes the apiserver record requests
+        await asyncio.sleep(TRAFFIC_SAMPLE_SECONDS)
+        records = (await self._client.get(traffic.PATH, {"after": str(before["number"])}))["notes"]
+        counts = Counter(f"{user} ({agent}): {verb} {resource}" for _, _, user, agent, verb, resource, *_ in records)
+        summary = "; ".join(f"{request}, {count} times" for request, count in counts.most_common(5))
+        return f"requests in {TRAFFIC_SAMPLE_SECONDS:g} s: {summary or 'none'}"
+
+    async def add_nodes(self, names: list[str], capacity: dict[str, str], labels: dict[str, str]) -> None:
+        await self._fake_nodes.add(names, capacity, labels)
+
+    async def silence_node(self, name: str, is_silent: bool) -> None:
+        self._fake_nodes.silence(name, is_silent)
+
+    async def play(self, labels: str, script: Obj) -> None:
+        """Sets the simulated behaviour of the pods that match a label selector.
+
+        `script` maps field names of `Script` to values; quantities are strings.
+        """
+        try:
+            pods = parse_labels(labels)
+        except ValueError as error:
+            raise ObjectRefused(f"{labels!r} is not a valid label selector: {error}") from None
+        if script.get("fate", "") not in ("", *pod_behavior.POD_STATES):
+            raise ObjectRefused(f"fate: {script['fate']!r} is not one of {', '.join(pod_behavior.POD_STATES)}")
+        if "ports" in script:
+            script["ports"] = {int(port): response for port, response in script["ports"].items()}
+        used = script.keys() & {"cpu", "memory"}
+        for name in used:
+            try:
+                script[name] = Quantity.parse(script[name])
+            except ValueError as error:
+                raise ObjectRefused(f"{name}: {script[name]!r}: {error}") from None
+        self._fake_nodes.add_rule(pod_behavior.BehaviorRule(pods, script))
+        if used and not self._has_metrics:
+            from simcluster import resource_metrics  # few tests need it
+
+            self._has_metrics = True
+            await resource_metrics.serve(self._fake_nodes, self._client, self._clock, self._directory)
+
+    # External clients
+
+    async def requests(self) -> list[tuple[Any, ...]]:
+        """Returns the requests of external clients recorded since the last call."""
+        recorded = [astuple(request) for request in self._fault_injector.requests]
+        self._fault_injector.requests.clear()
+        return recorded
+
+    async def refuse(self, trouble: Obj) -> None:
+        """Starts injecting a fault into API requests. The argument maps field names of `Fault` to values."""
+        verbs = ("", "write", *READS, *WRITES)
+        if trouble["verb"] not in verbs:
+            raise ObjectRefused(f"verb: {trouble['verb']!r} is not one of {', '.join(verbs[1:])}")
+        if trouble["resource"]:
+            name, slash, subresource = trouble["resource"].partition("/")
+            trouble["resource"] = (await self._resolve_resource(name)).group_resource + slash + subresource
+        self._fault_injector.add_fault(Fault(**trouble))
+
+    async def accept(self, number: int) -> None:
+        """Removes the injected fault with this number."""
+        self._fault_injector.faults = [fault for fault in self._fault_injector.faults if fault.number != number]
+
+    async def kill(self, what: str) -> None:
+        """Simulates an apiserver crash by dropping all external connections."""
+        if what != "apiserver":
+            raise ObjectRefused(f"{what!r} cannot be killed, only 'apiserver'; for nodes, there is silence('node-1')")
+        self._fault_injector.drop_connections()
+
+    async def chaos(self, seed: int | None) -> None:
+        """Starts random fault injection, or stops it if `seed` is None."""
+        self._fault_injector.chaos_rng = None if seed is None else seeded(seed)
+        self._chaos_seeds += [] if seed is None else [seed]
+
+    # After a failure
+
+    async def report(self) -> str:
+        """Returns recent Events and log lines for a failed test, newest last."""
+        events = (await self._client.get("/api/v1/events")).get("items") or []
+        events.sort(key=lambda event: event.get("lastTimestamp") or event["metadata"]["creationTimestamp"])
+        lines = []
+        for item in events[-REPORTED_EVENTS:]:
+            involved = item.get("involvedObject") or {}
+            name = "/".join(filter(None, (involved.get("namespace"), involved.get("name"))))
+            lines.append(
+                f"  {item.get('type')} {item.get('reason')} {involved.get('kind')} {name}: {item.get('message')}"
+            )
+        chaos = [f"Repeat the chaos with cluster.chaos(seed={seed})" for seed in self._chaos_seeds]
+        warnings = self._log.lines or ["  none"]
+        return "\n".join([*chaos, "Events:", *(lines or ["  none"]), "Component warnings:", *warnings])

@@ -1,0 +1,337 @@
+"""Simulated nodes: writes node and pod status through the API as kubelets do, without running containers.
+
+`pod_lifecycle.py` decides what happens to a pod. Controllers and schedulers see no difference from real nodes.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from itertools import count
+from typing import Any
+
+from apimachinery import RELEASE, Obj, timestamps
+from apimachinery.errors import StatusError, tolerate
+from component_base.tasks import spawn
+from controller_manager.views import Node
+from kubeclient.contracts import local_path_volumes, node_features
+from kubeclient.events import EventRecorder, reference_to
+from kubeclient.failures import failures
+from kubeclient.informer import Informer
+from kubeclient.rest import MERGE_PATCH, RestClient
+from simcluster import pod_behavior, toolbox_image
+from simcluster.clock import ClusterClock
+from simcluster.pod_lifecycle import TERMINAL_PHASES, PodLifecycle
+
+log = logging.getLogger(__name__)
+#: The node controller counts a node as lost after 50 s. With this pause, 1,000 nodes cost 40 writes a second.
+HEARTBEAT_SECONDS = 25.0
+PODS = "/api/v1/pods"
+LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+#: The most writes at the same time.
+MAX_CONCURRENT_WRITES = 32
+#: The maximum delay before a failed write is retried.
+RETRY_SECONDS = 10.0
+NODE_NETWORK, POD_NETWORK = "10.1.0.0", "10.244.0.0"
+
+
+class FakeNodes:
+    """A fake kubelet for all simulated nodes of a cluster and their pods."""
+
+    def __init__(
+        self,
+        client: RestClient,
+        clock: ClusterClock,
+        heartbeat_seconds: float = HEARTBEAT_SECONDS,
+        has_events: bool = False,
+    ) -> None:
+        """With `has_events`, failing pods get the Events that a kubelet would record."""
+        self._client = client
+        self._has_events = has_events
+        #: By node, made at its first Event.
+        self._recorders: dict[str, EventRecorder] = {}
+        self._heartbeat_seconds = heartbeat_seconds
+        self._clock = clock
+        self._slots = asyncio.Semaphore(MAX_CONCURRENT_WRITES)
+        self._names: dict[str, int] = {}
+        #: Nodes that have stopped writing, as if their machine had lost power.
+        self._down_nodes: set[str] = set()
+        self._pods: Informer[pod_behavior.Pod] = Informer(client, PODS, pod_behavior.Pod, clock)
+        self._pods.add_handler(self._on_pod)
+        self._pods.add_index("address", lambda pod: (pod.status.podIP,))
+        self._pods.add_index("node", lambda pod: (pod.spec.nodeName,))
+        self._nodes: Informer[Node] = Informer(client, "/api/v1/nodes", Node, clock)
+        self._nodes.add_handler(self._on_node)
+        #: This and the next are keyed by pod UID.
+        self._lifecycles: dict[str, PodLifecycle] = {}
+        self._pod_tasks: dict[str, asyncio.Task[None]] = {}
+        self._addresses = count(1)
+        self._node_addresses = count(1)
+        #: The test's pod behaviour rules; later ones take precedence. Use `add_rule` to add one.
+        self.rules: list[pod_behavior.BehaviorRule] = []
+
+    async def start(self) -> None:
+        spawn(self._pods.run(), "fake nodes: pod informer")
+        spawn(self._nodes.run(), "fake nodes: node informer")
+        spawn(self._heartbeat_loop(), "fake nodes: heartbeats")
+        await self._pods.synced.wait()
+        await self._nodes.synced.wait()
+
+    # Nodes
+
+    async def add(self, names: list[str], capacity: dict[str, str], labels: dict[str, str]) -> None:
+        """Registers simulated nodes. Raises StatusError, for example if a name is taken."""
+        self._names |= {name: next(self._node_addresses) for name in names}
+        await asyncio.gather(*(self._add(name, capacity, labels) for name in names))
+        for pod in self._pods.values():
+            if pod.metadata.uid not in self._pod_tasks:  # it may have been bound before its node existed
+                self._on_pod(None, pod)
+
+    async def _add(self, name: str, capacity: dict[str, str], labels: dict[str, str]) -> None:
+        async with self._slots:
+            address = pod_behavior.address(NODE_NETWORK, self._names[name])
+            node = new_node(name, address, capacity, labels, self._clock.now())
+            await self._client.create("/api/v1/nodes", node)
+            self._down_nodes.discard(name)
+            with tolerate(409):  # an earlier node of this name has left it
+                await self._client.create(LEASES, new_lease(name, self._clock.now()))
+
+    def silence(self, name: str, is_silent: bool) -> None:
+        """Stops or resumes a node's heartbeats and status updates, to simulate an outage."""
+        (self._down_nodes.add if is_silent else self._down_nodes.discard)(name)
+        self._on_node(None, self._nodes.get(name))  # volume requests may have arrived meanwhile
+
+    async def _heartbeat_loop(self) -> None:
+        while True:
+            await self._clock.sleep(self._heartbeat_seconds)
+            await self.send_heartbeats()
+
+    async def send_heartbeats(self) -> None:
+        """Renews the Leases of all existing nodes, except nodes in a simulated outage."""
+        active = [name for name in self._names if self._nodes.get(name) and name not in self._down_nodes]
+        await asyncio.gather(*(self._renew(name) for name in active))
+
+    async def _renew(self, name: str) -> None:
+        lease = new_lease(name, self._clock.now())
+        if not await self._write(self._client.patch, f"{LEASES}/{name}", lease, MERGE_PATCH, once=True):
+            await self._write(self._client.create, LEASES, lease, once=True)  # somebody has deleted it
+        node = self._nodes.get(name)
+        self._on_node(None, node)  # redoes failed volume replies from the current request
+        if node is not None and node.is_unreachable:
+            # The node controller has marked the node Unknown and its pods not ready, so report their real status.
+            status = {"status": {"conditions": conditions(timestamps.format(self._clock.now()))}}
+            await self._write(self._client.patch, f"/api/v1/nodes/{name}/status", status, once=True)
+            for pod in self._pods.by_index("node", name):
+                if lifecycle := self._lifecycles.get(pod.metadata.uid):
+                    lifecycle.condition_transitions.pop("Ready", None)
+                    self._start_simulation(lifecycle)
+
+    def _on_node(self, old: Node | None, new: Node | None) -> None:
+        """Acknowledges requests for local volume directories without creating any, since no container uses them."""
+        if new is None or new.metadata.name not in self._names or new.metadata.name in self._down_nodes:
+            return
+        for volume, request in local_path_volumes.parse_annotations(new.metadata.annotations).items():
+            if request in local_path_volumes.REQUESTS:
+                reply = (
+                    local_path_volumes.format_created(f"/played/{volume}")
+                    if request == local_path_volumes.MAKE
+                    else local_path_volumes.GONE
+                )
+                patch = {"metadata": {"annotations": {local_path_volumes.PREFIX + volume: reply}}}
+                path = f"/api/v1/nodes/{new.metadata.name}/status"
+                spawn(self._write(self._client.patch, path, patch, MERGE_PATCH, once=True), f"volume {volume}")
+
+    # Pods
+
+    def pod(self, namespace: str, name: str) -> pod_behavior.Pod | None:
+        return self._pods.get(f"{namespace}/{name}")
+
+    def pod_by_ip(self, address: str) -> pod_behavior.Pod | None:
+        """Returns the running pod with this IP address, or None."""
+        return next((pod for pod in self._pods.by_index("address", address) if self.is_running(pod)), None)
+
+    def running_pods(self) -> list[pod_behavior.Pod]:
+        return [pod for pod in self._pods.values() if self.is_running(pod)]
+
+    def is_running(self, pod: pod_behavior.Pod) -> bool:
+        """Returns whether the pod's containers are running; in the phase Running they may be waiting for a restart."""
+        lifecycle = self._lifecycles.get(pod.metadata.uid)
+        return lifecycle is not None and lifecycle.is_running
+
+    def has_restarted(self, pod: pod_behavior.Pod) -> bool:
+        lifecycle = self._lifecycles.get(pod.metadata.uid)
+        return lifecycle is not None and lifecycle.restarts > 0
+
+    def add_rule(self, rule: pod_behavior.BehaviorRule) -> None:
+        """Adds a behaviour rule, which also applies to pods that are already running."""
+        self.rules.append(rule)
+        if rule.overrides.keys() & pod_behavior.LIFECYCLE_FIELDS:
+            for lifecycle in self._lifecycles.values():
+                if rule.pods.matches(lifecycle.pod.metadata.labels):
+                    self._start_simulation(lifecycle)
+
+    def behavior_of(self, pod: pod_behavior.Pod) -> pod_behavior.PodBehavior:
+        lifecycle = self._lifecycles.get(pod.metadata.uid)
+        return pod_behavior.resolve_behavior(pod, self.rules, lifecycle.inferred if lifecycle is not None else {})
+
+    async def wait_until_stopped(self, pod: pod_behavior.Pod) -> None:
+        """Waits until the pod no longer runs."""
+
+        def has_stopped() -> bool:
+            current = self._pods.get(pod.metadata.key)
+            return current is None or current.metadata.uid != pod.metadata.uid or current.status.phase != "Running"
+
+        await self._pods.wait_for(has_stopped, {pod.metadata.key})
+
+    def _on_pod(self, old: pod_behavior.Pod | None, new: pod_behavior.Pod | None) -> None:
+        pod = new or old
+        assert pod is not None
+        uid = pod.metadata.uid
+        lifecycle = self._lifecycles.get(uid)
+        if lifecycle is not None and new is not None:
+            lifecycle.pod = new
+        if new is None:
+            self._lifecycles.pop(uid, None)
+            self._stop(uid)
+        elif new.spec.nodeName not in self._names:
+            return
+        elif new.metadata.deletionTimestamp is not None:
+            if old is None or old.metadata.deletionTimestamp is None:
+                self._stop(uid)
+                self._pod_tasks[uid] = spawn(self._terminate(new), f"end {new.metadata.key}")
+        elif lifecycle is None and new.status.phase not in TERMINAL_PHASES:
+            lifecycle = self._lifecycles[uid] = self._new_lifecycle(new)
+            self._start_simulation(lifecycle)
+        elif lifecycle is not None and old is not None:
+            before, now = (
+                (self.behavior_of(item), item.unmet_readiness_gates, item.spec.activeDeadlineSeconds)
+                for item in (old, new)
+            )
+            if before != now:
+                self._start_simulation(lifecycle)
+
+    def _new_lifecycle(self, pod: pod_behavior.Pod) -> PodLifecycle:
+        """Creates a pod's lifecycle, keeping the IP, start time and restart count from an earlier process."""
+        addresses = (pod_behavior.address(POD_NETWORK, number) for number in self._addresses)
+        address = pod.status.podIP or next(item for item in addresses if not self._pods.by_index("address", item))
+        restarts = max((item.restartCount for item in pod.status.containerStatuses), default=0)
+        return PodLifecycle(pod, address, restarts=restarts, start_time=pod.status.startTime)
+
+    def _stop(self, uid: str) -> None:
+        if (task := self._pod_tasks.pop(uid, None)) is not None:
+            task.cancel()
+
+    def _start_simulation(self, lifecycle: PodLifecycle) -> None:
+        """Restarts the pod's simulation from its current state, unless the pod is terminating."""
+        meta = lifecycle.pod.metadata
+        if meta.deletionTimestamp is None:
+            self._stop(meta.uid)
+            self._pod_tasks[meta.uid] = spawn(self._simulate(lifecycle), f"simulate {lifecycle.pod.metadata.key}")
+
+    async def _simulate(self, lifecycle: PodLifecycle) -> None:
+        due: float | None = 0.0
+        while due is not None:
+            if due:
+                await self._clock.sleep_exactly(due)
+            await self._wait_until_node_up(lifecycle.pod)
+            is_local = any(item.image.startswith(toolbox_image.REGISTRY) for item in lifecycle.pod.spec.containers)
+            if lifecycle.phase == "Pending" and (
+                is_local or lifecycle.inferred
+            ):  # it may have been inferred from an earlier image
+                try:
+                    lifecycle.inferred = await toolbox_image.fetch_behavior(
+                        self._client, lifecycle.pod.metadata.path(PODS)
+                    )
+                except failures():  # if the pod has gone, the watch ends this task
+                    due = RETRY_SECONDS
+                    continue
+            due = lifecycle.step(self.behavior_of(lifecycle.pod), self._clock.now())
+            if not lifecycle.state or not await self._report_status(lifecycle):  # no state: nothing to report yet
+                return
+            if self._has_events and (events := lifecycle.events()):
+                node = lifecycle.pod.spec.nodeName
+                if node not in self._recorders:
+                    self._recorders[node] = EventRecorder(self._client, "kubelet", node, self._clock)
+                    spawn(self._recorders[node].run(), f"events of {node}")
+                reference = reference_to("v1", "Pod", lifecycle.pod.metadata)
+                reference["fieldPath"] = f"spec.containers{{{lifecycle.pod.spec.containers[0].name}}}"
+                for event in events:
+                    self._recorders[node].event(reference, *event)
+
+    async def _terminate(self, pod: pod_behavior.Pod) -> None:
+        if seconds := self.behavior_of(pod).end_after:
+            await self._clock.sleep_exactly(seconds)
+        await self._wait_until_node_up(pod)
+        # A finalizer keeps the pod, and its Job may be waiting for a terminal phase.
+        if pod.metadata.finalizers and pod.status.phase not in TERMINAL_PHASES:
+            lifecycle = self._lifecycles.get(pod.metadata.uid) or self._new_lifecycle(pod)
+            lifecycle.kill(self._clock.now())
+            await self._report_status(lifecycle)
+        delete_options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod.metadata.uid}}
+        await self._write(self._client.delete, pod.metadata.path(PODS), delete_options)
+
+    async def _report_status(self, lifecycle: PodLifecycle) -> bool:
+        meta = lifecycle.pod.metadata
+        patch = {"metadata": {"uid": meta.uid}, "status": lifecycle.status(timestamps.format(self._clock.now()))}
+        return await self._write(self._client.patch, f"{meta.path(PODS)}/status", patch)
+
+    async def _wait_until_node_up(self, pod: pod_behavior.Pod) -> None:
+        while pod.spec.nodeName in self._down_nodes:
+            await self._clock.sleep(self._heartbeat_seconds)
+
+    async def _write(
+        self, request: Callable[..., Awaitable[Any]], path: str, *arguments: Any, once: bool = False
+    ) -> bool:
+        """Sends a write, retrying as a kubelet does, since a webhook may be down. Returns False if the object is gone
+        or has changed.
+
+        `once` disables retries, for writes that the next heartbeat repeats anyway.
+        """
+        for attempt in count():
+            try:
+                async with self._slots:
+                    await request(path, *arguments)
+                return True
+            except failures() as error:
+                code = error.code if isinstance(error, StatusError) else 0
+                if not attempt and code not in (404, 409):
+                    log.warning("%s: %s", path, error)
+                if once or code in (404, 409, 422):
+                    break
+            await self._clock.sleep(min(attempt + 1, RETRY_SECONDS))
+        return False
+
+
+def conditions(at: str) -> list[Obj]:
+    """Returns the conditions of a healthy node, with the timestamp `at`."""
+    pressures = {"MemoryPressure": "SufficientMemory", "DiskPressure": "NoDiskPressure", "PIDPressure": "SufficientPID"}
+    states = [("Ready", "True", "Ready"), *((kind, "False", f"Has{reason}") for kind, reason in pressures.items())]
+    common = {"message": "simulated by skiff", "lastHeartbeatTime": at, "lastTransitionTime": at}
+    return [{"type": kind, "status": status, "reason": f"Kubelet{reason}", **common} for kind, status, reason in states]
+
+
+def new_lease(name: str, now: float) -> Obj:
+    spec = {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": timestamps.format_micro(now)}
+    return {"metadata": {"name": name}, "spec": spec}
+
+
+def new_node(name: str, address: str, capacity: dict[str, str], labels: dict[str, str], now: float) -> Obj:
+    resources = {"cpu": "8", "memory": "32Gi", "ephemeral-storage": "100Gi", "pods": "110", **capacity}
+    info = dict.fromkeys(("machineID", "systemUUID", "bootID"), name)
+    info |= dict.fromkeys(("kernelVersion", "osImage", "kubeProxyVersion"), "")
+    info |= {"containerRuntimeVersion": "simcluster://1", "kubeletVersion": f"v{RELEASE}.0"}
+    info |= {"operatingSystem": "linux", "architecture": "amd64"}
+    machine = {"os": "linux", "arch": "amd64"}
+    default_labels = {f"{beta}kubernetes.io/{key}": value for key, value in machine.items() for beta in ("", "beta.")}
+    default_labels["kubernetes.io/hostname"] = name
+    return {
+        "metadata": {"name": name, "labels": {**default_labels, **labels}},
+        "status": {
+            "capacity": resources,
+            "allocatable": resources,
+            "addresses": [{"type": "InternalIP", "address": address}, {"type": "Hostname", "address": name}],
+            "conditions": conditions(timestamps.format(now)),
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
+            "nodeInfo": info,
+            "declaredFeatures": list(node_features.DECLARED),
+        },
+    }

@@ -1,0 +1,131 @@
+"""The kubelet API of simulated nodes: `kubectl logs`, `exec` and `port-forward` return what the test configured.
+
+All nodes share one HTTPS port, which is opened when the apiserver first connects to one of them.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+from urllib.parse import parse_qs
+
+from component_base.clock import Clock
+from component_base.tasks import first_of
+from cri_shim.streaming.channels import CommandChannels, RequestedStreams
+from cri_shim.streaming.server import StreamingServer, StreamRequest
+from kubelet.server.logs import KubeletError, LineFilter, parse_log_options
+from kubelet.server.streams import proxy_to_runtime
+from serving import health
+from serving.http_server import HttpsServer
+from simcluster import pod_behavior
+from simcluster.fake_nodes import FakeNodes
+from simcluster.own_process import own_process_only
+from simcluster.pod_ports import ADDRESS, PodPorts
+
+COMMAND_NOT_FOUND = 127
+
+
+class FakeKubeletApi:
+    """The fake kubelet API: an ASGI application, and a backend for the streaming server that the CRI shim also uses."""
+
+    def __init__(self, fake_nodes: FakeNodes, ports: PodPorts, clock: Clock) -> None:
+        self._fake_nodes = fake_nodes
+        self._ports = ports
+        self._clock = clock
+        self._streaming = StreamingServer(self, clock)
+
+    async def start(self, directory: Path) -> int:
+        """Starts the HTTPS server and returns its port. `directory` holds the serving certificate and key."""
+        await self._streaming.start(ADDRESS, 0)
+        server = HttpsServer(
+            own_process_only(self), ADDRESS, 0, directory / "server.crt", directory / "server.key", clock=self._clock
+        )
+        await server.start()
+        return server.port
+
+    async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
+        query = parse_qs(scope["query_string"].decode("latin-1"))
+        try:
+            match scope["path"].split("/")[1:]:
+                case ["containerLogs", namespace, name, container]:
+                    await self._send_log(self._find(namespace, name, container), query, send)
+                case [("exec" | "attach") as kind, namespace, name, container]:
+                    self._find(namespace, name, container)
+                    await self._proxy_stream(scope, kind, f"{namespace}/{name}", query)
+                case ["portForward", namespace, name]:
+                    self._find(namespace, name, "")
+                    await self._proxy_stream(scope, "portforward", f"{namespace}/{name}", query)
+                case _:
+                    raise KubeletError(501, "simulated nodes only support logs, exec, attach and port-forward")
+        except KubeletError as error:
+            await health.send_response(send, error.code, error.text)
+
+    def _find(self, namespace: str, name: str, container: str) -> pod_behavior.Pod:
+        pod = self._fake_nodes.pod(namespace, name)
+        if pod is None:
+            raise KubeletError(404, f'pod "{name}_{namespace}" does not exist')
+        if pod.status.phase in ("", "Pending"):
+            raise KubeletError(400, f'container "{container}" in pod "{name}" is waiting to start: ContainerCreating')
+        return pod
+
+    # Logs
+
+    async def _send_log(self, pod: pod_behavior.Pod, query: Mapping[str, list[str]], send: Any) -> None:
+        if "previous" in query and not self._fake_nodes.has_restarted(pod):
+            raise KubeletError(400, f'previous terminated container in pod "{pod.metadata.name}" not found')
+        await send({"type": "http.response.start", "status": 200, "headers": [(b"content-type", b"text/plain")]})
+        await send({"type": "http.response.body", "body": self._log(pod, query), "more_body": True})
+        if "follow" in query:
+            await self._fake_nodes.wait_until_stopped(pod)
+        await send({"type": "http.response.body", "body": b""})
+
+    def _log(self, pod: pod_behavior.Pod, query: Mapping[str, list[str]]) -> bytes:
+        """Returns the pod's configured log. All lines have the pod's start time."""
+        lines = self._fake_nodes.behavior_of(pod).logs.splitlines()
+        options = parse_log_options({name: values[0] for name, values in query.items()}, self._clock.now())
+        if options.tail is not None:
+            lines = lines[max(0, len(lines) - options.tail) :]
+        line_filter = LineFilter(options)
+        return b"".join(line_filter.convert(f"{pod.status.startTime} stdout F {line}".encode()) for line in lines)
+
+    # Commands
+
+    async def _proxy_stream(self, scope: Any, kind: str, pod: str, query: Mapping[str, list[str]]) -> None:
+        upgrade = scope.get("extensions", {}).get("skiff.upgrade")
+        if upgrade is None:
+            raise KubeletError(400, "Upgrade request required")
+        is_terminal = "tty" in query
+        streams = RequestedStreams(
+            "input" in query, "output" in query, "error" in query and not is_terminal, is_terminal
+        )
+        ports = [int(port) for text in query.get("port", ()) for port in text.split(",")]
+        url = self._streaming.issue_url(kind, pod, streams, query.get("command", ()), ports)
+        await proxy_to_runtime(upgrade, scope["method"], url, scope["headers"])
+
+    async def exec(self, request: StreamRequest, channels: CommandChannels) -> int:
+        pod = self._fake_nodes.pod(*request.target.split("/"))
+        result = self._fake_nodes.behavior_of(pod).exec_result(request.command) if pod is not None else None
+        if isinstance(result, int):
+            return result
+        write = channels.stdout
+        text = result
+        if text is None:
+            write = channels.stderr or write
+            text = f"{request.command[0]}: no output is configured for this command on a simulated node\n"
+        if write is not None:
+            await write(text.encode())
+        return COMMAND_NOT_FOUND if result is None else 0
+
+    async def attach(self, request: StreamRequest, channels: CommandChannels) -> int:
+        """Shows the log until the client leaves or the pod ends."""
+        pod = self._fake_nodes.pod(*request.target.split("/"))
+        if pod is None:
+            return 0
+        if channels.stdout is not None:
+            await channels.stdout(self._log(pod, {}))
+        await first_of(channels.disconnected.wait(), self._fake_nodes.wait_until_stopped(pod))
+        return 0
+
+    async def connect(self, sandbox_id: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        pod = self._fake_nodes.pod(*sandbox_id.split("/"))
+        return await asyncio.open_connection(ADDRESS, await self._ports.port_for_pod(pod, port))

@@ -1,0 +1,143 @@
+"""The behaviour of pods on simulated nodes, as a test configures it by label selector or annotation. No I/O."""
+
+import ipaddress
+import shlex
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from typing import Any
+
+import msgspec
+
+from apimachinery.quantity import ZERO, Quantity
+from apimachinery.selectors import Selector
+from kubeclient.views import Condition, Meta
+
+#: A pod's annotation with one of POD_STATES. Without it, pods of Jobs complete, and all others run.
+STATE_ANNOTATION = "testing.skiff.dev/fate"
+#: An annotation: how many seconds containers run, by the cluster's clock, before they end.
+AFTER = "testing.skiff.dev/after"
+#: Annotations: how many seconds until the pod is ready after each start, and how long its deletion takes.
+READY_AFTER, END_AFTER = "testing.skiff.dev/ready-after", "testing.skiff.dev/end-after"
+#: An annotation: the exit code of the containers when the pod fails.
+EXIT_CODE = "testing.skiff.dev/exit-code"
+#: An annotation: what the containers have printed.
+LOGS = "testing.skiff.dev/logs"
+#: Annotations: quantities that all containers of the pod use together, for `kubectl top` and autoscalers.
+CPU, MEMORY = "testing.skiff.dev/cpu", "testing.skiff.dev/memory"
+#: Each annotation sets the PodBehavior field of the same name. Invalid values are ignored.
+_PARSERS: dict[str, Callable[[str], object]] = {AFTER: float, READY_AFTER: float, END_AFTER: float, EXIT_CODE: int}
+_PARSERS |= {STATE_ANNOTATION: str, LOGS: str, CPU: Quantity.parse, MEMORY: Quantity.parse}
+#: These end the whole pod, whatever its restartPolicy says.
+TERMINAL_STATES = ("Completed", "Failed", "Evicted")
+POD_STATES = (*TERMINAL_STATES, "Running", "Pending", "NotReady", "CrashLoopBackOff", "OOMKilled", "ImagePullBackOff")
+#: The PodBehavior fields that affect a pod that is already running.
+LIFECYCLE_FIELDS = frozenset(("fate", "after", "ready_after", "exit_code"))
+
+
+class Container(msgspec.Struct):
+    name: str
+    image: str = ""
+    restartCount: int = 0
+
+
+class Spec(msgspec.Struct):
+    nodeName: str = ""
+    containers: list[Container] = []
+    initContainers: list[Container] = []
+    restartPolicy: str = "Always"
+    readinessGates: list[dict[str, str]] = []
+    activeDeadlineSeconds: int | None = None
+
+
+class Status(msgspec.Struct):
+    phase: str = ""
+    startTime: str = ""
+    podIP: str = ""
+    conditions: list[Condition] = []
+    containerStatuses: list[Container] = []
+
+
+class Pod(msgspec.Struct):
+    metadata: Meta
+    spec: Spec
+    status: Status = msgspec.field(default_factory=Status)
+
+    @property
+    def unmet_readiness_gates(self) -> list[str]:
+        """The condition types of the readiness gates that are not True yet."""
+        gates = [entry["conditionType"] for entry in self.spec.readinessGates]
+        return [gate for gate in gates if not any((c.type, c.status) == (gate, "True") for c in self.status.conditions)]
+
+
+@dataclass(frozen=True, slots=True)
+class PodBehavior:
+    """The simulated behaviour of a pod: state, timing, logs, exec output, ports and resource usage."""
+
+    #: One of POD_STATES.
+    fate: str = "Running"
+    #: Seconds from each start of the containers to their end, and until they are ready.
+    after: float = 0.0
+    ready_after: float = 0.0
+    #: Seconds from the pod's deletion until it is gone.
+    end_after: float = 0.0
+    exit_code: int = 1
+    #: Why the containers cannot start, or are not ready, in the kubelet's words.
+    why: str = ""
+    logs: str = ""
+    #: Command, also as a pattern such as `cat *` -> what it prints, or its exit code.
+    commands: Mapping[str, str | int] = field(default_factory=dict)
+    #: Maps a pod port to the loopback port of its server, or to the body returned for every HTTP request.
+    ports: Mapping[int, int | str] = field(default_factory=dict)
+    cpu: Quantity = ZERO
+    memory: Quantity = ZERO
+
+    @property
+    def exits(self) -> bool:
+        """Whether the containers exit on their own."""
+        return self.fate in TERMINAL_STATES or self.fate in ("CrashLoopBackOff", "OOMKilled")
+
+    def exec_result(self, command: Sequence[str]) -> str | int | None:
+        """Returns the output or exit code configured for an exec command, or None."""
+        text = shlex.join(command)
+        return next((result for pattern, result in self.commands.items() if fnmatchcase(text, pattern)), None)
+
+
+@dataclass(frozen=True, slots=True)
+class BehaviorRule:
+    """Overrides of the simulated behaviour for the pods that match a label selector."""
+
+    pods: Selector
+    #: PodBehavior fields by name. Others keep the values of earlier rules.
+    overrides: Mapping[str, Any]
+
+
+def resolve_behavior(
+    pod: Pod, rules: Sequence[BehaviorRule] = (), defaults: Mapping[str, Any] | None = None
+) -> PodBehavior:
+    """Returns a pod's simulated behaviour.
+
+    Annotations override rules, later rules override earlier ones, and rules override `defaults`.
+    """
+    belongs_to_job = any(owner.kind == "Job" for owner in pod.metadata.ownerReferences)
+    fields: dict[str, Any] = {"fate": "Completed" if belongs_to_job else "Running", **(defaults or {})}
+    for rule in rules:
+        if rule.pods.matches(pod.metadata.labels):
+            # The first matching pattern wins, so the later rule's patterns come first.
+            commands = {
+                **rule.overrides.get("commands", {}),
+                **fields.get("commands", {}),
+                **rule.overrides.get("commands", {}),
+            }
+            ports = {**fields.get("ports", {}), **rule.overrides.get("ports", {})}
+            fields |= {**rule.overrides, "commands": commands, "ports": ports}
+    for annotation, text in pod.metadata.annotations.items():
+        if parse := _PARSERS.get(annotation):
+            with suppress(ValueError):
+                fields[annotation.partition("/")[2].replace("-", "_")] = parse(text)
+    return PodBehavior(**fields)
+
+
+def address(network: str, number: int) -> str:
+    return str(ipaddress.IPv4Address(network) + number)

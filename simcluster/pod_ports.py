@@ -1,0 +1,40 @@
+"""The ports of simulated pods: a connection reaches a server of the test, or gets a static HTTP response."""
+
+import errno
+import os
+
+from component_base.clock import Clock
+from serving.http_server import HttpServer, simple_app
+from simcluster import pod_behavior
+from simcluster.fake_nodes import FakeNodes
+from simcluster.own_process import own_process_only
+
+ADDRESS = "127.0.0.1"
+
+
+class PodPorts:
+    """Maps the ports of simulated pods to loopback ports."""
+
+    def __init__(self, fake_nodes: FakeNodes, clock: Clock) -> None:
+        self._fake_nodes = fake_nodes
+        self._clock = clock
+        #: Static HTTP servers, by response body.
+        self._pages: dict[str, HttpServer] = {}
+
+    async def port_for_ip(self, address: str, port: int) -> int:
+        """Returns the loopback port that serves a pod IP and port. Raises OSError if nothing listens there."""
+        return await self.port_for_pod(self._fake_nodes.pod_by_ip(address), port)
+
+    async def port_for_pod(self, pod: pod_behavior.Pod | None, port: int) -> int:
+        backend = self._fake_nodes.behavior_of(pod).ports.get(port) if pod is not None else None
+        if backend is None:
+            raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
+        if not isinstance(backend, str):
+            return backend
+        if backend not in self._pages:
+            body = backend.encode()
+            page = simple_app(lambda path, client: (200, body, "text/plain; charset=utf-8"))
+            server = HttpServer(own_process_only(page), ADDRESS, 0, clock=self._clock)
+            await server.start()
+            self._pages.setdefault(backend, server)
+        return self._pages[backend].port

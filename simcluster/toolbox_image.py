@@ -1,0 +1,133 @@
+"""Infers from a pod's spec how containers of the image `skiff.local/toolbox` behave on a simulated node.
+
+Tutorials can thus show realistic failures without containers: image pull errors, missing configuration, crashes,
+failing probes and OOM kills. The small subset of shell understood here means the same on real nodes.
+"""
+
+import base64
+import re
+import shlex
+from collections.abc import Mapping
+from string import Template
+from typing import Any
+
+from apimachinery import Obj
+from apimachinery.quantity import Quantity
+from kubeclient.rest import RestClient
+
+REGISTRY = "skiff.local/"
+#: The redirect with which a command writes the served page, and the paths that the server serves.
+PAGE_REDIRECT, SERVED_PATHS = " > /www/index.html", ("/", "/index.html", "/cgi-bin/hostname")
+#: Commands that exit immediately, with their exit codes. All others keep running.
+EXIT_CODES = {"true": "0", "echo": "0", "date": "0", "seq": "0", "env": "0", "false": "1"}
+REFUSED = "connect: connection refused"
+BehaviorFields = dict[str, Any]
+
+
+class MissingConfigError(Exception):
+    """A ConfigMap, Secret or key that a container needs is missing. The message is the kubelet's."""
+
+
+async def fetch_behavior(client: RestClient, path: str) -> BehaviorFields:
+    """Fetches the pod at `path` and returns its simulated behaviour as fields of `PodBehavior`. Raises StatusError."""
+    pod, data = await client.get(path), {}
+    for kind in ("configmap", "secret"):
+        for obj in (await client.get(f"{path.rpartition('/pods/')[0]}/{kind}s")).get("items") or ():
+            data[kind, obj["metadata"]["name"]] = obj.get("data") or {}
+    try:
+        return infer_pod_behavior(pod, data)
+    except MissingConfigError as error:
+        return {"fate": "Pending", "why": str(error)}
+    except (ValueError, LookupError):
+        return {}  # unrecognized commands just keep running
+
+
+def infer_pod_behavior(pod: Obj, data: Mapping[tuple[str, str], Mapping[str, str]]) -> BehaviorFields:
+    """Returns a pod's simulated behaviour, which its first failing container determines.
+
+    `data` maps (kind, name) to the data of ConfigMaps and Secrets, as in the API.
+    """
+
+    def referenced_data(kind: str, reference: Obj) -> dict[str, str]:
+        name = reference.get("name") or reference["secretName"]
+        entries = data.get((kind, name), {} if reference.get("optional") else None)
+        if entries is None:
+            raise MissingConfigError(f'{kind} "{name}" not found')
+        if reference.get("key", "") not in ("", *entries) and not reference.get("optional"):
+            raise MissingConfigError(f"couldn't find key {reference['key']} in {kind} {name}")
+        return {key: base64.b64decode(text).decode() if kind == "secret" else text for key, text in entries.items()}
+
+    def environment(spec: Obj) -> dict[str, str]:
+        variables = {"HOSTNAME": pod["metadata"]["name"]}
+        for source in [*(spec.get("envFrom") or ()), *(spec.get("env") or ())]:
+            if "name" in source:
+                variables[source["name"]] = source.get("value", "")
+            for name, reference in {**source, **(source.get("valueFrom") or {})}.items():
+                if kind := re.fullmatch("(configMap|secret)(Key)?Ref", name):
+                    values = referenced_data(kind[1].lower(), reference)
+                    variables |= {source["name"]: values.get(reference["key"], "")} if kind[2] else values
+        return variables
+
+    for volume in pod["spec"].get("volumes") or ():
+        for kind in volume.keys() & {"configMap", "secret"}:
+            referenced_data(kind.lower(), volume[kind])
+    init_containers = pod["spec"].get("initContainers") or []
+    result = BehaviorFields(ports={})
+    for spec in [*init_containers, *pod["spec"]["containers"]]:
+        if spec["image"].removesuffix(":latest") == f"{REGISTRY}toolbox":
+            behavior = infer_container_behavior(spec, environment(spec))
+            if spec not in init_containers or behavior.get("exit_code"):
+                result = {**behavior, **result, "ports": {**behavior.get("ports", {}), **result["ports"]}}
+        elif spec["image"].startswith(REGISTRY):
+            return {"fate": "ImagePullBackOff"}
+    return result
+
+
+def infer_container_behavior(spec: Obj, environment: Mapping[str, str]) -> BehaviorFields:
+    """Returns a container's simulated behaviour. Without a command it runs `web 8080`, the image's default."""
+    argv = [*(spec.get("command") or ()), *(spec.get("args") or ())] or ["web", "8080"]
+    text = argv[-1] if argv[:2] == ["sh", "-c"] else shlex.join(argv)
+    for name, message in re.findall(r"\$\{(\w+):\?(.*?)\}", text):
+        if not environment.get(name):
+            return {"fate": "CrashLoopBackOff", "exit_code": 2, "logs": f"sh: {name}: {message}\n"}
+    text = re.sub(r"\$\{(\w+):\?.*?\}", r"$\1", text.replace("$(hostname)", "$HOSTNAME").replace("exec ", ""))
+    parts = re.split(r"[;&|\n]+", Template(text).safe_substitute(environment))
+    steps = [part.split() for part in parts if part.strip()]
+    lines = [" ".join(step[1:]) for step in steps if step[0] == "echo"]
+    settings = "".join(f"{key}={value}\n" for key, value in environment.items())
+    fields: BehaviorFields = {
+        "commands": {"env": settings},
+        "logs": "".join(f"{line}\n" for line in lines if ">" not in line),
+    }
+    limit = ((spec.get("resources") or {}).get("limits") or {}).get("memory", "1Ti")
+    if (used := re.search(r"\bbs=(\d+)M", text)) and Quantity.parse(limit) < Quantity.parse(f"{used[1]}Mi"):
+        return {**fields, "fate": "OOMKilled", "exit_code": 137}
+    executable, *arguments = steps[-1]
+    if code := " ".join(arguments) if executable == "exit" else EXIT_CODES.get(executable):
+        return {**fields, "fate": "CrashLoopBackOff", "exit_code": int(code)}
+    if executable != "web":
+        return fields
+    port = int([*arguments, "8080"][0])
+    start = sum(float(step[1]) for step in steps if step[0] == "sleep")
+    page = next((line.removesuffix(PAGE_REDIRECT) for line in lines if line.endswith(PAGE_REDIRECT)), "toolbox")
+    served = {"ports": {port: f"{page}\n"}, "ready_after": start, "why": REFUSED}
+    return {**fields, **served, **infer_probe_outcome(spec, port, start)}
+
+
+def infer_probe_outcome(spec: Obj, port: int, start: float) -> BehaviorFields:
+    """Returns the effect of a container's probes, given a server on `port` that takes `start` seconds to come up."""
+    names = {port.get("name"): port["containerPort"] for port in spec.get("ports") or ()}
+    startup, liveness, readiness = (spec.get(f"{kind}Probe") or {} for kind in ("startup", "liveness", "readiness"))
+
+    def probe_failure(probe: Obj) -> str:
+        handler = {"port": port, **(probe.get("httpGet") or probe.get("tcpSocket") or {})}
+        if names.get(handler["port"], handler["port"]) != port:
+            return REFUSED
+        return "" if handler.get("path", "/") in SERVED_PATHS else "HTTP probe failed with statuscode: 404"
+
+    for probe, needed in ((startup, start), (liveness, 0.0 if startup else start)):
+        if probe:
+            timeout = float(probe.get("initialDelaySeconds", 0) + probe["periodSeconds"] * probe["failureThreshold"])
+            if probe_failure(probe) or timeout <= needed:
+                return {"fate": "CrashLoopBackOff", "after": timeout, "exit_code": 137}
+    return {"fate": "NotReady", "why": probe_failure(readiness)} if probe_failure(readiness) else {}

@@ -1,0 +1,57 @@
+"""A fake kubelet for the dashboard: each container has a log of five lines, and a shell that repeats its input."""
+
+from __future__ import annotations
+
+import ssl
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from websockets.datastructures import Headers
+from websockets.http11 import Request, Response
+from websockets.sync.server import ServerConnection, serve
+from websockets.typing import Subprotocol
+
+from component_base.pki import CertificateAuthority, Usage
+
+LOGS = "".join(f"2026-01-01T00:00:0{number}.000000000Z \x1b[32mline\x1b[0m {number}\n" for number in range(5))
+
+
+@contextmanager
+def run_fake_kubelet(directory: Path, address: str = "127.0.0.1") -> Iterator[int]:
+    """Returns its port."""
+    pair = CertificateAuthority.create("played").issue("kubelet", ips=[address], usages=Usage.SERVER)
+    certificate, key = directory / "kubelet.crt", directory / "kubelet.key"
+    certificate.write_bytes(pair.certificate)
+    key.write_bytes(pair.key)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    protocols = [Subprotocol("v5.channel.k8s.io")]
+    with serve(_shell, address, 0, ssl=context, subprotocols=protocols, process_request=_plain) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield server.socket.getsockname()[1]
+
+
+def _plain(connection: ServerConnection, request: Request) -> Response | None:
+    if request.path.startswith("/exec/"):
+        return None
+    found = request.path.startswith("/containerLogs/")
+    body = LOGS.encode() if found else b""
+    headers = Headers([("Content-Type", "text/plain"), ("Content-Length", str(len(body))), ("Connection", "close")])
+    return Response(200 if found else 404, "", headers, body)
+
+
+def _shell(connection: ServerConnection) -> None:
+    """The first byte of a message is its channel."""
+    connection.send(b"\x01# ")
+    for message in connection:
+        assert isinstance(message, bytes)
+        channel, data = message[0], message[1:]
+        if channel == 4:
+            connection.send(b"\x01size " + data + b"\r\n# ")
+        elif data == b"\x04":
+            connection.send(b'\x03{"status": "Success"}')
+            return
+        elif channel == 0:
+            connection.send(b"\x01" + data.replace(b"\r", b"\r\n# "))

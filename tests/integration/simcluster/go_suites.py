@@ -1,0 +1,116 @@
+"""Runs the test suites of Go projects that start envtest: on the programs of `skiff envtest`, and also on upstream's.
+
+    make test-envtest SOURCES=FOLDER [UPSTREAM=FOLDER] [ONLY=PATTERN] [TURNS=2]
+
+SOURCES is a project with a `go.mod`, or has several as subfolders. Go must find their dependencies (in `vendor`, its
+cache or its proxy), and their own preparations, such as `make manifests`, must be done. A suite is a package whose
+tests depend on controller-runtime's envtest. Prints a table, and each spec that has not passed everywhere.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+from xml.etree import ElementTree
+
+ENVTEST, GINKGO = "sigs.k8s.io/controller-runtime/pkg/envtest", "github.com/onsi/ginkgo/v2"
+#: For each package, and each test program (`PACKAGE.test`): its folder, path, and which of the two it depends on.
+_LIST = "{{.Dir}} {{.ImportPath}}{{range .Deps}}{{if or (eq . `%s`) (eq . `%s`)}} {{.}}{{end}}{{end}}"
+_RESULT = re.compile(r"^ *--- (PASS|FAIL): (\S+)", re.MULTILINE)
+#: Nobody waits longer for a suite.
+LIMIT = "40m"
+
+
+class Suite(NamedTuple):
+    name: str
+    directory: Path
+    program: Path
+    #: Its specs are Ginkgo's, which a report lists.
+    has_report: bool
+
+
+class Run(NamedTuple):
+    seconds: float
+    #: The tests and specs that have passed, and the others; skipped ones are in neither.
+    passed: set[str]
+    failed: set[str]
+
+
+def suites(sources: Path, only: str, builds: Path) -> Iterator[Suite]:
+    """Builds each suite's test program once, for all runs."""
+    single = (sources / "go.mod").exists()
+    for project in [sources] if single else sorted(one.parent for one in sources.glob("*/go.mod")):
+        command = ["go", "list", "-e", "-test", "-f", _LIST % (ENVTEST, GINKGO), "./..."]
+        listed = subprocess.run(command, cwd=project, check=True, stdout=subprocess.PIPE, text=True).stdout
+        for directory, package, *found in map(str.split, listed.splitlines()):
+            name = f"{project.name} {Path(directory).relative_to(project)}"
+            if ENVTEST not in found or not package.endswith(".test") or not re.search(only, name):
+                continue
+            program = builds / f"{name.replace(' ', '/')}.test"
+            build = ["go", "test", "-c", "-vet=off", "-o", str(program), package.removesuffix(".test")]
+            if subprocess.run(build, cwd=project, check=False).returncode == 0:
+                yield Suite(name, Path(directory), program, GINKGO in found)
+
+
+def run(suite: Suite, programs: Path, log: Path) -> Run:
+    """Its output goes to `log`."""
+    with tempfile.TemporaryDirectory() as directory, log.open("wb") as output:
+        report = Path(directory, "report.xml")
+        command = [str(suite.program), "-test.v", f"-test.timeout={LIMIT}"]
+        command += [f"-ginkgo.junit-report={report}", "-ginkgo.no-color"] if suite.has_report else []
+        environment, began = {**os.environ, "KUBEBUILDER_ASSETS": str(programs)}, time.perf_counter()
+        subprocess.run(command, cwd=suite.directory, env=environment, stdout=output, stderr=output, check=False)
+        seconds = time.perf_counter() - began
+        results = [(name, word == "PASS") for word, name in _RESULT.findall(log.read_text(errors="replace"))]
+        for case in ElementTree.parse(report).iter("testcase") if report.exists() else ():
+            if (status := case.get("status")) not in ("skipped", "pending"):
+                results.append((case.get("name", ""), status == "passed"))
+    failed = {name for name, passed in results if not passed}
+    return Run(seconds, {name for name, passed in results if passed} - failed, failed)
+
+
+def compare(suite: Suite, sides: dict[str, Path], turns: int) -> bool:
+    """Prints the suite's row, and what has not passed everywhere. Returns whether the sides differ."""
+    runs: dict[str, list[Run]] = {side: [] for side in sides}
+    for _ in range(turns):  # in alternation, so that a busy moment of the machine meets both
+        for side, programs in sides.items():
+            runs[side].append(run(suite, programs, Path(f"{suite.program}.{side}.log")))
+    names = set[str]().union(*(one.passed | one.failed for found in runs.values() for one in found))
+    times = {name: [sum(name in one.passed for one in runs[side]) for side in sides] for name in sorted(names)}
+    cells = [f"{suite.name} | {len(names)}"]
+    for at, found in enumerate(runs.values()):
+        cells.append(f"{sum(counts[at] == turns for counts in times.values())}")
+        cells.append(f"{statistics.median(one.seconds for one in found):.1f}")
+    print(f"| {' | '.join(cells)} |", flush=True)
+    for name, counts in times.items():
+        if min(counts) < turns:
+            print(f"  passed {' and '.join(map(str, counts))} of {turns} times: {name}", file=sys.stderr)
+    return any(len(set(counts)) > 1 for counts in times.values())
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("sources", type=Path)
+    parser.add_argument("--upstream", type=Path, help="a folder with upstream's etcd, kube-apiserver and kubectl")
+    parser.add_argument("--only", default="", help="a pattern of suites, such as `kueue .*scheduler`")
+    parser.add_argument("--turns", type=int, default=1, help="how often each suite runs on each side")
+    given = parser.parse_args()
+    printed = subprocess.check_output([sys.executable, "-m", "skiff", "envtest"], text=True)
+    sides = {"skiff": Path(printed.strip())} | ({"upstream": given.upstream.resolve()} if given.upstream else {})
+    print("| suite | tests |", " | ".join(f"{side}: passed | seconds" for side in sides), "|")
+    print("|---|---|" + "---|---|" * len(sides))
+    found = suites(given.sources.resolve(), given.only, Path("build", "envtest").resolve())
+    return int(any([compare(suite, sides, given.turns) for suite in found]))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

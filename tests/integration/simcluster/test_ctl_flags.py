@@ -1,0 +1,83 @@
+"""A flag that skiffctl accepts has its effect, and one that it refuses is refused before anything changes."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from skiff.ctl.__main__ import run
+from skiff.ctl.client import Client
+from skiff.testing import Cluster
+from tests.integration.simcluster.test_pod_failures import pod
+
+
+def test_flags_before_a_subcommand_count(cluster: Cluster) -> None:
+    assert run(["create", "--dry-run=client", "configmap", "dry"]) == 0
+    assert run(["create", "--edit", "configmap", "dry"]) == 1, "only files can be edited"
+    assert cluster.get("configmap/dry") is None
+    assert run(["-n", "default", "create", "-n", "kube-system", "secret", "generic", "there"]) == 0
+    assert cluster.get("secret/there", "kube-system")
+
+
+def test_a_dry_run_deletes_nothing_by_its_path(cluster: Cluster) -> None:
+    assert run(["create", "configmap", "one"]) == 0
+    assert run(["delete", f"--raw=/api/v1/namespaces/{cluster.namespace}/configmaps/one", "--dry-run=server"]) == 1
+    assert cluster.get("configmap/one")
+
+
+@pytest.mark.parametrize("output", ["bogus", "jsonpath={.a", "go-template-file=missing"])
+def test_invalid_output_format_fails_early(cluster: Cluster, output: str) -> None:
+    assert run(["create", "configmap", "one", "-o", output]) == 1
+    assert cluster.get("configmap/one") is None
+
+
+def test_a_template_from_a_pipe_serves_all_objects(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    reader, writer = os.pipe()
+    os.write(writer, b"{.metadata.name} ")
+    os.close(writer)
+    assert run(["label", "ns", "default", "kube-system", "a=b", f"-o=jsonpath-file=/dev/fd/{reader}"]) == 0
+    os.close(reader)
+    assert capsys.readouterr().out == "default kube-system "
+
+
+def test_apply_honors_overwrite_false(cluster: Cluster, tmp_path: Path) -> None:
+    (file := tmp_path / "map.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {a: old}}")
+    assert run(["apply", "-f", str(file), "--overwrite=true"]) == 0
+    cluster.patch("configmap/a", {"data": {"a": "theirs"}})
+    assert run(["apply", "-f", str(file), "--overwrite=false"]) == 1
+    assert (cluster.get("configmap/a") or {})["data"] == {"a": "theirs"}
+
+
+def test_run_does_not_pass_over_expose(cluster: Cluster) -> None:
+    assert run(["run", "web", "--image=web", "--port=80", "--expose", "--attach"]) == 1
+    assert cluster.get("pod/web") is None
+
+
+def test_logs_of_a_kubelet_that_is_not_trusted(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    cluster.create(pod("web", logs="hello\n"))
+    cluster.wait("pod/web", "Ready")
+    with mock.patch.object(Client, "stream", autospec=True, side_effect=Client.stream) as stream:
+        assert run(["logs", "web", "--insecure-skip-tls-verify-backend", "--prefix"]) == 0
+    assert capsys.readouterr().out == "[pod/web/main] hello\n"
+    assert stream.call_args.args[2] == {"container": "main", "insecureSkipTLSVerifyBackend": "true"}
+
+
+def test_can_i_matches_server(cluster: Cluster) -> None:
+    assert run(["create", "rolebinding", "eve", "--clusterrole=cluster-admin", "--user=eve"]) == 0
+    cluster.settle()
+    for what, code in (("namespaces/default", 0), ("namespaces/kube-system", 1), ("nodes/node-1", 1)):
+        assert run(["auth", "can-i", "get", what, "--as=eve"]) == run(["get", what, "--as=eve"]) == code, what
+
+
+def test_can_i_list_covers_all_groups(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    rules = [{"apiGroups": ["", "apps"], "resources": ["deployments"], "verbs": ["get"]}]
+    cluster.apply(
+        {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "a"}, "rules": rules}
+    )
+    assert run(["create", "rolebinding", "eve", "--role=a", "--user=eve"]) == 0
+    cluster.settle()
+    assert run(["auth", "can-i", "--list", "--as=eve"]) == 0
+    assert {"deployments", "deployments.apps"} <= set(capsys.readouterr().out.split())

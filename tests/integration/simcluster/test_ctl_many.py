@@ -1,0 +1,123 @@
+"""What skiffctl asks for if there are many objects, and how it treats odd ones among them."""
+
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from apimachinery import Obj
+from apimachinery.schema import yaml_body
+from kinds.podspec import resources
+from skiff.ctl import targets
+from skiff.ctl.__main__ import run
+from skiff.ctl.client import Client
+from skiff.ctl.failures import CommandError
+from skiff.ctl.manifests import parse_documents
+from skiff.testing import Cluster
+from tests.integration.simcluster.test_ctl_waiting import MAP, SHIP, SHIPS
+
+Printed = pytest.CaptureFixture[str]
+
+
+def asked(cluster: Cluster, line: str, resource: str = "pods") -> list[str]:
+    """The verbs of a command's requests for a resource."""
+    cluster.settle()
+    cluster.requests()
+    assert run(line.split()) == 0
+    return [one.verb for one in cluster.requests() if one.resource == resource]
+
+
+def deploy(cluster: Cluster, name: str = "web", cpu: str = "1m") -> None:
+    container = {"name": "web", "image": "web", "resources": {"requests": {"cpu": cpu}}}
+    template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}}
+    spec = {"replicas": 3, "selector": {"matchLabels": {"app": "web"}}, "template": template}
+    cluster.apply({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": name}, "spec": spec})
+    cluster.settle()
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["wait pods --all --for=condition=Ready", "label pods --all a=b", "delete pods --all --dry-run=client", "tree rs"],
+)
+def test_pods_are_read_once(line: str, cluster: Cluster) -> None:
+    deploy(cluster)
+    deploy(cluster, "other")
+    assert [verb for verb in asked(cluster, line) if verb != "patch"] == ["list"]
+
+
+@pytest.mark.parametrize("line", ["get pods --no-headers", "get pods -o name", "label pods --all a=b"])
+def test_lists_come_in_parts(line: str, cluster: Cluster, capsys: Printed, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(targets, "PAGE_SIZE", 1)
+    deploy(cluster)
+    assert asked(cluster, line).count("list") == len(set(capsys.readouterr().out.splitlines())) == 3
+
+
+def test_why_reads_and_counts_the_cluster_once(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    deploy(cluster)
+    deploy(cluster, "huge", "99")
+    monkeypatch.setattr(resources, "requests", counted := Mock(wraps=resources.requests))
+    assert asked(cluster, "why", "nodes") == ["list"]
+    assert counted.call_count <= 6 + 3
+
+
+def test_siblings_share_a_tree(cluster: Cluster, capsys: Printed) -> None:
+    deploy(cluster)
+    assert asked(cluster, "tree pods", "replicasets.apps") == ["get", "list"]
+    output = capsys.readouterr().out
+    assert output.count("Pod/") == output.count(" *") == 3
+
+
+@pytest.mark.parametrize(("kind", "controls"), [("ConfigMap", False), ("ConfigMap", True), ("Unknown", True)])
+def test_tree_stops_at_invalid_owners(kind: str, controls: bool, cluster: Cluster) -> None:
+    uid = cluster.create(MAP)["metadata"]["uid"]
+    owner = {"apiVersion": "v1", "kind": kind, "name": "map", "uid": uid, "controller": controls}
+    cluster.patch("cm/map", {"metadata": {"ownerReferences": [owner]}})
+    assert run(["tree", "cm/map", "--all"]) == 0
+
+
+def test_top_reads_single_node_with_zero_capacity(cluster: Cluster) -> None:
+    cluster.nodes(1, {"cpu": "0"})
+    cluster.play(cpu="1m")
+    assert asked(cluster, "top node node-2", "nodes") == ["get"]
+
+
+def test_describe_reads_no_pods_of_a_job(cluster: Cluster) -> None:
+    assert run(["create", "job", "once", "--image=web"]) == 0
+    assert not asked(cluster, "describe jobs")
+
+
+def test_describe_counts_no_pods_of_others(cluster: Cluster, capsys: Printed) -> None:
+    deploy(cluster)
+    deploy(cluster, "other")
+    assert run(["describe", "rs/web"]) == 0
+    assert " 3 Running" in capsys.readouterr().out
+
+
+def test_describe_takes_a_custom_kind_with_a_usual_name(cluster: Cluster) -> None:
+    cluster.apply(*(text.replace("Ship", "Deployment") for text in (SHIPS, SHIP)))
+    assert run(["describe", "ships"]) == 0
+
+
+def test_nodes_may_change_before_their_taint(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    patch = Client.patch
+
+    async def slowly(self: Client, *more: Any) -> Obj:
+        cluster.patch("node/node-2", {"metadata": {"labels": {"a": "b"}}})
+        return await patch(self, *more)
+
+    cluster.nodes(1)
+    monkeypatch.setattr(Client, "patch", slowly)
+    assert asked(cluster, "taint nodes --all a:NoSchedule", "nodes").count("patch") == 2
+
+
+def test_only_nodes_are_drained(cluster: Cluster) -> None:
+    assert run(["create", "namespace", "node-1"]) == 0
+    assert run(["drain", "ns/node-1"]) == 1
+
+
+def test_each_line_of_a_file_is_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(yaml_body, "parse", parse := Mock(wraps=yaml_body.parse))
+    text = "".join(f"a: {number}\n---\n" for number in range(50)) + "a: b: c"
+    with pytest.raises(CommandError, match="line 101:"):
+        parse_documents(text, "file")
+    assert sum(len(call.args[0]) for call in parse.call_args_list) < len(text)

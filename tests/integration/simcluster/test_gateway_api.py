@@ -1,0 +1,103 @@
+"""The Gateway API with a real apiserver: its kinds as an addon."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from controller_manager.gateway.addresses import generated_name
+from kubeclient.contracts.routes import (
+    HTTP_PORT,
+    NAMESPACE,
+    RouteBackend,
+    RouteRule,
+    VirtualHost,
+    WeightedBackend,
+    unpack,
+)
+from kubeclient.kubeconfig import KubeConfig
+from kubeclient.rest import RestClient
+from skiff.cluster.addons import gateway_api, manifests
+from skiff.commands.addons import ADDONS
+from skiff.ctl.__main__ import run
+from skiff.testing import Cluster, ClusterError
+
+ROUTE = {"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "web"}}
+
+
+async def test_gateway_crds_are_removed_unless_in_use(cluster: Cluster) -> None:
+    addon = ADDONS["gateway"]
+    async with RestClient(KubeConfig.load(cluster.kubeconfig), "test") as client:
+        assert await gateway_api.install(client) == len(gateway_api.objects()) + 1
+        assert await gateway_api.install(client) == 0
+        assert await addon.classes(client) == ["skiff"]
+        created = cluster.create({**ROUTE, "spec": {"parentRefs": [{"name": "front"}], "rules": [{}]}})
+        assert created["spec"]["rules"] == [{"matches": [{"path": {"type": "PathPrefix", "value": "/"}}]}]
+        with pytest.raises(ClusterError, match="urlRewrite"):
+            cluster.create({**ROUTE, "spec": {"rules": [{"filters": [{"type": "URLRewrite"}]}]}})
+        theirs = f"{gateway_api.CRDS_PATH}/tcproutes.gateway.networking.k8s.io"
+        await client.patch(theirs, {"metadata": {"annotations": {gateway_api.BUNDLE_VERSION_ANNOTATION: "v1.9.0"}}})
+        assert await gateway_api.install(client, gateway_api.bundled_release()) == 0
+        assert (await client.get(theirs))["metadata"]["annotations"][gateway_api.BUNDLE_VERSION_ANNOTATION] == "v1.9.0"
+        assert await addon.remove(client) == ["skiff"]
+        left = [one["spec"]["names"]["kind"] for one in (await client.get(gateway_api.CRDS_PATH))["items"]
+                if not one["metadata"].get("deletionTimestamp")]  # fmt: skip
+        assert left == ["HTTPRoute", "TCPRoute"]
+
+
+GATEWAY = {
+    "apiVersion": "gateway.networking.k8s.io/v1",
+    "kind": "Gateway",
+    "metadata": {"name": "front"},
+    "spec": {"gatewayClassName": "skiff", "listeners": [{"name": "http", "port": 80, "protocol": "HTTP"}]},
+}
+
+
+async def test_a_route_is_published_for_the_proxies_and_withdrawn(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def why(what: str) -> str:
+        assert run(["why", what]) == 0
+        return capsys.readouterr().out
+
+    monkeypatch.setenv("KUBECONFIG", str(cluster.kubeconfig))
+    async with RestClient(KubeConfig.load(cluster.kubeconfig), "test") as client:
+        await gateway_api.install(client)
+    for _, body in manifests.load_section("ingress"):
+        cluster.create(body)
+    cluster.create(
+        {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": {"ports": [{"port": 80}]}}
+    )
+    metadata = {"name": "web", "labels": {"kubernetes.io/service-name": "web"}}
+    endpoints = {"addressType": "IPv4", "endpoints": [{"addresses": ["192.0.2.1"]}], "ports": [{"port": 80}]}
+    cluster.create({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata, **endpoints})
+    rules = [{"backendRefs": [{"name": "web", "port": 80}]}]
+    cluster.create({**ROUTE, "spec": {"parentRefs": [{"name": "front"}], "hostnames": ["a.example"], "rules": rules}})
+    assert (await asyncio.to_thread(why, "httproute/web")).startswith("Gateway front does not exist")
+    cluster.create(GATEWAY)
+    assert cluster.wait("gateway/front", "Accepted") is not None
+    cluster.advance(seconds=2)  # statuses come a second after what they tell of
+    cluster.settle()
+    name = f"secret/{generated_name('default/front')}"
+    published = cluster.get(name, NAMESPACE)
+    assert published is not None
+    (listener,) = unpack(published["data"]).listeners
+    rule = RouteRule(shares=(WeightedBackend(RouteBackend("default", "web")),))
+    assert (listener.port, listener.sites) == (HTTP_PORT, (VirtualHost("a.example", (rule,)),))
+    route = cluster.get("httproute/web")
+    assert route is not None
+    assert cluster.get("service/ingress", NAMESPACE) is not None
+    assert {one["status"] for one in route["status"]["parents"][0]["conditions"]} == {"True"}
+    cluster.patch("httproute/web", {"spec": {"parentRefs": [{"name": "front", "port": 81}]}})
+    cluster.settle()
+    cluster.advance(seconds=2)
+    cluster.settle()
+    output = "Gateway front has no listener with port 81 that is accepted; correct parentRefs"
+    assert (await asyncio.to_thread(why, "httproute/web")).startswith(output)
+    cluster.delete("gateway/front")
+    cluster.settle()
+    cluster.advance(seconds=2)
+    cluster.settle()
+    assert (cluster.get(name, NAMESPACE), cluster.get("service/ingress", NAMESPACE)) == (None, None)
+    assert (cluster.get("httproute/web") or {})["status"]["parents"] == []

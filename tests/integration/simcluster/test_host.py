@@ -1,0 +1,64 @@
+"""What the process that makes clusters leaves behind."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from skiff.testing import host as hosts
+from skiff.testing.cluster import Cluster
+
+#: Until the first cluster is ready: 1074 with Python 3.11, and up to 20 that the process imports right after it.
+MOST_MODULES = 1130
+
+
+def test_no_keys_stay_if_the_process_must_be_killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    monkeypatch.setattr(hosts, "STOP_SECONDS", 0.1)
+    host = hosts.Host()
+    Cluster(host.connect(), tmp_path).close()
+    assert list(tmp_path.glob("skiff-testing-*"))
+    assert host._process is not None
+    os.kill(host._process.pid, signal.SIGSTOP)
+    host.close()
+    assert not list(tmp_path.glob("skiff-testing-*"))
+
+
+def test_hung_startup_does_not_outlive_test(tmp_path: Path) -> None:
+    program = """
+import sys, pathlib, simcluster.fork_server
+class Stuck(simcluster.fork_server.Original):
+    async def _make(self):
+        await self.loop.create_future()
+Stuck(pathlib.Path(sys.argv[1])).make()
+"""
+    subprocess.run([sys.executable, "-c", program, str(tmp_path)], input=b"", timeout=60, check=True)
+
+
+def test_the_first_cluster_waits_for_few_modules(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each thousandth of a second counts: import in the function what only some clusters need."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setenv("PYTHONPROFILEIMPORTTIME", "1")
+    with closing(hosts.Host()) as host:
+        Cluster(host.connect(), tmp_path).close()
+        imported = {line.rpartition("|")[2].strip() for line in host.last_words().splitlines() if "|" in line}
+    assert "apiserver.server" in imported
+    assert len(imported) < MOST_MODULES
+    unwanted = {"apimachinery.cel.environment", "click", "httpx", "jwt", "numpy"}
+    assert not unwanted & imported
+
+
+def test_cluster_crash_reports_cause(tmp_path: Path) -> None:
+    (tmp_path / "test_fault.py").write_text("def test_fault(cluster):\n    cluster._call('no_such_call')\n")
+    command = [sys.executable, "-m", "pytest", "-q", "--tb=short"]
+    output = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
+    assert "has no attribute 'no_such_call'" in output
+    assert output.splitlines()[-1].startswith("1 failed in"), "closing it is no second error"

@@ -1,0 +1,220 @@
+"""The clusters on which odd objects are made: one of played nodes in one process, and `skiff up` with containers."""
+
+from __future__ import annotations
+
+import base64
+import ctypes
+import os
+import shutil
+import socket
+import ssl
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import httpx
+import yaml
+
+from apimachinery import Obj
+from skiff.testing import Cluster as Played
+from skiff.testing import host as hosts
+from tests.e2e.cluster import NODE_IP, Cluster
+from tests.integration.cluster_parts import launch, wait_for_port
+from tests.integration.ports import free_port
+
+REST_SECONDS = 120.0
+FLAGS = (f"--node-ip={NODE_IP}", "--node-name=e2e", "--no-kubeconfig")
+
+
+class Api:
+    """Answers are (status, body). One connection pool for all threads."""
+
+    def __init__(self, server: str, tls: ssl.SSLContext, token: str = "") -> None:
+        self.server, self._tls = server, tls
+        headers = {"Authorization": f"Bearer {token}"} if token else {}
+        self._http = httpx.Client(base_url=server, verify=tls, headers=headers, timeout=60.0)
+
+    def __call__(
+        self, method: str, path: str, body: Obj | None = None, kind: str = "application/json"
+    ) -> tuple[int, Obj]:
+        response = self._http.request(
+            method, path, json=body, headers={"Content-Type": kind} if body is not None else {}
+        )
+        is_json = response.headers.get("content-type", "").startswith("application/json")
+        return response.status_code, response.json() if is_json else {"message": response.text}
+
+    def need(self, method: str, path: str, body: Obj | None = None) -> Obj:
+        code, found = self(method, path, body)
+        if code >= 300 and code != 409:
+            raise RuntimeError(f"{method} {path}: {found.get('message')}")
+        return found
+
+    def account(self, token: str) -> Api:
+        """The same server for the owner of a token and no certificate."""
+        tls = ssl.create_default_context(cadata=self._ca)
+        return Api(self.server, tls, token)
+
+    @property
+    def _ca(self) -> str:
+        return "".join(ssl.DER_cert_to_PEM_cert(one) for one in self._tls.get_ca_certs(binary_form=True))
+
+
+def _admin(kubeconfig: Path) -> Api:
+    config = yaml.safe_load(kubeconfig.read_text())
+    cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
+
+    def text(holder: Obj, name: str) -> bytes:
+        data = holder.get(f"{name}-data")
+        return base64.b64decode(data) if data else Path(holder[name]).read_bytes()
+
+    tls = ssl.create_default_context(cadata=text(cluster, "certificate-authority").decode())
+    with tempfile.TemporaryDirectory() as directory:
+        pair = [Path(directory, name) for name in ("client-certificate", "client-key")]
+        for path in pair:
+            path.write_bytes(text(user, path.name))
+        tls.load_cert_chain(pair[0], pair[1])
+    return Api(cluster["server"], tls)
+
+
+@dataclass
+class TargetCluster:
+    """One running cluster. `logs` are files to which its services write."""
+
+    admin: Api
+    logs: Callable[[], list[Path]]
+    #: The address of the cluster's DNS server.
+    dns: tuple[str, int]
+    #: Waits until nobody has anything to do, and lets time pass. Raises TimeoutError.
+    rest: Callable[[float], None] = lambda seconds: time.sleep(10)
+    #: Where Ingresses are served, on real nodes.
+    front: str = ""
+    _read: dict[Path, int] = field(default_factory=dict)
+
+    def news(self) -> str:
+        """What the logs have got since the last call."""
+        found = []
+        for path in self.logs():
+            with path.open("rb") as log:
+                log.seek(self._read.get(path, 0))
+                data = log.read()
+            self._read[path] = self._read.get(path, 0) + len(data)
+            found.append(data.decode(errors="replace"))
+        return "\n".join(found)
+
+
+class _LoggingHost(hosts.Host):
+    """Like the one of `skiff.testing`, but all logs go to its file."""
+
+    def _start(self, until: int) -> subprocess.Popen[bytes]:
+        with socket.socket(socket.AF_UNIX) as listener, self._log.open("wb") as log:
+            listener.bind(str(self._address))
+            listener.listen(64)
+            argv = [sys.executable, "-m", "tests.odd.plane", str(listener.fileno()), str(self._folder)]
+            return subprocess.Popen(
+                argv, stdin=until, stdout=log, stderr=log, pass_fds=[listener.fileno()], cwd=Path(__file__).parents[2]
+            )
+
+    @property
+    def log(self) -> Path:
+        return self._log
+
+
+@contextmanager
+def played() -> Iterator[Callable[[], Any]]:
+    """Yields a function that opens a new cluster in milliseconds."""
+    with closing(_LoggingHost()) as host:
+
+        @contextmanager
+        def new() -> Iterator[TargetCluster]:
+            with ExitStack() as stack:
+                directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="odd-")))
+                cluster = Played(host.connect(), directory)
+                stack.callback(cluster.close)
+                dns, port = stack.enter_context(_dns(directory, cluster.kubeconfig))
+
+                rests = [True]
+
+                def rest(seconds: float) -> None:
+                    if not rests[0]:  # the connection still waits for its last answer
+                        time.sleep(2)
+                        return
+                    cluster._connection.settimeout(REST_SECONDS)
+                    try:
+                        cluster.advance(seconds=seconds)
+                    except TimeoutError:
+                        rests[0] = False
+                        raise
+
+                start = host.log.stat().st_size
+                yield TargetCluster(
+                    _admin(cluster.kubeconfig),
+                    lambda: [host.log, dns],
+                    ("127.0.0.1", port),
+                    rest,
+                    _read={host.log: start},
+                )
+
+        yield new
+
+
+@contextmanager
+def _dns(directory: Path, kubeconfig: Path) -> Iterator[tuple[Path, int]]:
+    port, pages = free_port(), free_port()
+    (directory / "resolv.conf").write_text("")
+    flags = (
+        f"--kubeconfig={kubeconfig}",
+        "--bind-address=127.0.0.1",
+        f"--port={port}",
+        f"--metrics-bind-address=127.0.0.1:{pages}",
+        f"--resolv-conf={directory / 'resolv.conf'}",
+    )
+    running = launch("cluster_dns", [sys.executable, "-m", "cluster_dns", *flags], directory)
+    with running:
+        wait_for_port(port, running)
+        yield running.log, port
+
+
+@contextmanager
+def real() -> Iterator[Callable[[], Any]]:
+    """Yields a function that starts `skiff up` in a network of its own, in which this process stays."""
+    outside = os.open("/proc/self/ns/net", os.O_RDONLY)
+    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))  # paths of sockets must be short
+    cluster = Cluster(directory / "s", "skiff-odd")
+
+    @contextmanager
+    def new() -> Iterator[TargetCluster]:
+        try:
+            cluster.make_network()
+            for last in (False, False, True):  # on a busy machine, the services may need longer than `skiff up` waits
+                if cluster.skiff("up", *FLAGS, check=last, timeout=400).returncode == 0:
+                    break
+            _enter(os.open(f"/run/netns/{cluster.namespace}", os.O_RDONLY))
+            logs = directory / "s" / "log"
+            yield TargetCluster(
+                _admin(cluster.kubeconfig),
+                lambda: sorted(logs.glob("*.log")),
+                ("10.96.0.10", 53),
+                front=f"http://{NODE_IP}",
+            )
+        finally:
+            _enter(os.dup(outside))
+            cluster.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
+            cluster.remove_network()
+
+    try:
+        yield new
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+def _enter(network: int) -> None:
+    """For this thread and those that it starts."""
+    if ctypes.CDLL(None, use_errno=True).setns(network, 0x40000000) != 0:
+        raise OSError(ctypes.get_errno(), "cannot enter the network namespace")
+    os.close(network)

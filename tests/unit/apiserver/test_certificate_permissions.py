@@ -1,0 +1,86 @@
+"""Who may publish the authorities of a signer, request certificates for pods, and answer such requests."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from apimachinery import Obj, timestamps
+from apiserver.admission.chain import Chain
+from apiserver.interfaces import AdmissionRequest, Operation
+from tests.manual_clock import ManualClock
+from tests.pod_signer import NAME
+from tests.unit.apiserver.memory_objects import START, MemoryObjects
+from tests.unit.apiserver.test_admission import JANE, NODE, admit, build, refused, request
+from tests.unit.apiserver.test_authz import grant, rule, user
+
+GROUP = "certificates.k8s.io"
+
+
+@pytest.fixture
+def objects() -> MemoryObjects:
+    objects = MemoryObjects(ManualClock(START))
+    objects.put("namespaces", "web", status={"phase": "Active"})
+    objects.put("serviceaccounts", "default", "web")
+    return objects
+
+
+@pytest.fixture
+def chain(objects: MemoryObjects) -> Chain:
+    return build(objects)
+
+
+async def test_trust_bundle_requires_attest_permission(objects: MemoryObjects, chain: Chain) -> None:
+    def bundle(signer: str, old: Any = None, **metadata: Any) -> AdmissionRequest:
+        obj = {"metadata": {"name": "b", **metadata}, "spec": {"signerName": signer, "trustBundle": "x"}}
+        operation = Operation.UPDATE if old else Operation.CREATE
+        return request("clustertrustbundles", obj, group=GROUP, operation=operation, old=old, namespace="")
+
+    await admit(chain, bundle(""))
+    error = await refused(chain, bundle(NAME))
+    assert error.code == 403
+    assert error.message.endswith(f'user not permitted to attest for signerName "{NAME}"')
+    old = bundle(NAME).obj
+    await admit(chain, bundle(NAME, old, finalizers=["example.com/x"]))  # as the garbage collector does
+    await refused(chain, bundle(NAME, old, labels={"a": "b"}))
+    grant(objects, "r", user("jane"), rule("attest", "signers", GROUP, resourceNames=["example.com/*"]))
+    await admit(chain, bundle(NAME))
+
+
+async def test_a_node_requests_certificates_for_its_pods_only(objects: MemoryObjects, chain: Chain) -> None:
+    objects.put("nodes", "n1")
+    volume = {"name": "c", "projected": {"sources": [{"podCertificate": {"signerName": NAME}}]}}
+    for name, node in (("p", "n1"), ("q", "n2")):
+        objects.put("pods", name, "web", spec={"nodeName": node, "serviceAccountName": "default", "volumes": [volume]})
+
+    def asked(name: str = "p", **change: str) -> AdmissionRequest:
+        pod = {"podName": name, "podUID": f"uid-{name}", "serviceAccountName": "default"}
+        rest = {"serviceAccountUID": "uid-default", "nodeName": "n1", "nodeUID": "uid-n1", "signerName": NAME}
+        obj = {"metadata": {"name": "r"}, "spec": {**pod, **rest, **change}}
+        return request("podcertificaterequests", obj, group=GROUP, user=NODE)
+
+    await admit(chain, asked())
+    assert "for the API's pods that run on it" in (await refused(chain, asked("q"))).message
+    for field in ("podUID", "serviceAccountName", "serviceAccountUID", "nodeName", "nodeUID"):
+        assert f'spec.{field} is "other", but' in (await refused(chain, asked(**{field: "other"}))).message
+    other = asked(signerName="example.com/other")
+    assert 'signer "example.com/other" not found in pod spec volume' in (await refused(chain, other)).message
+    grant(objects, "r", user(NODE.name), rule("request-podcertificate-signer", "example.com/other"))
+    await admit(chain, other)
+
+
+async def test_issuing_requires_sign_permission(objects: MemoryObjects, chain: Chain) -> None:
+    def answer(begin: float) -> AdmissionRequest:
+        old: Obj = {"metadata": {"name": "r"}, "spec": {"signerName": NAME}}
+        new = {**old, "status": {"notBefore": timestamps.format(begin)}}
+        requested = request("podcertificaterequests", new, group=GROUP, operation=Operation.UPDATE, old=old)
+        requested.subresource = "status"
+        return requested
+
+    error = await refused(chain, answer(START))
+    assert error.code == 422
+    assert f'spec.signerName: Forbidden: User "{JANE.name}" is not permitted to "sign"' in error.message
+    grant(objects, "r", user("jane"), rule("sign", "signers", GROUP, resourceNames=[NAME]))
+    await admit(chain, answer(START))
+    assert "within 5 minutes of kube-apiserver's current time" in (await refused(chain, answer(START - 301))).message

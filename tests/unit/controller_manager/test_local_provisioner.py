@@ -1,0 +1,268 @@
+"""The provisioner of the class `standard`, together with the binder and a kubelet that answers."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from controller_manager.volumes.local_path_provisioner import FINALIZER, HOSTNAME_LABEL, NODES, LocalPathProvisioner
+from kubeclient.contracts import local_path_volumes
+from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, PROVISIONER, REMOVE
+from kubeclient.contracts.volumes import CLAIMS, CLASSES, SELECTED_NODE, VOLUMES
+from tests.unit.controller_manager.caches import THEN
+from tests.unit.controller_manager.harness import merge
+from tests.unit.controller_manager.test_volumes import Storage
+
+VOLUME = "pvc-uid-data"
+
+
+class ProvisionerHarness(Storage):
+    """Two nodes, the class, and a claim whose pod is scheduled to `a`."""
+
+    def __init__(self, **of_class: Any) -> None:
+        super().__init__()
+        self.binder = self.controller
+        self.provisioner = LocalPathProvisioner(self.caches.informers)
+        self.asked: list[str] = []
+        self.provisioner.watch(self.asked.append)
+        for name in ("a", "b"):
+            self.node(name)
+        mode = {"provisioner": PROVISIONER, "volumeBindingMode": "WaitForFirstConsumer", "reclaimPolicy": "Delete"}
+        self.put(CLASSES, {"metadata": {"name": "standard"}, **mode, **of_class})
+
+    def node(self, name: str, **labels: str) -> None:
+        self.put(
+            NODES, {"metadata": {"name": name, "labels": {HOSTNAME_LABEL: name, **labels}}, "spec": {}, "status": {}}
+        )
+
+    def select(self, node: str | None) -> None:
+        self.note(CLAIMS, "data", SELECTED_NODE, node)
+
+    def note(self, collection: str, name: str, key: str, text: str | None) -> None:
+        self.put(collection, merge(self.objects[collection, name], {"metadata": {"annotations": {key: text}}}))
+
+    def order(self, node: str = "a") -> str:
+        annotations = self.objects[NODES, node]["metadata"].get("annotations") or {}
+        return str(annotations.get(PREFIX + VOLUME, ""))
+
+    def answer(self, text: str, node: str = "a") -> None:
+        self.note(NODES, node, PREFIX + VOLUME, text)
+
+    def turn(self) -> None:
+        """Runs both controllers until nothing is left to do."""
+        for _ in range(20):
+            keys, self.keys[:] = list(dict.fromkeys(self.keys)), []
+            requested, self.asked[:] = list(dict.fromkeys(self.asked)), []
+            if not keys and not requested:
+                return
+            for controller, work in ((self.binder, keys), (self.provisioner, requested)):
+                self.controller = controller
+                for key in work:
+                    self.step(key)
+        raise AssertionError("it does not come to rest")
+
+    def provision(self) -> dict[str, Any]:
+        """The volume of a claim that has been bound."""
+        self.claim(storageClassName="standard")
+        self.select("a")
+        self.turn()
+        self.answer(local_path_volumes.format_created(f"/folders/{VOLUME}"))
+        self.turn()
+        assert self.bound() == VOLUME
+        return self.objects[VOLUMES, VOLUME]
+
+    def release(self) -> None:
+        self.drop(CLAIMS, "data")
+        self.turn()
+
+
+def test_pvc_is_provisioned_on_first_consumer_node() -> None:
+    world = ProvisionerHarness()
+    world.claim(storageClassName="standard")
+    world.turn()
+    assert world.order() == ""
+    world.select("a")
+    world.turn()
+    assert (world.order("a"), world.order("b")) == (MAKE, "")
+    assert VOLUME not in world.all(VOLUMES), "there is no volume before there is a folder"
+    world.answer(local_path_volumes.format_created("/folders/x"))
+    world.turn()
+    assert world.bound() == VOLUME
+    assert world.order() == "", "what is settled is not kept on the node"
+    volume = world.objects[VOLUMES, VOLUME]
+    (term,) = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"]
+    assert term == {"matchExpressions": [{"key": HOSTNAME_LABEL, "operator": "In", "values": ["a"]}]}
+    assert (volume["spec"]["local"], volume["spec"]["capacity"]) == ({"path": "/folders/x"}, {"storage": "1Gi"})
+    assert volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
+    assert ("Provisioning", 'External provisioner is provisioning volume for claim "x/data"') in world.events
+
+
+def test_a_node_that_falls_silent_is_not_waited_for() -> None:
+    """Its claim would keep the pod there, for the scheduler only offers the node that the claim names."""
+    world = ProvisionerHarness()
+    world.claim(storageClassName="standard")
+    world.select("a")
+    world.turn()
+    lost = {**world.objects[NODES, "a"], "status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}}
+    world.put(NODES, lost)
+    world.turn()
+    assert SELECTED_NODE not in world.objects[CLAIMS, "data"]["metadata"]["annotations"]
+    assert world.order() == DISCARD
+    assert any(text.endswith('node "a" is unreachable') for _, text in world.events)
+
+
+def test_released_pv_is_deleted_after_its_data() -> None:
+    world = ProvisionerHarness()
+    assert world.provision()["metadata"]["finalizers"] == [FINALIZER]
+    world.release()
+    assert (world.status(VOLUMES, VOLUME)["phase"], world.order()) == ("Released", REMOVE)
+    world.answer(GONE)
+    world.turn()
+    assert not world.all(VOLUMES)
+    assert world.order() == ""
+
+
+def test_retained_data_are_left_alone() -> None:
+    world = ProvisionerHarness(reclaimPolicy="Retain")
+    assert "finalizers" not in world.provision()["metadata"]
+    world.release()
+    assert (world.status(VOLUMES, VOLUME)["phase"], world.order()) == ("Released", "")
+    world.drop(VOLUMES, VOLUME)
+    world.turn()
+    assert world.order() == ""
+
+
+def test_a_policy_may_be_changed_before_it_counts() -> None:
+    world = ProvisionerHarness()
+    world.provision()
+    world.change(VOLUMES, VOLUME, persistentVolumeReclaimPolicy="Retain")
+    world.turn()
+    assert world.objects[VOLUMES, VOLUME]["metadata"]["finalizers"] == []
+    world.release()
+    assert world.order() == ""
+
+
+def test_pvc_expansion() -> None:
+    world = ProvisionerHarness()
+    world.provision()
+    world.change(CLAIMS, "data", resources={"requests": {"storage": "5Gi"}})
+    world.turn()
+    assert world.objects[VOLUMES, VOLUME]["spec"]["capacity"] == {"storage": "5Gi"}
+    assert world.status(CLAIMS, "data")["capacity"] == {"storage": "5Gi"}
+
+
+def test_returning_node_removes_directory() -> None:
+    world = ProvisionerHarness()
+    world.provision()
+    world.drop(NODES, "a")
+    world.release()
+    assert world.events[-1][0] == "VolumeFailedDelete"
+    assert VOLUME in world.all(VOLUMES)
+    world.node("a")
+    world.turn()
+    assert world.order() == REMOVE
+
+
+def test_a_volume_whose_node_never_returns_can_be_deleted_by_hand() -> None:
+    world = ProvisionerHarness()
+    world.provision()
+    world.drop(NODES, "a")
+    world.release()
+    meta = world.objects[VOLUMES, VOLUME]["metadata"]
+    world.put(VOLUMES, {**world.objects[VOLUMES, VOLUME], "metadata": {**meta, "deletionTimestamp": THEN}})
+    world.turn()
+    assert world.objects[VOLUMES, VOLUME]["metadata"]["finalizers"] == []
+
+
+def test_another_node_is_chosen_when_the_first_cannot() -> None:
+    world = ProvisionerHarness()
+    world.claim(storageClassName="standard")
+    world.select("a")
+    world.turn()
+    world.answer(local_path_volumes.format_failure("cannot make a folder for the volume: No space left on device"))
+    world.turn()
+    text = 'failed to provision volume with StorageClass "standard": node "a": cannot make a folder for the volume: '
+    assert ("ProvisioningFailed", f"{text}No space left on device") in world.events
+    assert SELECTED_NODE not in world.objects[CLAIMS, "data"]["metadata"]["annotations"]
+    assert world.order("a") == DISCARD
+    world.select("b")
+    world.turn()
+    assert world.order("b") == MAKE
+
+
+def test_abandoned_directory_is_discarded() -> None:
+    world = ProvisionerHarness()
+    world.claim(storageClassName="standard")
+    world.select("a")
+    world.turn()
+    world.drop(CLAIMS, "data")
+    world.turn()
+    assert world.order() == DISCARD
+    world.answer(GONE)
+    world.turn()
+    assert world.order() == ""
+
+
+def test_node_cannot_expose_files_of_another_node() -> None:
+    """The node itself writes labels and answers."""
+    world = ProvisionerHarness()
+    world.node("a", **{HOSTNAME_LABEL: "b"})
+    world.claim(storageClassName="standard")
+    world.select("a")
+    world.answer(local_path_volumes.format_created("/etc"))
+    world.turn()
+    assert not world.all(VOLUMES)
+    world.node("a")
+    world.answer(local_path_volumes.format_created("/folders/../../etc"))
+    world.select("a")
+    world.turn()
+    assert not world.all(VOLUMES)
+
+
+@pytest.mark.parametrize(
+    ("of_class", "of_claim", "complaint"),
+    [
+        ({"volumeBindingMode": "Immediate"}, {}, "needs volumeBindingMode: WaitForFirstConsumer"),
+        ({"parameters": {"path": "/etc"}}, {}, "StorageClass parameters are not supported: path"),
+        ({"mountOptions": ["ro"]}, {}, "mountOptions"),
+        ({}, {"accessModes": ["ReadWriteMany"]}, "access mode ReadWriteMany is not supported"),
+        ({}, {"volumeMode": "Block"}, "volumeMode Block is not supported"),
+        ({}, {"selector": {"matchLabels": {"a": "b"}}}, "claim Selector is not supported"),
+        ({}, {"dataSource": {"kind": "VolumeSnapshot", "name": "s"}}, "dataSource is not supported"),
+    ],
+)
+def test_unsupported_pvc_is_rejected(of_class: dict[str, Any], of_claim: dict[str, Any], complaint: str) -> None:
+    world = ProvisionerHarness(**of_class)
+    world.claim(storageClassName="standard", **of_claim)
+    world.select("a")
+    world.turn()
+    assert any(reason == "ProvisioningFailed" and complaint in text for reason, text in world.events)
+    assert world.order() == ""
+
+
+def test_a_retained_volume_grows_for_its_next_claim() -> None:
+    world = ProvisionerHarness(reclaimPolicy="Retain")
+    world.provision()
+    world.release()
+    world.change(VOLUMES, VOLUME, claimRef=None)
+    world.claim("next", storageClassName="standard", volumeName=VOLUME)
+    world.turn()
+    assert world.bound("next") == VOLUME
+    world.change(CLAIMS, "next", resources={"requests": {"storage": "5Gi"}})
+    world.turn()
+    assert world.objects[VOLUMES, VOLUME]["spec"]["capacity"] == {"storage": "5Gi"}
+    assert world.status(CLAIMS, "next")["capacity"] == {"storage": "5Gi"}
+
+
+def test_rejected_pvc_is_provisioned_after_class_is_fixed() -> None:
+    world = ProvisionerHarness(parameters={"type": "ssd"})
+    world.claim(storageClassName="standard")
+    world.select("a")
+    world.turn()
+    assert world.order() == ""
+    mended = {**world.objects[CLASSES, "standard"], "parameters": {}}
+    world.drop(CLASSES, "standard")
+    world.put(CLASSES, mended)
+    world.turn()
+    assert world.order() == MAKE

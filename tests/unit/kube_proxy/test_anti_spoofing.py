@@ -1,0 +1,158 @@
+"""Pods send with their own addresses only, whatever raw packets they make."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import struct
+import subprocess
+from collections.abc import Iterator
+from ipaddress import ip_address
+
+import pytest
+
+from kube_proxy import anti_spoofing as senders
+from kube_proxy.anti_spoofing import AntiSpoofingFilter
+from kube_proxy.netlink_messages import Attributes
+from kube_proxy.nft import Nft
+from tests.unit.kube_proxy.places import Place
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
+
+NODE, A, B = "10.244.1.1", "10.244.1.2", "10.244.1.3"
+MACS = {A: bytes.fromhex("020000000002"), B: bytes.fromhex("020000000003")}
+#: A packet without content, from fe80::a to fe80::b.
+IPV6 = struct.pack("!IHBB", 6 << 28, 0, 59, 64) + b"".join(b"\xfe\x80" + bytes(13) + last for last in (b"a", b"b"))
+OTHER = bytes.fromhex("020000000009")
+
+
+@pytest.fixture
+def places() -> Iterator[dict[str, Place]]:
+    """A node with a bridge, and two pods at it."""
+    found = {address: Place(f"senders-{address}-{os.getpid()}") for address in (NODE, A, B)}
+    node = found[NODE]
+    try:
+        node.run("ip", "link", "add", "cbr0", "type", "bridge")
+        node.run("ip", "address", "add", f"{NODE}/24", "dev", "cbr0")
+        node.run("ip", "link", "set", "cbr0", "up")
+        for number, (address, mac) in enumerate(MACS.items()):
+            end = ("peer", "name", "eth0", "address", mac.hex(":"), "netns", found[address].name)
+            node.run("ip", "link", "add", f"veth{number}", "type", "veth", *end)
+            node.run("ip", "link", "set", f"veth{number}", "master", "cbr0", "up")
+            found[address].run("ip", "address", "add", f"{address}/24", "dev", "eth0")
+            found[address].run("ip", "link", "set", "eth0", "up")
+        yield found
+    finally:
+        for place in found.values():
+            place.close()
+
+
+def datagram(mac: bytes, source: str, text: bytes) -> bytes:
+    """An Ethernet frame from A to B with UDP port 7000, without checksums of UDP."""
+    udp = struct.pack("!HHHH", 7000, 7000, 8 + len(text), 0) + text
+    head = struct.pack("!BBHHHBBH", 0x45, 0, 20 + len(udp), 0, 0, 64, 17, 0)
+    head += socket.inet_aton(source) + socket.inet_aton(B)
+    total = sum(struct.unpack("!10H", head))
+    check = ~((total & 0xFFFF) + (total >> 16)) & 0xFFFF
+    return MACS[B] + mac + b"\x08\x00" + head[:10] + struct.pack("!H", check) + head[12:] + udp
+
+
+def asks(mac: bytes, source: str) -> bytes:
+    """An ARP request for B."""
+    body = struct.pack("!HHBBH", 1, 0x0800, 6, 4, 1) + MACS[A] + socket.inet_aton(source)
+    return b"\xff" * 6 + mac + b"\x08\x06" + body + bytes(6) + socket.inet_aton(B)
+
+
+def packets(place: Place) -> socket.socket:
+    found = place.do(lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)))
+    found.bind(("eth0", 0))
+    found.settimeout(30)
+    return found
+
+
+def arriving(places: dict[str, Place], frames: dict[str, bytes]) -> set[str]:
+    """Which frames that A sends reach B."""
+    with packets(places[A]) as sender, packets(places[B]) as receiver:
+        last = datagram(MACS[A], A, b"last")
+        for frame in (*frames.values(), last):
+            sender.send(frame)
+        seen = set()
+        while last not in seen:
+            seen.add(receiver.recv(2000))
+    return {name for name, frame in frames.items() if frame in seen}
+
+
+def test_frames_with_addresses_of_others_are_dropped(places: dict[str, Place]) -> None:
+    node = places[NODE]
+
+    def look() -> None:
+        node.do(lambda: asyncio.run(AntiSpoofingFilter(Nft(), "cbr0", {"ip"}).sync()))
+
+    frames = {
+        "own": datagram(MACS[A], A, b"own"),
+        "another address": datagram(MACS[A], "10.244.1.7", b"x"),
+        "another card": datagram(OTHER, A, b"x"),
+        "by IPv6": MACS[B] + MACS[A] + b"\x86\xdd" + IPV6,
+        "own question": asks(MACS[A], A),
+        "probe": asks(MACS[A], "0.0.0.0"),
+        "another's question": asks(MACS[A], "10.244.1.7"),
+    }
+
+    assert arriving(places, frames) == {*frames}
+    look()
+    allowed = {"own", "own question", "probe"}
+    assert arriving(places, frames) == allowed
+    places[A].run("ip", "address", "add", "10.244.1.7/24", "dev", "eth0")
+    look()  # by a restarted proxy
+    assert arriving(places, frames) == allowed
+    node.run("ip", "link", "delete", "veth0")
+    look()
+    table = ["nft", "list", "table", "bridge", "pod-senders"]
+    left = node.do(lambda: subprocess.run(table, capture_output=True, text=True, check=True).stdout)
+    assert "veth1" in left
+    assert "veth0" not in left
+
+
+def test_ipv6_spoofing_is_dropped_and_ndp_works(places: dict[str, Place]) -> None:
+    for number, address in enumerate((A, B), 2):
+        places[address].run("ip", "address", "add", f"fd00::{number}/64", "dev", "eth0", "nodad")
+    own, other, link = (ip_address(text).packed for text in ("fd00::2", "fd00::9", "fe80::ff:fe00:2"))
+
+    def frame(source: bytes, kind: int = 0, target: bytes = bytes(16)) -> bytes:
+        """An ICMPv6 message of this kind; 0: a packet without content."""
+        body = (struct.pack("!BBHI", kind, 0, 0, 0) + target) if kind else b""
+        head = struct.pack("!IHBB", 6 << 28, len(body), 58 if kind else 59, 255) + source + ip_address("fd00::3").packed
+        return MACS[B] + MACS[A] + b"\x86\xdd" + head + body
+
+    solicit, advert, router = 135, 136, 134
+    frames = {
+        "own": frame(own),
+        "another address": frame(other),
+        "without address for policies": frame(link),
+        "looks for a free address": frame(bytes(16), solicit, own),
+        "asks": frame(link, solicit, ip_address("fd00::3").packed),
+        "answers": frame(own, advert, own),
+        "answers for another": frame(own, advert, other),
+        "router": frame(link, router),
+    }
+    senders = AntiSpoofingFilter(Nft(), "cbr0", {"ip", "ip6"})
+    places[NODE].do(lambda: asyncio.run(senders.sync()))
+    assert arriving(places, frames) == {"own", "looks for a free address", "asks", "answers"}
+
+
+def test_pod_exit_leaves_other_pods_guarded(places: dict[str, Place], monkeypatch: pytest.MonkeyPatch) -> None:
+    node, devices = places[NODE], senders._bridge_ports
+    node.run("ip", "netns", "set", node.name, "auto")  # as after its first pod; or it would get the number of B
+
+    def listed_before_the_end(kernel: socket.socket, bridge: str) -> list[tuple[str, Attributes]]:
+        found = list(devices(kernel, bridge))
+        places.pop(B).close()
+        eventually(lambda: "veth1" not in dict(devices(kernel, bridge)))
+        return found
+
+    monkeypatch.setattr(senders, "_bridge_ports", listed_before_the_end)
+    node.do(lambda: asyncio.run(AntiSpoofingFilter(Nft(), "cbr0", {"ip"}).sync()))
+    table = ["nft", "list", "table", "bridge", "pod-senders"]
+    assert f'"veth0" . {A}' in node.do(lambda: subprocess.run(table, capture_output=True, text=True, check=True).stdout)

@@ -1,0 +1,95 @@
+"""The proxy's work grows in proportion to addresses, endpoints, routes, files and policies, and no more."""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from kube_proxy.http.haproxy import assign_slots
+from kube_proxy.http.process import HaproxyProcess
+from kube_proxy.http.tables import build_routing_tables
+from kube_proxy.policies.views import NetworkPolicy, PodAddress, PodMeta
+from kube_proxy.rules.base import NetworkConfig
+from kube_proxy.rules.service_map import Endpoint, ServicePort
+from kube_proxy.rules.services import ServiceRules
+from kubeclient.contracts.routes import ProxyListener, RoutesDocument, SiteCertificate, VirtualHost
+from tests.steps import Counted, lines_run
+from tests.unit.controller_manager.test_traffic_scalability import Work, ips
+from tests.unit.kube_proxy.policy_world import Node
+
+
+def a_load_balancer_on_all_nodes(count: int) -> Work:
+    pods = (Endpoint("10.244.0.1", 80),)
+    port = ServicePort("x", "web", "", "tcp", 80, "10.96.0.9", load_balancer_ips=tuple(ips(count)), endpoints=pods)
+    rules = ServiceRules(NetworkConfig("n"))
+    return lambda: rules.put("x/web", [port])
+
+
+def endpoints_behind_an_ingress(count: int) -> Work:
+    before, targets = assign_slots((), ips(count)), ips(count + 1)
+    return lambda: assign_slots(before, targets)
+
+
+def peers_that_share_their_first_label(count: int) -> Work:
+    def work() -> None:
+        pods = Node("n", one_node=True).pods
+        pods.put(PodAddress(PodMeta(name="here", namespace="x"), "n", ["10.2.0.1"]))
+        for address in ips(count):
+            meta, labels = {"name": str(address), "namespace": "x"}, {"all": "web", "app": str(address)}
+            spec = {"policyTypes": ["Ingress"], "ingress": [{"from": [{"podSelector": {"matchLabels": labels}}]}]}
+            pods.isolation.put_policy(msgspec.convert({"metadata": meta, "spec": spec}, NetworkPolicy))
+            pods.put(PodAddress(PodMeta(name=address, namespace="x", labels=labels), "other", [address]))
+
+    return work
+
+
+def tables_of(listeners: list[ProxyListener]) -> Work:
+    return lambda: build_routing_tables([RoutesDocument((one,)) for one in listeners], "/")
+
+
+def gateways_with_ports_of_their_own(count: int) -> Work:
+    return tables_of([ProxyListener(number, sites=(VirtualHost(f"h{number}"),)) for number in range(count)])
+
+
+def listeners_of_one_port(count: int) -> Work:
+    return tables_of([ProxyListener(80, host=host, sites=(VirtualHost(host),)) for host in ips(count)])
+
+
+class Appended(tuple[Any, ...]):
+    """Each item that `+` copies counts as a line."""
+
+    __slots__ = ()
+
+    def __radd__(self, other: tuple[Any, ...]) -> tuple[Any, ...]:
+        return tuple(one for part in (other, self) for one in part)
+
+
+def ingresses_with_certificates(count: int) -> Work:
+    return tables_of([ProxyListener(443, certificates=Appended([SiteCertificate(pem)])) for pem in ips(count)])
+
+
+CASES = (
+    a_load_balancer_on_all_nodes,
+    endpoints_behind_an_ingress,
+    peers_that_share_their_first_label,
+    gateways_with_ports_of_their_own,
+    listeners_of_one_port,
+    ingresses_with_certificates,
+)
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_cost_scales_linearly(case: Callable[[int], Work]) -> None:
+    assert lines_run(case(200)) < 4.5 * lines_run(case(50))
+
+
+def test_a_file_is_not_compared_with_all_that_stay(tmp_path: Path) -> None:
+    def cost(count: int) -> int:
+        (tmp_path / "old.pem").touch()
+        kept = {Counted(number) for number in range(count)}
+        return lines_run(lambda: HaproxyProcess(tmp_path).remove_unused_files(kept))
+
+    assert cost(1000) < cost(1) + 100
+    assert not any(tmp_path.iterdir())

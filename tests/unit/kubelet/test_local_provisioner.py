@@ -1,0 +1,133 @@
+"""Folders of the node that serve as volumes: created, kept and removed as the Node's annotations request."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from kubeclient.contracts import local_path_volumes
+from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, REMOVE
+from kubelet.volumes.local_provisioner import RETRY, LocalProvisioner
+from kubelet.volumes.standard import REPLACED, StandardVolumes
+from tests.quick_clock import QuickClock
+from tests.unit.kubelet.fake_api import FakeApi
+from tests.unit.kubelet.test_volumes import Unmounted
+from tests.waiting import until
+
+NODE = "/api/v1/nodes/n"
+NAME = "pvc-1"
+
+
+class ProvisionerHarness:
+    def __init__(self, root: Path) -> None:
+        self.api, self.clock = FakeApi(), QuickClock()
+        self.api.put(NODE, {"metadata": {"name": "n"}})
+        self.used: set[str] = set()
+        self.volumes = StandardVolumes(root / "node-folders")
+        self.directories = LocalProvisioner(
+            self.volumes, "n", self.api, self.clock, Unmounted(), self.used.__contains__
+        )
+        self.path = self.directories.volumes_dir / NAME
+
+    def note(self, name: str = NAME) -> str:
+        return str((self.api.objects[NODE]["metadata"].get("annotations") or {}).get(PREFIX + name, ""))
+
+    async def ask(self, order: str, name: str = NAME) -> str:
+        await self.api.patch(NODE, {"metadata": {"annotations": {PREFIX + name: order}}})
+        self.directories.on_node_update(self.api.objects[NODE])
+        await until(lambda: self.note(name) != order)
+        self.directories.on_node_update(self.api.objects[NODE])
+        return self.note(name)
+
+
+@pytest.fixture
+async def bench(tmp_path: Path) -> AsyncIterator[ProvisionerHarness]:
+    created = ProvisionerHarness(tmp_path / "kubelet")
+    running = asyncio.create_task(created.directories.run())
+    yield created
+    running.cancel()
+
+
+async def test_directory_is_open_to_containers_but_not_host_users(bench: ProvisionerHarness) -> None:
+    assert await bench.ask(MAKE) == local_path_volumes.format_created(str(bench.path))
+    assert (bench.path.stat().st_mode & 0o777, bench.path.parent.stat().st_mode & 0o777) == (0o777, 0o700)
+    (bench.path / "file").write_text("kept")
+    assert await bench.ask(MAKE) == local_path_volumes.format_created(str(bench.path)), "asked again it is the same"
+    assert (bench.path / "file").read_text() == "kept"
+
+
+async def test_data_is_deleted_once_unused(bench: ProvisionerHarness) -> None:
+    await bench.ask(MAKE)
+    (bench.path / "below").mkdir()
+    (bench.path / "below" / "file").write_text("x")
+    bench.used.add(str(bench.path))
+    asking = asyncio.create_task(bench.ask(REMOVE))
+    await bench.clock.sleep(3 * RETRY)
+    assert (bench.path / "below" / "file").exists()
+    bench.used.clear()
+    assert await asking == GONE
+    assert not bench.path.exists()
+    assert await bench.ask(REMOVE) == GONE, "asked again after a restart it is the same"
+
+
+async def delete_with_data(bench: ProvisionerHarness) -> None:
+    await bench.ask(MAKE)
+    (bench.path / "file").write_text("x")
+    assert await bench.ask(REMOVE) == GONE
+
+
+async def test_a_deleted_volume_returns_with_its_persistent_volume(bench: ProvisionerHarness) -> None:
+    await delete_with_data(bench)
+    assert bench.volumes.locate(NAME) == bench.path
+    assert (bench.path / "file").read_text() == "x"
+    bench.path.rename(bench.volumes.trash_path(NAME, REPLACED, 0))
+    assert bench.volumes.locate(NAME) is None, "data that a restore has replaced never return by themselves"
+
+
+@pytest.mark.parametrize("is_disk_low", [False, True])
+async def test_deleted_volumes_are_kept_unless_the_disk_is_low(
+    bench: ProvisionerHarness, is_disk_low: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kubelet.volumes.standard.MIN_FREE_FRACTION", float(is_disk_low))
+    year = 365 * 86_400
+    expired = bench.volumes.trash_path("pvc-2", REPLACED, bench.clock.now())
+    bench.clock.advance(year)
+    await delete_with_data(bench)
+    expired.mkdir()
+    expiring = asyncio.create_task(bench.directories.expire_trash(year))
+    await until(lambda: len(list(bench.volumes.trash.iterdir())) == (0 if is_disk_low else 1))
+    expiring.cancel()
+    assert [entry.volume for entry in bench.volumes.trashed()] == ([] if is_disk_low else [NAME])
+
+
+async def test_disk_pressure_empties_the_trash_only_on_the_same_filesystem(
+    bench: ProvisionerHarness, tmp_path: Path
+) -> None:
+    await delete_with_data(bench)
+    assert not await bench.directories.reclaim(Path("/proc"))
+    assert await bench.directories.reclaim(tmp_path)
+    assert not list(bench.volumes.trash.iterdir())
+
+
+async def test_unassigned_directory_is_deleted_only_if_empty(bench: ProvisionerHarness) -> None:
+    await bench.ask(MAKE)
+    (bench.path / "file").write_text("x")
+    assert await bench.ask(DISCARD) == GONE
+    assert (bench.path / "file").exists()
+    (bench.path / "file").unlink()
+    assert await bench.ask(DISCARD) == GONE
+    assert not bench.path.exists()
+
+
+async def test_provisioning_failure_is_reported(bench: ProvisionerHarness) -> None:
+    bench.directories.volumes_dir.parent.mkdir(parents=True)
+    bench.directories.volumes_dir.write_text("a file in its place")
+    assert await bench.ask(MAKE) == local_path_volumes.format_failure("cannot create the volume directory: File exists")
+
+
+@pytest.mark.parametrize("name", ["..", "other", "pvc-1.x", "pvc-", "pvc-A", "pvc-1/../..", "pvc-1\n"])
+def test_names_that_are_no_volumes_are_not_heeded(name: str) -> None:
+    assert local_path_volumes.parse_annotations({PREFIX + name: REMOVE, PREFIX + NAME: REMOVE}) == {NAME: REMOVE}

@@ -1,0 +1,59 @@
+"""Played nodes catch up after a request has failed."""
+
+import asyncio
+from unittest.mock import AsyncMock
+
+import pytest
+
+from apimachinery.errors import internal
+from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, format_created
+from simcluster import toolbox_image
+from simcluster.clock import ClusterClock
+from simcluster.fake_nodes import HEARTBEAT_SECONDS, RETRY_SECONDS, FakeNodes
+from tests.unit.kubelet.fake_api import FakeApi
+from tests.unit.kubelet.turns import settled
+
+
+async def test_a_pod_starts_though_its_settings_could_not_be_read_at_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        toolbox_image, "fetch_behavior", AsyncMock(side_effect=[internal("the store does not answer"), {}])
+    )
+    api, clock = FakeApi(), ClusterClock(asyncio.get_running_loop())
+    before = asyncio.all_tasks()
+    players = FakeNodes(api, clock)  # type: ignore[arg-type]
+    await players.start()
+    await players.add(["node-1"], {}, {})
+    path = api.pod("web", {"containers": [{"name": "main", "image": "skiff.local/toolbox"}]})
+    await settled()
+    clock.shift(RETRY_SECONDS)
+    clock.fire_timers()
+    await settled()
+    for task in asyncio.all_tasks() - before:
+        task.cancel()
+    assert api.status(path).get("phase") == "Running"
+
+
+@pytest.mark.parametrize(("later", "answer"), [(MAKE, format_created("/played/pvc-1")), (DISCARD, GONE)])
+async def test_volume_directory_reflects_latest_request(
+    later: str, answer: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    api, clock = FakeApi(), ClusterClock(asyncio.get_running_loop())
+    before = asyncio.all_tasks()
+    players = FakeNodes(api, clock)  # type: ignore[arg-type]
+    await players.start()
+    await players.add(["node-1"], {}, {})
+    path, key, write = "/api/v1/nodes/node-1", f"{PREFIX}pvc-1", api.patch
+    patch = AsyncMock(side_effect=internal("a webhook does not answer"))
+    monkeypatch.setattr(api, "patch", patch)
+    await write(path, {"metadata": {"annotations": {key: MAKE}}})
+    await settled()
+    patch.side_effect = write
+    if later != MAKE:
+        await write(path, {"metadata": {"annotations": {key: later}}})
+        await settled()
+    clock.shift(HEARTBEAT_SECONDS)
+    clock.fire_timers()
+    await settled()
+    for task in asyncio.all_tasks() - before:
+        task.cancel()
+    assert api.objects[path]["metadata"]["annotations"] == {key: answer}

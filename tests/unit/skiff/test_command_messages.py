@@ -1,0 +1,140 @@
+"""What the commands of `skiff` say when something is wrong."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+import pytest
+from click.testing import CliRunner
+
+from component_base.clock import SystemClock
+from skiff.__main__ import root
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.host import preflight
+from skiff.cluster.membership import leaders
+from skiff.cluster.membership.leaders import Leader
+from skiff.cluster.supervisor import status
+from skiff.ctl.__main__ import root as ctl
+
+
+def said(*words: str) -> str:
+    return CliRunner().invoke(root, words).output
+
+
+def test_typo_suggestions() -> None:
+    assert "unknown command 'statsu'; did you mean status" in said("statsu")
+    assert "did you mean" not in said("frobnicate")
+
+
+def test_a_missing_dockerfile(tmp_path: Path) -> None:
+    assert f"there is no Dockerfile in {tmp_path}; pass one with -f" in said(
+        "image", "build", "-t", "app:1", str(tmp_path), f"--state-dir={tmp_path}"
+    )
+
+
+def test_ordinary_users_learn_whether_there_is_a_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "access", lambda _path, mode: mode == os.X_OK)  # as /var/lib answers them
+    missing = tmp_path / "skiff"
+    assert f"there is no cluster in {missing}; `skiff up` creates one" in said("status", f"--state-dir={missing}")
+    assert f"making {missing} needs root; run `sudo" in said("restore", __file__, f"--state-dir={missing}")
+    assert f"the cluster in {tmp_path} belongs to root; run `sudo" in said("status", f"--state-dir={tmp_path}")
+
+
+@pytest.mark.parametrize("command", ["doctor", "status", "backup x", "certs renew", "token list", "image list", "up"])
+def test_damaged_settings(tmp_path: Path, command: str) -> None:
+    layout = Layout.of(tmp_path)
+    layout.settings.write_text("{")
+    layout.run.mkdir()
+    status.write_json(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=[]))
+    shown = CliRunner().invoke(root, command.split(), env={"SKIFF_STATE_DIR": str(tmp_path)}).output
+    assert f"skiff: {layout.settings} is not readable as cluster settings" in shown
+
+
+def test_corrupt_ca(tmp_path: Path) -> None:
+    said("certs", "store", str(tmp_path), "10.0.1.1")
+    (tmp_path / "ca.crt").write_text("no certificate")
+    shown = said("certs", "store", str(tmp_path), "10.0.1.2")
+    assert shown.startswith(f"skiff: {tmp_path / 'ca.crt'} is not a PEM certificate")
+
+
+def test_doctor_cannot_read_the_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    said("doctor", "--help")  # imports what the command needs, while files can be read
+
+    def refuse(path: Path) -> bytes:
+        raise PermissionError(13, "Permission denied", str(path))
+
+    monkeypatch.setattr(Path, "read_bytes", refuse)  # as for ordinary users, if root's umask was 077
+    assert f"the cluster in {tmp_path} belongs to root; run `sudo" in said("doctor", f"--state-dir={tmp_path}")
+
+
+@pytest.mark.parametrize(
+    ("state", "row", "expected"),
+    [
+        ("stopped", "60m", "the cluster is stopped; `skiff up` starts it again"),
+        ("ready", " - ", "the supervisor is not running, so nothing is restarted; run `skiff up`"),
+    ],
+)
+def test_status_after_down(tmp_path: Path, state: status.State, row: str, expected: str) -> None:
+    layout = Layout.of(tmp_path)
+    layout.run.mkdir(parents=True)
+    process = status.ProcessStatus(name="etcd", state=state, since=SystemClock().now() - 3601)
+    status.write_json(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=[process]))
+    shown = said("status", f"--state-dir={tmp_path}")
+    assert row in shown
+    assert expected in shown
+    layout.status.unlink()
+    settings.save(layout.settings, ClusterSettings(node_name="n1", node_ip="10.0.0.1", role="worker"))
+    assert "has not run since this host started" in said("status", f"--state-dir={tmp_path}")
+
+
+@pytest.mark.parametrize("known", [[], [Leader("scheduler", "master-2")]])
+def test_stopped_node_shows_only_remote_leaders(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, known: list[Leader]
+) -> None:
+    async def find(*_: object) -> list[Leader]:
+        return [Leader("etcd", leaders.UNKNOWN, "Connect call failed"), *known]
+
+    monkeypatch.setattr(leaders, "find", find)
+    layout = Layout.of(tmp_path)
+    layout.run.mkdir(parents=True)
+    settings.save(layout.settings, ClusterSettings(node_name="n1", node_ip="10.0.0.1"))
+    process = status.ProcessStatus(name="etcd", state="stopped")
+    status.write_json(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=[process]))
+    shown = said("status", f"--state-dir={tmp_path}")
+    assert "Connect call failed" not in shown
+    assert ("master-2" in shown) == ("LEADER" in shown) == bool(known)
+
+
+def test_missing_programs_are_named_with_their_packages(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", "/nowhere")
+    with pytest.raises(settings.SettingsError, match=r"missing on this host: nft, ip; .* nftables$"):
+        preflight.require_tools(pods=False)
+
+
+def test_status_reports_datastore_problems() -> None:
+    assert leaders.etcd_remark(3, [], []) == "members: 3"
+    assert leaders.etcd_remark(3, ["m1"], []) == "members: 3; no response from m1"
+    assert "full (NOSPACE): delete unneeded objects" in leaders.etcd_remark(1, [], ["memberID:7 alarm:NOSPACE "])
+
+
+def unexplained(command: click.Command, context: click.Context) -> Iterator[str]:
+    """The commands below `command`, and their options, whose `--help` says nothing about them."""
+    if not command.help:
+        yield context.command_path
+    for option in command.params:
+        if isinstance(option, click.Option) and not option.hidden and not option.help:
+            yield f"{context.command_path} {option.opts[-1]}"
+    if isinstance(command, click.Group):
+        for name in command.list_commands(context):
+            below = command.get_command(context, name)
+            assert below is not None
+            yield from unexplained(below, click.Context(below, info_name=name, parent=context))
+
+
+@pytest.mark.parametrize(("name", "group"), [("skiff", root), ("skiffctl", ctl)])
+def test_each_command_and_option_is_explained(name: str, group: click.Group) -> None:
+    assert list(unexplained(group, click.Context(group, info_name=name))) == []

@@ -1,0 +1,43 @@
+"""The renewal of certificates in a running cluster. `tests/e2e/test_cli.py` shows that services load the new ones."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from component_base.clock import SystemClock
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.pki import certificates
+from skiff.cluster.supervisor.periodic_tasks import DAY_SECONDS, renew_daily
+from tests.manual_clock import ManualClock
+from tests.waiting import until
+
+WANTED = ClusterSettings(node_name="n1", node_ip="10.0.0.1", server="https://10.0.0.1:6443")
+
+
+@pytest.fixture
+def layout(tmp_path: Path) -> Layout:
+    """The folder of a cluster that was created 320 days ago."""
+    found = Layout.of(tmp_path)
+    found.run.mkdir()
+    settings.save(found.settings, WANTED)
+    certificates.ensure(WANTED, found, ManualClock(SystemClock().now() - 320 * 86_400))
+    return found
+
+
+@pytest.mark.parametrize("sleeps", [False, True])
+async def test_due_certificates_are_renewed_within_a_day(layout: Layout, sleeps: bool) -> None:
+    clock = ManualClock()
+    renewing = asyncio.ensure_future(renew_daily(layout, clock))
+    for _ in range(5):
+        await asyncio.sleep(0)
+    assert certificates.expiries(layout, SystemClock())[0].days < 60
+    if sleeps:  # as a laptop for a year: then there is no hour to lose
+        clock.set(DAY_SECONDS)
+    clock.advance(60 if sleeps else DAY_SECONDS)
+    await until(lambda: certificates.expiries(layout, SystemClock())[0].days > 60)
+    renewing.cancel()
+    assert certificates.ensure(WANTED, layout, SystemClock()) == []

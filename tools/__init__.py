@@ -1,0 +1,7 @@
+"""Development tools. They are not part of the wheel.
+
+- `api_data`: generates the API schemas from upstream's sources.
+- `bench`: benchmarks.
+- `compare`: differential tests against upstream.
+- `lab`: multi-node clusters in containers or network namespaces.
+"""

@@ -1,0 +1,29 @@
+"""`python -m tools.bench WHAT` measures and prints a table.
+
+WHAT is controllers, cores, creates, idle, large, pods, proxy, sched or store.
+"""
+
+import importlib
+import os
+import signal
+import sys
+from contextlib import suppress
+
+from component_base.processes import child_pids
+
+if __name__ == "__main__":
+    which = sys.argv.pop(1) if len(sys.argv) > 1 else "--help"
+    if which in ("-h", "--help"):
+        print(__doc__)
+        sys.exit()
+    for number in (signal.SIGTERM, signal.SIGHUP):  # services in their own sessions would not get these
+        signal.signal(number, signal.default_int_handler)
+    try:
+        importlib.import_module("tools.bench." + {"sched": "scheduling"}.get(which, which)).main()
+    except KeyboardInterrupt:
+        for child in child_pids(os.getpid()):  # nobody else stops one that was still starting
+            with suppress(OSError, KeyboardInterrupt):
+                os.kill(child, signal.SIGTERM)
+                os.waitpid(child, 0)
+        print("bench: interrupted", file=sys.stderr)
+        sys.exit(130)

@@ -1,0 +1,165 @@
+"""A whole control plane without nodes, ours or upstream's from a folder of programs, each process by its name."""
+
+import re
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+from component_base.pki import CertificateAuthority
+from component_base.processes import child_pids, cpu_seconds
+from controller_manager.entry import ROLES, extra_rbac_objects
+from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig
+from tests.integration.cluster_parts import (
+    MASTERS,
+    START_SECONDS,
+    ApiServer,
+    Certificates,
+    RunningProcess,
+    launch,
+    start_apiserver,
+    start_store,
+)
+from tests.integration.ports import free_port
+from tests.waiting import eventually
+
+#: Upstream's clients limit themselves to 20 to 100 requests a second by default.
+UNLIMITED = ("--kube-api-qps=5000", "--kube-api-burst=5000")
+#: For planes whose nodes send no heartbeats: the controller that judges nodes by them must be off.
+NO_HEARTBEATS = "--controllers=*,-node-lifecycle-controller"
+
+
+class Plane(ExitStack):
+    """`upstream` is the folder of its programs; None: ours. `flags` are the apiserver's. The scheduler starts when it
+    is asked for. Scheduler and controllers have the rights that they have under `skiff up`, or with kubeadm; with
+    `elects`, they hold Leases as there.
+    """
+
+    def __init__(
+        self,
+        directory: Path,
+        upstream: Path | None,
+        *flags: str,
+        elects: bool = False,
+        certificates: Certificates | None = None,
+    ) -> None:
+        super().__init__()
+        #: What is done when all processes have ended.
+        self.afterwards = self.enter_context(ExitStack())
+        self._directory = directory
+        self.upstream = upstream
+        self._election = "--leader-elect-retry-period=5s" if elects else "--leader-elect=false"
+        self._certificates = certificates or Certificates.create(
+            directory / "pki", MASTERS
+        )  # whose requests never wait
+        if not (proxies := self._certificates.directory / "front-proxy-ca.crt").exists():  # planes may share the folder
+            proxies.write_bytes(CertificateAuthority.create("front-proxy-ca").certificate_pem)
+        self._flags = f"--requestheader-client-ca-file={proxies}", *flags  # as under `skiff up`
+        program = str(upstream / "etcd") if upstream else "ours"
+        port = free_port()
+        self.store = self.enter_context(start_store(directory, port, program, *self._reach_store(port)))
+        self.processes: dict[str, RunningProcess] = {"store": self.store}
+        try:
+            self.start_apiserver()
+        except BaseException:
+            self.close()
+            raise
+
+    def _reach_store(self, port: int) -> list[str]:
+        """The store's flags. Our apiserver reaches it by a socket, as under `skiff up`; upstream's by TLS with client
+        certificates, as under kubeadm.
+        """
+        if not self.upstream:
+            self._store_url = f"unix://{self._directory}/etcd.sock"
+            return [
+                "--patient-prefix=/registry/leases/",
+                f"--listen-client-urls={self._store_url},http://127.0.0.1:{port}",
+            ]
+        pki = self._certificates.directory
+        self._store_url = f"https://127.0.0.1:{port}"
+        certificate, key = self._certificates.user("kube-apiserver-etcd-client", [])
+        authority = pki / "ca.crt"
+        self._flags += f"--etcd-cafile={authority}", f"--etcd-certfile={certificate}", f"--etcd-keyfile={key}"
+        pair = f"--cert-file={pki / 'apiserver.crt'}", f"--key-file={pki / 'apiserver.key'}"
+        urls = f"--listen-client-urls={self._store_url}", f"--advertise-client-urls={self._store_url}"
+        return [*urls, *pair, f"--trusted-ca-file={authority}", "--client-cert-auth"]
+
+    def start_apiserver(self) -> None:
+        self.server: ApiServer = start_apiserver(
+            self._directory,
+            self._store_url,
+            "--authorization-mode=Node,RBAC",
+            "--endpoint-reconciler-type=none",
+            *self._flags,
+            certificates=self._certificates,
+            program=self._program("kube-apiserver", "apiserver"),
+        )
+        self.processes["apiserver"] = self.enter_context(self.server)
+        with self.server.http() as client:
+            eventually(lambda: client.get("/readyz").is_success, START_SECONDS)
+        self.kubeconfig = self.server.kubeconfig
+        self.config = KubeConfig.load(self.kubeconfig())
+        self.kubeconfig().with_name(APISERVERS_FILE).write_text(
+            self.server.url
+        )  # as kube_proxy does: there is one master
+
+    def make_namespace(self, name: str) -> None:
+        """With the account that pods need. If controllers run, this waits until they have made it."""
+        with self.server.http() as client:
+            client.post("/api/v1/namespaces", json={"metadata": {"name": name}}).raise_for_status()
+            accounts = f"/api/v1/namespaces/{name}/serviceaccounts"
+            if "controller_manager" not in self.processes:
+                client.post(accounts, json={"metadata": {"name": "default"}}).raise_for_status()
+            eventually(lambda: client.get(f"{accounts}/default").is_success, START_SECONDS)
+
+    def start_controllers(self, *flags: str) -> None:
+        pki = self._certificates.directory
+        files = f"--root-ca-file={pki / 'ca.crt'}", f"--service-account-private-key-file={pki / 'sa.key'}"
+        with self.server.http() as client:
+            for path, body in () if self.upstream else extra_rbac_objects(client.get(ROLES).json()["items"], {}):
+                client.post(path, json=body).raise_for_status()
+        own_rights = "--use-service-account-credentials=true"
+        self._component("kube-controller-manager", "controller_manager", own_rights, *files, *flags)
+
+    def start_scheduler(self, *flags: str, script: str = "") -> None:
+        """`script` runs in place of ours."""
+        self._component("kube-scheduler", "scheduler", *flags, script=script)
+
+    def _component(self, theirs: str, ours: str, *flags: str, script: str = "") -> None:
+        kubeconfig = self.kubeconfig(f"system:{theirs}", ())
+        server = f"--kubeconfig={kubeconfig}", "--bind-address=127.0.0.1", f"--secure-port={free_port()}"
+        lifted = UNLIMITED if self.upstream else ()
+        program = (sys.executable, "-P", script) if script and not self.upstream else self._program(theirs, ours)
+        argv = [*program, *server, self._election, *flags, *lifted]
+        self.processes[ours] = self.enter_context(launch(ours, argv, self._directory))
+
+    def _program(self, theirs: str, ours: str) -> tuple[str, ...]:
+        return (str(self.upstream / theirs),) if self.upstream else (sys.executable, "-m", ours)
+
+    def cpu(self) -> dict[str, float]:
+        """Seconds that each process has computed since it began, with the workers that it has now."""
+        pids = {name: running.process.pid for name, running in self.processes.items()}
+        return {name: sum(map(cpu_seconds, (pid, *child_pids(pid)))) for name, pid in pids.items()}
+
+    def memory(self) -> dict[str, float]:
+        """Megabytes (PSS) of each process, with those that it has started."""
+        found = {}
+        for name, running in self.processes.items():
+            pid = running.process.pid
+            told = "".join(Path(f"/proc/{one}/smaps_rollup").read_text() for one in (pid, *child_pids(pid)))
+            found[name] = sum(map(int, re.findall(r"^Pss:\s+(\d+) kB", told, re.MULTILINE))) / 1000
+        return found
+
+
+@contextmanager
+def started(upstream: Path | None, *flags: str, serving: Sequence[str] = (), **more: Any) -> Iterator[Plane]:
+    """A plane in a temporary folder, with a namespace `bench`. `flags` are for controllers, the rest for Plane."""
+    with (
+        tempfile.TemporaryDirectory(prefix="skiff-bench-", ignore_cleanup_errors=True) as directory,
+        Plane(Path(directory), upstream, *serving, **more) as plane,
+    ):
+        plane.start_controllers(*flags)
+        plane.make_namespace("bench")
+        yield plane

@@ -1,0 +1,77 @@
+"""Measures a control plane that holds many pods: `python -m tools.bench pods --upstream FOLDER`.
+
+15,000 pods of 4 KB are created over 16 connections, 30 for each of 500 nodes without kubelets. Then they are listed,
+all and by node, and the apiserver is restarted. Memory is that of all four services.
+"""
+
+import statistics
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import cast
+
+import uvloop
+
+from tests.integration.cluster_parts import START_SECONDS, launch
+from tools.bench import beside, lean_http
+from tools.bench.applications import PODS
+from tools.bench.creates import POD
+from tools.bench.plane import NO_HEARTBEATS, Plane, started
+from tools.bench.played import make_nodes
+
+NODES, COUNT = 500, 15_000
+ROWS = (
+    *("memory before, MB", "created in a second", "memory after, MB"),
+    *("list of all, ms", "pods of one node, ms", "restarted until all are listed, ms"),
+)
+
+
+async def create(plane: Plane) -> float:
+    async with lean_http.opened(plane.config, 16) as connections:
+        await make_nodes(connections, NODES)
+
+    def request(connection: lean_http.LeanConnection, number: int) -> bytes:
+        pod = {"metadata": {"name": f"p-{number}"}, "spec": {**POD, "nodeName": f"n{number % NODES}"}}
+        return connection.prepared("POST", PODS, pod)
+
+    return await lean_http.rate(plane.config, 16, COUNT, request)
+
+
+async def listed(plane: Plane, queries: list[str], count: int) -> float:
+    """The median in milliseconds. Each list must be long enough for `count` pods."""
+    times = []
+    async with lean_http.opened(plane.config, 1) as (connection,):
+        for query in queries:
+            began = time.monotonic()
+            length = await connection.length(connection.prepared("GET", f"/api/v1/pods{query}"))
+            times.append((time.monotonic() - began) * 1000)
+            assert length > count * 4000
+    return statistics.median(times)
+
+
+def measure(upstream: Path | None) -> list[float]:
+    with started(upstream, NO_HEARTBEATS, elects=True) as plane:
+        plane.start_scheduler()
+        time.sleep(5.0)  # services still load what they need
+        found = [sum(plane.memory().values()), uvloop.run(create(plane))]
+        time.sleep(5.0)  # those who watch catch up
+        found.append(sum(plane.memory().values()))
+        found.append(uvloop.run(listed(plane, [""] * 3, COUNT)))
+        of_nodes = [f"?fieldSelector=spec.nodeName%3Dn{node}" for node in range(NODES)]
+        found.append(uvloop.run(listed(plane, of_nodes, COUNT // NODES)))
+        plane.server.stop()
+        began = time.monotonic()
+        plane.enter_context(launch("again", cast(list[str], plane.server.process.args), plane.server.log.parent))
+        while time.monotonic() < began + START_SECONDS:
+            with suppress(OSError, RuntimeError):  # it does not listen yet, or is not ready
+                uvloop.run(listed(plane, [""], COUNT))
+                return [*found, (time.monotonic() - began) * 1000]
+            time.sleep(0.05)
+        raise TimeoutError("the apiserver has not come back")
+
+
+def main() -> None:
+    sides = [beside.medians(side) for side in beside.measured(beside.options(__doc__, turns=1).parse_args(), measure)]
+    print(f"{'':36}{'ours':>10}{'upstream':>10}{'ratio':>8}")
+    for number, name in enumerate(ROWS):
+        print(f"{name:36}{''.join(f'{side[number]:10.1f}' for side in sides)}{beside.ratios(sides, number)}")

@@ -68,7 +68,7 @@ def _kill_and_start(lab: Lab, host: Host) -> None:
 
 
 def move(lab: Lab) -> None:
-    """As docs/masters.md and docs/store-operations.md say."""
+    """As docs/high-availability.md and docs/datastore.md say."""
     moved = [replace(host, number=host.number + 40) for host in lab.etcd_hosts]
     store.make_certificates(lab.certificates, moved)
     _update_etcd_servers(lab, f"{store.client_urls(lab.etcd_hosts)},{store.client_urls(moved)}")

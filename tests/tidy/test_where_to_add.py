@@ -1,4 +1,4 @@
-"""The files, definitions and tests that `docs/where-to-add.md` names exist."""
+"""The files, definitions and tests that `docs/extending.md` names exist."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-ROWS = [line for line in (ROOT / "docs/where-to-add.md").read_text().splitlines() if line.startswith("| a")]
+ROWS = [line for line in (ROOT / "docs/extending.md").read_text().splitlines() if line.startswith("| a")]
 
 
 def defined(path: Path) -> set[str]:

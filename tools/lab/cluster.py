@@ -24,7 +24,7 @@ SERVER_NAME = "kubernetes"
 SECRET_FLAGS = ("--token", "--certificate-key")
 #: etcdctl gives up after five seconds.
 ETCDCTL_ATTEMPTS = 12
-MANUAL = Path(__file__).parents[2] / "docs" / "masters.md"
+MANUAL = Path(__file__).parents[2] / "docs" / "high-availability.md"
 
 
 class Lab:
@@ -82,7 +82,7 @@ class Lab:
         """Restarts all hosts from their state on disk; their IPs may have changed."""
         self._start_etcd_and_balancer(have_moved=True)
         if self.etcd_hosts:
-            # Update the members' peer URLs, as described in docs/store-operations.md.
+            # Update the members' peer URLs, as described in docs/datastore.md.
             for line in self._etcdctl("member", "list").splitlines():
                 identifier, _, name, url, *_ = line.split(", ")
                 (member,) = (host for host in self.etcd_hosts if host.name == name)

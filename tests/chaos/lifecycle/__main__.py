@@ -1,4 +1,4 @@
-"""`make chaos-lifecycle`: no sequence of commands and faults loses acknowledged data. See docs/node-suites.md."""
+"""`make chaos-lifecycle`: no sequence of commands and faults loses acknowledged data. See docs/node-conformance.md."""
 
 import argparse
 import os

@@ -1,6 +1,6 @@
 """`make chaos-lab LAB=…`: an installation loses services, hosts and networks while clients use it.
 
-Prints tables of how long the clients waited; the last ones stand in docs/high-availability.md. ONLY=masters, stores or workers
+Prints tables of how long the clients waited; see docs/high-availability.md. ONLY=masters, stores or workers
 leaves out the others.
 """
 

@@ -145,17 +145,13 @@ class ServerComponents:
         )
 
         # The server, which limits and checks every request first
-        reads, writes = (
-            self._worker_share("max-requests-inflight"),
-            self._worker_share("max-mutating-requests-inflight"),
-        )
+        reads = self._worker_share("max-requests-inflight")
+        writes = self._worker_share("max-mutating-requests-inflight")
         limits = RequestLimits(reads, writes, values["request-timeout"])
         self._flow_control = FlowControl(values, reads + writes, objects, reflector, catalog, clock)
         self._auditing: Auditing | None = None
         server_factory = self._server_factory(values)
-        header_config = authn.request_header_config(values)
-        names = (*header_config.username, *header_config.uid, *header_config.group)
-        caching_authenticator = CachingAuthenticator(authenticator, clock, names, header_config.extra_prefix)
+        caching_authenticator = self._with_cache(authenticator)
         proxy_handler, gate = self._aggregation.proxy_handler, self._flow_control.limiter
         debug_handlers |= debug_endpoints.handlers(gate) if gate else {}
         api = server_factory(
@@ -210,6 +206,12 @@ class ServerComponents:
 
         self._auditing = options.build(values, self._clock)
         return ApiServer if self._auditing is None else partial(audited_server.AuditedServer, self._auditing)
+
+    def _with_cache(self, authenticator: RequestAuthenticator) -> CachingAuthenticator:
+        """Adds a cache whose key includes the headers of an authenticating proxy."""
+        config = authn.request_header_config(self._options.values)
+        names = (*config.username, *config.uid, *config.group)
+        return CachingAuthenticator(authenticator, self._clock, names, config.extra_prefix)
 
     def _worker_share(self, flag: str) -> int:
         """This worker's share of a limit for the whole server; 0 means no limit."""

@@ -67,6 +67,12 @@ def _is_managed_fields(info: ResourceInfo, entries: Any) -> bool:
     return True
 
 
+def _without_fields(conflicts: managed_fields.Managers, ignored: Fields) -> managed_fields.Managers:
+    """Returns the conflicts that remain if the `ignored` fields are left out."""
+    remaining = {owner: fieldset.difference(owned.fields, ignored) for owner, owned in conflicts.items()}
+    return {owner: structs.replace(conflicts[owner], fields=fields) for owner, fields in remaining.items() if fields}
+
+
 def apply(
     info: ResourceInfo,
     live: dict[str, Any] | None,
@@ -100,10 +106,8 @@ def apply(
         name: item for name, item in _metadata(config).items() if name not in managed_fields.IDENTITY_FIELDS
     }
     desired = structured_merge.with_markers(desired, {**config, "metadata": sent_metadata}, root)
-    applier, ignored = (
-        managed_fields.manager_of(manager, managed_fields.APPLY, info, subresource),
-        managed_fields.ignored_fields(info, subresource),
-    )
+    applier = managed_fields.manager_of(manager, managed_fields.APPLY, info, subresource)
+    ignored = managed_fields.ignored_fields(info, subresource)
     last = managers.get(applier)
     applier_entry = ManagedFieldSet(
         fieldset.without_prefixes(applied_fields, ignored), info.api_version, last.time if last else ""
@@ -118,13 +122,7 @@ def apply(
         managers, conflicts = managed_fields.take_ownership(managers, comparison, without=applier)
         if conflicts and not force and manager == last_applied.KUBECTL:
             # Ignore conflicts with kubectl's own earlier client-side apply.
-            client_side_fields = last_applied.owned_fields(current, info.api_version, root)
-            remaining = {
-                owner: fieldset.difference(owned.fields, client_side_fields) for owner, owned in conflicts.items()
-            }
-            conflicts = {
-                owner: structs.replace(conflicts[owner], fields=fields) for owner, fields in remaining.items() if fields
-            }
+            conflicts = _without_fields(conflicts, last_applied.owned_fields(current, info.api_version, root))
         if conflicts and not force:
             raise _conflict_error(conflicts)
     except structured_merge.MissingKeyError as error:

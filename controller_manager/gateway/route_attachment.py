@@ -78,6 +78,10 @@ class ResolvedGateways:
     routes: dict[tuple[str, str], list[ParentState]] = field(default_factory=dict)
 
 
+def _oldest_first(obj: Gateway | Route) -> tuple[str, str]:
+    return obj.metadata.creationTimestamp or "", obj.metadata.key
+
+
 def resolve_gateways(
     gateways: Iterable[Gateway],
     listener_sets: Iterable[Gateway],
@@ -100,10 +104,7 @@ def resolve_gateways(
         with errors.isolate(f"Gateway {gateway.metadata.key}"):
             resolved.gateways[gateway.metadata.key] = _validate_gateway(gateway, references)
             parents["Gateway", gateway.metadata.key] = gateway, gateway
-    for listener_set in sorted(
-        listener_sets,
-        key=lambda listener_set: (listener_set.metadata.creationTimestamp or "", listener_set.metadata.key),
-    ):
+    for listener_set in sorted(listener_sets, key=_oldest_first):
         ref = listener_set.spec.parentRef
         parent = resolved.gateways.get(_parent_key(ref, listener_set.metadata.namespace)) if ref is not None else None
         if parent is not None and ref is not None and (ref.group, ref.kind) == (GROUP, "Gateway"):
@@ -142,7 +143,7 @@ def resolve_gateways(
     if is_shared:
         reject_shared_port_conflicts(state.listeners for state in resolved.gateways.values())
     for kind, routes_of_kind in routes.items():
-        for route in sorted(routes_of_kind, key=lambda r: (r.metadata.creationTimestamp or "", r.metadata.key)):
+        for route in sorted(routes_of_kind, key=_oldest_first):
             with errors.isolate(f"{kind} {route.metadata.key}"):
                 resolved.routes[kind, route.metadata.key] = list(
                     _attach_to_parents(resolved, route, kind, labels, hosts)

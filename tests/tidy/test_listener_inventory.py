@@ -12,7 +12,7 @@ def occurrences(pattern: str) -> dict[str, int]:
 
 
 def test_every_server_is_in_the_hostile_suite() -> None:
-    servers = r"(?<!def )(?<!class )\b(Https?Server|GrpcServer|start_port|start_stream_server)\("
+    servers = r"(?<!def )(?<!class )\b(Https?Server|GrpcServer|start_http_server|start_stream_server)\("
     found = occurrences(servers)
     for name, count in occurrences(r"(?<!class )\bListener\(").items():
         if "component_base.listening" in text_of(ROOT / name):  # Gateways have listeners, too

@@ -13,14 +13,15 @@ import httpx
 import pytest
 from kubernetes import client, config, watch
 
+from tests.e2e.cluster import kubectls
 from tests.integration.apiserver.crd_helpers import DEFINITIONS, crontab, definition, establish, wait_until_gone
 from tests.integration.cluster_parts import ApiServer
 
-BINARIES = sorted(Path("/usr/lib/google-cloud-sdk/bin").glob("kubectl.1.*"))
+BINARIES = kubectls()
 Run = Callable[..., str]
 
 
-@pytest.fixture(params=[BINARIES[0], BINARIES[-1]] if BINARIES else [], ids=lambda path: path.name)
+@pytest.fixture(params=BINARIES, ids=lambda path: path.name)
 def kubectl(request: pytest.FixtureRequest, server: ApiServer, namespace: str, tmp_path: Path) -> Run:
     def run(*arguments: str, text: str = "", code: int = 0) -> str:
         argv = [str(request.param), f"--kubeconfig={server.kubeconfig()}", f"--namespace={namespace}", *arguments]

@@ -8,9 +8,10 @@ from typing import Any
 import pytest
 from kubernetes import client, config, watch
 
+from tests.e2e.cluster import kubectls
 from tests.integration.cluster_parts import ApiServer
 
-BINARIES = sorted(Path("/usr/lib/google-cloud-sdk/bin").glob("kubectl.1.*"))
+BINARIES = kubectls()
 MANIFEST = """
 apiVersion: apps/v1
 kind: Deployment

@@ -556,7 +556,7 @@ async def test_the_audit_log_gets_all_that_policies_complain_of() -> None:
         async def invocations(self, request: AdmissionRequest) -> AsyncIterator[Any]:
             for name in [str(number) for number in range(30)]:
                 binding = PolicyBinding(name, {"validationActions": ["Audit"]})
-                yield SimpleNamespace(config_error="", policy=policy, binding=binding, seen=request.info)
+                yield SimpleNamespace(config_error="", policy=policy, binding=binding, matched_resource=request.info)
 
     requested, unused = request("pods", pod()), SimpleNamespace()
     requested.namespace = ""

@@ -53,10 +53,10 @@ async def test_idle_watch_has_few_bookmarks_and_times_out(early: float, timeout:
         sent.append(clock.monotonic())
         return True
 
-    core: Any = SimpleNamespace(clock=clock, feed=SimpleNamespace(revision=7))
+    core: Any = SimpleNamespace(clock=clock, reflector=SimpleNamespace(revision=7))
     exchange: Any = SimpleNamespace(is_paused=False, check_single=lambda: None, push=push)
     renderer: Any = SimpleNamespace(bookmark=lambda revision, initial, first: b"bookmark")
-    cache: Any = SimpleNamespace(at=lambda revision: revision)
+    cache: Any = SimpleNamespace(applied_revision=lambda revision: revision)
     began = clock.monotonic()
     watcher: Any = QuietWatcher(clock, early)
     await WatchStream(core, exchange, cache, watcher, renderer, timeout, True)._stream_events()
@@ -84,10 +84,10 @@ async def test_a_bookmark_overtakes_no_event_of_a_slow_client() -> None:
             watcher.push(b"event-%d " % feed.revision)
 
     watcher = Waited()
-    core: Any = SimpleNamespace(clock=clock, feed=feed)
+    core: Any = SimpleNamespace(clock=clock, reflector=feed)
     exchange: Any = SimpleNamespace(is_paused=True, check_single=lambda: None, push=lambda data: False, send=send)
     renderer: Any = SimpleNamespace(bookmark=lambda revision, initial, first: b"bookmark-%d " % revision)
-    cache: Any = SimpleNamespace(at=lambda revision: revision)
+    cache: Any = SimpleNamespace(applied_revision=lambda revision: revision)
     await WatchStream(core, exchange, cache, watcher, renderer, 30.0, True)._stream_events()
     assert sent == [b"event-8", b"event-9", b"bookmark-9"]
 
@@ -99,7 +99,7 @@ async def test_changes_can_be_waited_for_and_a_state_to_come_cannot(initial: boo
     async def reached(revision: int, _: Any) -> None:
         raise too_large(revision, 7)
 
-    core: Any = SimpleNamespace(feed=SimpleNamespace(revision=7, wait_for_revision=reached, cache=lambda _: cache))
+    core: Any = SimpleNamespace(reflector=SimpleNamespace(revision=7, wait_for_revision=reached, cache=lambda _: cache))
     requested = changes_since(core, info, cache, 1000, initial)  # type: ignore[arg-type]
     if initial:
         with pytest.raises(StatusError, match="Too large resource version"):
@@ -129,7 +129,7 @@ async def test_a_watch_whose_first_object_cannot_be_shown_leaves_nothing_behind(
 
     renderer = SimpleNamespace(projection=None, view=(), event=event)
     core: Any = SimpleNamespace(
-        feed=feed, clock=clock, traffic=TrafficRecorder(clock, feed.metrics), renderer=lambda *_: renderer
+        reflector=feed, clock=clock, traffic=TrafficRecorder(clock, feed.metrics), renderer=lambda *_: renderer
     )
     query = b"watch=1&resourceVersion=0&timeoutSeconds=60"
     scope = {"type": "http", "method": "GET", "path": info.path(), "query_string": query, "headers": []}
@@ -157,7 +157,7 @@ async def test_an_open_watch_keeps_nothing_that_it_has_sent(since: int) -> None:
 
     renderer = SimpleNamespace(projection=None, view=(), event=lambda *_: event)
     core: Any = SimpleNamespace(
-        feed=feed, clock=clock, traffic=TrafficRecorder(clock, feed.metrics), renderer=lambda *_: renderer
+        reflector=feed, clock=clock, traffic=TrafficRecorder(clock, feed.metrics), renderer=lambda *_: renderer
     )
     query = b"watch=1&resourceVersion=%d&timeoutSeconds=600" % since
     scope = {"type": "http", "method": "GET", "path": info.path(), "query_string": query, "headers": []}

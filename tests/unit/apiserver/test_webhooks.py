@@ -103,7 +103,7 @@ def test_whose_credentials_a_webhook_gets(tmp_path: Path) -> None:
     }
     assert {place: callers.find(*place)[1] for place in expected} == expected
     (tmp_path / "file").write_text("{}")
-    for file, complaint in ((tmp_path / "file", "no kubeconfig with users"), ("users", "must be an absolute path")):
+    for file, complaint in ((tmp_path / "file", "not a kubeconfig with users"), ("users", "must be an absolute path")):
         with pytest.raises(ValueError, match=complaint):
             WebhookCredentials(str(file), ManualClock())
     for user, complaint in (

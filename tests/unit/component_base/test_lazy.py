@@ -30,7 +30,7 @@ def test_a_package_that_was_imported_by_parts_is_whole_for_others() -> None:
     program = """
 import asyncio, sys, serving.http_server, component_base.jwt
 async def serve():
-    serving.http_server.HttpServer(print, "", 0).protocols()()
+    serving.http_server.HttpServer(print, "", 0).protocol_factory()()
 asyncio.run(serve())
 assert component_base.jwt.parse("no token") is None
 assert not {"uvicorn.main", "jwt.jwks_client"} & set(sys.modules)

@@ -58,7 +58,7 @@ class Machines:
         now -= now % self.period if self.period else 0.0
         return exposition(now, (now - START) / 4)
 
-    async def forget(self, server: str) -> None: ...
+    async def disconnect(self, server: str) -> None: ...
 
 
 class Impatient(ManualClock):

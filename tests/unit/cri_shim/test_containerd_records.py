@@ -69,7 +69,7 @@ async def test_incomplete_container_image_volumes_are_removed(tmp_path: Path, mo
     monkeypatch.setattr(mounting, "mount", lambda *_: None)
 
     async def find(_: str) -> SimpleNamespace:
-        return SimpleNamespace(chain="c")
+        return SimpleNamespace(chain_id="c")
 
     core, catalog = SimpleNamespace(settings=SimpleNamespace(state=str(tmp_path))), SimpleNamespace(find=find)
     mounts = [cri.Mount(container_path="/v", image=cri.ImageSpec(image="i"))]

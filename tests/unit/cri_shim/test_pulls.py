@@ -53,7 +53,7 @@ class Registry:
     async def lease(self) -> AsyncIterator[str]:
         yield "lease"
 
-    async def keep(self, digest: str, lease: str) -> bool:
+    async def lease_if_present(self, digest: str, lease: str) -> bool:
         return digest in self.stored
 
     async def offset(self, ref: str) -> int:

@@ -112,7 +112,7 @@ def test_metrics_cover_dashboard_queries(tmp_path: Path, monkeypatch: pytest.Mon
     counts = InterfaceStats(1, 2, 3, 4)
     monkeypatch.setattr("kubelet.server.cadvisor.read_network_stats", lambda process: {"eth0": (counts, counts)})
     use = Usage("id", "app", pod.metadata.name, "ns", pod.uid, 10.0, 2.5, 0.5, 100, 90, 80, 7, 1)
-    worker: Any = SimpleNamespace(pod=pod, seen=RuntimePod(sandboxes=(RuntimeSandbox("box", True),)))
+    worker: Any = SimpleNamespace(pod=pod, runtime_pod=RuntimePod(sandboxes=(RuntimeSandbox("box", True),)))
     text = cadvisor_metrics(
         StatsSample(timestamp=20.0, containers=(use,)), [worker], cgroups, "kubepods", read_machine_info()
     )

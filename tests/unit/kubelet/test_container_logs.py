@@ -118,7 +118,7 @@ class Rotation:
 
     def __init__(self, path: Path, runtime: FakeRuntime, clock: ManualClock) -> None:
         without_threads()
-        worker = SimpleNamespace(seen=seen(POD, running(POD, "a", log_path=str(path))))
+        worker = SimpleNamespace(runtime_pod=seen(POD, running(POD, "a", log_path=str(path))))
         agent: Any = SimpleNamespace(
             settings=SimpleNamespace(container_log_max_size=10, container_log_max_files=5),
             runtime=runtime,

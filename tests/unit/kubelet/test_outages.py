@@ -62,7 +62,7 @@ async def test_a_container_restarts_though_its_volume_cannot_be_renewed(
 ) -> None:
     about = {"requiresRepublish": True, "volumeLifecycleModes": ["Ephemeral"]}
     bench.api.put(f"{DRIVERS}/{NAME}", {"metadata": {"name": NAME}, "spec": about})
-    driver = AsyncMock(**{"can.return_value": False, "capability.return_value": None})
+    driver = AsyncMock(**{"has_capability.return_value": False, "volume_capability.return_value": None})
     driver.call.side_effect = lambda method, request: os.makedirs(request.target_path, exist_ok=True)
     monkeypatch.setattr(bench.agent.plugin_manager, "find", lambda name: driver)
     path = bench.pod("a", volumes=[{"name": "keys", "csi": {"driver": NAME}}])

@@ -40,7 +40,7 @@ def test_ordinary_users_learn_whether_there_is_a_cluster(tmp_path: Path, monkeyp
     monkeypatch.setattr(os, "access", lambda _path, mode: mode == os.X_OK)  # as /var/lib answers them
     missing = tmp_path / "skiff"
     assert f"there is no cluster in {missing}; `skiff up` creates one" in said("status", f"--state-dir={missing}")
-    assert f"making {missing} needs root; run `sudo" in said("restore", __file__, f"--state-dir={missing}")
+    assert f"creating {missing} needs root; run `sudo" in said("restore", __file__, f"--state-dir={missing}")
     assert f"the cluster in {tmp_path} belongs to root; run `sudo" in said("status", f"--state-dir={tmp_path}")
 
 

@@ -408,7 +408,7 @@ async def test_a_saved_snapshot_can_be_read_and_carries_its_own_checksum(
     with pytest.raises(SnapshotFileError, match="damaged"):
         snapshot_file.read(file, 0)
     file.write_bytes(fetched[:512])
-    with pytest.raises(SnapshotFileError, match="incomplete"):
+    with pytest.raises(SnapshotFileError, match="truncated"):
         snapshot_file.read(file, 0)
 
 

@@ -190,7 +190,7 @@ def test_an_image_that_is_on_another_node() -> None:
             "0/1 nodes are available: 1 cannot allocate all claims.",
             "no node has enough free devices for the pod; see what their drivers offer: skiffctl get resourceslices",
         ),
-        ('admission webhook "a.b" denied the request: no owner', "webhook a.b refuses it: no owner; "),
+        ('admission webhook "a.b" denied the request: no owner', "webhook a.b denied the request: no owner; "),
         ('failed calling webhook "a.b": failed to call webhook', "webhook a.b is required but does not respond; "),
         ("unable to get metric: missing request for cpu in container web", "the pods request no cpu, of which"),
         ("NodeStatusUnknown: Kubelet stopped posting node status.", "the node does not report; "),

@@ -23,16 +23,16 @@ import sys
 from pathlib import Path
 from simcluster import bytecode_cache
 bytecode_cache.MAX_MISSES = 0
-keeper = bytecode_cache.ImportCache(Path(sys.argv[1]))
-keeper.begin()
+cache = bytecode_cache.ImportCache(Path(sys.argv[1]))
+cache.install()
 import made
 assert made.double(2) == 4 and made.__file__ == sys.argv[2], made.__file__
-found = keeper.recall()
-print(keeper._news, found)
+found = cache.load_value()
+print(cache._misses, found)
 if found is None and (Path(sys.argv[2]).parent / "once.py").exists():
     import once
-keeper.remember(found or [sys.argv[3]])
-keeper.end()
+cache.store_value(found or [sys.argv[3]])
+cache.uninstall()
 try:
     os.wait()  # until the file is written
 except ChildProcessError:
@@ -101,8 +101,8 @@ def test_cache_of_other_user_is_not_executed(tmp_path: Path, monkeypatch: pytest
     news(tmp_path)
     for user, is_used in ((os.getuid(), True), (os.getuid() + 1, False)):
         monkeypatch.setattr(os, "geteuid", lambda user=user: user)
-        keeper = bytecode_cache.ImportCache(tmp_path / "cache/file")
-        keeper.install()
-        known = bool(keeper._modules)
-        keeper.uninstall()
+        cache = bytecode_cache.ImportCache(tmp_path / "cache/file")
+        cache.install()
+        known = bool(cache._modules)
+        cache.uninstall()
         assert known == is_used

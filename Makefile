@@ -1,7 +1,7 @@
 # The commands of the project; `make help` lists them. Every target works from a fresh clone on Debian or Ubuntu.
 SHELL := /bin/bash
 PY    := .venv/bin/python
-PYTEST := $(PY) -m pytest
+PYTEST = $(PY) -m pytest $(if $(REPORTS),--junitxml=$(REPORTS)/$@.xml)
 SEED ?=
 LAB ?= workers
 RELEASE ?= trixie
@@ -43,6 +43,7 @@ help:                 ## list the targets
 
 setup: .venv/.ready   ## .venv, Python dependencies and (as root on Debian or Ubuntu) containerd, runc, nftables, CNI plugins
 	@bash deploy/setup/system-packages.sh
+	@bash deploy/setup/kubectl.sh
 
 # An upgrade of the system's Python, or a moved clone, breaks .venv without changing a file's timestamp.
 BROKEN_VENV := $(shell bash deploy/setup/check-environment.sh || echo broken-venv)
@@ -66,11 +67,14 @@ down:                 ## stop the cluster, keep its state
 	@.venv/bin/skiff down
 
 # Suites that use one core, or often wait, run two at a time. Unit tests see the sources, later ones compiled modules.
+SUITES := check test-unit sim test-integration e2e-rest e2e-first chaos-lifecycle-short test-browser
+test: export REPORTS = build/test-reports
 test: setup           ## the whole default suite
+	@rm -f $(REPORTS)/*.xml
 	@$(MAKE) --no-print-directory -j2 check test-unit
 	@$(MAKE) --no-print-directory sim compiled test-integration
 	@$(MAKE) --no-print-directory -j2 e2e-rest e2e-first chaos-lifecycle-short test-browser test-wheel
-	@echo "make test: every suite passed"
+	@$(PY) -m tests.summary $(SUITES:%=$(REPORTS)/%.xml)
 
 check: .venv/.ready   ## format, lint, types, import contracts, sizes
 	.venv/bin/ruff format --check .

@@ -7,6 +7,7 @@ no time limit. RANDOM_EXAMPLES=1 generates new ones; add those that fail as test
 from __future__ import annotations
 
 import os
+import sys
 import tempfile
 from collections.abc import Iterator
 
@@ -28,6 +29,9 @@ settings.load_profile("skiff")
 os.environ["SKIFF_STATE_DIR"] = "/proc/no-cluster"
 _HOST_RECORDS = tempfile.TemporaryDirectory(prefix="skiff-records-", ignore_cleanup_errors=True)
 os.environ["SKIFF_HOST_RECORD_DIR"] = _HOST_RECORDS.name
+
+# `make setup` installs kubectl next to this interpreter if the host has none.
+os.environ["PATH"] += os.pathsep + os.path.dirname(sys.executable)
 
 #: Skips that are allowed in CI: they depend on the host's kernel and runtime.
 EXCUSED = ("this host has no", "this runc does not know")

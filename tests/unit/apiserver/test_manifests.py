@@ -69,7 +69,10 @@ def test_lists_are_read_too() -> None:
         ({**webhooks(), "metadata": {}}, "name or generateName is required"),
         ({**webhooks(), "more": 1}, 'unknown field "more"'),
         (webhooks(sideEffects="Some"), 'webhooks[0].sideEffects: Unsupported value: "Some"'),
-        (webhooks(client={"service": {"name": "a", "namespace": "b"}}), "has clientConfig.service, which is not supported"),
+        (
+            webhooks(client={"service": {"name": "a", "namespace": "b"}}),
+            "has clientConfig.service, which is not supported",
+        ),
         (policy(), "ValidatingAdmissionPolicy is not one of ValidatingWebhookConfiguration in"),
         ({**webhooks(), "apiVersion": f"{GROUP}/v1beta1"}, "is not one of"),
         ({"metadata": {}}, "a document has no apiVersion and kind"),

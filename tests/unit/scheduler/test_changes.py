@@ -136,7 +136,9 @@ async def test_node_deleted_during_extender_preemption(
 
     opinion = ExtenderResult({"b": ""}, {})
     extenders = AsyncMock(
-        is_interested=lambda pod: True, process_preemption=displace, **{"filter_and_prioritize.return_value": (opinion, opinion)}
+        is_interested=lambda pod: True,
+        process_preemption=displace,
+        **{"filter_and_prioritize.return_value": (opinion, opinion)},
     )
     monkeypatch.setattr(world.service, "_extenders", extenders)
     world.add_nodes("a", "b", cpu="1")

@@ -146,7 +146,10 @@ def test_some_lists_of_the_user_replace_ours() -> None:
         ("scheduler.config=CHANGELOG.md", "scheduler: --config: CHANGELOG.md: No such file"),  # services run elsewhere
         ("scheduler.leader-elect-lease-duration=1s", "scheduler: --leader-elect-lease-duration must be longer"),
         ("kubelet.cpu-manager-policy=static", "kubelet: --cpu-manager-policy: static requires reserved CPUs"),
-        ("cri_shim.runtime-handlers=crun=/no/crun", "cri_shim: --runtime-handlers: executable '/no/crun' for crun not found"),
+        (
+            "cri_shim.runtime-handlers=crun=/no/crun",
+            "cri_shim: --runtime-handlers: executable '/no/crun' for crun not found",
+        ),
         ("shceduler.v=1", "unknown component 'shceduler'; choose from: etcd, apiserver"),
         ("v=1", "'v=1' must look like apiserver"),
     ],

@@ -9,6 +9,7 @@ ARCH ?= amd64
 ACCEL ?= tcg
 ROOT := $(shell id -u)
 HOSTS ?= containers
+BINDIR ?= $(if $(filter 0,$(ROOT)),/usr/local/bin,$(HOME)/.local/bin)
 # Who publishes. `make release` writes these addresses into all pages; CI knows them.
 REPOSITORY ?= OWNER/skiff
 ADDRESS ?= https://github.com/$(REPOSITORY)
@@ -22,7 +23,7 @@ export WORKERS LAB_NET
 PACKAGES := component_base apimachinery kinds kubeclient serving etcd_raft apiserver scheduler controller_manager kubelet cri_shim \
 	kube_proxy cluster_dns simcluster skiff
 
-.PHONY: help setup up down test check test-unit test-integration test-browser test-kubectls test-e2e test-fresh fuzz hostile odd sim sim-long chaos chaos-node chaos-lab bench-controllers bench-cores bench-creates bench-idle bench-large bench-pods bench-proxy bench-sched bench-store compare lab-up lab-stop lab-shell lab-down test-lab test-autoscaling test-boot gateway-conformance test-csi test-dashboard test-docker test-upgrade test-container tutorial release release-packages release-images release-papers publish-image next check-workflows compatibility compiled critest kubernetes proto dashboard-libraries dev test-lessons test-first-pod test-envtest test-wheel test-wheel-cluster docs clean
+.PHONY: help setup up down test check test-unit test-integration test-browser test-kubectls test-e2e test-fresh fuzz hostile odd sim sim-long chaos chaos-node chaos-lab bench-controllers bench-cores bench-creates bench-idle bench-large bench-pods bench-proxy bench-sched bench-store compare lab-up lab-stop lab-shell lab-down test-lab test-autoscaling test-boot gateway-conformance test-csi test-dashboard test-docker test-upgrade test-container tutorial release release-packages release-images release-artifacts publish-image next check-workflows compatibility compiled critest kubernetes proto dashboard-libraries dev test-lessons test-first-pod test-envtest test-wheel test-wheel-cluster docs clean
 
 HELP_COMMON := up down dev setup test check test-unit docs clean help
 HELP_REST = $(filter-out $(HELP_COMMON),$(sort $(shell sed -nE 's/^([a-z0-9-]+):.*/\1/p' Makefile)))
@@ -58,7 +59,15 @@ BROKEN_VENV := $(shell bash deploy/setup/check-environment.sh || echo broken-ven
 up:                   ## an all-in-one cluster on this host, with what it needs and no more; kubeconfig context `skiff`
 	@bash deploy/setup/system-packages.sh node & packages=$$!; \
 	$(MAKE) --no-print-directory -s .venv/.runtime; made=$$?; wait $$packages && exit $$made
+	@bash deploy/setup/link-commands.sh add "$(BINDIR)"
 	@.venv/bin/skiff up
+
+.PHONY: link unlink reference
+link: .venv/.runtime  ## link skiff and skiffctl into BINDIR (/usr/local/bin, or ~/.local/bin without root)
+	@bash deploy/setup/link-commands.sh add "$(BINDIR)"
+
+unlink:               ## remove this clone's links from BINDIR
+	@bash deploy/setup/link-commands.sh remove "$(BINDIR)"
 
 dev: .venv/.runtime   ## a cluster until Ctrl-C, without root and containers: for `skiffctl learn` and first steps
 	@.venv/bin/skiff dev
@@ -291,7 +300,7 @@ compatibility: .venv/.ready      ## docs/compatibility.md from the results of te
 	-KUBECTLS=all $(PYTEST) -q -o faulthandler_timeout=0 --junitxml=build/results/clients.xml $(CLIENT_TESTS)
 	$(PY) deploy/docs/compatibility.py build/results/clients.xml
 
-release: release-packages release-images release-papers  ## what VERSION consists of, from the last commit, in dist/ (buildah, and qemu-user-static for images)
+release: release-packages release-images release-artifacts  ## what VERSION consists of, from the last commit, in dist/ (buildah, and qemu-user-static for images)
 
 build/release-tools/.ready: requirements/release.txt
 	python3 -m venv build/release-tools
@@ -305,9 +314,9 @@ release-packages: .venv/.ready build/release-tools/.ready   ## release step: the
 release-images: build/release-tools/.ready   ## release step: the node image for x86_64 and arm64; BASE=IMAGE is what it stands on
 	@BASE=$(BASE) PLATFORMS="$(PLATFORMS)" bash deploy/release/images.sh $(VERSION)
 
-release-papers: build/release-tools/.ready   ## release step: licences, bill of materials, notes, checksums
+release-artifacts: build/release-tools/.ready   ## release step: licences, bill of materials, notes, checksums
 	@image=$$(buildah from skiff.local/release:$(VERSION)-amd64) && \
-	build/release-tools/bin/python deploy/release/papers.py $(VERSION) "$$(buildah mount $$image)" $(ADDRESS); made=$$?; \
+	build/release-tools/bin/python deploy/release/artifacts.py $(VERSION) "$$(buildah mount $$image)" $(ADDRESS); made=$$?; \
 	buildah rm $$image >/dev/null; exit $$made
 
 publish-image:        ## push the images in dist/ to IMAGE, as VERSION and latest (after `buildah login`)
@@ -334,6 +343,9 @@ check-workflows: build/release-tools/.ready   ## the files for GitHub and GitLab
 
 next: .venv/.ready    ## after a release: note what it had, and begin VERSION in pyproject.toml and CHANGELOG.md
 	$(PY) -m tests.tidy.test_released $(VERSION)
+
+reference: .venv/.ready  ## regenerate the reference pages in docs/ from the code
+	@$(PY) -m tools.reference
 
 docs:                 ## the documentation as a site: build/site/index.html
 	@bash deploy/docs/build.sh

@@ -112,7 +112,7 @@ def main() -> int:
     if not server_options.values["check"]:
         logs.setup("apiserver", server_options.values["v"], server_options.values["logging-format"])
     max_workers = max(
-        server_options.values["workers"], server_options.values["most-workers"] or len(os.sched_getaffinity(0))
+        server_options.values["workers"], server_options.values["max-workers"] or len(os.sched_getaffinity(0))
     )
     if (worker := workers.worker_from_environment()) is not None or max_workers == 1:
         return run_service(lambda stop: serve(server_options, worker or Worker(), max_workers, stop))

@@ -70,7 +70,7 @@ def _add_serving_flags(flags: FlagSet) -> None:
     flags.boolean("enable-priority-and-fairness", True, "queue requests by FlowSchemas and priority levels")
     flags.boolean("check", False, "validate the flags and their files, then exit")
     flags.integer("workers", 1, "number of worker processes", minimum=1)
-    flags.integer("most-workers", 1, "maximum number of workers under load; 0 means one per CPU", minimum=0)
+    flags.integer("max-workers", 1, "maximum number of workers under load; 0 means one per CPU", minimum=0)
     help = "HSTS directives: max-age=SECONDS, includeSubDomains, preload (RFC 6797)"
     flags.add(Flag("strict-transport-security-directives", (), help, "strings", _parse_hsts_directives, repeated=True))
     flags.number("goaway-chance", 0, "fraction of requests after which the client must reconnect")

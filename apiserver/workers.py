@@ -2,7 +2,7 @@
 
 All take connections from one listening socket, so a busy one gets few, and one that hangs gets none. Each has its own
 watch cache, and etcd keeps them consistent, like apiservers on different machines. There are `--workers` of them, and
-up to `--most-workers` while those are busy, since each takes 50 MB and the memory of its caches.
+up to `--max-workers` while those are busy, since each takes 50 MB and the memory of its caches.
 """
 
 import asyncio

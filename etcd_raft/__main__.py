@@ -61,7 +61,7 @@ async def run(settings: StoreSettings, stop: asyncio.Event) -> int:
         limits = StoreLimits(
             quota_bytes=settings.values["quota-backend-bytes"],
             max_txn_ops=settings.values["max-txn-ops"],
-            deferrable_prefix=settings.values["patient-prefix"].encode(),
+            deferrable_prefix=settings.values["deferred-sync-prefix"].encode(),
             max_request_bytes=settings.values["max-request-bytes"],
             watch_progress_seconds=settings.progress_notify_seconds,
             min_lease_seconds=math.ceil(1.5 * settings.election_ticks * settings.heartbeat_seconds),

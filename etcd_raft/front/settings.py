@@ -110,7 +110,7 @@ def flag_set() -> FlagSet:
         flags.integer(name, default, description, 1)
     flags.integer("experimental-snapshot-catchup-entries", 0, "older name of --snapshot-catchup-entries", 0)
     flags.integer("quota-backend-bytes", 0, "size at which writes are rejected with NOSPACE (0: 2 GiB; -1: none)")
-    flags.string("patient-prefix", "", "updates under this key prefix wait up to 0.5 s to share an fsync")
+    flags.string("deferred-sync-prefix", "", "updates under this key prefix wait up to 0.5 s to share an fsync")
     flags.choice("auto-compaction-mode", "periodic", ("periodic", "revision"), "unit of --auto-compaction-retention")
     flags.string("auto-compaction-retention", "0", "history to keep: hours or a duration, or revisions; 0 keeps all")
     flags.string("auth-token", "simple", "simple, or jwt,sign-method=…,priv-key=…,pub-key=…,ttl=…")

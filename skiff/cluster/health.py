@@ -129,7 +129,7 @@ def _renewal_hint(name: str) -> str:
     if f"{name}.crt" in EXTERNAL_ETCD_FILES:
         directory = "a new DIRECTORY" if is_ca else "its DIRECTORY"
         return (
-            f"run `skiff certs store` with {directory}, install the etcd members' certificates, and run `skiff up "
+            f"run `skiff certs etcd` with {directory}, install the etcd members' certificates, and run `skiff up "
             "--etcd-certificates DIRECTORY` on each control-plane node"
         )
     return (

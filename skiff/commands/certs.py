@@ -19,7 +19,7 @@ from skiff.cluster.pki import ca_rotation, certificates, encryption, external_et
 from skiff.cluster.pki.certificates import RENEW_DAYS
 from skiff.cluster.pki.rotation_record import Rotation
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.conventions import STATE_DIR, Progress, add_deprecated_alias, fail
 from skiff.commands.token import parse_duration_flag, require_control_plane
 from skiff.ctl.printing.columns import print_table
 
@@ -42,10 +42,10 @@ def certs_show(state_dir: Path) -> None:
     print_table([("CERTIFICATE", "SUBJECT", "EXPIRES IN"), *rows])
 
 
-@certs.command("store")
+@certs.command("etcd")
 @click.argument("directory", type=click.Path(path_type=Path, file_okay=False))
 @click.argument("addresses", metavar="ADDRESS…", nargs=-1, required=True)
-def certs_store(directory: Path, addresses: tuple[str, ...]) -> None:
+def certs_etcd(directory: Path, addresses: tuple[str, ...]) -> None:
     """Generate certificates for an external etcd with a member at each ADDRESS.
 
     Copy ca.crt and DIRECTORY/ADDRESS to each member's host, then run `skiff up --etcd-certificates DIRECTORY`.
@@ -61,6 +61,9 @@ def certs_store(directory: Path, addresses: tuple[str, ...]) -> None:
         click.echo(written)
     if not written_files:
         click.echo(f"The certificates in {directory} are valid for at least {RENEW_DAYS:.0f} days; nothing to renew.")
+
+
+add_deprecated_alias(certs, certs_etcd, "store")
 
 
 @certs.command("renew")

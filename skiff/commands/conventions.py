@@ -1,5 +1,6 @@
 """Helpers shared by the commands: --state-dir, timed progress output and one-line errors."""
 
+import copy
 import os
 import sys
 from pathlib import Path
@@ -27,6 +28,15 @@ def fail(message: str, code: int = 1) -> NoReturn:
     """Prints an error and exits. The message should name the problem and the fix."""
     click.echo(f"skiff: {message}", err=True)
     sys.exit(code)
+
+
+def add_deprecated_alias(group: click.Group, command: click.Command, name: str) -> None:
+    """Keeps `command` working under its former `name`, with a warning and hidden from the help."""
+    alias = copy.copy(command)
+    alias.name = name
+    alias.hidden = True
+    alias.deprecated = f"Use `skiff {group.name} {command.name}`."
+    group.add_command(alias)
 
 
 def _check_state_dir_access(context: click.Context, _option: click.Parameter, directory: Path) -> Path:
@@ -63,8 +73,7 @@ STATE_DIR = click.option(
 EXTERNAL_SERVER = click.option(
     "--server",
     default="",
-    envvar="SKIFF_ENTRANCE",
-    show_envvar=True,
+    envvar=["SKIFF_ENTRANCE", "SKIFF_SERVER"],  # the deprecated name first, since the node image sets the new one
     metavar="URL",
-    help="API server URL for clients, if it differs from the node IP, such as a container's published port.",
+    help="API server URL for clients if not the node IP, such as a container's published port. Default: $SKIFF_SERVER.",
 )

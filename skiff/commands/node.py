@@ -16,7 +16,7 @@ from skiff.cluster.addons.manifests import CLUSTER_SETTINGS
 from skiff.cluster.config.settings import DELETE_HINT, SettingsError
 from skiff.cluster.membership import etcd_members, quorum, versions
 from skiff.cluster.pki import config_maps, revocation
-from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.conventions import STATE_DIR, Progress, add_deprecated_alias, fail
 from skiff.commands.down import YES
 from skiff.commands.token import call_api, require_control_plane
 
@@ -36,10 +36,10 @@ def node() -> None:
     """Manage the cluster's nodes. Run this on a control-plane node."""
 
 
-@node.command("alone")
+@node.command("reset-quorum")
 @STATE_DIR
 @YES
-def node_alone(state_dir: Path, yes: bool) -> None:
+def node_reset_quorum(state_dir: Path, yes: bool) -> None:
     """Recover from a lost etcd quorum by making this node the only member.
 
     Changes that this control-plane node had not received are lost. Choose the control-plane node that was up last.
@@ -52,6 +52,9 @@ def node_alone(state_dir: Path, yes: bool) -> None:
     with workflow.lock(layout, report):
         asyncio.run(quorum.force_new_cluster(config, layout, clock, report))
     click.echo("\nRun `skiff node remove NAME` for each lost node, then add control-plane nodes again.")
+
+
+add_deprecated_alias(node, node_reset_quorum, "alone")
 
 
 @node.command("remove")

@@ -84,7 +84,7 @@ PODS = click.option(
 @click.option(
     "--etcd-certificates",
     type=click.Path(path_type=Path, file_okay=False, exists=True),
-    help="Directory with ca.crt, client.crt and client.key for --etcd-servers; `skiff certs store` generates one.",
+    help="Directory with ca.crt, client.crt and client.key for --etcd-servers; `skiff certs etcd` generates one.",
 )
 @click.option(
     "--container-runtime",

@@ -72,9 +72,9 @@ def lose_quorum(writing: Writing) -> None:
     def recover() -> None:
         for host in lost:
             host.lose_power()
-        left.skiff("node", "alone", "--yes")
+        left.skiff("node", "reset-quorum", "--yes")
 
-    writing.measure("two of three are lost; `skiff node alone`", lost[0], recover, [left])
+    writing.measure("two of three are lost; `skiff node reset-quorum`", lost[0], recover, [left])
 
 
 def _partition(host: Host, others: Sequence[Host]) -> None:

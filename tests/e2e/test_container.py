@@ -48,7 +48,7 @@ def greets(port: int) -> bool:
 def container() -> Iterator[str]:
     run("docker", "rm", "-fv", *NAMES, check=False)
     began = time.monotonic()
-    ports = ("-p", "16443:6443", "-p", "16080:80", "-p", "18080:8080", "-e", f"SKIFF_ENTRANCE={SERVER}")
+    ports = ("-p", "16443:6443", "-p", "16080:80", "-p", "18080:8080", "-e", f"SKIFF_SERVER={SERVER}")
     run("docker", "run", "-d", "--name", NAMES[0], *privilege_flags(), *ports, "-v", "skiff-try:/var/lib/skiff", IMAGE)
     try:
         with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:

@@ -260,7 +260,7 @@ def main() -> None:
     for nodes, upstream in itertools.product(given.nodes, (None, given.upstream) if given.upstream else (None,)):
         # Or nodes that renew their Leases late are given up, with all their pods.
         timeout = f"--node-monitor-grace-period={50 * given.slower}s"
-        workers = [] if upstream else [f"--most-workers={CORES if given.slower > 1 else 0}"]  # as under `skiff up`
+        workers = [] if upstream else [f"--max-workers={CORES if given.slower > 1 else 0}"]  # as under `skiff up`
         os.environ["SKIFF_TEST_SESSIONS"] = "" if upstream else "own"  # a share for each thread that computes
         with started(upstream, timeout, serving=workers) as plane:
             plane.start_scheduler()

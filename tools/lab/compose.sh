@@ -115,7 +115,7 @@ certificates() {
   local addresses
   mapfile -t addresses < <(awk '$1 ~ /^store-/ { print $2 }' <<<"$hosts")
   ((${#addresses[@]})) || return 0
-  .venv/bin/skiff certs store "$work/certificates" "${addresses[@]}" >/dev/null
+  .venv/bin/skiff certs etcd "$work/certificates" "${addresses[@]}" >/dev/null
 }
 
 up() {

@@ -1,4 +1,4 @@
-"""An external etcd cluster: members on their own hosts, with certificates from `skiff certs store`."""
+"""An external etcd cluster: members on their own hosts, with certificates from `skiff certs etcd`."""
 
 import subprocess
 import sys
@@ -11,7 +11,7 @@ from tools.lab.hosts import SKIFF, Host
 def make_certificates(directory: Path, hosts: Sequence[Host]) -> None:
     """Issues certificates for the hosts' current IPs; existing certificates and the CA are kept."""
     addresses = [host.address for host in hosts]
-    subprocess.run([SKIFF, "certs", "store", directory, *addresses], check=True, capture_output=True)
+    subprocess.run([SKIFF, "certs", "etcd", directory, *addresses], check=True, capture_output=True)
 
 
 def client_urls(members: Sequence[Host]) -> str:

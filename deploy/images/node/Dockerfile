@@ -29,7 +29,7 @@ COPY deploy/images/node/start deploy/images/node/skiff /usr/local/bin/
 RUN ln -s skiff /usr/local/bin/skiffctl
 
 # Where `docker run -p 6443:6443` makes the API reachable; `skiff kubeconfig` and `skiff dashboard` name it.
-ENV SKIFF_ENTRANCE=https://127.0.0.1:6443 KUBECONFIG=/var/lib/skiff/kubeconfig/admin.conf
+ENV SKIFF_SERVER=https://127.0.0.1:6443 KUBECONFIG=/var/lib/skiff/kubeconfig/admin.conf
 VOLUME /var/lib/skiff
 EXPOSE 6443 80 443
 STOPSIGNAL SIGTERM

@@ -122,7 +122,7 @@ def etcd(settings: ClusterSettings, layout: Layout) -> Process:
         f"--peer-trusted-ca-file={pki / 'ca.crt'}",
         "--peer-client-cert-auth",
         "--listen-metrics-urls=http://127.0.0.1:2381",
-        "--patient-prefix=/registry/leases/",
+        "--deferred-sync-prefix=/registry/leases/",
     ]
     # Ready once it is a voting member: a learner does not serve apiservers.
     return Process("etcd", module_command("etcd_raft", *flags), Probe(url="http://127.0.0.1:2381/readyz"))
@@ -166,7 +166,7 @@ def apiserver(settings: ClusterSettings, layout: Layout) -> Process:
         *([f"--etcd-compaction-interval={settings.history:g}s"] if settings.history else []),
         *([] if "apiserver.authorization-config" in settings.extra_config else ["--authorization-mode=Node,RBAC"]),
         "--allow-privileged=true",
-        "--most-workers=0",
+        "--max-workers=0",
         "--enable-bootstrap-token-auth=true",
     ]
     client = pki / "apiserver-kubelet-client.crt", pki / "apiserver-kubelet-client.key"

@@ -175,20 +175,20 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
-    node_name: str
-    node_ip: str = ""
+    node_name: str  # name of the Node object
+    node_ip: str = ""  # this host's address in the primary IP family
     second_ip: str = ""  # this host's address of the cluster's second IP family, if it has two
     #: The node IPs that came from --node-ip, and are never replaced.
     explicit_node_ips: tuple[str, ...] = ()
     #: The interface through which the node joined, unless it had the default route. A new node IP must be on it.
     node_interface: str = ""
-    role: Role = "control-plane"
+    role: Role = "control-plane"  # `control-plane` or `worker`
     server: str = ""  # URL of the apiserver as clients of this host reach it
     service_cidr: str = "10.96.0.0/16"  # two CIDRs for dual-stack; the first sets the family of `node_ip`
     pod_cidr: str = "10.244.0.0/16"  # two CIDRs for dual-stack
-    node_cidr_mask: int = 24  # of IPv4
-    cluster_domain: str = "cluster.local"
-    ports: Ports = Ports()
+    node_cidr_mask: int = 24  # prefix length of each node's IPv4 pod CIDR
+    cluster_domain: str = "cluster.local"  # DNS domain of Services
+    ports: Ports = Ports()  # listening ports of the components
     extra_names: tuple[str, ...] = ()  # additional names and addresses in the apiserver's certificate
     etcd_servers: tuple[str, ...] = ()  # an external etcd; empty: our own on this host
     etcd_certificates: bool = False  # whether that datastore has certificates of its own; see `pki/external_etcd.py`
@@ -198,10 +198,10 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     etcd_exposed: bool | None = None
     #: None if --profile was never given, which acts as "default".
     profile: Literal["default", "hardened"] | None = None
-    container_runtime: Literal["shim", "containerd", "docker"] = "shim"
-    docker_socket: str = "/run/docker.sock"
+    container_runtime: Literal["shim", "containerd", "docker"] = "shim"  # the CRI implementation
+    docker_socket: str = "/run/docker.sock"  # used with the Docker runtime
     pods: bool = True  # whether this host runs a kubelet and a container runtime
-    node_labels: Mapping[str, str] = {}
+    node_labels: Mapping[str, str] = {}  # labels with which the node registers
     registry_mirrors: Mapping[str, str] = {}  # registry host -> base URL of its mirror
     load_balancer_pool: tuple[str, ...] = ()  # addresses for Services of type LoadBalancer; empty: those of the nodes
     disabled_addons: tuple[str, ...] = ()  # see `skiff addons`

@@ -36,7 +36,7 @@ def parse_ttl(text: str) -> float:
     with suppress(ValueError):
         if (seconds := parse_duration(text)) >= 0:
             return seconds
-    raise ValueError(f"{text!r} is not a duration; use 24h, 1h30m or 90s, or 0 for a token that never expires")
+    raise ValueError(f"{text!r} is not a duration; use 24h, 1h30m or 90s")
 
 
 def secret_object(token: BootstrapToken) -> dict[str, Any]:

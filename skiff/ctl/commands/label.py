@@ -67,8 +67,8 @@ async def _update_object(
             click.echo(f"{key}={current[key]}")
         return
     for key, value in changes.items():
-        if value is None and key not in current and not options["output"]:
-            click.echo(f'{verb} "{key}" not found.')
+        if verb == "label" and value is None and key not in current and not options["output"]:
+            click.echo(f'label "{key}" not found.')
         elif (
             value is not None and current.get(key, value) != value and not options["overwrite"] and key != CHANGE_CAUSE
         ):

@@ -241,7 +241,7 @@ sys.exit(__main__.main())
 
 def test_workers_scale_with_load(tmp_path: Path, store: Store) -> None:
     program = sys.executable, "-c", EAGER
-    with start_apiserver(tmp_path, store.url, "--most-workers=2", program=program) as server:
+    with start_apiserver(tmp_path, store.url, "--max-workers=2", program=program) as server:
         stop, done = threading.Event(), list[str]()
         writer = threading.Thread(target=written_by, args=(server, "grow", stop, done))
         writer.start()

@@ -374,6 +374,11 @@ def test_kubectl_wording(words: str, code: int, said: str, capsys: pytest.Captur
     assert said in "".join(capsys.readouterr())
 
 
+def test_removing_absent_annotation_is_silent(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["annotate", "ns", "default", "absent-"]) == 0
+    assert capsys.readouterr().out == "namespace/default annotated\n"
+
+
 def test_a_drain_closes_all_nodes_before_pods_move(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     (node,) = (one["metadata"]["name"] for one in cluster.list("nodes"))
     cluster.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "second"}})

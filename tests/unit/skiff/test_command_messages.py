@@ -11,6 +11,7 @@ import pytest
 from click.testing import CliRunner
 
 from component_base.clock import SystemClock
+from component_base.flags import FlagSet
 from skiff.__main__ import root
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout
@@ -18,6 +19,7 @@ from skiff.cluster.host import preflight
 from skiff.cluster.membership import leaders
 from skiff.cluster.membership.leaders import Leader
 from skiff.cluster.supervisor import status
+from skiff.commands.token import parse_duration_flag
 from skiff.ctl.__main__ import root as ctl
 
 
@@ -54,10 +56,24 @@ def test_damaged_settings(tmp_path: Path, command: str) -> None:
     assert f"skiff: {layout.settings} is not readable as cluster settings" in shown
 
 
+def test_former_names_still_work(tmp_path: Path) -> None:
+    assert "Use `skiff certs etcd`" in said("certs", "store", str(tmp_path), "10.0.1.1")
+    assert (tmp_path / "ca.crt").exists()
+    flags = FlagSet("apiserver", "")
+    flags.integer("max-workers", 1, "")
+    assert flags.parse_or_raise(["--max-workers=0", "--most-workers=3"])["max-workers"] == 3
+
+
+def test_invalid_duration_does_not_mention_tokens(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        parse_duration_flag("--every", "daily")
+    assert capsys.readouterr().err == "skiff: --every: 'daily' is not a duration; use 24h, 1h30m or 90s\n"
+
+
 def test_corrupt_ca(tmp_path: Path) -> None:
-    said("certs", "store", str(tmp_path), "10.0.1.1")
+    said("certs", "etcd", str(tmp_path), "10.0.1.1")
     (tmp_path / "ca.crt").write_text("no certificate")
-    shown = said("certs", "store", str(tmp_path), "10.0.1.2")
+    shown = said("certs", "etcd", str(tmp_path), "10.0.1.2")
     assert shown.startswith(f"skiff: {tmp_path / 'ca.crt'} is not a PEM certificate")
 
 

@@ -1,4 +1,4 @@
-"""Certificates of a store outside the cluster: nothing renews them but a second `skiff certs store`."""
+"""Certificates of a store outside the cluster: nothing renews them but a second `skiff certs etcd`."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_one_year_certificates_are_renewed(tmp_path: Path) -> None:
         found = health.inspect_cluster(WANTED, layout, late)
         return [each.hint for each in found if each.subject == "certificates" and not each.ok]
 
-    assert [each.partition(",")[0] for each in advice()] == ["run `skiff certs store` with its DIRECTORY"]
+    assert [each.partition(",")[0] for each in advice()] == ["run `skiff certs etcd` with its DIRECTORY"]
     assert names(external_etcd.generate(directory, MEMBERS, late), directory) == ["client.crt"]
     external_etcd.import_certificates(layout, directory)
     assert advice() == []

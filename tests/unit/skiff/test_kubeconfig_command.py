@@ -16,14 +16,14 @@ from skiff.cluster.pki import certificates
 
 
 @pytest.mark.parametrize(
-    ("entrance", "server"), [("", "https://172.17.0.2:6443"), ("https://127.0.0.1:7443", "https://127.0.0.1:7443")]
+    ("override", "server"), [("", "https://172.17.0.2:6443"), ("https://127.0.0.1:7443", "https://127.0.0.1:7443")]
 )
-def test_kubeconfig_uses_reachable_api_address(tmp_path: Path, entrance: str, server: str) -> None:
+def test_kubeconfig_uses_reachable_api_address(tmp_path: Path, override: str, server: str) -> None:
     layout = Layout.of(tmp_path)
     expected = ClusterSettings(node_name="n1", node_ip="172.17.0.2", server="https://172.17.0.2:6443")
     settings.save(layout.settings, expected)
     certificates.ensure(expected, layout, SystemClock())
-    done = CliRunner().invoke(root, ["kubeconfig", f"--state-dir={tmp_path}"], env={"SKIFF_ENTRANCE": entrance})
+    done = CliRunner().invoke(root, ["kubeconfig", f"--state-dir={tmp_path}"], env={"SKIFF_SERVER": override})
     assert done.exit_code == 0
     printed, stored = yaml.safe_load(done.stdout), yaml.safe_load(layout.admin_kubeconfig.read_text())
     assert printed["clusters"][0]["cluster"].pop("server") == server

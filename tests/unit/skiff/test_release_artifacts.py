@@ -9,7 +9,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-PAPERS = Path(__file__).parents[3] / "deploy/release/papers.py"
+ARTIFACTS = Path(__file__).parents[3] / "deploy/release/artifacts.py"
 
 
 def test_texts_that_name_no_licence_for_machines_are_delivered_too(
@@ -24,5 +24,5 @@ def test_texts_that_name_no_licence_for_machines_are_delivered_too(
     for name, text in (("old", "You may copy it.\n"), ("new", "License: MIT\n")):
         (tmp_path / "usr/share/doc" / name).mkdir(parents=True)
         (tmp_path / "usr/share/doc" / name / "copyright").write_text(text)
-    parts = runpy.run_path(str(PAPERS))["debian_parts"](tmp_path)
+    parts = runpy.run_path(str(ARTIFACTS))["debian_parts"](tmp_path)
     assert [(part.licence, len(part.texts)) for part in parts] == [("", 1), ("MIT", 1), ("", 0)]

@@ -1,6 +1,6 @@
 """A release's papers in dist/: what is inside (CycloneDX), under which licences, what is new, and checksums.
 
-Usage: `papers.py VERSION ROOT ADDRESS`. ROOT is the unpacked file system of the node image, which has all that is
+Usage: `artifacts.py VERSION ROOT ADDRESS`. ROOT is the unpacked file system of the node image, which has all that is
 delivered; ADDRESS is where the sources are.
 """
 

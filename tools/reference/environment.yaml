@@ -1,0 +1,27 @@
+# The source of docs/reference-environment.md. A test checks that every SKIFF_ variable of the product is listed.
+skiff:
+  SKIFF_STATE_DIR: Default of `--state-dir`, instead of `/var/lib/skiff`.
+  SKIFF_SERVER: API server URL for clients if it is not the node IP, such as a [container's published port](container.md).
+  SKIFF_ENTRANCE: Deprecated name of `SKIFF_SERVER`.
+  SKIFF_HOST_RECORD_DIR: Where the node and [its disks](nodes.md#separate-disks-and-missing-data) are recorded, instead of `/etc/skiff/nodes`.
+  SKIFF_SANDBOX: Set to `no` to run all components as root, [as a last resort](hardening.md#troubleshooting).
+  DOCKER_HOST: The Docker socket for `--container-runtime=docker`.
+  RESTIC_PASSWORD: Password of the [backup repository](backup.md).
+  RESTIC_PASSWORD_FILE: Default of `--password-file`.
+  ETCD_*: Flags of the [datastore](datastore.md), such as `ETCD_DATA_DIR` for `--data-dir`.
+skiffctl:
+  KUBECONFIG: Kubeconfig files, separated by colons.
+  SKIFFCTL_TRACE: If set, shows the traceback of an unexpected error.
+  KUBE_EDITOR: The editor for `skiffctl edit`.
+  KUBECTL_EXTERNAL_DIFF: The diff tool for `skiffctl diff`.
+  XDG_STATE_HOME: Where lesson progress is saved, instead of `~/.local/state`.
+Tests and development:
+  SKIFF_ENVTEST: Selects controllers and simulated nodes for [envtest](go-operators.md).
+  XDG_CACHE_HOME: Where the fixture and envtest keep their caches, instead of `~/.cache`.
+  SKIFF_PYTHON: The interpreter with which `make` creates `.venv`.
+  SKIFF_COMPILED: Set to `no` to run Python sources instead of compiled modules, for debuggers and profilers.
+  SKIFF_FAILPOINTS: Injects faults in crash tests; see `component_base/failpoints.py`.
+Internal (do not set):
+  SKIFF_WORKER: Identifies an apiserver worker process.
+  SKIFF_UNIX_LISTENERS: Passes listening sockets to a component.
+  SKIFF_AUDIT_LOG_BROKER: Connects the sandboxed apiserver to its audit log.

@@ -174,6 +174,10 @@ bench-creates: compiled           ## ConfigMaps, pods and Secrets created throug
 bench-pods: compiled              ## 15,000 pods: their creation, memory, lists, a restart of the apiserver, compared with upstream's (UPSTREAM=directory; 2 minutes)
 	$(PY) -m tools.bench pods $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
+.PHONY: bench-network
+bench-network: .venv/.ready       ## iperf3 between pods over VXLAN and WireGuard, compared with hand-made tunnels (root, iperf3)
+	$(PY) -m tools.bench network
+
 bench-proxy: .venv/.ready         ## what a change costs a node with up to 10,000 Services, 3000 NetworkPolicies and 1000 Ingresses, and its requests beside nginx (as root)
 	$(PY) -m tools.bench proxy
 
@@ -221,6 +225,10 @@ lab-down:             ## remove the lab with its data
 
 test-lab: setup       ## a lab as a test: LAB=workers loses a worker, LAB=full a control-plane node; HOSTS=namespaces moves all to other addresses (2 to 8 minutes)
 	HOSTS=$(HOSTS) SKIFF_TEST_LAB=$(LAB) $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_lab.py
+
+.PHONY: test-networks
+test-networks: setup  ## clusters across routers, NAT, VPNs and firewalls (root; a minute per layout); ONLY=two_nats selects layouts
+	SKIFF_TEST_NETWORKS=1 $(PYTEST) -v -o faulthandler_timeout=0 tests/networks $(if $(ONLY),-k '$(subst -,_,$(ONLY))')
 
 .PHONY: test-streams test-unreliable-storage
 test-unreliable-storage: .venv/.ready  ## pods on a NAS that stops responding, and on a directory that disappears (root, two minutes)

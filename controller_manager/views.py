@@ -14,6 +14,7 @@ from kinds.podspec import node_matching
 from kinds.podspec.node_matching import NodeSelector, Toleration
 from kubeclient import views
 from kubeclient.contracts.devices import PodClaim, PodClaimStatus
+from kubeclient.contracts.pod_network import host_ips
 from kubeclient.views import ClaimSource, EndpointConditions, Hints, LabelSelector, Meta
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
@@ -369,7 +370,7 @@ class Node(Struct, frozen=True):
     @property
     def addresses(self) -> list[str]:
         """The node's InternalIP addresses: one per IP family, the primary family first."""
-        return [entry.address for entry in self.status.addresses if entry.type == "InternalIP"]
+        return host_ips(self.status.addresses, self.spec.podCIDRs)
 
     @property
     def is_available(self) -> bool:

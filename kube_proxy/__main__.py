@@ -1,6 +1,6 @@
 """`python -m kube_proxy`: has the flags and ports of upstream's kube-proxy in nftables mode.
 
-It also maintains the routes to the pods on other nodes.
+It also maintains the tunnels and routes to the pods on other nodes.
 """
 
 import asyncio
@@ -23,12 +23,13 @@ from kube_proxy.health import ServiceHealthServer, create_healthz_app, create_me
 from kube_proxy.http.service import create_http_proxy
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
 from kube_proxy.nft import Nft, NftError
+from kube_proxy.pod_network import options as pod_network
+from kube_proxy.pod_network import packet_filter
 from kube_proxy.policies import announcements
 from kube_proxy.policies.service import NetworkPolicyController
 from kube_proxy.policies.table import TABLE as POLICY_TABLE
 from kube_proxy.policies.views import PodAddress
 from kube_proxy.proxier import Proxier
-from kube_proxy.routes import RouteTable
 from kube_proxy.rules import transaction
 from kube_proxy.rules.base import TABLE, NetworkConfig
 from kube_proxy.views import EndpointSlice
@@ -65,6 +66,7 @@ def flags() -> FlagSet:
     flag_set.string("apiservers-file", "", "File to write all apiserver addresses to, for this node's components.")
     flag_set.string("http-proxy-dir", "", "Directory of the Ingress and Gateway proxy, which runs while routes exist.")
     flag_set.boolean("cleanup", False, "Remove kube-proxy's nftables rules and routes, and exit.")
+    pod_network.declare(flag_set)
     component_flags.add_flags(flag_set)
     config_file.add_flags(flag_set, Path(__file__).with_name("config.yaml"))
     return flag_set
@@ -85,20 +87,16 @@ async def clean_up(values: Values) -> int:
             for network in (NetworkConfig(""), NetworkConfig("", v6=True))
         )
         await Nft().apply(ipv4_script)
-        for script in (
-            ipv6_script,
-            anti_spoofing.DELETE_TABLE_SCRIPT,
-        ):  # some kernels have no IPv6, or do not filter bridges
+        # Some kernels have no IPv6, or do not filter bridges.
+        for script in (ipv6_script, anti_spoofing.DELETE_TABLE_SCRIPT, packet_filter.DELETE_TABLE_SCRIPT):
             with contextlib.suppress(NftError):
                 await Nft().apply(script)
     except NftError as error:
         fail(PROGRAM, str(error))
     if values["configure-pod-routes"]:
-        tables = RouteTable(), RouteTable(v6=True)
-        for v6, routes in zip((False, True), tables, strict=True):
-            await asyncio.to_thread(routes.reconcile, {})
+        for v6 in (False, True):
             await asyncio.to_thread(LoadBalancerIPs(v6).reconcile, ())
-        if errors := tables[0].errors | tables[1].errors:
+        if errors := await asyncio.to_thread(pod_network.dataplane(values).remove):
             fail(PROGRAM, "; ".join(sorted(errors)))
     return 0
 
@@ -154,12 +152,13 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
 
     health = ServiceHealthServer(is_healthy, "::" if any(network.v6 for network in networks) else "0.0.0.0")
     for network in networks:
-        routes = RouteTable(network.v6) if values["configure-pod-routes"] else None
-        lb_ips = LoadBalancerIPs(network.v6) if routes is not None else None
-        proxiers.append(Proxier(informers, Nft(), routes, network, clock, min_sync_period, lb_ips, health))
+        lb_ips = LoadBalancerIPs(network.v6) if values["configure-pod-routes"] else None
+        proxiers.append(Proxier(informers, Nft(), network, clock, min_sync_period, lb_ips, health))
+    on_external_ips = [proxier.use_external_ips for proxier in proxiers]
     if values["apiservers-file"]:
         slices = informers.informer_for("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice)
-        slices.add_handler(ApiServersFile(Path(values["apiservers-file"])))
+        slices.add_handler(apiservers := ApiServersFile(Path(values["apiservers-file"])))
+        on_external_ips.append(apiservers.use_external_ips)
     policies = [NetworkPolicyController(client, Nft(), network, clock) for network in networks]
     socket = values["network-policy-socket"]
     spoof_filter = AntiSpoofingFilter(Nft(), networks[0].pod_bridge, {network.family for network in networks})
@@ -177,6 +176,8 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
     tasks: dict[str, Callable[[], Awaitable[None]]] = {"conntrack": partial(conntrack.enforce_sysctls, clock)}
     for network, proxier, policy in zip(networks, proxiers, policies, strict=True):
         tasks |= family_tasks(network.family, proxier, policy, informers)
+    if values["configure-pod-routes"]:
+        tasks |= pod_network.tasks(values, networks[0].node_name, client, informers, clock, on_external_ips)
     if socket:
         tasks["pod announcements"] = partial(announcements.serve, Path(socket), announce)
         tasks["anti-spoofing"] = partial(spoof_filter.run, clock)

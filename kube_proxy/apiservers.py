@@ -3,13 +3,29 @@
 The proxy watches all EndpointSlices anyway; that of the Service default/kubernetes lists the running apiservers.
 """
 
+from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from component_base.hosts import join_host_port
 from component_base.pki import write_file
 from kube_proxy.views import EndpointSlice
 
 NAMESPACE, NAME = "default", "kubernetes"
+SERVICE = f"{NAMESPACE}/{NAME}"
+
+
+def from_outside(apiservers: EndpointSlice, external_ips: Mapping[str, str]) -> EndpointSlice:
+    """Returns the slice with only the apiservers' external IPs, or unchanged if none has one of the same IP family."""
+    endpoints = tuple(
+        replace(endpoint, addresses=(external_ips[address],))
+        for endpoint in apiservers.endpoints or ()
+        for address in endpoint.addresses
+        if address in external_ips and (":" in address) == (":" in external_ips[address])
+    )
+    return replace(apiservers, endpoints=endpoints) if endpoints else apiservers
 
 
 def apiserver_urls(endpoint_slice: EndpointSlice) -> list[str]:
@@ -27,11 +43,20 @@ class ApiServersFile:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._written: list[str] = []
+        self._slice: EndpointSlice | None = None
+        self._external_ips: Mapping[str, str] = {}
+
+    def use_external_ips(self, external_ips: Mapping[str, str]) -> None:
+        """Lists the apiservers by their external IPs, which are given by node IP. The next call retries a failure."""
+        self._external_ips = external_ips
+        with suppress(OSError):
+            self(None, self._slice)
 
     def __call__(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
         if new is None or (new.metadata.namespace, new.metadata.name) != (NAMESPACE, NAME):
             return
-        current = apiserver_urls(new)
+        self._slice = new
+        current = apiserver_urls(from_outside(new, self._external_ips))
         if not current or current == self._written:
             return  # An empty list would help nobody: keep the last one.
         write_file(self._path, "".join(f"{url}\n" for url in current).encode(), 0o644)

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 REQUEST, _DUMP, ERROR, _DONE = 0x1, 0x300, 2, 3
 
 #: NETLINK_NETFILTER, and its numbers for families of tables.
-NETFILTER, FAMILIES = 12, {"ip": socket.AF_INET, "ip6": socket.AF_INET6, "bridge": 7}
+NETFILTER, FAMILIES = 12, {"ip": socket.AF_INET, "ip6": socket.AF_INET6, "bridge": 7, "inet": 1}
 
 Attributes = Mapping[int, bytes]
 

@@ -2,13 +2,13 @@
 
 The first transaction replaces everything that an earlier process has left; so does the next one after a rejected
 transaction. Changes within `min_sync_seconds` share a transaction. Other programs may delete our table (`nft flush
-ruleset`), and routes disappear with their network interface, so both are checked every `SYNC_PERIOD_SECONDS`.
+ruleset`), so it is checked every `SYNC_PERIOD_SECONDS`.
 """
 
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from apimachinery import timestamps
@@ -17,12 +17,11 @@ from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
 from component_base.metric_types import Counter, DurationHistogram, Gauge
 from component_base.tasks import wait_at_most
-from kube_proxy import conntrack, load_balancer_ips, views
+from kube_proxy import apiservers, conntrack, load_balancer_ips, views
 from kube_proxy.external_addresses import ReservedAddresses
 from kube_proxy.health import ServiceHealthServer
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
 from kube_proxy.nft import Nft, NftError, PendingChange, TableWriter
-from kube_proxy.routes import RouteTable, desired_routes
 from kube_proxy.rules.base import TABLE, NetworkConfig
 from kube_proxy.rules.service_map import service_ports
 from kube_proxy.rules.services import ServiceRules
@@ -72,6 +71,7 @@ class ServiceChangeTracker:
         self._slices.add_handler(self._on_slice)
         #: When the first change was made that the rules do not have yet, by Service.
         self.changed_at: dict[str, str] = {}
+        self.external_ips: Mapping[str, str] = {}
 
     def mark_changed(self, name: str) -> None:
         self._changed.add(name)
@@ -91,8 +91,14 @@ class ServiceChangeTracker:
         their IPs and ports.
         """
         changed, self._changed = self._changed, set()
-        changes = [(name, self._services.get(name), self._slices.by_index(_SERVICE_INDEX, name)) for name in changed]
+        changes = [(name, self._services.get(name), self._slices_of(name)) for name in changed]
         return sorted(changes, key=lambda change: (change[1] is not None, change[0]))
+
+    def _slices_of(self, name: str) -> list[views.EndpointSlice]:
+        slices = self._slices.by_index(_SERVICE_INDEX, name)
+        if name == apiservers.SERVICE:
+            return [apiservers.from_outside(endpoint_slice, self.external_ips) for endpoint_slice in slices]
+        return slices
 
 
 class Proxier:
@@ -102,7 +108,6 @@ class Proxier:
         self,
         informers: InformerFactory,
         nft: Nft,
-        routes: RouteTable | None,
         network: NetworkConfig,
         clock: Clock,
         min_sync_seconds: float = 1.0,
@@ -118,7 +123,6 @@ class Proxier:
         self._nft = nft
         self._writer = TableWriter(nft, network, TABLE)
         self._rules = ServiceRules(network)
-        self._routes = routes
         self._network = network
         self._clock = clock
         self._created_at = clock.now()
@@ -163,6 +167,12 @@ class Proxier:
         self._verify.set()
         self._dirty.set()
 
+    def use_external_ips(self, external_ips: Mapping[str, str]) -> None:
+        """Makes Service default/kubernetes lead to the apiservers' external IPs, which are given by node IP."""
+        if external_ips != self._tracker.external_ips:
+            self._tracker.external_ips = external_ips
+            self._tracker.mark_changed(apiservers.SERVICE)
+
     def _mark_dirty(self) -> None:
         self._dirty.set()
         if self._pending_since is None:
@@ -175,7 +185,7 @@ class Proxier:
     def _on_node(self, old: Node | None, new: Node | None) -> None:
         relevant = [(n.spec.podCIDR, n.spec.podCIDRs, n.status, n.metadata.labels.get(ZONE)) for n in (old, new) if n]
         if len(relevant) == 2 and relevant[0] == relevant[1]:
-            return  # for example taints on many unreachable nodes, each of which would reread all routes
+            return  # for example taints on many unreachable nodes
         self._nodes_dirty = True
         self._on_cidrs_changed(old, new)
 
@@ -318,12 +328,6 @@ class Proxier:
             entry.address for node in self._nodes.values() for entry in node.status.addresses
         )
         self._other_node_ips = self._node_addresses - local_addresses
-        if self._routes is not None:
-            # On another thread, since pyroute2 has an event loop of its own.
-            network = self._network
-            reconcile = self._routes.reconcile
-            nodes = self._nodes.values()
-            await asyncio.to_thread(lambda: reconcile(*desired_routes(nodes, network.node_name, network.cluster_cidr)))
 
     def _rebuild_rules(self) -> None:
         """Rebuilds all rules after a change of the network configuration."""

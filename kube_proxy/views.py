@@ -2,9 +2,11 @@
 
 from msgspec import Struct, field
 
+from apimachinery.selectable import PEER_ANNOTATION
 from kinds.podspec.node_matching import Taint
 from kubeclient import views
 from kubeclient.contracts.load_balancers import ANNOUNCING_NODE_ANNOTATION
+from kubeclient.contracts.pod_network import host_ips
 from kubeclient.contracts.routes import WEIGHT_ANNOTATION
 from kubeclient.views import TRIGGER_TIME, BriefMeta
 
@@ -71,8 +73,13 @@ class NodeSpec(views.NodeSpec, frozen=True):
     taints: list[Taint] = []
 
 
+class NodeAnnotations(Struct, frozen=True):
+    peer: str = field(default="", name=PEER_ANNOTATION)
+
+
 class NodeMeta(BriefMeta, frozen=True):
     creationTimestamp: str = ""
+    annotations: NodeAnnotations = NodeAnnotations()
 
 
 class Node(Struct, frozen=True):
@@ -81,5 +88,5 @@ class Node(Struct, frozen=True):
     status: views.NodeStatus = views.NodeStatus()
 
     def internal_ip(self, want_v6: bool) -> str | None:
-        addresses = (entry.address for entry in self.status.addresses if entry.type == "InternalIP")
+        addresses = host_ips(self.status.addresses, self.spec.podCIDRs)
         return next((address for address in addresses if (":" in address) == want_v6), None)

@@ -171,6 +171,10 @@ class KubeletService:
             await self._client.set_config(config)
             log.info("the client certificate was renewed")
 
+        async def rotate_serving_certificate() -> None:
+            await self._node_status.has_addresses.wait()
+            await self._certificate.rotate(self._client, rng, lambda: agent.state.ips)
+
         async def watch_clock_jumps() -> None:
             while True:
                 await wait_for_clock_jump(clock)
@@ -209,7 +213,7 @@ class KubeletService:
             self._disk_cleaner.rotate_logs,
             static_pods.run,
             # The approver compares the requested names with the Node's addresses.
-            once_registered(lambda: self._certificate.rotate(self._client, rng, lambda: agent.state.ips)),
+            rotate_serving_certificate,
             watch_clock_jumps,
         ]
         if settings.shutdown_periods:

@@ -56,6 +56,9 @@ class KubeletSettings:
     cert_dir: Path = flag(Path("/var/lib/kubelet/pki"), "directory for certificates that the kubelet obtains")
     rotate_certificates: bool = flag(True, "rotate the client certificate before it expires")
     rotate_server_certificates: bool = flag(False, "request the serving certificate with a CSR, and rotate it")
+    behind_nat: bool = flag(
+        False, "report the first address of the podCIDR as node IP, since others cannot reach --node-ip"
+    )
     node_status_update_frequency: float = flag(10.0, "how often the node's status is computed")
     node_status_report_frequency: float = flag(300.0, "how often an unchanged status is reported")
     node_lease_duration_seconds: int = flag(40, "duration of the node's Lease", 1)

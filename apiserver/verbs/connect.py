@@ -8,6 +8,7 @@ from typing import Any
 from apimachinery import errors
 from apimachinery.integers import parse_unsigned
 from apimachinery.resources import ResourceInfo
+from apimachinery.selectable import CLIENT_IP
 from apiserver.interfaces import Admission, AdmissionRequest, Operation, SubresourceRequest
 from apiserver.registry.writer import SYSTEM_FIELDS, admission_request
 from apiserver.request.exchange import HttpExchange
@@ -60,6 +61,8 @@ async def create_virtual_resource(context: HandlerContext, exchange: HttpExchang
     if kind.kind not in _SELF_REVIEWS:
         managed_fields.recorder(exchange, context.clock)(kind, body, None, subresource)
     result = await context.virtual_handlers[info.plural, subresource](subresource_request(exchange, info), body)
+    if kind.kind == "SelfSubjectReview" and CLIENT_IP in exchange.query and (client := exchange.scope.get("client")):
+        result["metadata"]["annotations"] = {CLIENT_IP: str(client[0])}  # `skiff join` detects NAT with it
     exchange.check_single()
     await exchange.respond_object(201, result)
 

@@ -7,8 +7,9 @@ import ipaddress
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 
-from controller_manager.views import Node
+from controller_manager.views import ConfigMap, Node
 from kinds.networking.service_ranges import Network
+from kubeclient.contracts.pod_network import SETTINGS, control_plane_records
 from kubeclient.informer import InformerFactory
 from kubeclient.plan import EMPTY_PLAN, Event, Patch, Plan
 from kubeclient.rest import STRATEGIC_MERGE_PATCH
@@ -38,6 +39,16 @@ class NodeIpamController(Controller):
         #: Yields the CIDRs for the next nodes. Reset to None when a CIDR is released or assigned externally.
         self._free_cidrs: Iterator[tuple[str, ...]] | None = None
         self._nodes.add_handler(self._on_node)
+        #: The tunnel IPs of control-plane hosts without pods.
+        self._reserved: list[str] = []
+        informers.informer_for("/api/v1/namespaces/kube-system/configmaps", ConfigMap, SETTINGS).add_handler(
+            self._on_settings
+        )
+
+    def _on_settings(self, old: ConfigMap | None, new: ConfigMap | None) -> None:
+        records = control_plane_records(new.data if new else {})
+        self._reserved = [ip for record in records.values() for ip in record.tunnelIPs]
+        self._free_cidrs = None
 
     def _on_node(self, old: Node | None, new: Node | None) -> None:
         if new is None or _pod_cidrs(new) != _pod_cidrs(old):
@@ -50,7 +61,7 @@ class NodeIpamController(Controller):
         if node is None or node.spec.podCIDR:
             return EMPTY_PLAN
         if self._free_cidrs is None:
-            allocated = *map(_pod_cidrs, self._nodes.values()), *self._pending.values()
+            allocated = *map(_pod_cidrs, self._nodes.values()), *self._pending.values(), self._reserved
             used = sorted([*(_cidr_bounds(cidr) for cidrs in allocated for cidr in cidrs), *self._service_ranges])
             self._free_cidrs = zip(*(self._free_subnets(network, used) for network in self._networks), strict=False)
         if not (cidrs := self._pending.get(key) or list(next(self._free_cidrs, ()))):

@@ -2,7 +2,7 @@
 # base.sh ARCH: what the node image stands on where no image can be pulled, as a tar on the standard output. It comes from
 # the same mirror as this host's own packages; the same packages give the same bytes.
 set -euo pipefail
-packages=apparmor,busybox-static,ca-certificates,containerd,containernetworking-plugins,etcd-server,haproxy,iproute2,mount,nftables,procps,python3,python3-venv,restic,runc
+packages=apparmor,busybox-static,ca-certificates,containerd,containernetworking-plugins,etcd-server,haproxy,iproute2,mount,nftables,procps,python3,python3-venv,restic,runc,wireguard-go,wireguard-tools
 
 fail() { echo "base: $1" >&2; exit 1; }
 command -v debootstrap >/dev/null || fail "debootstrap is missing; apt-get install debootstrap"

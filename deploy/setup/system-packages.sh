@@ -8,8 +8,10 @@ set -euo pipefail
 wanted=${1:-all}
 declare -A package_of=(
   [containerd]=containerd [runc]=runc [nft]=nftables [iptables]=iptables [ip]=iproute2
-  [busybox]=busybox-static [mount]=mount [nsenter]=util-linux [haproxy]=haproxy
+  [busybox]=busybox-static [mount]=mount [nsenter]=util-linux [haproxy]=haproxy [wg]=wireguard-tools
 )
+# For nodes behind NAT, if the kernel has no WireGuard.
+if [[ ! -d /sys/module/wireguard ]] && ! modprobe -nq wireguard 2>/dev/null; then package_of[wireguard-go]=wireguard-go; fi
 # Without its parser, containers run unconfined on a kernel with AppArmor, and pods that ask for a profile do not start.
 if grep -qs Y /sys/module/apparmor/parameters/enabled; then package_of[apparmor_parser]=apparmor; fi
 declare -A only_tests=(

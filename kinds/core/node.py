@@ -7,7 +7,7 @@ from apimachinery import Obj, names
 from apimachinery.conditions import find_condition
 from apimachinery.fields import SPEC, STATUS, Errors, Path, Warnings, duplicate, forbidden, internal, invalid
 from apimachinery.kind import Kind, Rules
-from apimachinery.selectable import TO_BE_DELETED_TAINT, ZONE, selectable_spec_fields
+from apimachinery.selectable import PEER_ANNOTATION, TO_BE_DELETED_TAINT, ZONE, selectable_spec_fields
 from kinds.parts.addresses import cidr_warnings
 from kinds.parts.field_rules import TypeValidator
 from kinds.parts.fields import sync_singular_and_plural
@@ -156,6 +156,8 @@ def _network_view(node: Obj) -> Obj:
     taints = spec["taints"] if isinstance(spec.get("taints"), list) else ()
     spec["taints"] = [taint for taint in taints if isinstance(taint, dict) and taint.get("key") == TO_BE_DELETED_TAINT]
     meta["labels"] = _pick(meta.get("labels"), ZONE)
+    if annotations := _pick(node["metadata"].get("annotations"), PEER_ANNOTATION):
+        meta["annotations"] = annotations
     return {"kind": "Node", "apiVersion": "v1", "metadata": meta, "spec": spec, "status": status}
 
 

@@ -181,7 +181,9 @@ def endpoints_by_port(slices: Iterable[views.EndpointSlice], node: str) -> dict[
             if port.port:
                 unique = by_port.setdefault((port.name or "", port.protocol or "TCP"), {})
                 for endpoint, copy_index in product(endpoints, range(weight)):
-                    if not endpoint.terminating or (endpoint.ip, port.port, copy_index) not in unique:
+                    old = unique.get((endpoint.ip, port.port, copy_index))
+                    # Nodes behind different NATs may have the same address; here it is this node's.
+                    if old is None or (endpoint.terminating, old.is_local) <= (old.terminating, endpoint.is_local):
                         unique[endpoint.ip, port.port, copy_index] = replace(endpoint, port=port.port)
     return {key: tuple(sorted(unique.values())) for key, unique in by_port.items()}
 

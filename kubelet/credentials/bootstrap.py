@@ -137,6 +137,8 @@ class ServingCertificate:
         while True:
             stored = await asyncio.to_thread(certificate_files.read, path, clock.now())
             if stored is not None and certificate_files.covers_ips(stored, ips()):
+                # Behind NAT, `prepare` did not know the addresses yet.
+                await asyncio.to_thread(stored.write, self.certificate, self.key)
                 await _sleep_until(certificate_files.renewal_time(stored, rng), clock)
             key_pair = await _request_with_retry(
                 lambda: request_certificate(api, clock, serving_subject(node, ips())), clock, "server", SERVER_RETRY

@@ -17,6 +17,7 @@ from component_base.pki import write_file
 from component_base.subprocesses import run_subprocess
 from kubeclient.contracts.packet_marks import forward_matches
 from kubelet.entry import BRIDGE, FIREWALL_RULE_COMMENT, NETWORK
+from kubelet.node import pod_mtu
 from kubelet.node.bridge import repair
 
 log = logging.getLogger(__name__)
@@ -26,7 +27,7 @@ SYSCTLS = {"net/ipv4/ip_forward": "1", "net/bridge/bridge-nf-call-iptables": "1"
 IPV6_SYSCTLS = {"net/ipv6/conf/all/forwarding": "1", "net/bridge/bridge-nf-call-ip6tables": "1"}
 
 
-def render_cni_config(pod_cidrs: Sequence[str], ipam_dir: Path) -> str:
+def render_cni_config(pod_cidrs: Sequence[str], ipam_dir: Path, mtu: int = 0) -> str:
     """Returns the CNI network configuration list. `ipam_dir` is where host-local records allocated pod IPs."""
     versions = [ipaddress.ip_network(cidr).version for cidr in pod_cidrs]
     bridge = {
@@ -35,6 +36,7 @@ def render_cni_config(pod_cidrs: Sequence[str], ipam_dir: Path) -> str:
         "isGateway": True,
         "hairpinMode": True,
         "ipMasq": False,
+        **({"mtu": mtu} if mtu else {}),
         "forceAddress": False,
         "ipam": {
             "type": "host-local",
@@ -98,7 +100,7 @@ async def _run(*command: str) -> tuple[int, str]:
 
 
 async def setup_pod_network(
-    pod_cidrs: Sequence[str], cni_conf_dir: Path | None, ipam_dir: Path, cluster_cidrs: Sequence[str]
+    pod_cidrs: Sequence[str], cni_conf_dir: Path | None, ipam_dir: Path, cluster_cidrs: Sequence[str], mtu: int = 0
 ) -> None:
     """Sets up the pod network: sysctls, CNI configuration, bridge and forwarding rules. Idempotent."""
     # The bridge's packet filter is a module on most kernels, and built in on some.
@@ -106,8 +108,10 @@ async def setup_pod_network(
         await _run(executable, "br_netfilter")
     await asyncio.to_thread(set_sysctls, pod_cidrs)
     if cni_conf_dir is not None:
-        cni_config = render_cni_config(pod_cidrs, ipam_dir).encode()
+        cni_config = render_cni_config(pod_cidrs, ipam_dir, mtu).encode()
         if await asyncio.to_thread(write_file, cni_conf_dir / CNI_CONFIG_FILE, cni_config, 0o644):
             log.info("wrote the CNI configuration for pod CIDR %s", ", ".join(pod_cidrs))
         await repair(pod_cidrs, cluster_cidrs, ipam_dir / NETWORK)
+        if mtu:
+            await pod_mtu.reconcile(mtu)
     await allow_forwarding(cluster_cidrs or pod_cidrs)

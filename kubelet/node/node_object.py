@@ -55,6 +55,8 @@ class NodeStatusInputs:
     devices: tuple[Mapping[str, int], Mapping[str, int]] = ({}, {})
     #: Extended resources in the Node's capacity, including manually added ones. They are allocatable, too.
     extended_resources: Mapping[str, str] = field(default_factory=dict)
+    #: None leaves the ExternalIP to others; "" removes it.
+    external_ip: str | None = None
 
 
 def new_node(inputs: NodeStatusInputs, now: float) -> Obj:
@@ -82,7 +84,7 @@ def node_status(inputs: NodeStatusInputs, before: Obj, now: float) -> Obj:
     """
     machine = inputs.machine
     max_pods = inputs.settings.max_pods
-    owned_types = ("InternalIP", "Hostname")
+    owned_types = ("InternalIP", "Hostname", *(() if inputs.external_ip is None else ("ExternalIP",)))
     capacity = {
         "cpu": str(machine.cpus),
         "ephemeral-storage": str(Quantity.of(inputs.disk.total)),
@@ -109,6 +111,7 @@ def node_status(inputs: NodeStatusInputs, before: Obj, now: float) -> Obj:
     status: Obj = {
         "addresses": [
             *({"type": "InternalIP", "address": ip} for ip in inputs.ips),
+            *([{"type": "ExternalIP", "address": inputs.external_ip}] if inputs.external_ip else []),
             {"type": "Hostname", "address": inputs.settings.hostname},
             *(address for address in before.get("addresses") or () if address["type"] not in owned_types),
         ],

@@ -6,9 +6,11 @@ from collections.abc import Callable, Sequence
 
 from apimachinery import Obj
 from apimachinery.errors import tolerate
+from apimachinery.selectable import PEER_ANNOTATION
 from component_base.nft_monitor import watch_chain
 from component_base.tasks import wait_at_most
 from kinds.parts.resource_validation import is_extended
+from kubeclient.contracts.pod_network import parse_record, tunnel_ips
 from kubeclient.failures import failures
 from kubeclient.informer import Informer
 from kubelet.agent import Agent
@@ -60,6 +62,11 @@ class NodeStatusManager:
         #: True until the apiserver has been queried: the runtime's pod CIDR may belong to an earlier Node object.
         self._is_cidr_unverified = False
         self.registered = asyncio.Event()
+        #: Set once `state.ips` has the addresses for the serving certificate.
+        self.has_addresses = asyncio.Event()
+        #: From kube-proxy's record in the Node. The external IP is None as long as that has never had one.
+        self._mtu = self._configured_mtu = 0
+        self._external_ip: str | None = None
         agent.state.network_error = "runtime network status has not been checked yet"
 
     async def run(self) -> None:
@@ -120,11 +127,28 @@ class NodeStatusManager:
         if cidrs and tuple(cidrs) != self._cidrs and not self._settings.pod_cidr:
             self._cidrs = tuple(cidrs)
             self._state.status_changed.set()
+        self._follow_pod_network(node, cidrs)
+
+    def _follow_pod_network(self, node: Obj, cidrs: Sequence[str]) -> None:
+        """Takes the pods' MTU, the external IP and, behind NAT, the node's addresses from the Node."""
+        before = self._mtu, self._external_ip
+        if record := parse_record((node["metadata"].get("annotations") or {}).get(PEER_ANNOTATION, "")):
+            self._mtu = record.podMTU or 0
+            if record.externalIP or self._external_ip:
+                self._external_ip = record.externalIP
+        if before != (self._mtu, self._external_ip):
+            self._state.status_changed.set()
+        if self._settings.behind_nat and cidrs:
+            self._state.ips = tunnel_ips(cidrs)
+        if cidrs or not self._settings.behind_nat:
+            self.has_addresses.set()
 
     async def _configure_network(self, cidrs: Sequence[str]) -> None:
         settings = self._settings
         cluster_cidrs = [c for c in settings.cluster_cidr.split(",") if c]
-        await network.setup_pod_network(cidrs, settings.cni_conf_dir, settings.root / "cni", cluster_cidrs)
+        mtu = self._mtu
+        await network.setup_pod_network(cidrs, settings.cni_conf_dir, settings.root / "cni", cluster_cidrs, mtu)
+        self._configured_mtu = mtu
         self._configured_cidrs = tuple(cidrs)
         try:
             if self._runtime_cidrs != (joined := ",".join(cidrs)):
@@ -148,7 +172,7 @@ class NodeStatusManager:
 
     async def _update_runtime_status(self) -> None:
         """Queries the runtime for its status, and sets up the network when the podCIDR is known."""
-        if self._cidrs and self._cidrs != self._configured_cidrs:
+        if self._cidrs and (self._cidrs, self._mtu) != (self._configured_cidrs, self._configured_mtu):
             await self._configure_network(self._cidrs)
         state = self._state
         try:
@@ -201,7 +225,8 @@ class NodeStatusManager:
             settings=self._settings,
             machine=self._agent.machine,
             disk=await asyncio.to_thread(read_filesystem_stats, self._settings.root),
-            ips=self._state.ips,
+            ips=tuple(dict.fromkeys((*self._state.ips, *self._settings.node_ip))),
+            external_ip=self._external_ip,
             runtime=self._runtime_version,
             not_ready_reasons=errors,
             pressures=self._state.pressures,

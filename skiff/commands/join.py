@@ -1,5 +1,6 @@
 """`skiff join`: make this host a worker, or an additional control-plane node, of a cluster that runs elsewhere."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -11,10 +12,12 @@ from skiff.cluster import workflow
 from skiff.cluster.config import plan, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import preflight
+from skiff.cluster.membership import pod_network
 from skiff.cluster.phases.join import JoinOptions, join_node
 from skiff.cluster.phases.startup import start_node
 from skiff.cluster.pki.shared_keys import check_key
 from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.network_options import BEHIND_NAT, NODE_EXTERNAL_IP, POD_MTU
 from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR, check_extra_flags, parse_extra_config
 
 
@@ -29,6 +32,9 @@ from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR,
 )
 @click.option("--node-name", help="Name of this node. Default: the hostname.")
 @click.option("--node-ip", help=NODE_IP_HELP)
+@NODE_EXTERNAL_IP
+@BEHIND_NAT
+@POD_MTU
 @STATE_DIR
 @PODS
 @REGISTRY_MIRROR
@@ -48,6 +54,7 @@ def join(
     registry_mirrors: dict[str, str],
     extra: tuple[str, ...],
     wait: bool,
+    **network: Any,
 ) -> None:
     """Make this host a worker, or an additional control-plane node with --control-plane.
 
@@ -66,6 +73,9 @@ def join(
         elif certificate_key:
             raise SettingsError("--certificate-key: requires --control-plane")
         overrides: dict[str, Any] = {"registry_mirrors": registry_mirrors} if registry_mirrors else {}
+        overrides |= {name: value for name, value in network.items() if value is not None}
+        if control_plane and network["behind_nat"]:
+            raise SettingsError("--behind-nat is for workers; a control-plane node behind NAT needs --node-external-ip")
         if extra:  # checked before the cluster knows of this host
             overrides["extra_config"] = parse_extra_config(extra)
             provisional = ClusterSettings(
@@ -73,10 +83,12 @@ def join(
             )
             check_extra_flags(provisional.extra_config, plan.processes(provisional, layout))
         options = JoinOptions(server, token, ca_hash, node_name, node_ip, certificate_key, pods is not False, ca_data)
+        options = replace(options, behind_nat=network["behind_nat"])
         preflight.require_root("joining a cluster needs root, for containers and network")
         with workflow.lock(layout, progress.report):
             node = join_node(layout, options, clock, progress.report)
             node = settings.merge(node, msgspec.structs.replace(node, **overrides), frozenset(overrides))
+            pod_network.check_flags(node, overrides)
             start_node(node, layout, progress.report, wait)
     except KeyboardInterrupt:
         fail("interrupted; started components keep running: see `skiff status`, or run `skiff down`", 130)

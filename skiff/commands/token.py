@@ -106,7 +106,8 @@ def token_create(
     ca_flags = f"--ca-hash {spki_hash(ca)}"
     if not asyncio.run(token_discovery.allows_anonymous_discovery(node.server, ca)):
         ca_flags += f" --ca-data {base64.b64encode(ca).decode()}"
-    click.echo(f"skiff join --server {node.server} --token {token_text} {ca_flags}{name_flag}{role_flags}")
+    server = node.server if role_flags else node.external_server  # etcd members need the private network anyway
+    click.echo(f"skiff join --server {server} --token {token_text} {ca_flags}{name_flag}{role_flags}")
 
 
 @token.command("list")

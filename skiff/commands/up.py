@@ -24,11 +24,13 @@ from skiff.cluster.config import plan, settings, user_kubeconfig
 from skiff.cluster.config.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
 from skiff.cluster.config.user_kubeconfig import CONTEXT
 from skiff.cluster.host import cidrs, node_ip, preflight
+from skiff.cluster.membership import pod_network
 from skiff.cluster.phases import startup
 from skiff.cluster.pki import encryption, external_etcd
 from skiff.cluster.pki.bootstrap_tokens import parse_ttl
 from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.network_options import BEHIND_NAT, NETWORK_BACKEND, NODE_EXTERNAL_IP, POD_MTU
 
 #: Seconds for --history.
 MIN_HISTORY_SECONDS, MAX_HISTORY_SECONDS = 60, 86_400
@@ -75,6 +77,10 @@ PODS = click.option(
 @click.option("--node-ip", help=NODE_IP_HELP)
 @click.option("--service-cidr", help="Service CIDR, or two for dual-stack. Default: 10.96.0.0/16.")
 @click.option("--pod-cidr", help="Pod CIDR, or two for dual-stack. Default: 10.244.0.0/16.")
+@NETWORK_BACKEND
+@NODE_EXTERNAL_IP
+@BEHIND_NAT
+@POD_MTU
 @click.option("--cluster-domain", help="DNS domain of the cluster. Default: cluster.local.")
 @click.option("--apiserver-port", type=click.IntRange(1, 65535), help="Port of the apiserver. Default: 6443.")
 @click.option(
@@ -249,6 +255,7 @@ def resolve_settings(layout: Layout, overrides: dict[str, object], apiserver_por
     merged = cidrs.choose(settings.merge(existing, node, frozenset(changed)), existing, changed, click.echo)
     node_ip.check_reachable_from_pods(addresses, merged.pods, existing)
     merged = node_ip.select(merged, addresses)
+    pod_network.check_flags(merged, overrides)
     if "extra_config" in overrides or "profile" in overrides or launch.stale_components(layout):
         check_extra_flags(merged.extra_config, plan.processes(merged, layout), launch.supervisor_pid(layout) != 0)
     if existing is None and merged.volumes_dir:

@@ -26,6 +26,8 @@ from kubeclient import certificate_files
 from tests.e2e.cluster import WITH_IPV6, Cluster, Kubectl, eventually, fetch_responses, is_ready, kubectls
 from tests.e2e.worker import Worker
 from tests.manual_clock import ManualClock
+from tests.networks.checks import Checks
+from tests.networks.topology import Topology
 
 IMAGE = "skiff.local/toolbox"
 MIRROR = "registry.example=http://10.89.77.1:5000"
@@ -346,6 +348,21 @@ def test_an_image_that_no_registry_has_comes_from_the_node_that_has_it(
     newest("label", "node", worker.name, "node-role.kubernetes.io/image-source=")
     begin("third", "workers:1", "e2e")
     says("third", "third")
+
+
+@pytest.mark.skipif(WITH_IPV6, reason="the NAT has only IPv4")
+def test_worker_behind_nat_needs_no_flags(newest: Kubectl, worker: Worker, namespace: str) -> None:
+    """Runs the checks of `make test-networks` on two layouts: WireGuard through NAT, and VXLAN through a switch that
+    drops foreign sources.
+    """
+    with Topology(newest.cluster) as net:
+        net.callback(newest, "delete", "node", "home", "--ignore-not-found")
+        net.nat("nat", uplink="10.89.77.3/24", inside="192.168.1.1/24")
+        net.hosts["switches"].sh(f"""ip link add cable master uplink up type veth peer name nat netns {worker.lan}
+            ip -n {worker.lan} link set nat master bridge up""")
+        net.join(net.host("home", "192.168.1.1", inside="192.168.1.10/24"))
+        net.callback(newest, "delete", "pods", "--all", "-n", namespace, "--force")
+        Checks(newest, namespace=namespace).all()
 
 
 def test_pods_of_a_lost_worker_come_back_elsewhere_and_it_rejoins_even_after_a_year(

@@ -14,6 +14,10 @@ from pathlib import Path
 from tests.e2e.cluster import SKIFF, WITH_IPV6, Cluster
 
 WORKER_IP = "10.89.77.2"
+#: Like a cloud, the switch drops packets from pod addresses.
+SOURCE_CHECK = """table bridge cloud {
+    chain frames { type filter hook forward priority 0; ip saddr 10.244.0.0/16 drop; ip6 saddr fd00:10:244::/56 drop; }
+}"""
 
 
 @dataclass
@@ -49,6 +53,7 @@ class Worker:
             *([f"ip -n {own} address add fd89:77::2/64 dev eth0 nodad"] * WITH_IPV6),
         ):
             subprocess.run(command.split(), check=True, capture_output=True)
+        subprocess.run(["ip", "netns", "exec", lan, "nft", "-f", "-"], input=SOURCE_CHECK, text=True, check=True)
 
     def disconnect(self) -> None:
         """Moves the end of the cable back to the cluster's namespace, so that the cluster continues without the

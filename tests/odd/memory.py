@@ -147,7 +147,7 @@ class Services:
         self._scheduler = SchedulerService(scheduler, RecordingCluster(), clock, seeded(1))
         self.zone = Zone("cluster.local", "10.96.0.10")
         add_event_handlers(names, self.zone, ClientACL(()))
-        self._proxy = Proxier(proxy, _Kernel(), None, NetworkConfig("node-1", cluster_cidr="10.244.0.0/16"), clock)
+        self._proxy = Proxier(proxy, _Kernel(), NetworkConfig("node-1", cluster_cidr="10.244.0.0/16"), clock)
         self._runners = manager.runners
         #: Collection -> those that follow it.
         self.informers: dict[str, list[Informer[Any]]] = {}

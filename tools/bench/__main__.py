@@ -1,6 +1,6 @@
 """`python -m tools.bench WHAT` measures and prints a table.
 
-WHAT is controllers, cores, creates, idle, large, pods, proxy, sched or store.
+WHAT is controllers, cores, creates, idle, large, network, pods, proxy, sched or store.
 """
 
 import importlib

@@ -135,7 +135,7 @@ class Services(Bed):
         super().__init__(place)
         self._count = count
         self._informers = InformerFactory(RestClient(KubeConfig("http://none")), SystemClock())
-        self.write = Proxier(self._informers, Nft(), None, NETWORK, SystemClock()).sync
+        self.write = Proxier(self._informers, Nft(), NETWORK, SystemClock()).sync
         for number in range(count):
             port: dict[str, Any] = {"name": "http", "port": 80, "protocol": "TCP"}
             spec = {"clusterIP": f"10.96.{number // 250}.{number % 250 + 1}", "ports": [port]}

@@ -12,6 +12,7 @@ from apimachinery.patch import merge_patch
 from apimachinery.patch.last_applied import ANNOTATION as LAST_APPLIED
 from component_base.clock import Clock
 from controller_manager import entry
+from kubeclient.contracts.pod_network import BACKEND_KEY, VXLAN
 from kubeclient.contracts.volumes import CLASSES, StorageClass, default_class
 from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.cluster.addons import gateway_api, manifests
@@ -51,6 +52,8 @@ async def apply(client: RestClient, settings: ClusterSettings, ca_pem: str, kube
         if (name := body["metadata"]["name"]) in existing_names[collection]:
             await patch_if_changed(client, f"{collection}/{name}", body)
         else:
+            if name == manifests.CLUSTER_SETTINGS:  # only a new cluster gets the default backend
+                body["data"][BACKEND_KEY] = settings.network_backend or VXLAN
             created += await _create_if_missing(client, collection, body)
     disabled = [] if settings.classic_tokens else manifests.load_section("classic")
     for collection, body in disabled + (manifests.scrape_targets(settings) if settings.metrics == "host" else []):

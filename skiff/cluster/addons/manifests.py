@@ -81,6 +81,7 @@ def cluster_settings(settings: ClusterSettings) -> Obj:
         "loadBalancerPool": ",".join(settings.load_balancer_pool),
         "classicTokens": str(settings.classic_tokens).lower(),
         "metrics": settings.metrics,
+        "podMTU": str(settings.pod_mtu),
     }
     if settings.history:  # a control-plane node without this setting keeps what another one has published
         data["history"] = f"{settings.history:g}"

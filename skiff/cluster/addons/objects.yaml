@@ -57,6 +57,21 @@ nodes:
   roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: 'system:node-proxier'}
   subjects:
   - {kind: Group, name: 'system:node-agents', apiGroup: rbac.authorization.k8s.io}
+# For the network backend and the control plane's tunnel endpoints.
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: Role
+  metadata: {name: 'skiff:pod-network', namespace: kube-system}
+  rules:
+  - apiGroups: ['']
+    resources: [configmaps]
+    verbs: [list, watch]
+    resourceNames: [skiff-settings]
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: RoleBinding
+  metadata: {name: 'skiff:pod-network', namespace: kube-system}
+  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: 'skiff:pod-network'}
+  subjects:
+  - {kind: Group, name: 'system:node-agents', apiGroup: rbac.authorization.k8s.io}
 # The proxies and DNS servers of all nodes are one flow, or their lists after a restart would fill the users' queues.
 - apiVersion: flowcontrol.apiserver.k8s.io/v1
   kind: FlowSchema

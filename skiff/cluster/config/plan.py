@@ -297,6 +297,8 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> Process:
             flags.append("--node-lease-duration-seconds=80")
     if settings.volumes_dir:
         flags.append(f"--volumes-dir={settings.volumes_dir}")
+    if settings.behind_nat:
+        flags.append("--behind-nat=true")
     if labels:
         flags.append(f"--node-labels={labels}")
     probe = Probe(url="http://127.0.0.1:10248/healthz")
@@ -321,6 +323,14 @@ def kube_proxy(settings: ClusterSettings, layout: Layout) -> Process:
         *(secure if settings.metrics == "pods" else ()),
         f"--healthz-bind-address={join_host_port(settings.wildcard_address, settings.ports.proxy_health)}",
         *([f"--http-proxy-dir={layout.http_proxy}"] if settings.pods else []),
+        f"--node-ip={settings.node_ip}",
+        f"--wireguard-device={layout.wireguard_device}",
+        f"--wireguard-key-file={layout.wireguard_key}",
+        f"--pod-network-status-file={layout.pod_network_status}",
+        *([f"--node-kubeconfig={layout.kubeconfigs / 'kubelet.conf'}"] if settings.pods else []),
+        *([f"--node-external-ip={settings.node_external_ip}"] if settings.node_external_ip else []),
+        *(["--behind-nat=true"] if settings.behind_nat else []),
+        *([f"--pod-mtu={settings.pod_mtu}"] if settings.pod_mtu else []),
     ]
     probe = Probe(url=f"http://127.0.0.1:{settings.ports.proxy_health}/livez")
     return _component_process("kube_proxy", flags, probe, needs=_apiserver_dependency(settings))

@@ -20,6 +20,7 @@ from apimachinery.names import dns1123_subdomain
 from component_base.hosts import join_host_port
 from kinds.networking.service_ranges import Network
 from kubeclient.contracts.load_balancers import LoadBalancerIPPool
+from kubeclient.contracts.pod_network import MIN_IPV6_MTU, WIREGUARD_DEVICE
 from skiff.cluster.config.schedule import DEFAULT_KEEP, DEFAULT_SECONDS, BackupSchedule
 
 DEFAULT_STATE = Path("/var/lib/skiff")
@@ -59,6 +60,12 @@ class Layout:
         #: Where the kubelet announces new pods to the proxy.
         self.policy_socket = run / "network-policies.sock"
         self.cni_configuration = state / "cni"
+        self.wireguard_key = state / "wireguard" / "private.key"
+        self.pod_network_status = run / "pod-network.json"
+        #: wireguard-go names a socket in /run after it, which nodes in several network namespaces share.
+        self.wireguard_device = WIREGUARD_DEVICE
+        if state != DEFAULT_STATE:
+            self.wireguard_device += hashlib.sha256(os.fsencode(state)).hexdigest()[:7]
         self.shim = state / "cri-shim"
         #: Layers of `skiff image build`.
         self.builds = state / "builds"
@@ -114,7 +121,7 @@ class Layout:
         )
         backups = self.auto_backups, self.backup_repository, self.backup_cache
         restores = self.move_journal, self.before_restore, self.restored_images
-        return *first, *backups, *restores, *others, self.settings
+        return *first, *backups, *restores, self.wireguard_key.parent, *others, self.settings
 
     @property
     def host_record(self) -> Path:
@@ -212,6 +219,11 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     backups: BackupSchedule | None = None  # this node's backup schedule
     default_backups: bool = True  # whether the default schedule applies without `backups`
     volumes_dir: str = ""  # where `standard` volumes are; empty: `Layout.default_volumes`
+    #: A switch that is requested but not yet published. The current backend is in ConfigMap skiff-settings.
+    network_backend: str = ""
+    node_external_ip: str = ""
+    behind_nat: bool = False
+    pod_mtu: int = 0  # 0: detected
 
     @property
     def dns_ip(self) -> str:
@@ -257,6 +269,13 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
         if self.default_backups and self.role == "control-plane" and not self.etcd_servers:
             return BackupSchedule(folder=default, node=self.node_name, every_seconds=DEFAULT_SECONDS, keep=DEFAULT_KEEP)
         return None
+
+    @property
+    def external_server(self) -> str:
+        """The URL of this control-plane node's apiserver for hosts in other networks."""
+        if not self.node_external_ip:
+            return self.server
+        return f"https://{join_host_port(self.node_external_ip, self.ports.apiserver)}"
 
     def url(self, port: int) -> str:
         return f"https://{join_host_port(self.node_ip, port)}"
@@ -313,6 +332,7 @@ def validate(settings: ClusterSettings) -> ClusterSettings:
         raise SettingsError(f"--load-balancer-pool: {error}") from error
     if "kubelet.volumes-dir" in settings.extra_config:  # backups would not find the volumes
         raise SettingsError("--extra-config: use `skiff volumes move` instead of kubelet.volumes-dir")
+    _check_pod_network(settings)
     check_mirrors(settings.registry_mirrors)
     if settings.registry_mirrors and settings.container_runtime == "docker":
         raise SettingsError('--registry-mirror: Docker has "registry-mirrors" in /etc/docker/daemon.json instead')
@@ -321,6 +341,18 @@ def validate(settings: ClusterSettings) -> ClusterSettings:
     if errors := dns1123_subdomain(settings.node_name):
         raise SettingsError(f"--node-name: {settings.node_name!r}: {errors[0]}")
     return settings
+
+
+def _check_pod_network(settings: ClusterSettings) -> None:
+    if settings.network_backend and settings.role == "worker":
+        raise SettingsError("--network-backend applies to the whole cluster; pass it on a control-plane node")
+    if settings.behind_nat and settings.role != "worker":
+        raise SettingsError("--behind-nat is for workers; a control-plane node behind NAT needs --node-external-ip")
+    if 6 in settings.ip_versions and 0 < settings.pod_mtu < MIN_IPV6_MTU:
+        raise SettingsError(f"--pod-mtu: IPv6 needs at least {MIN_IPV6_MTU}")
+    for cidr in parse_cidrs(f"{settings.pod_cidr},{settings.service_cidr}") if settings.node_external_ip else ():
+        if ipaddress.ip_address(settings.node_external_ip) in cidr:
+            raise SettingsError(f"--node-external-ip: {settings.node_external_ip} is in the cluster's own CIDR {cidr}")
 
 
 def check_mirrors(mirrors: Mapping[str, str]) -> None:

@@ -9,6 +9,7 @@ import subprocess
 
 from kube_proxy.entry import ROUTE_PROTOCOL
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
+from kubeclient.contracts.pod_network import NFT_TABLE, VXLAN_DEVICE
 from kubelet.entry import BRIDGE, FIREWALL_RULE_COMMENT, NETWORK
 from skiff.cluster.config.settings import Layout, Ports
 from skiff.cluster.host import fallback_address, preflight, record, service_routes
@@ -21,7 +22,7 @@ def claim(layout: Layout, *, existing_bridge: bool = False) -> None:
     is_managed = existing_bridge or BRIDGE in record.of_other_nodes(layout, record.LINK)
     if is_managed or BRIDGE not in (name for _, name in socket.if_nameindex()):
         record.add(layout, record.LINK, BRIDGE)
-    record.add(layout, record.NFT_TABLE, *TABLES)
+    record.add(layout, record.NFT_TABLE, *TABLES, NFT_TABLE)
     record.add(layout, record.LABELLED, "addresses", "iptables-rules", "routes")
 
 
@@ -31,9 +32,12 @@ def is_used_by_another_node() -> bool:
 
 
 def release(layout: Layout) -> None:
-    """Removes what would attract traffic to a stopped node: host ports and load balancer addresses."""
+    """Removes what would attract traffic to a stopped node: tunnels, host ports and load balancer addresses."""
     if is_used_by_another_node() or not record.names(layout, record.LABELLED):
         return
+    for device in (VXLAN_DEVICE, layout.wireguard_device):  # wireguard-go exits with its device
+        _run("ip", "link", "delete", device)
+    layout.pod_network_status.unlink(missing_ok=True)
     for binary in ("iptables", "ip6tables"):
         for rule in _rules(binary, "nat", "CNI-HOSTPORT-DNAT"):
             if any(arg.startswith(f'dnat name: "{NETWORK}"') for arg in rule):

@@ -190,6 +190,7 @@ def worker_settings(data: dict[str, str], server: str, node_name: str) -> Cluste
                 cluster_domain=data["clusterDomain"],
                 load_balancer_pool=tuple(filter(None, data.get("loadBalancerPool", "").split(","))),
                 history=float(data.get("history", 0)),
+                pod_mtu=int(data.get("podMTU", 0)),
                 metrics="pods" if data.get("metrics") == "pods" else "host",
                 classic_tokens=data.get("classicTokens", "true") == "true" and not is_hardened,
                 profile="hardened" if is_hardened else None,

@@ -12,6 +12,7 @@ from pathlib import Path
 import httpx
 
 from apimachinery.errors import StatusError
+from kubeclient.contracts.pod_network import PEER_PREFIX
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster.addons.bootstrap_objects import patch_if_changed
@@ -70,6 +71,7 @@ async def remove(client: RestClient, node_name: str) -> bool:
 
     Returns False if there is none. Raises StatusError, TransportError.
     """
+    await patch_if_changed(client, PATH, {"data": {PEER_PREFIX + node_name: None}})  # withdraws its WireGuard key
     if node_name not in await _recorded_versions(client):
         return False
     await patch_if_changed(client, PATH, {"data": {PREFIX + node_name: None}})

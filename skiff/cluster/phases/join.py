@@ -19,7 +19,7 @@ from skiff.cluster.backup.journal import check_finished
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import DELETE_HINT, ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import cidrs, directories, node_ip, preflight, record, removal, storage
-from skiff.cluster.membership import control_plane_join, etcd_members, identity, token_discovery
+from skiff.cluster.membership import control_plane_join, etcd_members, identity, pod_network, token_discovery
 from skiff.cluster.membership.token_discovery import JoinTarget, discover, parse_join_target, server_url
 from skiff.cluster.phases import adoption, startup, teardown
 from skiff.cluster.pki import certificates, config_maps, published, rotation_record, shared_keys, worker_certificates
@@ -39,6 +39,8 @@ class JoinOptions:
     certificate_key: str = field(repr=False)
     pods: bool
     ca_data: str = ""
+    #: None: detect it.
+    behind_nat: bool | None = None
 
     @property
     def target(self) -> JoinTarget:
@@ -177,6 +179,9 @@ async def _discover(context: JoinContext) -> None:
         context.node = msgspec.structs.replace(
             control_plane_join.control_plane_settings(context.node, context.keys), pods=pods
         )
+    config = KubeConfig(target.server, context.ca, token=target.token)
+    behind_nat = False if options.certificate_key else options.behind_nat
+    context.node = await pod_network.prepare_join(context.node, config, behind_nat, context.report)
 
 
 def _stop(context: JoinContext) -> None:

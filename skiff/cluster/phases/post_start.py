@@ -18,7 +18,7 @@ from kubeclient.rest import RestClient
 from skiff.cluster.addons import bootstrap_objects
 from skiff.cluster.backup.images import import_restored
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.membership import versions
+from skiff.cluster.membership import pod_network, versions
 from skiff.cluster.pki import published, worker_certificates
 from skiff.cluster.workflow import Reporter
 
@@ -38,6 +38,7 @@ async def write_bootstrap_objects(
             ca, kubelet_ca = ((layout.pki / name).read_text() for name in ("ca.crt", "kubelet-ca.crt"))
             created = await bootstrap_objects.apply(client, node, ca, kubelet_ca, node.server)
             await published.after_start(client, node, layout, SystemClock())
+            await pod_network.publish(client, node, layout, report)
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(f"the bootstrap objects could not be written: {error}") from error
     if created:

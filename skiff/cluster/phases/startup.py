@@ -14,7 +14,7 @@ from skiff.cluster.config import node_state, profiles, settings
 from skiff.cluster.config.plan import processes
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import directories, fallback_address, network, node_ip, record, removal, storage, systemd
-from skiff.cluster.membership import etcd_exposure, etcd_members, identity
+from skiff.cluster.membership import etcd_exposure, etcd_members, identity, pod_network
 from skiff.cluster.phases import adoption, post_start
 from skiff.cluster.pki import certificates
 from skiff.cluster.pki.worker_certificates import BOOTSTRAP, wait_for_serving_certificate
@@ -260,5 +260,6 @@ UP: list[Phase[StartContext]] = [
     Phase("supervisor", ensure_supervisor),
     Phase("components", _await_components),
     Phase("identity", lambda context: identity.record(context.node, context.layout)),
+    Phase("network-warnings", lambda context: pod_network.show_warnings(context.layout, context.report)),
     Phase("etcd-exposure", lambda context: etcd_exposure.migrate(context.layout, context.clock, context.report)),
 ]

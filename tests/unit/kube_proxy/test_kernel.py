@@ -14,13 +14,14 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from pyroute2 import IPRoute
 
 from component_base.clock import SystemClock
 from component_base.tasks import first_of, wait_at_most
 from kube_proxy import conntrack
 from kube_proxy.load_balancer_ips import ADDRESS_LABEL, LoadBalancerIPs
 from kube_proxy.nft import Nft, TableWriter
-from kube_proxy.routes import RouteTable
+from kube_proxy.pod_network.routes import Route, reconcile_routes
 from kube_proxy.rules.base import TABLE, NetworkConfig
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
@@ -273,16 +274,20 @@ def test_routes_of_others_stay_and_one_bad_address_stops_no_other_route(places: 
         # A bridge gets its carrier a moment after its first port.
         return {" ".join(line.split()).removesuffix(" linkdown") for line in text.splitlines()}
 
+    def reconcile(gateways: dict[str, str]) -> set[str]:
+        with IPRoute() as kernel:
+            return reconcile_routes(kernel, {cidr: Route(gateway) for cidr, gateway in gateways.items()})
+
     node.run("ip", "route", "add", "10.244.3.0/24", "via", POD)
     node.run("ip", "route", "add", "10.244.4.0/24", "via", POD, "metric", "100")
-    before, table = present(), RouteTable()
+    before = present()
     expected = {"10.244.2.0/24": "odd", **{f"10.244.{number}.0/24": "10.244.1.9" for number in (3, 4, 5)}}
-    node.do(lambda: table.reconcile(expected))
+    errors = node.do(lambda: reconcile(expected))
     assert present() - before == {"10.244.5.0/24 via 10.244.1.9 dev cbr0 proto 157"}
-    assert len(table.errors) == 3
-    node.do(lambda: table.reconcile({"10.244.5.0/24": "10.244.1.8"}))
+    assert len(errors) == 3
+    node.do(lambda: reconcile({"10.244.5.0/24": "10.244.1.8"}))
     assert present() - before == {"10.244.5.0/24 via 10.244.1.8 dev cbr0 proto 157"}
-    node.do(lambda: table.reconcile({}))
+    node.do(lambda: reconcile({}))
     assert present() == before
 
 

@@ -1,20 +1,16 @@
-"""Others may change the kernel's rules and routes: the proxy checks them and writes only what is missing."""
+"""Others may change the kernel's rules: the proxy checks them and writes only what is missing."""
 
 import asyncio
 import logging
 import socket
-from collections.abc import AsyncIterator, Iterable, Mapping
-from typing import Any
+from collections.abc import AsyncIterator
 
-import pyroute2
 import pytest
-from pyroute2.netlink.exceptions import NetlinkError
 
 from component_base.tasks import spawn
 from kube_proxy import conntrack, nft
 from kube_proxy.nft import Nft, NftError
 from kube_proxy.proxier import SYNC_PERIOD_SECONDS, Proxier
-from kube_proxy.routes import RouteTable
 from kube_proxy.rules.base import NetworkConfig
 from tests.manual_clock import ManualClock
 from tests.unit.kube_proxy.test_service import NODES, SERVICES, SLICES, Recorder, World
@@ -25,33 +21,30 @@ NODE = {
     "spec": {"podCIDR": "10.244.1.0/24"},
     "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}]},
 }
-ROUTE = {"10.244.1.0/24": "192.0.2.2"}
 
 
-class Routes(RouteTable):
-    def __init__(self) -> None:
-        super().__init__()
-        self.present: dict[str, str] = {}
-        self.looks = 0
+class Counting(Recorder):
+    checks = 0
 
-    def reconcile(self, routes: Mapping[str, str], warnings: Iterable[str] = ()) -> None:
-        self.looks += 1
-        self.present = dict(routes)
+    async def has_table(self, family: str, name: str) -> bool:
+        self.checks += 1
+        return await super().has_table(family, name)
 
 
-class Blind(Recorder):
+class Blind(Counting):
     async def has_table(self, family: str, name: str) -> bool:
         raise NftError("no answer")
 
 
 class RunningWorld(World):
-    def __init__(self, kernel: Recorder) -> None:
+    kernel: Counting
+
+    def __init__(self, kernel: Counting) -> None:
         super().__init__()
         self.clock = ManualClock()
         self.kernel = kernel
-        self.routes = Routes()
         network = NetworkConfig("n1", cluster_cidr="10.244.0.0/16")
-        self.service = Proxier(self.informers, kernel, self.routes, network, self.clock)
+        self.service = Proxier(self.informers, kernel, network, self.clock)
 
     async def start(self) -> asyncio.Task[None]:
         without_threads()
@@ -69,18 +62,11 @@ class RunningWorld(World):
 
 @pytest.fixture
 async def world(request: pytest.FixtureRequest) -> AsyncIterator[RunningWorld]:
-    world = RunningWorld(getattr(request, "param", Recorder)())
+    world = RunningWorld(getattr(request, "param", Counting)())
     task = await world.start()
     yield world
     assert not task.done()
     task.cancel()
-
-
-async def test_routes_that_went_with_their_link_come_back(world: RunningWorld) -> None:
-    assert world.routes.present == ROUTE
-    world.routes.present = {}
-    await world.after(SYNC_PERIOD_SECONDS)
-    assert world.routes.present == ROUTE
 
 
 async def test_deleted_table_is_recreated(world: RunningWorld) -> None:
@@ -94,20 +80,20 @@ async def test_deleted_table_is_recreated(world: RunningWorld) -> None:
 async def test_a_day_in_which_nothing_happens_writes_and_logs_nothing(
     world: RunningWorld, caplog: pytest.LogCaptureFixture
 ) -> None:
-    looks = world.routes.looks
+    looks = world.kernel.checks
     for _ in range(10):
         await world.after(SYNC_PERIOD_SECONDS)
-    assert world.routes.looks == looks + 10
+    assert world.kernel.checks == looks + 10
     assert len(world.kernel.texts) == 1
     assert not caplog.records
 
 
 async def test_constant_changes_do_not_starve_resync(world: RunningWorld) -> None:
-    looks = world.routes.looks
+    looks = world.kernel.checks
     for number in range(int(SYNC_PERIOD_SECONDS)):
         world.web(f"10.244.0.{number + 3}")
         await world.after(1)
-    assert world.routes.looks == looks + 1
+    assert world.kernel.checks == looks + 1
 
 
 @pytest.mark.parametrize("world", [Blind], indirect=True)
@@ -155,49 +141,6 @@ async def test_udp_flows_that_began_without_a_table_are_forgotten(
     world.kernel.has_rules = False
     await world.after(SYNC_PERIOD_SECONDS)
     assert forgotten == [{(bytes((10, 96, 0, 10)), 53): frozenset({(bytes((10, 244, 0, 9)), 53)})}]
-
-
-class Netlink:
-    """A kernel without routes, which accepts a route only when the gateway's link is up."""
-
-    is_up = False
-    asked = 0
-
-    def __enter__(self) -> "Netlink":
-        return self
-
-    def __exit__(self, *error: object) -> None: ...
-
-    def get_routes(self, **expected: Any) -> list[Any]:
-        return []
-
-    def route(self, command: str, **words: Any) -> None:
-        self.asked += 1
-        if not self.is_up:
-            raise NetlinkError(101, "Network is unreachable")
-
-
-def test_failed_route_is_retried_and_logged_once(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    kernel, table = Netlink(), RouteTable()
-    monkeypatch.setattr(pyroute2, "IPRoute", lambda: kernel)
-    for is_up, lines in ((False, 1), (False, 1), (True, 1), (False, 2)):
-        kernel.is_up = is_up
-        table.reconcile(ROUTE)
-        assert len(caplog.records) == lines
-    assert kernel.asked == 4
-
-
-def test_route_read_failure_is_not_fatal(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
-    def refuse() -> Netlink:
-        raise OSError(24, "Too many open files")
-
-    monkeypatch.setattr(pyroute2, "IPRoute", refuse)
-    table = RouteTable()
-    table.reconcile(ROUTE)
-    table.reconcile(ROUTE)
-    assert [record.levelno for record in caplog.records] == [logging.WARNING]
 
 
 async def test_tables_that_cannot_be_listed_are_an_error_of_nft(monkeypatch: pytest.MonkeyPatch) -> None:

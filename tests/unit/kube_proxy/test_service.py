@@ -14,8 +14,8 @@ from component_base.distribution import Distribution
 from kube_proxy.external_addresses import ReservedAddresses
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
 from kube_proxy.nft import Nft, NftError
+from kube_proxy.pod_network.peers import find_peers
 from kube_proxy.proxier import PROGRAMMING_SECONDS, Proxier
-from kube_proxy.routes import desired_routes as wanted
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import ServicePort, service_ports
 from kube_proxy.views import EndpointSlice, Node, Service, ServiceCIDR
@@ -54,7 +54,7 @@ class World:
         self.informers = InformerFactory(MemoryApi().client(), clock)
         self.kernel = Recorder()
         self.service = Proxier(
-            self.informers, self.kernel, None, NetworkConfig("n1", cluster_cidr="10.244.0.0/16"), clock, lb_ips=held
+            self.informers, self.kernel, NetworkConfig("n1", cluster_cidr="10.244.0.0/16"), clock, lb_ips=held
         )
 
     def put(self, path: str, body: dict[str, Any], event: str = "MODIFIED") -> None:
@@ -220,7 +220,9 @@ OURS = node("n1", "10.244.1.0/24", day=5)
     ],
 )
 def test_routes_lead_to_the_other_nodes(others: list[Node], routes: dict[str, str]) -> None:
-    assert wanted([*others, OURS], "n1", "10.244.0.0/16")[0] == routes
+    peers, _ = find_peers([*others, OURS], {}, "n1", ["10.244.0.0/16"])
+    del peers["n1"]
+    assert {cidr: ip for peer in peers.values() for cidr in peer.cidrs for ip in peer.node_ips} == routes
 
 
 async def test_a_node_is_healthy_while_its_rules_are_being_changed(

@@ -1,0 +1,214 @@
+"""Keeps this host's tunnels and routes in line with the Nodes and the cluster's settings."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from component_base.clock import Clock
+from component_base.pki import write_file
+from component_base.tasks import wait_at_most
+from kube_proxy.nft import Nft, NftError
+from kube_proxy.pod_network import packet_filter, wireguard, wireguard_keys
+from kube_proxy.pod_network.dataplane import Dataplane
+from kube_proxy.pod_network.node_reporter import NodeReporter
+from kube_proxy.pod_network.peers import Peer, find_peers
+from kube_proxy.pod_network.plan import NetworkPlan, plan_network
+from kube_proxy.views import Node
+from kubeclient.contracts import pod_network
+from kubeclient.contracts.pod_network import BACKEND_KEY, HOST_GW, NFT_TABLE, SETTINGS, WIREGUARD, PeerRecord, Status
+from kubeclient.informer import Informer
+from kubeclient.views import BriefMeta
+
+log = logging.getLogger(__name__)
+
+RESYNC_SECONDS = 30.0
+#: How often WireGuard's tunnels are checked, and how often an error is retried.
+POLL_SECONDS, RETRY_SECONDS = 2.0, 5.0
+PROBE_SECONDS = 8.0
+MIN_SYNC_SECONDS = 0.2
+#: Errors are normal for a moment while a node joins, so only lasting ones are logged and reported.
+GRACE_SECONDS = 10.0
+
+
+class ConfigMap(msgspec.Struct, frozen=True):
+    metadata: BriefMeta
+    data: dict[str, str] = {}
+
+
+@dataclass(frozen=True, slots=True)
+class HostConfig:
+    name: str
+    cluster_cidrs: tuple[str, ...]
+    #: The part of this host's record that comes from flags.
+    record: PeerRecord
+    bridge: str = "cbr0"
+    #: The host in the URL of the apiserver.
+    server: str = ""
+    key_file: Path | None = None
+    status_file: Path | None = None
+
+
+class PodNetworkController:
+    def __init__(
+        self,
+        host: HostConfig,
+        nodes: Informer[Node],
+        settings: Informer[ConfigMap] | None,
+        dataplane: Dataplane,
+        nft: Nft,
+        reporter: NodeReporter,
+        clock: Clock,
+    ) -> None:
+        """Without `settings`, the backend is host-gw."""
+        self._host = host
+        self._nodes = nodes
+        self._settings = settings
+        self._dataplane = dataplane
+        self._nft = nft
+        self._reporter = reporter
+        self._clock = clock
+        self._dirty = asyncio.Event()
+        self._data: Mapping[str, str] | None = {} if settings is None else None
+        self._record = host.record
+        self._plan: NetworkPlan | None = None
+        self._status = Status(HOST_GW, 0)
+        self._script = ""
+        self._errors_since: dict[str, float] = {}
+        self._logged: set[str] = set()
+        #: Called with the external IP of each apiserver address that this host cannot use.
+        self.on_external_ips: Sequence[Callable[[Mapping[str, str]], None]] = ()
+        nodes.add_handler(self._on_node)
+        if settings is not None:
+            settings.add_handler(self._on_settings)
+
+    def _on_node(self, old: Node | None, new: Node | None) -> None:
+        views = [(n.spec.podCIDR, n.spec.podCIDRs, n.status, n.metadata.annotations) for n in (old, new) if n]
+        if len(views) < 2 or views[0] != views[1]:
+            self._dirty.set()
+
+    def _on_settings(self, old: ConfigMap | None, new: ConfigMap | None) -> None:
+        if new is not None and new.metadata.name == SETTINGS:  # deleting it must not turn encryption off
+            self._data = new.data
+            self._dirty.set()
+
+    def resync(self) -> None:
+        """Has the kernel's state checked at once."""
+        self._dirty.set()
+
+    async def run(self) -> None:
+        """Runs until cancelled. Until the watches have synced, the kernel keeps what an earlier process has set."""
+        await self._nodes.synced.wait()
+        if self._settings is not None:
+            await self._settings.wait_for(lambda: self._data is not None)
+        next_sync = next_probe = 0.0
+        observed: object = None
+        while True:
+            now = self._clock.monotonic()
+            connected = await asyncio.to_thread(self._dataplane.wireguard.connected, now)
+            # Tunnels that cross no NAT fall silent when idle, which changes no path.
+            across_nat = [hop for hop in self._plan.hops.values() if hop.crosses_nat] if self._plan else []
+            relevant = connected.intersection(hop.public_key for hop in across_nat)
+            if self._dirty.is_set() or now >= next_sync or observed != (relevant, self._dataplane.devices()):
+                self._dirty.clear()
+                await self.sync(connected)
+                observed = relevant, self._dataplane.devices()
+                is_recent = any(now - since < RESYNC_SECONDS for since in self._errors_since.values())
+                next_sync = now + (RETRY_SECONDS if is_recent else RESYNC_SECONDS)
+                # Many joining nodes get half of the time at most.
+                await self._clock.sleep(max(MIN_SYNC_SECONDS, self._clock.monotonic() - now))
+            if across_nat and now >= next_probe:
+                wireguard.send_probes(hop.peer.tunnel_ips[0] for hop in across_nat)
+                next_probe = now + PROBE_SECONDS
+            polls = self._plan is not None and self._plan.hops_by(WIREGUARD)
+            await wait_at_most(POLL_SECONDS if polls else next_sync - self._clock.monotonic(), self._dirty, self._clock)
+
+    async def sync(self, connected: set[str]) -> None:
+        """Plans, applies and reports once. `connected` are the public keys with a working tunnel."""
+        data = self._data or {}
+        backend = data.get(BACKEND_KEY, HOST_GW)
+        if backend not in pod_network.BACKENDS:
+            error = f"{BACKEND_KEY} {backend!r} in ConfigMap kube-system/{SETTINGS} is unknown; nothing is changed"
+            await self._report(replace(self._status, errors=(error,)))
+            return
+        control_plane = pod_network.control_plane_records(data)
+        external_ips = self._external_ips(control_plane)
+        for callback in self.on_external_ips:
+            callback(external_ips)
+        self._plan = plan = await asyncio.to_thread(
+            self._make_plan, backend, self._nodes.values(), control_plane, connected, bool(external_ips)
+        )
+        is_filtered = await self._apply_filter(plan)
+        self._status = await asyncio.to_thread(self._dataplane.apply, plan, is_filtered)
+        self._record = replace(plan.record, podMTU=self._status.mtu)
+        await self._report(self._status)
+
+    def _external_ips(self, control_plane: Mapping[str, PeerRecord]) -> dict[str, str]:
+        records = control_plane.values()
+        if not self._record.behindNAT or any(record.address == self._host.server for record in records):
+            return {}
+        return {record.address: record.externalIP for record in records if record.externalIP}
+
+    def _make_plan(
+        self,
+        backend: str,
+        nodes: list[Node],
+        control_plane: Mapping[str, PeerRecord],
+        connected: set[str],
+        is_outside: bool,
+    ) -> NetworkPlan:
+        host, record = self._host, self._record
+        peers, errors = find_peers(nodes, control_plane, host.name, host.cluster_cidrs)
+        if host.key_file is not None:
+            try:
+                record = replace(record, publicKey=wireguard_keys.public_key(host.key_file))
+            except OSError as error:
+                errors.add(f"cannot read or create the WireGuard key: {error}")
+        if record.behindNAT:
+            keys = {
+                name: peer.record.publicKey for name, peer in peers.items() if peer.is_control_plane and peer.record
+            }
+            record = replace(record, relays=tuple(sorted(name for name, key in keys.items() if key in connected)))
+            if not record.relays:
+                errors.add(
+                    f"no WireGuard handshake with a control-plane node; allow UDP port {pod_network.WIREGUARD_PORT} "
+                    "there, and give it --node-external-ip if it is behind NAT"
+                )
+        own = peers.get(host.name) or Peer(host.name, (), (), None)
+        plan = plan_network(backend, own, record, peers, connected, is_outside)
+        plan.errors |= errors
+        return plan
+
+    async def _apply_filter(self, plan: NetworkPlan) -> bool:
+        """Updates the nftables table, and returns whether it exists. Adds a failure to the plan's errors."""
+        host, exists = self._host, False
+        script = packet_filter.table_script(plan, host.cluster_cidrs, host.bridge, self._dataplane.wireguard.name)
+        is_needed = script != packet_filter.DELETE_TABLE_SCRIPT
+        try:
+            exists = await self._nft.has_table(*NFT_TABLE.split())
+            if exists != is_needed or (is_needed and script != self._script):
+                await self._nft.apply(script)
+                self._script = script
+        except NftError as error:
+            plan.errors.add(f"cannot write the nftables table {NFT_TABLE}: {error}")
+            return exists
+        return is_needed
+
+    async def _report(self, status: Status) -> None:
+        now = self._clock.monotonic()
+        self._errors_since = {error: self._errors_since.get(error, now) for error in status.errors}
+        lasting = [error for error, since in self._errors_since.items() if now - since >= GRACE_SECONDS]
+        messages = {*lasting, *status.warnings}
+        for message in sorted(messages - self._logged):
+            log.warning("%s", message)
+        self._logged = messages
+        if (node := self._nodes.get(self._host.name)) is not None and self._record.podMTU:
+            self._reporter.report(self._record.encode(), node.metadata.annotations.peer, lasting, status.warnings)
+        if self._host.status_file is not None:
+            with suppress(OSError):  # a full disk must not stop the network
+                await asyncio.to_thread(write_file, self._host.status_file, msgspec.json.encode(status), 0o644)

@@ -1,0 +1,72 @@
+"""Reads MTUs, and configures what VXLAN and WireGuard devices have in common. Calls block."""
+
+import socket
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
+
+from pyroute2 import IPRoute
+
+DEFAULT_MTU = 1500
+#: From ip(7), ipv6(7) and rtnetlink(7).
+IP_MTU, IPV6_MTU, IFF_UP, IFF_LOOPBACK, IFA_F_NODAD = 14, 24, 0x1, 0x8, 0x2
+
+
+def index_of(device: str) -> int:
+    """Returns a device's index, or 0 if it does not exist."""
+    try:
+        return socket.if_nametoindex(device)
+    except OSError:
+        return 0
+
+
+def delete(kernel: IPRoute, device: str) -> None:
+    if index := index_of(device):
+        kernel.link("del", index=index)
+
+
+def configure(kernel: IPRoute, index: int, mtu: int, addresses: Collection[str]) -> None:
+    """Sets a device up, with this MTU and exactly these global addresses."""
+    (link,) = kernel.link("get", index=index)
+    if link.get_attr("IFLA_MTU") != mtu or not link["flags"] & IFF_UP:
+        kernel.link("set", index=index, mtu=mtu, state="up")
+    entries = [entry for entry in kernel.get_addr(index=index) if entry["scope"] == 0]
+    present = {entry.get_attr("IFA_ADDRESS"): entry["prefixlen"] for entry in entries}
+    for address in present.keys() - addresses:
+        kernel.addr("del", index=index, address=address, prefixlen=present[address])
+    for address in set(addresses) - present.keys():
+        if ":" in address:
+            kernel.addr("add", index=index, address=address, prefixlen=128, flags=IFA_F_NODAD)
+        else:
+            kernel.addr("add", index=index, address=address, prefixlen=32)
+
+
+def link_mtu(kernel: IPRoute, address: str) -> int:
+    """Returns the MTU of the device that has this address."""
+    for entry in list(kernel.get_addr(family=socket.AF_INET6 if ":" in address else socket.AF_INET)):
+        if (entry.get_attr("IFA_LOCAL") or entry.get_attr("IFA_ADDRESS")) == address:
+            (link,) = kernel.link("get", index=entry["index"])
+            if not link["flags"] & IFF_LOOPBACK:
+                return int(link.get_attr("IFLA_MTU"))
+    return DEFAULT_MTU
+
+
+def path_mtu(address: str) -> int | None:
+    """Returns the kernel's path MTU to an address, or None without a route. Sends no packet."""
+    v6 = ":" in address
+    with suppress(OSError), socket.socket(socket.AF_INET6 if v6 else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        probe.connect((address, 9))
+        return probe.getsockopt(socket.IPPROTO_IPV6, IPV6_MTU) if v6 else probe.getsockopt(socket.IPPROTO_IP, IP_MTU)
+    return None
+
+
+def enable_forwarding(v6: bool) -> None:
+    """Turns on IP forwarding, for a relay that has no kubelet to do it."""
+    switch = Path("/proc/sys/net", "ipv6/conf/all/forwarding" if v6 else "ipv4/ip_forward")
+    if switch.read_text().strip() == "1":
+        return
+    # A forwarding host ignores router advertisements, and so loses its default route, unless this is 2.
+    for accept_ra in Path("/proc/sys/net/ipv6/conf").glob("*/accept_ra") if v6 else ():
+        if accept_ra.read_text().strip() == "1":
+            accept_ra.write_text("2")
+    switch.write_text("1")

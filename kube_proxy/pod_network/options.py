@@ -1,0 +1,72 @@
+"""Declares the pod network's flags, and assembles its parts from them."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from apimachinery.selectable import NO_HEARTBEATS
+from component_base.clock import Clock
+from component_base.flags import FlagSet, Values
+from component_base.nft_monitor import watch_chain
+from kube_proxy.nft import Nft
+from kube_proxy.pod_network.controller import ConfigMap, HostConfig, PodNetworkController
+from kube_proxy.pod_network.dataplane import Dataplane
+from kube_proxy.pod_network.node_reporter import NodeReporter
+from kube_proxy.pod_network.wireguard import WireGuardDevice
+from kube_proxy.views import Node
+from kubeclient.contracts.pod_network import NFT_TABLE, SETTINGS, WIREGUARD_DEVICE, PeerRecord
+from kubeclient.events import EventRecorder
+from kubeclient.informer import Informer, InformerFactory
+from kubeclient.kubeconfig import KubeConfig
+from kubeclient.rest import RestClient
+
+
+def declare(flags: FlagSet) -> None:
+    flags.string("node-ip", "", "Source address of tunnels to other nodes. Without it, there are only direct routes.")
+    flags.string("node-external-ip", "", "Address at which nodes beyond a 1:1 NAT reach this one.")
+    flags.boolean("behind-nat", False, "Other nodes cannot connect to --node-ip; reach them through WireGuard.")
+    flags.integer("pod-mtu", 0, "MTU of the pods on this node; 0 detects it.")
+    flags.string("node-kubeconfig", "", "The kubelet's kubeconfig, for publishing the tunnel endpoint in its Node.")
+    flags.string("wireguard-device", WIREGUARD_DEVICE, "Name of the WireGuard device.")
+    flags.string("wireguard-key-file", "", "This node's private WireGuard key, which is generated if it is missing.")
+    flags.string("pod-network-status-file", "", "File that gets the path to each node, and errors, as JSON.")
+
+
+def dataplane(values: Values) -> Dataplane:
+    device = WireGuardDevice(values["wireguard-device"], Path(values["wireguard-key-file"]))
+    return Dataplane(device, ":" in values["cluster-cidr"], values["pod-mtu"])
+
+
+def tasks(
+    values: Values,
+    name: str,
+    client: RestClient,
+    informers: InformerFactory,
+    clock: Clock,
+    on_external_ips: Sequence[Callable[[Mapping[str, str]], None]],
+) -> dict[str, Callable[[], Awaitable[None]]]:
+    """Returns the tasks that run the pod network of the node `name`, by description."""
+    host = HostConfig(
+        name,
+        tuple(values["cluster-cidr"].replace(",", " ").split()),
+        PeerRecord(values["node-ip"], values["node-external-ip"], values["behind-nat"]),
+        bridge=values["pod-bridge"],
+        server=urlsplit(KubeConfig.load(values["kubeconfig"]).server).hostname or "" if values["kubeconfig"] else "",
+        key_file=Path(values["wireguard-key-file"]) if values["wireguard-key-file"] else None,
+        status_file=Path(values["pod-network-status-file"]) if values["pod-network-status-file"] else None,
+    )
+    result: dict[str, Callable[[], Awaitable[None]]] = {}
+    settings = None
+    if values["node-ip"]:
+        # Not from the factory: Services must not wait for it, since its role is new after an upgrade.
+        selector = {"fieldSelector": f"metadata.name={SETTINGS}"}
+        settings = Informer(client, "/api/v1/namespaces/kube-system/configmaps", ConfigMap, clock, selector)
+        result["cluster settings"] = settings.run
+    recorder = EventRecorder(client, "kube-proxy", name, clock)
+    reporter = NodeReporter(name, values["node-kubeconfig"], recorder, clock)
+    nodes = informers.informer_for("/api/v1/nodes", Node, params=NO_HEARTBEATS)
+    controller = PodNetworkController(host, nodes, settings, dataplane(values), Nft(), reporter, clock)
+    controller.on_external_ips = on_external_ips
+    result[f"monitor of {NFT_TABLE}"] = partial(watch_chain, NFT_TABLE.split()[1], "filter-input", controller.resync)
+    return result | {"pod network": controller.run, "Node updates": reporter.run, "events": recorder.run}

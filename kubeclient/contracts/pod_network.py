@@ -1,0 +1,125 @@
+"""What hosts publish about their part of the pod network; see docs/decisions/0042-pod-network.md.
+
+Each node writes a `PeerRecord` into an annotation of its own Node, so the record is untrusted. The backend and the
+records of control-plane hosts are in the ConfigMap `SETTINGS`, which only administrators can write.
+"""
+
+from collections.abc import Iterable, Mapping
+from ipaddress import ip_address, ip_network
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import msgspec
+from msgspec import Meta, Struct
+
+if TYPE_CHECKING:
+    from kubeclient.views import NodeAddress
+
+VXLAN, WIREGUARD, HOST_GW = BACKENDS = ("vxlan", "wireguard", "host-gw")
+#: Flannel's port, which many firewalls allow already, with a VNI that a leftover flannel.1 does not have.
+VXLAN_DEVICE, VXLAN_PORT, VXLAN_ID = "skiff-vxlan", 8472, 157
+#: Not 51820, which the host's own VPN may use.
+WIREGUARD_DEVICE, WIREGUARD_PORT = "skiff-wg", 51871
+INSTALL_WIREGUARD = "run `apt-get install wireguard-tools wireguard-go`"
+NFT_TABLE = "inet pod-network"
+CONDITION = "PodNetworkDegraded"
+#: A ConfigMap in kube-system, and its keys. Clusters from before the overlay have no backend, and use host-gw.
+SETTINGS, BACKEND_KEY, PEER_PREFIX = "skiff-settings", "networkBackend", "peer."
+MIN_MTU, MIN_IPV6_MTU, MAX_MTU = 576, 1280, 65000
+
+
+class PeerRecord(Struct, frozen=True, omit_defaults=True):
+    """How to reach a host. It never determines which addresses are routed to a worker."""
+
+    #: The node IP of the primary family.
+    address: str
+    externalIP: str = ""
+    #: There is NAT between this host and the control plane, or it accepts no inbound connections.
+    behindNAT: bool = False
+    #: Empty if WireGuard is not installed.
+    publicKey: Annotated[str, Meta(pattern=r"\A([A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=)?\Z")] = ""
+    podMTU: Annotated[int, Meta(ge=MIN_MTU, le=MAX_MTU)] | None = None
+    #: Behind NAT: the control-plane hosts to which its tunnel works.
+    relays: tuple[str, ...] = ()
+    #: Only in `SETTINGS`, for a host without pods: its addresses in the pod network.
+    tunnelIPs: tuple[str, ...] = ()
+
+    def encode(self) -> str:
+        return msgspec.json.encode(self).decode()
+
+
+class PeerStatus(Struct, frozen=True):
+    name: str
+    #: The backend of the first hop, and that hop's address; "" if the peer has to connect to this host.
+    transport: str
+    endpoint: str
+    tunnel_ips: tuple[str, ...]
+    #: The largest packet that this host sends to the peer's pods, in bytes.
+    mtu: int
+    #: The control-plane host that forwards the traffic, if any.
+    relay: str = ""
+
+
+class Status(Struct, frozen=True):
+    """What kube-proxy has configured on this host. It does not say that packets arrive."""
+
+    backend: str
+    mtu: int
+    peers: tuple[PeerStatus, ...] = ()
+    errors: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+def read_status(path: Path) -> Status | None:
+    """Reads the file of kube-proxy's --pod-network-status-file. Returns None if it has not been written yet."""
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=Status)
+    except (OSError, msgspec.MsgspecError):
+        return None
+
+
+def is_unicast(text: str) -> bool:
+    """Returns whether the text is an IP address, in canonical form, that another host can have."""
+    try:
+        address = ip_address(text)
+    except ValueError:
+        return False
+    is_special = address.is_loopback or address.is_multicast or address.is_unspecified or text == "255.255.255.255"
+    return not is_special and str(address) == text and "%" not in text and not text.startswith("::ffff:")
+
+
+def parse_record(text: str) -> PeerRecord | None:
+    """Decodes and validates a record. Returns None if it is missing or invalid."""
+    try:
+        record = msgspec.json.decode(text, type=PeerRecord)
+    except (msgspec.MsgspecError, RecursionError):
+        return None
+    addresses = (record.address, record.externalIP or record.address, *record.tunnelIPs)
+    return record if all(map(is_unicast, addresses)) else None
+
+
+def control_plane_records(settings: Mapping[str, str]) -> dict[str, PeerRecord]:
+    """Returns the records in the data of the ConfigMap `SETTINGS`, by host name."""
+    return {
+        key.removeprefix(PEER_PREFIX): record
+        for key, text in sorted(settings.items())
+        if key.startswith(PEER_PREFIX) and (record := parse_record(text))
+    }
+
+
+def tunnel_ips(pod_cidrs: Iterable[str]) -> tuple[str, ...]:
+    """Returns a host's own addresses in the pod network: those of its bridge, which its tunnel devices share."""
+    networks = (ip_network(cidr, strict=False) for cidr in pod_cidrs)
+    return tuple(str(network[min(1, network.num_addresses - 1)]) for network in networks)
+
+
+def host_ips(addresses: Iterable["NodeAddress"], pod_cidrs: Iterable[str]) -> list[str]:
+    """Returns a Node's InternalIPs without the tunnel IPs, which a node behind NAT lists first."""
+    internal = [entry.address for entry in addresses if entry.type == "InternalIP"]
+    if len(internal) < 2:
+        return internal
+    try:
+        tunnels = tunnel_ips(pod_cidrs)
+    except ValueError:
+        return internal
+    return [address for address in internal if address not in tunnels]

@@ -1,0 +1,51 @@
+"""The pod network's options of `skiff up` and `skiff join`."""
+
+from ipaddress import ip_address
+
+import click
+
+from kubeclient.contracts.pod_network import BACKENDS, MAX_MTU, MIN_MTU, is_unicast
+
+
+def _external_ip(_context: click.Context, _option: click.Parameter, given: str | None) -> str | None:
+    if not given:
+        return given
+    try:
+        address = str(ip_address(given))
+    except ValueError:
+        address = ""
+    if not is_unicast(address):
+        raise click.BadParameter(f"{given!r} is not an IP address that other hosts can reach")
+    return address
+
+
+def _mtu(_context: click.Context, _option: click.Parameter, given: int | None) -> int | None:
+    if given and not MIN_MTU <= given <= MAX_MTU:
+        raise click.BadParameter(f"{given} is not between {MIN_MTU} and {MAX_MTU}")
+    return given
+
+
+NETWORK_BACKEND = click.option(
+    "--network-backend",
+    type=click.Choice(BACKENDS),
+    help="How pod traffic travels between nodes: `vxlan` (the default for new clusters), encrypted by `wireguard`, or "
+    "by direct routes within one subnet (`host-gw`). Switches all nodes of a running cluster.",
+)
+NODE_EXTERNAL_IP = click.option(
+    "--node-external-ip",
+    metavar="ADDRESS",
+    callback=_external_ip,
+    help="Public address of this node behind 1:1 NAT or port forwarding, as in most clouds; '' removes it.",
+)
+BEHIND_NAT = click.option(
+    "--behind-nat/--no-behind-nat",
+    default=None,
+    help="Whether this worker accepts no inbound connections, and so connects through WireGuard. "
+    "`skiff join` detects NAT by itself.",
+)
+POD_MTU = click.option(
+    "--pod-mtu",
+    type=int,
+    callback=_mtu,
+    help="MTU of this node's pods; nodes that join later inherit the control plane's. 0, the default, detects it.",
+)

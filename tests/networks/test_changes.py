@@ -1,0 +1,87 @@
+"""The pod network follows changes and failures while pods keep running."""
+
+import os
+import signal
+
+import pytest
+
+from apimachinery.conditions import find_condition
+from kubeclient.contracts.pod_network import CONDITION, WIREGUARD_PORT
+from skiff.cluster.config.settings import Layout
+from tests.e2e.cluster import TIMEOUT, eventually
+from tests.networks import layouts
+from tests.networks.checks import Checks
+from tests.networks.topology import Host, Topology
+
+pytestmark = pytest.mark.timeout(600 * TIMEOUT)
+
+
+def relay(host: Host, peer: str) -> str:
+    return {status.name: status.relay for status in host.status().peers}[peer]
+
+
+def test_switching_backends_and_mtu(net: Topology) -> None:
+    layouts.two_subnets(net)
+    checks, control_plane = Checks(net.kubectl), net.nodes["cp"]
+
+    def switch(backend: str, mtu: int) -> None:
+        control_plane.skiff("up", "--no-kubeconfig", f"--network-backend={backend}")
+        eventually(lambda: {pod.mtu() for pod in checks.pods.values()} == {mtu}, f"MTU {mtu} in the running pods")
+
+    def degraded() -> str:
+        return str(find_condition(net.kubectl.json("get", "node/w1"), CONDITION).get("status"))
+
+    switch("host-gw", 1500)
+    eventually(lambda: degraded() == "True", "the condition", pause=1)
+    assert "host-gw needs 192.168.1.10" in net.kubectl("describe", "node/w1").stdout.partition("Events:")[2]
+    switch("wireguard", 1420)
+    checks.traffic()
+    assert degraded() == "False"
+    switch("vxlan", 1450)
+    checks.traffic()
+    control_plane.skiff("up", "--no-kubeconfig", "--pod-mtu=1300")
+    eventually(lambda: checks.pods["cp"].mtu() == net.nodes["w1"].status().peers[0].mtu == 1300, "the given MTU")
+    control_plane.sh("nft flush ruleset; ip link delete skiff-vxlan")
+    eventually(lambda: control_plane.sh("nft list table inet pod-network"), "the filter", 10)
+    checks.traffic()
+
+
+def test_workers_in_one_home_use_their_lan_and_recover(net: Topology) -> None:
+    layouts.worker_behind_nat(net)
+    net.join(net.host("w2", "192.168.1.1", home1="192.168.1.11/24"))
+    checks, control_plane, worker = Checks(net.kubectl), net.nodes["cp"], net.nodes["w2"]
+    eventually(lambda: not relay(worker, "w1"), "a direct tunnel")
+    checks.traffic()
+
+    net.filter_switches("ip saddr 192.168.1.0/24 ip daddr 192.168.1.0/24 drop")
+    device = Layout.of(control_plane.directory).wireguard_device
+    if pid := control_plane.run("pgrep", "-xf", f".*wireguard-go {device}", check=False).stdout:
+        os.kill(int(pid), signal.SIGKILL)
+    else:
+        control_plane.sh(f"ip link delete {device}")
+    eventually(lambda: relay(worker, "w1") == "cp", "the fallback to the relay")
+    checks.traffic()
+
+    key = worker.sh("wg pubkey < " + str(Layout.of(worker.directory).wireguard_key)).strip()
+    assert key in control_plane.sh(f"wg show {device} peers")
+    control_plane.skiff("node", "remove", "w2", "--force")
+    eventually(lambda: key not in control_plane.sh(f"wg show {device} peers"), "the withdrawal of the key")
+    assert not checks.pods["w2"].fetch(checks.pods["cp"].ips[0], seconds=2)
+    worker.skiff("down", "--grace-period=0")
+    assert "skiff-" not in worker.sh("ip link")
+
+
+def test_another_control_plane_node_takes_over_relaying(net: Topology) -> None:
+    net.up(first := layouts.rented(net), "--no-pods", "--network-backend=wireguard")
+    net.join(layouts.rented(net, "cp2", 11), "--control-plane", "--no-pods")
+    for number in (1, 2):
+        net.join(layouts.at_home(net, number))
+    checks = Checks(net.kubectl)
+    checks.traffic()
+    eventually(lambda: relay(net.nodes["w1"], "w2") == "cp", "the first relay")
+    # Only w2 loses its tunnel, so w1 has to learn of it from the Node.
+    net.filter_switches(f"ip saddr 203.0.113.102 ip daddr 203.0.113.10 udp dport {WIREGUARD_PORT} drop")
+    net.filter_switches(f"ip saddr 203.0.113.10 ip daddr 203.0.113.102 udp sport {WIREGUARD_PORT} drop")
+    eventually(lambda: relay(net.nodes["w1"], "w2") == relay(first, "w2") == "cp2", "the second relay")
+    checks.traffic()
+    checks.kubelet(checks.pods["w2"])

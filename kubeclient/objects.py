@@ -16,13 +16,13 @@ ESTABLISH_SECONDS = 10.0
 POLL_SECONDS = 0.1
 
 
-class ObjectRefused(Exception):
+class InvalidRequestError(Exception):
     """A manifest or resource name is invalid; the message says why."""
 
 
 class ObjectClient:
     """The object operations behind `skiff.testing`, which calls them by name. Arguments and results are JSON; errors
-    are StatusError or ObjectRefused.
+    are StatusError or InvalidRequestError.
     """
 
     def __init__(self, client: RestClient, owner: str) -> None:
@@ -31,7 +31,7 @@ class ObjectClient:
         self._field_manager = owner
         self._mapper = RESTMapper((), ())
 
-    async def learn(self) -> None:
+    async def refresh_discovery(self) -> None:
         self._mapper = build_rest_mapper(await fetch_documents(self._client))
 
     async def apply(self, objects: list[tuple[str, Obj | str]], namespace: str) -> list[Obj]:
@@ -48,7 +48,7 @@ class ObjectClient:
                 locations.append(f"namespace {_namespace(obj, namespace)}")
             name = (obj.get("metadata") or {}).get("name")
             if not name:
-                raise ObjectRefused(
+                raise InvalidRequestError(
                     f"a {resource.kind} without metadata.name cannot be applied; use create for generateName"
                 )
             path = resource.path(_namespace(obj, namespace), name)
@@ -57,67 +57,69 @@ class ObjectClient:
             )
             await self._wait_until_usable(resource, stored)
             return stored
-        except (StatusError, ObjectRefused) as error:
+        except (StatusError, InvalidRequestError) as error:
             text = ": ".join(filter(None, (", ".join(locations), str(error))))
             if isinstance(error, StatusError):
                 raise StatusError(error.code, error.reason, text, error.details) from None
-            raise ObjectRefused(text) from None
+            raise InvalidRequestError(text) from None
 
     async def create(self, obj: Obj | str, namespace: str) -> Obj:
         manifests = [document for _, document in _parse_manifests(obj)]
         if len(manifests) != 1:
-            raise ObjectRefused(f"create takes one object, not {len(manifests)}; use apply for several")
+            raise InvalidRequestError(f"create takes one object, not {len(manifests)}; use apply for several")
         resource = await self._resource_for(manifests[0])
         path = resource.path(_namespace(manifests[0], namespace))
         stored = await self._client.create(path, manifests[0], {"fieldManager": self._field_manager})
         await self._wait_until_usable(resource, stored)
         return stored
 
-    async def get(self, what: str, namespace: str) -> Obj | None:
+    async def get(self, reference: str, namespace: str) -> Obj | None:
         """Returns an object such as `deployment/web`, or None if it does not exist."""
-        return await self._client.find(await self._path(what, namespace))
+        return await self._client.find(await self._path(reference, namespace))
 
-    async def read(self, what: str, subresource: str, namespace: str) -> str:
+    async def read_subresource(self, reference: str, subresource: str, namespace: str) -> str:
         """The text of a subresource such as `log`; empty if there is no such object, or if the request fails."""
         try:
-            response = await self._client.get_bytes(f"{await self._path(what, namespace)}/{subresource}", accept="*/*")
+            response = await self._client.get_bytes(
+                f"{await self._path(reference, namespace)}/{subresource}", accept="*/*"
+            )
         except StatusError as error:
             if error.code == 403:
                 raise
             return ""
         return response.decode("utf-8", "replace")
 
-    async def find_all(self, what: str, namespace: str, labels: str) -> list[Obj]:
+    async def list_objects(self, reference: str, namespace: str, selector: str) -> list[Obj]:
         """Lists a resource such as `pods`. An empty `namespace` means all namespaces."""
-        resource = await self._resolve_resource(what)
-        listing = await self._client.get(resource.path(namespace), {"labelSelector": labels} if labels else None)
+        resource = await self._resolve_resource(reference)
+        listing = await self._client.get(resource.path(namespace), {"labelSelector": selector} if selector else None)
         type_meta = {"apiVersion": resource.api_version, "kind": resource.kind}
         return [{**type_meta, **item} for item in listing.get("items") or ()]
 
-    async def patch(self, what: str, change: Obj, namespace: str, subresource: str) -> Obj:
+    async def patch(self, reference: str, patch: Obj, namespace: str, subresource: str) -> Obj:
         """A JSON merge patch (RFC 7396)."""
-        path = await self._path(what, namespace)
-        return await self._client.patch(f"{path}/{subresource}" if subresource else path, change, MERGE_PATCH)
+        path = await self._path(reference, namespace)
+        return await self._client.patch(f"{path}/{subresource}" if subresource else path, patch, MERGE_PATCH)
 
-    async def delete(self, what: str, namespace: str) -> None:
-        await self._client.delete(await self._path(what, namespace))
+    async def delete(self, reference: str, namespace: str) -> None:
+        await self._client.delete(await self._path(reference, namespace))
 
-    async def changed(self, what: str, namespace: str, since: str, seconds: float) -> Obj | None:
-        """Waits up to `seconds` for an object's resourceVersion to differ from `since` ("" if absent), and returns the
+    async def wait_for_change(self, reference: str, namespace: str, since: str, timeout: float) -> Obj | None:
+        """Waits up to `timeout` for an object's resourceVersion to differ from `since` ("" if absent), and returns the
         object or None.
         """
-        path = await self._path(what, namespace)
+        path = await self._path(reference, namespace)
         collection, _, name = path.rpartition("/")
         listing = await self._client.get(collection, {"fieldSelector": f"metadata.name={name}"})
-        current = await self.get(what, namespace)
+        current = await self.get(reference, namespace)
         if (current["metadata"]["resourceVersion"] if current else "") != since:
             return current
         query = {"fieldSelector": f"metadata.name={name}", "resourceVersion": listing["metadata"]["resourceVersion"]}
         try:
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(timeout):
                 async for event in self._client.watch(collection, query):
                     if event.type == "ERROR":  # its object is a Status
-                        return await self.get(what, namespace)
+                        return await self.get(reference, namespace)
                     return None if event.type == "DELETED" else json.loads(event.object)
         except TimeoutError:
             pass
@@ -128,7 +130,7 @@ class ObjectClient:
     async def _path(self, reference: str, namespace: str) -> str:
         kind, slash, name = reference.partition("/")
         if not slash or not name:
-            raise ObjectRefused(f"{reference!r} is not of the form kind/name, such as deployment/web")
+            raise InvalidRequestError(f"{reference!r} is not of the form kind/name, such as deployment/web")
         return (await self._resolve_resource(kind)).path(namespace, name)
 
     async def _resolve_resource(self, resource_name: str, api_version: str = "") -> Resource:
@@ -140,12 +142,16 @@ class ObjectClient:
                     if api_version
                     else self._mapper.find(resource_name)
                 )
-            await self.learn()
-        raise ObjectRefused(f"the cluster has no resource {resource_name!r}; is its CustomResourceDefinition applied?")
+            await self.refresh_discovery()
+        raise InvalidRequestError(
+            f"the cluster has no resource {resource_name!r}; is its CustomResourceDefinition applied?"
+        )
 
     async def _resource_for(self, obj: Obj) -> Resource:
         if not obj.get("apiVersion") or not obj.get("kind"):
-            raise ObjectRefused(f"an object needs apiVersion and kind; this one has {', '.join(obj) or 'nothing'}")
+            raise InvalidRequestError(
+                f"an object needs apiVersion and kind; this one has {', '.join(obj) or 'nothing'}"
+            )
         return await self._resolve_resource(obj["kind"], obj["apiVersion"])
 
     async def _wait_until_usable(self, resource: Resource, created: Obj) -> None:
@@ -155,7 +161,7 @@ class ObjectClient:
                 group_resource = created["spec"]["group"], created["spec"]["names"]["plural"]
                 while not any((served.group, served.plural) == group_resource for served in self._mapper.types):
                     await self._poll_delay()
-                    await self.learn()
+                    await self.refresh_discovery()
             elif resource.kind == "Namespace":
                 while await self.get("serviceaccount/default", created["metadata"]["name"]) is None:
                     await self._poll_delay()
@@ -178,9 +184,9 @@ def _parse_manifests(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
             try:
                 document = yaml_body.parse(part.encode())[0]
             except BodySyntaxError as error:
-                raise ObjectRefused(f"{location}: invalid YAML: {error}") from None
+                raise InvalidRequestError(f"{location}: invalid YAML: {error}") from None
             if document and not isinstance(document, dict):
-                raise ObjectRefused(f"{location}: not an object with apiVersion and kind")
+                raise InvalidRequestError(f"{location}: not an object with apiVersion and kind")
             if document:
                 manifests.append((location, document))
     return [

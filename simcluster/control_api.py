@@ -13,7 +13,7 @@ from apimachinery.selectors import parse_labels
 from apiserver.request import traffic
 from component_base.logs import TextFormatter
 from component_base.rng import seeded
-from kubeclient.objects import ObjectClient, ObjectRefused
+from kubeclient.objects import InvalidRequestError, ObjectClient
 from kubeclient.rest import RestClient
 from simcluster import pod_behavior
 from simcluster.clock import ClusterClock
@@ -22,13 +22,13 @@ from simcluster.fault_injection import READS, WRITES, Fault, FaultInjector
 from simcluster.memory_transport import cluster_loop
 
 OWNER = "skiff-testing"
-#: `advance` moves the clock to the next deadline (a CronJob's next run, the end of a back-off). In between it moves in
-#: steps, so that periodic checks run. The steps grow with the elapsed time.
+#: `advance_clock` moves the clock to the next deadline (a CronJob's next run, the end of a back-off). In between it
+#: moves in steps, so that periodic checks run. The steps grow with the elapsed time.
 STEP_SECONDS, STEP_FRACTION, MIN_STEP_SECONDS = 1.0, 0.05, 0.1
 REPORTED_EVENTS = 40
 #: An operator is idle if it sends no request this long after the last event or response; kopf waits 0.1 s for more.
 QUIET_SECONDS = 0.3
-#: If `settle` times out, it samples requests this long to name the busy clients.
+#: If `wait_until_idle` times out, it samples requests this long to name the busy clients.
 TRAFFIC_SAMPLE_SECONDS = 1.0
 
 
@@ -70,7 +70,7 @@ class ControlApi(ObjectClient):
 
     # Time and nodes
 
-    async def advance(self, seconds: float) -> None:
+    async def advance_clock(self, seconds: float) -> None:
         """Advances the cluster's clock in steps, and lets the components finish all due work after each step."""
         loop = cluster_loop()
         elapsed = 0.0
@@ -86,18 +86,18 @@ class ControlApi(ObjectClient):
             self._clock.fire_timers()
             await loop.wait_until_idle()
 
-    async def settle(self, seconds: float) -> None:
+    async def wait_until_idle(self, timeout: float) -> None:
         """Waits until the components are idle and external clients have stopped sending requests."""
         loop = cluster_loop()
         try:
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(timeout):
                 await loop.wait_until_idle()
                 while (remaining := self._fault_injector.last_activity + QUIET_SECONDS - loop.time()) > 0:
                     await asyncio.sleep(remaining)
                     await loop.wait_until_idle()
         except TimeoutError:
-            raise ObjectRefused(
-                f"the cluster is not idle after {seconds:g} s; {await self._describe_traffic()}"
+            raise InvalidRequestError(
+                f"the cluster is not idle after {timeout:g} s; {await self._describe_traffic()}"
             ) from None
 
     async def _describe_traffic(self) -> str:
@@ -111,29 +111,31 @@ class ControlApi(ObjectClient):
     async def add_nodes(self, names: list[str], capacity: dict[str, str], labels: dict[str, str]) -> None:
         await self._fake_nodes.add(names, capacity, labels)
 
-    async def silence_node(self, name: str, is_silent: bool) -> None:
-        self._fake_nodes.silence(name, is_silent)
+    async def set_node_down(self, name: str, is_down: bool) -> None:
+        self._fake_nodes.set_node_down(name, is_down)
 
-    async def play(self, labels: str, script: Obj) -> None:
+    async def simulate_pods(self, selector: str, behavior: Obj) -> None:
         """Sets the simulated behaviour of the pods that match a label selector.
 
-        `script` maps field names of `Script` to values; quantities are strings.
+        `behavior` maps field names of `PodBehavior` to values; quantities are strings.
         """
         try:
-            pods = parse_labels(labels)
+            pods = parse_labels(selector)
         except ValueError as error:
-            raise ObjectRefused(f"{labels!r} is not a valid label selector: {error}") from None
-        if script.get("fate", "") not in ("", *pod_behavior.POD_STATES):
-            raise ObjectRefused(f"fate: {script['fate']!r} is not one of {', '.join(pod_behavior.POD_STATES)}")
-        if "ports" in script:
-            script["ports"] = {int(port): response for port, response in script["ports"].items()}
-        used = script.keys() & {"cpu", "memory"}
+            raise InvalidRequestError(f"{selector!r} is not a valid label selector: {error}") from None
+        if behavior.get("state", "") not in ("", *pod_behavior.POD_STATES):
+            raise InvalidRequestError(
+                f"state: {behavior['state']!r} is not one of {', '.join(pod_behavior.POD_STATES)}"
+            )
+        if "ports" in behavior:
+            behavior["ports"] = {int(port): response for port, response in behavior["ports"].items()}
+        used = behavior.keys() & {"cpu", "memory"}
         for name in used:
             try:
-                script[name] = Quantity.parse(script[name])
+                behavior[name] = Quantity.parse(behavior[name])
             except ValueError as error:
-                raise ObjectRefused(f"{name}: {script[name]!r}: {error}") from None
-        self._fake_nodes.add_rule(pod_behavior.BehaviorRule(pods, script))
+                raise InvalidRequestError(f"{name}: {behavior[name]!r}: {error}") from None
+        self._fake_nodes.add_rule(pod_behavior.BehaviorRule(pods, behavior))
         if used and not self._has_metrics:
             from simcluster import resource_metrics  # few tests need it
 
@@ -142,30 +144,28 @@ class ControlApi(ObjectClient):
 
     # External clients
 
-    async def requests(self) -> list[tuple[Any, ...]]:
+    async def recorded_requests(self) -> list[tuple[Any, ...]]:
         """Returns the requests of external clients recorded since the last call."""
         recorded = [astuple(request) for request in self._fault_injector.requests]
         self._fault_injector.requests.clear()
         return recorded
 
-    async def refuse(self, trouble: Obj) -> None:
+    async def inject_fault(self, fault: Obj) -> None:
         """Starts injecting a fault into API requests. The argument maps field names of `Fault` to values."""
         verbs = ("", "write", *READS, *WRITES)
-        if trouble["verb"] not in verbs:
-            raise ObjectRefused(f"verb: {trouble['verb']!r} is not one of {', '.join(verbs[1:])}")
-        if trouble["resource"]:
-            name, slash, subresource = trouble["resource"].partition("/")
-            trouble["resource"] = (await self._resolve_resource(name)).group_resource + slash + subresource
-        self._fault_injector.add_fault(Fault(**trouble))
+        if fault["verb"] not in verbs:
+            raise InvalidRequestError(f"verb: {fault['verb']!r} is not one of {', '.join(verbs[1:])}")
+        if fault["resource"]:
+            name, slash, subresource = fault["resource"].partition("/")
+            fault["resource"] = (await self._resolve_resource(name)).group_resource + slash + subresource
+        self._fault_injector.add_fault(Fault(**fault))
 
-    async def accept(self, number: int) -> None:
+    async def remove_fault(self, number: int) -> None:
         """Removes the injected fault with this number."""
         self._fault_injector.faults = [fault for fault in self._fault_injector.faults if fault.number != number]
 
-    async def kill(self, what: str) -> None:
+    async def restart_apiserver(self) -> None:
         """Simulates an apiserver crash by dropping all external connections."""
-        if what != "apiserver":
-            raise ObjectRefused(f"{what!r} cannot be killed, only 'apiserver'; for nodes, there is silence('node-1')")
         self._fault_injector.drop_connections()
 
     async def chaos(self, seed: int | None) -> None:
@@ -175,7 +175,7 @@ class ControlApi(ObjectClient):
 
     # After a failure
 
-    async def report(self) -> str:
+    async def diagnostics(self) -> str:
         """Returns recent Events and log lines for a failed test, newest last."""
         events = (await self._client.get("/api/v1/events")).get("items") or []
         events.sort(key=lambda event: event.get("lastTimestamp") or event["metadata"]["creationTimestamp"])

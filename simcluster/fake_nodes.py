@@ -95,9 +95,9 @@ class FakeNodes:
             with tolerate(409):  # an earlier node of this name has left it
                 await self._client.create(LEASES, new_lease(name, self._clock.now()))
 
-    def silence(self, name: str, is_silent: bool) -> None:
+    def set_node_down(self, name: str, is_down: bool) -> None:
         """Stops or resumes a node's heartbeats and status updates, to simulate an outage."""
-        (self._down_nodes.add if is_silent else self._down_nodes.discard)(name)
+        (self._down_nodes.add if is_down else self._down_nodes.discard)(name)
         self._on_node(None, self._nodes.get(name))  # volume requests may have arrived meanwhile
 
     async def _heartbeat_loop(self) -> None:
@@ -258,7 +258,7 @@ class FakeNodes:
                     self._recorders[node].event(reference, *event)
 
     async def _terminate(self, pod: pod_behavior.Pod) -> None:
-        if seconds := self.behavior_of(pod).end_after:
+        if seconds := self.behavior_of(pod).shutdown_delay:
             await self._clock.sleep_exactly(seconds)
         await self._wait_until_node_up(pod)
         # A finalizer keeps the pod, and its Job may be waiting for a terminal phase.

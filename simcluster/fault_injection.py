@@ -32,7 +32,7 @@ FAULT_RATE, DISCONNECT_RATE = 0.1, 0.02
 class RecordedRequest:
     """A recorded API request. `code` is 0 without a response; `changed` is whether it modified any object."""
 
-    client: str
+    user_agent: str
     verb: str
     resource: str
     namespace: str
@@ -60,11 +60,11 @@ class Fault:
 
     verb: str = ""
     resource: str = ""
-    client: str = ""
+    user_agent: str = ""
     #: The HTTP status. None: the apiserver responds normally; 0: the connection is dropped.
     code: int | None = None
     #: The delay of the response.
-    seconds: float = 0.0
+    delay: float = 0.0
     #: How many more requests it applies to; None means unlimited.
     times: int | None = None
     #: The ID by which the test removes the fault.
@@ -76,7 +76,7 @@ class Fault:
             self.times != 0
             and (self.verb in ("", request.verb) or (self.verb == "write" and request.verb in WRITES))
             and (self.resource in ("", request.resource) or request.resource.startswith(f"{self.resource}/"))
-            and self.client in request.client
+            and self.user_agent in request.user_agent
         )
 
 
@@ -149,12 +149,12 @@ class FaultInjector:
             return
         target = head.target
         cycle = scope["extensions"]["skiff.answer"]
-        client = head.headers.get("user-agent", "")
-        request = RecordedRequest(client, target.verb, resource_label(target), target.namespace, target.name)
+        user_agent = head.headers.get("user-agent", "")
+        request = RecordedRequest(user_agent, target.verb, resource_label(target), target.namespace, target.name)
         fault = self._select_fault(request)
-        self.record_activity(fault.seconds if fault is not None else 0.0)
+        self.record_activity(fault.delay if fault is not None else 0.0)
         if fault is not None:
-            await asyncio.sleep(fault.seconds)
+            await asyncio.sleep(fault.delay)
             if fault.code == 0:
                 self.requests.append(request)
                 self.drop_connections(cycle)
@@ -191,7 +191,7 @@ class FaultInjector:
         if self.chaos_rng.random() >= FAULT_RATE:
             return None
         codes = [500, 503, 429, 0, None, *([409] if request.verb in ("update", "patch") else [])]
-        return Fault(code=self.chaos_rng.choice(codes), seconds=self.chaos_rng.random())
+        return Fault(code=self.chaos_rng.choice(codes), delay=self.chaos_rng.random())
 
     # Connections
 

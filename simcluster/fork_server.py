@@ -25,7 +25,7 @@ from apimachinery.schema import definitions
 from apimachinery.schema.nodes import ObjectNode
 from component_base import logs
 from component_base.lazy_httpx import httpx
-from kubeclient.objects import ObjectRefused
+from kubeclient.objects import InvalidRequestError
 from kubeclient.rest import RestClient
 from simcluster.bootstrap_cache import BootstrapCache
 from simcluster.clock import ClusterClock
@@ -66,7 +66,7 @@ class TemplateCluster:
         self.control_api = ControlApi(
             client, self.clock, fake_nodes, self.plane.fault_injector, self.log, self.plane.directory
         )
-        await self.control_api.learn()
+        await self.control_api.refresh_discovery()
         await self.loop.wait_until_idle()
 
     def serve(self, listener: socket.socket) -> None:
@@ -145,11 +145,11 @@ async def start_fake_nodes(
 
 async def _call_result(call: Coroutine[Any, Any, Any]) -> dict[str, Any]:
     try:
-        return {"answer": await call}
+        return {"result": await call}
     except StatusError as error:
-        return {"refused": error.message, "reason": error.reason, "code": error.code}
-    except (ObjectRefused, TimeoutError, httpx.HTTPError) as error:
-        return {"refused": str(error) or type(error).__name__, "reason": "", "code": 0}
+        return {"error": error.message, "reason": error.reason, "code": error.code}
+    except (InvalidRequestError, TimeoutError, httpx.HTTPError) as error:
+        return {"error": str(error) or type(error).__name__, "reason": "", "code": 0}
 
 
 def _line(value: Any) -> bytes:

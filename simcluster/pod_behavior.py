@@ -15,11 +15,11 @@ from apimachinery.selectors import Selector
 from kubeclient.views import Condition, Meta
 
 #: A pod's annotation with one of POD_STATES. Without it, pods of Jobs complete, and all others run.
-STATE_ANNOTATION = "testing.skiff.dev/fate"
+STATE_ANNOTATION = "testing.skiff.dev/state"
 #: An annotation: how many seconds containers run, by the cluster's clock, before they end.
-AFTER = "testing.skiff.dev/after"
+EXIT_AFTER = "testing.skiff.dev/exit-after"
 #: Annotations: how many seconds until the pod is ready after each start, and how long its deletion takes.
-READY_AFTER, END_AFTER = "testing.skiff.dev/ready-after", "testing.skiff.dev/end-after"
+READY_AFTER, SHUTDOWN_DELAY = "testing.skiff.dev/ready-after", "testing.skiff.dev/shutdown-delay"
 #: An annotation: the exit code of the containers when the pod fails.
 EXIT_CODE = "testing.skiff.dev/exit-code"
 #: An annotation: what the containers have printed.
@@ -27,13 +27,18 @@ LOGS = "testing.skiff.dev/logs"
 #: Annotations: quantities that all containers of the pod use together, for `kubectl top` and autoscalers.
 CPU, MEMORY = "testing.skiff.dev/cpu", "testing.skiff.dev/memory"
 #: Each annotation sets the PodBehavior field of the same name. Invalid values are ignored.
-_PARSERS: dict[str, Callable[[str], object]] = {AFTER: float, READY_AFTER: float, END_AFTER: float, EXIT_CODE: int}
+_PARSERS: dict[str, Callable[[str], object]] = {
+    EXIT_AFTER: float,
+    READY_AFTER: float,
+    SHUTDOWN_DELAY: float,
+    EXIT_CODE: int,
+}
 _PARSERS |= {STATE_ANNOTATION: str, LOGS: str, CPU: Quantity.parse, MEMORY: Quantity.parse}
 #: These end the whole pod, whatever its restartPolicy says.
 TERMINAL_STATES = ("Completed", "Failed", "Evicted")
 POD_STATES = (*TERMINAL_STATES, "Running", "Pending", "NotReady", "CrashLoopBackOff", "OOMKilled", "ImagePullBackOff")
 #: The PodBehavior fields that affect a pod that is already running.
-LIFECYCLE_FIELDS = frozenset(("fate", "after", "ready_after", "exit_code"))
+LIFECYCLE_FIELDS = frozenset(("state", "exit_after", "ready_after", "exit_code"))
 
 
 class Container(msgspec.Struct):
@@ -76,15 +81,15 @@ class PodBehavior:
     """The simulated behaviour of a pod: state, timing, logs, exec output, ports and resource usage."""
 
     #: One of POD_STATES.
-    fate: str = "Running"
+    state: str = "Running"
     #: Seconds from each start of the containers to their end, and until they are ready.
-    after: float = 0.0
+    exit_after: float = 0.0
     ready_after: float = 0.0
     #: Seconds from the pod's deletion until it is gone.
-    end_after: float = 0.0
+    shutdown_delay: float = 0.0
     exit_code: int = 1
     #: Why the containers cannot start, or are not ready, in the kubelet's words.
-    why: str = ""
+    message: str = ""
     logs: str = ""
     #: Command, also as a pattern such as `cat *` -> what it prints, or its exit code.
     commands: Mapping[str, str | int] = field(default_factory=dict)
@@ -96,7 +101,7 @@ class PodBehavior:
     @property
     def exits(self) -> bool:
         """Whether the containers exit on their own."""
-        return self.fate in TERMINAL_STATES or self.fate in ("CrashLoopBackOff", "OOMKilled")
+        return self.state in TERMINAL_STATES or self.state in ("CrashLoopBackOff", "OOMKilled")
 
     def exec_result(self, command: Sequence[str]) -> str | int | None:
         """Returns the output or exit code configured for an exec command, or None."""
@@ -121,7 +126,7 @@ def resolve_behavior(
     Annotations override rules, later rules override earlier ones, and rules override `defaults`.
     """
     belongs_to_job = any(owner.kind == "Job" for owner in pod.metadata.ownerReferences)
-    fields: dict[str, Any] = {"fate": "Completed" if belongs_to_job else "Running", **(defaults or {})}
+    fields: dict[str, Any] = {"state": "Completed" if belongs_to_job else "Running", **(defaults or {})}
     for rule in rules:
         if rule.pods.matches(pod.metadata.labels):
             # The first matching pattern wins, so the later rule's patterns come first.

@@ -66,12 +66,12 @@ class PodLifecycle:
         return None if self.phase in TERMINAL_PHASES else min_delay(due, remaining)
 
     def _transition(self, behavior: PodBehavior, now: float) -> float | None:
-        if self.phase == "Pending" and behavior.fate == "Pending":
-            if not behavior.why:
+        if self.phase == "Pending" and behavior.state == "Pending":
+            if not behavior.message:
                 return None
-            self.state = {"waiting": {"reason": "CreateContainerConfigError", "message": behavior.why}}
+            self.state = {"waiting": {"reason": "CreateContainerConfigError", "message": behavior.message}}
             return PULL_STATUS_SECONDS
-        if self.phase == "Pending" and behavior.fate == "ImagePullBackOff":
+        if self.phase == "Pending" and behavior.state == "ImagePullBackOff":
             image = self.pod.spec.containers[0].image
             failure = f"failed to pull and unpack image {image!r}: not found"
             if now >= self.backoff_until:  # the next attempt
@@ -92,12 +92,12 @@ class PodLifecycle:
             self.phase = "Running"
             self.started_at = now
             self.state = {"running": {"startedAt": timestamps.format(now)}}
-        elif behavior.exits and now - self.started_at >= behavior.after:
+        elif behavior.exits and now - self.started_at >= behavior.exit_after:
             return self._exit_containers(behavior, now)
         age = now - self.started_at
-        self.is_ready = behavior.fate != "NotReady" and age >= behavior.ready_after
-        dues = [behavior.after] if behavior.exits else []
-        if not self.is_ready and behavior.fate != "NotReady":
+        self.is_ready = behavior.state != "NotReady" and age >= behavior.ready_after
+        dues = [behavior.exit_after] if behavior.exits else []
+        if not self.is_ready and behavior.state != "NotReady":
             dues.append(behavior.ready_after)
         return max(0.0, min(dues) - age) if dues else None
 
@@ -118,7 +118,7 @@ class PodLifecycle:
                 )
             ]
         if waiting is None:
-            cause = self.inferred.get("why", "simulated by the test")
+            cause = self.inferred.get("message", "simulated by the test")
             is_unhealthy = self.is_running and not self.is_ready
             return [("Warning", "Unhealthy", f"Readiness probe failed: {cause}")] if is_unhealthy else []
         if waiting["reason"] == "CrashLoopBackOff":
@@ -142,15 +142,15 @@ class PodLifecycle:
         If the restartPolicy allows, they restart immediately the first time, then with back-off.
         """
         self.is_ready = False
-        code = {"Completed": 0, "OOMKilled": KILLED, "Evicted": KILLED}.get(behavior.fate, behavior.exit_code)
-        reason = "OOMKilled" if behavior.fate == "OOMKilled" else "Error" if code else "Completed"
+        code = {"Completed": 0, "OOMKilled": KILLED, "Evicted": KILLED}.get(behavior.state, behavior.exit_code)
+        reason = "OOMKilled" if behavior.state == "OOMKilled" else "Error" if code else "Completed"
         times = {"startedAt": timestamps.format(self.started_at or now), "finishedAt": timestamps.format(now)}
         terminated = {"terminated": {"exitCode": code, "reason": reason, **times}}
         policy = self.pod.spec.restartPolicy
-        if behavior.fate in TERMINAL_STATES or policy == "Never" or (policy == "OnFailure" and not code):
-            self.phase = "Failed" if code or behavior.fate == "Failed" else "Succeeded"
+        if behavior.state in TERMINAL_STATES or policy == "Never" or (policy == "OnFailure" and not code):
+            self.phase = "Failed" if code or behavior.state == "Failed" else "Succeeded"
             self.state = terminated
-            if behavior.fate == "Evicted":
+            if behavior.state == "Evicted":
                 self.termination = {"reason": "Evicted", "message": "The node was low on resource: memory. "}
             return None
         delay = self.backoff.delay("", now)

@@ -37,7 +37,7 @@ async def fetch_behavior(client: RestClient, path: str) -> BehaviorFields:
     try:
         return infer_pod_behavior(pod, data)
     except MissingConfigError as error:
-        return {"fate": "Pending", "why": str(error)}
+        return {"state": "Pending", "message": str(error)}
     except (ValueError, LookupError):
         return {}  # unrecognized commands just keep running
 
@@ -79,7 +79,7 @@ def infer_pod_behavior(pod: Obj, data: Mapping[tuple[str, str], Mapping[str, str
             if spec not in init_containers or behavior.get("exit_code"):
                 result = {**behavior, **result, "ports": {**behavior.get("ports", {}), **result["ports"]}}
         elif spec["image"].startswith(REGISTRY):
-            return {"fate": "ImagePullBackOff"}
+            return {"state": "ImagePullBackOff"}
     return result
 
 
@@ -89,7 +89,7 @@ def infer_container_behavior(spec: Obj, environment: Mapping[str, str]) -> Behav
     text = argv[-1] if argv[:2] == ["sh", "-c"] else shlex.join(argv)
     for name, message in re.findall(r"\$\{(\w+):\?(.*?)\}", text):
         if not environment.get(name):
-            return {"fate": "CrashLoopBackOff", "exit_code": 2, "logs": f"sh: {name}: {message}\n"}
+            return {"state": "CrashLoopBackOff", "exit_code": 2, "logs": f"sh: {name}: {message}\n"}
     text = re.sub(r"\$\{(\w+):\?.*?\}", r"$\1", text.replace("$(hostname)", "$HOSTNAME").replace("exec ", ""))
     parts = re.split(r"[;&|\n]+", Template(text).safe_substitute(environment))
     steps = [part.split() for part in parts if part.strip()]
@@ -101,16 +101,16 @@ def infer_container_behavior(spec: Obj, environment: Mapping[str, str]) -> Behav
     }
     limit = ((spec.get("resources") or {}).get("limits") or {}).get("memory", "1Ti")
     if (used := re.search(r"\bbs=(\d+)M", text)) and Quantity.parse(limit) < Quantity.parse(f"{used[1]}Mi"):
-        return {**fields, "fate": "OOMKilled", "exit_code": 137}
+        return {**fields, "state": "OOMKilled", "exit_code": 137}
     executable, *arguments = steps[-1]
     if code := " ".join(arguments) if executable == "exit" else EXIT_CODES.get(executable):
-        return {**fields, "fate": "CrashLoopBackOff", "exit_code": int(code)}
+        return {**fields, "state": "CrashLoopBackOff", "exit_code": int(code)}
     if executable != "web":
         return fields
     port = int([*arguments, "8080"][0])
     start = sum(float(step[1]) for step in steps if step[0] == "sleep")
     page = next((line.removesuffix(PAGE_REDIRECT) for line in lines if line.endswith(PAGE_REDIRECT)), "toolbox")
-    served = {"ports": {port: f"{page}\n"}, "ready_after": start, "why": REFUSED}
+    served = {"ports": {port: f"{page}\n"}, "ready_after": start, "message": REFUSED}
     return {**fields, **served, **infer_probe_outcome(spec, port, start)}
 
 
@@ -129,5 +129,5 @@ def infer_probe_outcome(spec: Obj, port: int, start: float) -> BehaviorFields:
         if probe:
             timeout = float(probe.get("initialDelaySeconds", 0) + probe["periodSeconds"] * probe["failureThreshold"])
             if probe_failure(probe) or timeout <= needed:
-                return {"fate": "CrashLoopBackOff", "after": timeout, "exit_code": 137}
-    return {"fate": "NotReady", "why": probe_failure(readiness)} if probe_failure(readiness) else {}
+                return {"state": "CrashLoopBackOff", "exit_after": timeout, "exit_code": 137}
+    return {"state": "NotReady", "message": probe_failure(readiness)} if probe_failure(readiness) else {}

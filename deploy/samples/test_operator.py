@@ -40,20 +40,20 @@ async def create(spec, patch, **_):
 
 def test_a_website_is_handled(cluster):
     cluster.apply(WEBSITES)
-    with cluster.running(kopf.operator, standalone=True):
+    with cluster.run_operator(kopf.operator, standalone=True):
         cluster.create(SITE)
         cluster.wait("website/w", lambda site: site.get("status", {}).get("image") == "web:1")
 
 
 def test_it_copes_with_trouble_and_comes_to_rest(cluster):
     cluster.apply(WEBSITES)
-    with cluster.running(kopf.operator, standalone=True):
-        cluster.refuse("patch", "websites", code=503, times=2)
+    with cluster.run_operator(kopf.operator, standalone=True):
+        cluster.inject_fault("patch", "websites", code=503, times=2)
         cluster.create(SITE)
         cluster.wait("website/w", lambda site: site.get("status", {}).get("image") == "web:1")
-        cluster.kill("apiserver")
-        cluster.settle()
-        cluster.requests()
-        cluster.advance(hours=1)
-        cluster.settle()
-        assert not [request for request in cluster.requests() if request.changed]
+        cluster.restart_apiserver()
+        cluster.wait_until_idle()
+        cluster.recorded_requests()
+        cluster.advance_clock(hours=1)
+        cluster.wait_until_idle()
+        assert not [request for request in cluster.recorded_requests() if request.changed]

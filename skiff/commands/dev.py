@@ -13,7 +13,7 @@ import click
 from component_base.clock import SystemClock
 from skiff.commands.conventions import Progress, fail
 from skiff.testing.cluster import Cluster, ClusterError
-from skiff.testing.host import Host
+from skiff.testing.fork_server import ForkServer
 
 
 @click.command(
@@ -33,16 +33,16 @@ def dev(nodes: int, command: tuple[str, ...]) -> None:
     progress = Progress(SystemClock())
     with (
         contextlib.suppress(KeyboardInterrupt),
-        contextlib.closing(Host()) as host,
+        contextlib.closing(ForkServer()) as host,
         tempfile.TemporaryDirectory(prefix="skiff-dev-") as name,
     ):
         try:
             cluster = Cluster(host.connect(), Path(name))
             if nodes > 1:
-                cluster.nodes(nodes - 1)
-            cluster.play(cpu="1m", memory="1Mi")  # so that there are metrics, as in a cluster of `skiff up`
+                cluster.add_nodes(nodes - 1)
+            cluster.simulate_pods(cpu="1m", memory="1Mi")  # so that there are metrics, as in a cluster of `skiff up`
         except (ClusterError, OSError) as error:
-            fail(f"cannot start the cluster: {str(error) or type(error).__name__}. {host.last_words()}")
+            fail(f"cannot start the cluster: {str(error) or type(error).__name__}. {host.output()}")
         if command:
             try:
                 sys.exit(subprocess.call(command, env={**os.environ, "KUBECONFIG": str(cluster.kubeconfig)}))

@@ -13,7 +13,7 @@ from pathlib import Path
 import click
 
 from skiff.commands.conventions import fail
-from skiff.testing import host
+from skiff.testing import fork_server
 from skiff.testing.cluster import Cluster, ClusterError
 
 #: envtest runs --help first to detect version-specific flags. None need to be listed.
@@ -40,8 +40,8 @@ def envtest() -> None:
     substitutions = {
         "version": version("skiff-cluster"),
         "python": shlex.quote(sys.executable),
-        "packages": shlex.quote(str(host.PACKAGES)),
-        "installed": shlex.quote(os.pathsep.join(host.installed())),
+        "packages": shlex.quote(str(fork_server.PACKAGES)),
+        "installed": shlex.quote(os.pathsep.join(fork_server.installed())),
     }
     kubectl = shutil.which("kubectl")
     scripts = {
@@ -54,11 +54,11 @@ def envtest() -> None:
     try:
         # Start a cluster once to warm the cache. PYTHONPATH would change the cache's location.
         os.environ.pop("PYTHONPATH", None)
-        with closing(host.Host()) as clusters, tempfile.TemporaryDirectory() as name:
+        with closing(fork_server.ForkServer()) as clusters, tempfile.TemporaryDirectory() as name:
             try:
                 Cluster(clusters.connect(), Path(name)).close()
             except (ClusterError, OSError) as error:
-                fail(f"cannot start a cluster: {str(error) or type(error).__name__}. {clusters.last_words()}")
+                fail(f"cannot start a cluster: {str(error) or type(error).__name__}. {clusters.output()}")
         directory.mkdir(parents=True, exist_ok=True)
         for name, text in scripts.items():
             temporary = directory / f".{name}.{os.getpid()}"  # tests may be running the old one

@@ -17,7 +17,7 @@ import click
 from apimachinery.errors import StatusError
 from kubeclient import exec_credentials
 from kubeclient.kubeconfig import KubeConfig
-from kubeclient.objects import ObjectClient, ObjectRefused
+from kubeclient.objects import InvalidRequestError, ObjectClient
 from skiff.learn.lesson import InvalidLessonError, Lesson
 from skiff.testing.cluster import Cluster, ClusterError, Obj
 
@@ -69,7 +69,7 @@ class KubeconfigCluster(Cluster):
             return self._runner.run(call(**arguments))
         except StatusError as error:
             raise LessonError(error.message, error.reason, error.code) from None
-        except (ObjectRefused, TimeoutError) as error:
+        except (InvalidRequestError, TimeoutError) as error:
             raise LessonError(str(error) or type(error).__name__) from None
 
     def restricted_client(self) -> "KubeconfigCluster":
@@ -159,8 +159,8 @@ class LessonEnvironment:
             if test_cluster is None:
                 time.sleep(seconds + SETTLE_SECONDS)
             else:
-                test_cluster.settle()
-                test_cluster.advance(seconds=seconds)
+                test_cluster.wait_until_idle()
+                test_cluster.advance_clock(seconds=seconds)
 
         self.open()
         let_time_pass(0)

@@ -72,16 +72,16 @@ class Lesson:
         met: list[str] = []
         missing: list[str] = []
 
-        def goal(is_reached: object, text: str, fact: str = "") -> None:
-            (met if is_reached else missing).append(text if is_reached else f"{text} {fact}".strip())
+        def goal(is_met: object, text: str, detail: str = "") -> None:
+            (met if is_met else missing).append(text if is_met else f"{text} {detail}".strip())
 
-        def need(what: str) -> Obj | None:
-            kind, _, name = what.partition("/")
-            goal(found := cluster.get(what), f"There is a {kind.partition('.')[0]} named `{name}`.")
+        def require(resource: str) -> Obj | None:
+            kind, _, name = resource.partition("/")
+            goal(found := cluster.get(resource), f"There is a {kind.partition('.')[0]} named `{name}`.")
             return found
 
         try:
-            runpy.run_path(str(self.directory / "check.py"), {"cluster": cluster, "goal": goal, "need": need})
+            runpy.run_path(str(self.directory / "check.py"), {"cluster": cluster, "goal": goal, "require": require})
         except (ClusterError, LookupError, TypeError, AttributeError, ValueError) as error:
             if not missing:
                 missing.append(f"All objects and fields that the check reads exist ({type(error).__name__}: {error}).")

@@ -2,16 +2,16 @@
 
     def test_operator(cluster):
         cluster.apply("deploy/crd.yaml")
-        with cluster.running(kopf.operator):
+        with cluster.run_operator(kopf.operator):
             cluster.create({"apiVersion": "example.org/v1", "kind": "Widget", "metadata": {"name": "w"}})
             cluster.wait("deployment/w", "Available")
-        cluster.advance(hours=24)
+        cluster.advance_clock(hours=24)
 
 The apiserver, its store, the controllers and the scheduler are the real ones and run in a separate process (the package
 `simcluster`); nodes are played. See `docs/testing.md`. This package imports only the standard library and pytest, so it
 cannot conflict with the libraries of the tested code.
 """
 
-from skiff.testing.cluster import ClientRequest, Cluster, ClusterError
+from skiff.testing.cluster import Cluster, ClusterError, RecordedRequest
 
-__all__ = ["ClientRequest", "Cluster", "ClusterError"]
+__all__ = ["Cluster", "ClusterError", "RecordedRequest"]

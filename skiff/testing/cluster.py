@@ -19,16 +19,19 @@ from typing import Any, NamedTuple
 from skiff.testing import operators
 
 Obj = dict[str, Any]
-#: How long `wait` waits by default.
-WAIT_SECONDS = 30.0
-#: Large clusters may need long for their work.
-SETTLE_SECONDS = 120.0
-#: `wait` asks the cluster again after this time, so that other threads can use the connection.
-LOOK_SECONDS = 0.5
+#: Default timeouts of `wait` and `wait_until_idle`, in seconds.
+WAIT_TIMEOUT = 30.0
+IDLE_TIMEOUT = 120.0
+#: `wait` releases the control connection this often, in seconds, so that other threads can use it.
+WAIT_SLICE = 0.5
 
 
 class ClusterError(Exception):
-    """The cluster rejected a request. `reason` is the API's, such as NotFound or Invalid."""
+    """The cluster rejected a request.
+
+    `reason` is the reason of the API's Status, such as "NotFound" or "Invalid", and `code` is the HTTP status. They
+    are "" and 0 if the error did not come from the apiserver.
+    """
 
     def __init__(self, message: str, reason: str = "", code: int = 0) -> None:
         super().__init__(message)
@@ -36,26 +39,29 @@ class ClusterError(Exception):
         self.code = code
 
 
-class ClientRequest(NamedTuple):
-    """A recorded API request. `resource` is like `deployments.apps` or `pods/status`; `client` is the user agent."""
+class RecordedRequest(NamedTuple):
+    """An API request of an external client, as `Cluster.recorded_requests` returns it."""
 
-    client: str
+    user_agent: str
+    #: The API verb, such as "list" or "patch".
     verb: str
+    #: With API group and subresource, such as "deployments.apps" or "pods/status".
     resource: str
     namespace: str
     name: str
-    #: The HTTP status of the answer; 0 if there was none.
+    #: The HTTP status of the response; 0 if there was none.
     code: int
-    #: Whether it has changed something in the cluster.
+    #: Whether the request modified any object.
     changed: bool
 
     @property
     def is_write(self) -> bool:
+        """Whether the verb is one that can modify objects."""
         return self.verb not in ("get", "list", "watch")
 
 
-class AsyncCalls:
-    """All methods of the cluster as coroutines. Each runs in a thread, so that the event loop goes on."""
+class AsyncCluster:
+    """All methods of the cluster as coroutines. Each runs in a thread, so that the event loop keeps running."""
 
     def __init__(self, cluster: "Cluster") -> None:
         self._cluster = cluster
@@ -71,35 +77,35 @@ class Cluster:
     if the cluster rejects the request.
     """
 
-    def __init__(self, connection: socket.socket, folder: Path) -> None:
-        """Returns when the cluster is ready. Its kubeconfig is written to `folder`."""
+    def __init__(self, connection: socket.socket, directory: Path) -> None:
+        """Returns when the cluster is ready. Its kubeconfig is written to `directory`."""
         self._stream = connection.makefile("rb")
         self._connection = connection
         self._lock = threading.Lock()
-        #: Answers that are yet to come: a call that is interrupted, as by Ctrl-C or a test's time limit, leaves one.
+        #: Outstanding responses: a call that is interrupted, as by Ctrl-C or a test's time limit, leaves one.
         self._unread = 0
         self._checks: list[operators.Check] = []
         self._numbers = itertools.count(1)
         greeting = self._stream.readline()
         if not greeting:
-            raise ClusterError("the process that makes clusters has ended")
-        place = json.loads(greeting)
-        #: The URL of the API.
-        self.server: str = place["server"]
-        #: The namespace of objects that name none.
+            raise ClusterError("the fork server has exited")
+        credentials = json.loads(greeting)
+        #: The URL of the apiserver.
+        self.server: str = credentials["server"]
+        #: The default namespace of all methods.
         self.namespace = "default"
-        #: For all clients and commands; its user has all rights.
-        self.kubeconfig = folder / "kubeconfig"
+        #: The path of a kubeconfig with cluster-admin permissions.
+        self.kubeconfig = directory / "kubeconfig"
         self.kubeconfig.touch(0o600)
         self.kubeconfig.chmod(0o600)  # it may have existed
-        self.kubeconfig.write_text(_kubeconfig(place))
+        self.kubeconfig.write_text(_kubeconfig(credentials))
         #: Certificate and key of a server on 127.0.0.1 or localhost, for webhooks in the test's process.
-        self.certificate = folder / "tls.crt"
-        self.key = folder / "tls.key"
-        self.certificate.write_text(place["server.crt"])
-        self.key.write_text(place["server.key"])
+        self.tls_cert_file = directory / "tls.crt"
+        self.tls_key_file = directory / "tls.key"
+        self.tls_cert_file.write_text(credentials["server.crt"])
+        self.tls_key_file.write_text(credentials["server.key"])
         #: The `caBundle` for the configuration of these webhooks.
-        self.ca_bundle = _base64(place["ca.crt"])
+        self.ca_bundle = _base64(credentials["ca.crt"])
         connection.settimeout(None)
 
     def close(self) -> None:
@@ -109,226 +115,258 @@ class Cluster:
 
     # Objects
 
-    def apply(self, *what: str | Path | Obj) -> list[Obj]:
-        """Applies objects from files, folders, text (YAML or JSON) or dicts (server-side apply). Returns the results.
+    def apply(self, *manifests: str | Path | Obj) -> list[Obj]:
+        """Applies manifests with server-side apply, and returns the stored objects.
 
-        When this returns, a new custom kind is served, and a new Namespace has its ServiceAccount.
+        Each manifest is a dict, YAML or JSON text, or the path of a file or directory (searched recursively). On
+        return, new CRDs are served and new Namespaces have their default ServiceAccount.
         """
-        objects = [named for one in what for named in _read(one)]
+        objects = [source for manifest in manifests for source in _read_manifest(manifest)]
         return self._call("apply", objects=objects, namespace=self.namespace)
 
-    def create(self, what: str | Obj) -> Obj:
-        """Creates one object from text or a dict. Raises ClusterError if the name is taken."""
-        return self._call("create", obj=what, namespace=self.namespace)
+    def create(self, manifest: str | Obj) -> Obj:
+        """Creates one object from a dict, or from YAML or JSON text, and returns it.
 
-    def get(self, what: str, namespace: str = "") -> Obj | None:
-        """Returns an object, or None if it does not exist: `get("deployment/web")`."""
-        return self._call("get", what=what, namespace=namespace or self.namespace)
-
-    def list(self, what: str, labels: str = "", namespace: str | None = None) -> list[Obj]:
-        """Lists objects by label selector: `list("pods", "app=web")`. `namespace=""` means all namespaces."""
-        where = self.namespace if namespace is None else namespace
-        return self._call("find_all", what=what, labels=labels, namespace=where)
-
-    def read(self, what: str, subresource: str, namespace: str = "") -> str:
-        """Returns a subresource as text: `read("pod/x", "log")`, or `read("service/web", "proxy/")` for a Service's
-        page.
-
-        Returns "" if the object does not exist or nothing responds.
+        Raises ClusterError with the reason "AlreadyExists" if the name is taken.
         """
-        return self._call("read", what=what, subresource=subresource, namespace=namespace or self.namespace)
+        return self._call("create", obj=manifest, namespace=self.namespace)
 
-    def allows(self, user: str, verb: str, what: str, namespace: str = "") -> bool:
-        """Whether a user may do this, for example `allows("system:serviceaccount:default:robot", "list", "pods")`."""
-        resource, _, group = what.partition(".")
-        attributes = {"verb": verb, "resource": resource, "group": group, "namespace": namespace or self.namespace}
-        review = {"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview"}
-        return bool(
-            self.create({**review, "spec": {"user": user, "resourceAttributes": attributes}})["status"]["allowed"]
-        )
+    def get(self, resource: str, namespace: str = "") -> Obj | None:
+        """Returns an object, or None if it does not exist: `get("deployment/web")`."""
+        return self._call("get", reference=resource, namespace=namespace or self.namespace)
 
-    def patch(self, what: str, change: Obj, subresource: str = "", namespace: str = "") -> Obj:
-        """Merge `change` into an object (RFC 7396), or into its `status` or `scale`."""
-        where = namespace or self.namespace
-        return self._call("patch", what=what, change=change, namespace=where, subresource=subresource)
+    def list(self, resource: str, selector: str = "", namespace: str | None = None) -> list[Obj]:
+        """Lists the objects that match a label selector: `list("pods", "app=web")`.
 
-    def delete(self, what: str, namespace: str = "") -> None:
-        """Deletes an object. With finalizers or dependents it may still exist on return; use `wait` with "deleted"."""
-        self._call("delete", what=what, namespace=namespace or self.namespace)
+        `namespace=""` lists all namespaces.
+        """
+        namespace = self.namespace if namespace is None else namespace
+        return self._call("list_objects", reference=resource, selector=selector, namespace=namespace)
+
+    def read_subresource(self, resource: str, subresource: str, namespace: str = "") -> str:
+        """Returns a subresource as text, such as "log" of "pod/web" or "proxy/" of "service/web".
+
+        Returns "" if the object does not exist or its backend does not respond.
+        """
+        namespace = namespace or self.namespace
+        return self._call("read_subresource", reference=resource, subresource=subresource, namespace=namespace)
+
+    def is_allowed(self, user: str, verb: str, resource: str, namespace: str = "") -> bool:
+        """Returns whether a user is authorized for a request, by a SubjectAccessReview.
+
+        `user` is a name such as "system:serviceaccount:default:robot". `resource` is a plural with its API group, such
+        as "pods" or "deployments.apps".
+        """
+        plural, _, group = resource.partition(".")
+        attributes = {"verb": verb, "resource": plural, "group": group, "namespace": namespace or self.namespace}
+        spec = {"user": user, "resourceAttributes": attributes}
+        review = self.create({"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": spec})
+        return bool(review["status"]["allowed"])
+
+    def patch(self, resource: str, patch: Obj, subresource: str = "", namespace: str = "") -> Obj:
+        """Applies a JSON merge patch (RFC 7396) to an object or its "status" or "scale", and returns the result."""
+        namespace = namespace or self.namespace
+        return self._call("patch", reference=resource, patch=patch, namespace=namespace, subresource=subresource)
+
+    def delete(self, resource: str, namespace: str = "") -> None:
+        """Deletes an object.
+
+        With finalizers or a grace period it may still exist on return; use `wait(resource, "deleted")`.
+        """
+        self._call("delete", reference=resource, namespace=namespace or self.namespace)
 
     # Waiting
 
     def wait(
-        self, what: str, wish: str | Callable[[Obj], Any], seconds: float = WAIT_SECONDS, namespace: str = ""
+        self, resource: str, condition: str | Callable[[Obj], Any], timeout: float = WAIT_TIMEOUT, namespace: str = ""
     ) -> Obj | None:
-        """Waits until a condition of the object is true (`"Available"`), the object is `"deleted"`, or the function
-        `wish` returns true for it.
+        """Waits until an object meets a condition, and returns the object (None once it is deleted).
 
-        The object need not exist yet. Returns it. Raises AssertionError with its last status after `seconds`.
+        `condition` is the type of a status condition such as "Available", or "deleted", or a predicate that takes the
+        object. The object need not exist yet.
+
+        Raises AssertionError with the object's last status after `timeout` seconds of real time. Raises an operator's
+        error if one started by `run_operator` fails meanwhile.
         """
-        end = time.monotonic() + seconds
-        where = namespace or self.namespace
-        found = self.get(what, where)
-        while not _holds(wish, found):
+        deadline = time.monotonic() + timeout
+        namespace = namespace or self.namespace
+        obj = self.get(resource, namespace)
+        while not _satisfies(obj, condition):
             for check in self._checks:
                 check()
-            left = end - time.monotonic()
-            if left <= 0:
-                status = json.dumps((found or {}).get("status"), indent=2) if found else "there is no such object"
+            remaining = deadline - time.monotonic()
+            if remaining <= 0:
+                status = json.dumps(obj.get("status"), indent=2) if obj else "there is no such object"
                 if asyncio._get_running_loop():
-                    status += "; this test's event loop stood still meanwhile: await cluster.async_.wait(…) lets it run"
-                name = wish if isinstance(wish, str) else f"what {getattr(wish, '__name__', 'the test')} wants"
-                raise AssertionError(f"{what} is not {name} after {seconds:g} s; its status: {status}")
-            since = found["metadata"]["resourceVersion"] if found else ""
-            seconds_now = min(left, LOOK_SECONDS)
-            found = self._call("changed", what=what, namespace=where, since=since, seconds=seconds_now)
-        return found
+                    status += "; this call blocked the test's event loop: use await cluster.async_.wait(…)"
+                predicate = getattr(condition, "__name__", "the predicate")
+                expected = condition if isinstance(condition, str) else f"accepted by {predicate}"
+                raise AssertionError(f"{resource} is not {expected} after {timeout:g} s; its status: {status}")
+            since = obj["metadata"]["resourceVersion"] if obj else ""
+            step = min(remaining, WAIT_SLICE)
+            obj = self._call("wait_for_change", reference=resource, namespace=namespace, since=since, timeout=step)
+        return obj
 
-    def settle(self, seconds: float = SETTLE_SECONDS) -> None:
-        """Waits until controllers, scheduler and nodes have nothing left to do at this moment, and operators have asked
-        for nothing during 0.3 s.
+    def wait_until_idle(self, timeout: float = IDLE_TIMEOUT) -> None:
+        """Waits until controllers, scheduler and nodes have no work due, and no client has sent a request for 0.3 s.
 
-        Raises ClusterError after `seconds`, which names those who keep the cluster busy.
+        Call it before asserting that something has not happened. After `timeout` seconds, raises a ClusterError that
+        names the busiest clients.
         """
-        self._call("settle", seconds=seconds)
+        self._call("wait_until_idle", timeout=timeout)
 
     @property
-    def async_(self) -> AsyncCalls:
+    def async_(self) -> AsyncCluster:
         """The cluster's methods as coroutines, for async tests: `await cluster.async_.wait("pod/x", "Ready")`."""
-        return AsyncCalls(self)
+        return AsyncCluster(self)
 
     # Time and nodes
 
-    def advance(self, **duration: float) -> None:
-        """Advances the cluster's clock, for example `advance(hours=24)`; takes the arguments of `timedelta`.
+    def advance_clock(self, **duration: float) -> None:
+        """Advances the cluster's clock by the arguments of a `timedelta`: `advance_clock(hours=24)`.
 
-        On return, the services have done everything that was due in that time.
+        On return, the components have done all work that became due: CronJobs, TTLs, leases and back-offs. The clock
+        of the test and its operators does not change, so their timers do not fire.
         """
-        self._call("advance", seconds=timedelta(**duration).total_seconds())
+        self._call("advance_clock", seconds=timedelta(**duration).total_seconds())
 
-    def nodes(self, count: int, capacity: Mapping[str, str] | None = None, **labels: str) -> Sequence[str]:
-        """Adds nodes and returns their names; `capacity` such as `{"cpu": "64", "nvidia.com/gpu": "8"}`."""
+    def add_nodes(
+        self, count: int, capacity: Mapping[str, str] | None = None, labels: Mapping[str, str] | None = None
+    ) -> Sequence[str]:
+        """Adds simulated nodes and returns their names. A new cluster has one node, "node-1".
+
+        `capacity`, such as `{"cpu": "64", "nvidia.com/gpu": "8"}`, overrides the default of 8 CPUs, 32Gi and 110 pods.
+        """
         taken = {node["metadata"]["name"] for node in self.list("nodes", namespace="")}
-        free = (name for number in range(1, count + len(taken) + 1) if (name := f"node-{number}") not in taken)
+        free = (name for number in itertools.count(1) if (name := f"node-{number}") not in taken)
         names = [next(free) for _ in range(count)]
-        self._call("add_nodes", names=names, capacity=dict(capacity or {}), labels=labels)
+        self._call("add_nodes", names=names, capacity=dict(capacity or {}), labels=dict(labels or {}))
         return names
 
-    def silence(self, node: str, is_silent: bool = True) -> None:
-        """Plays a power cut: the node stops reporting, and is NotReady after 50 s of the cluster's clock."""
-        self._call("silence_node", name=node, is_silent=is_silent)
+    def stop_node(self, name: str) -> None:
+        """Simulates a node outage: heartbeats stop, and the node is NotReady after 50 s of the cluster's clock."""
+        self._call("set_node_down", name=name, is_down=True)
 
-    def play(
+    def start_node(self, name: str) -> None:
+        """Ends an outage begun by `stop_node`. The node is Ready again after its next heartbeat, within 25 s."""
+        self._call("set_node_down", name=name, is_down=False)
+
+    def simulate_pods(
         self,
-        labels: str = "",
+        selector: str = "",
         *,
-        fate: str | None = None,
-        after: float | None = None,
+        state: str | None = None,
+        exit_after: float | None = None,
         crash_after: float | None = None,
         exit_code: int | None = None,
         ready_after: float | None = None,
-        end_after: float | None = None,
+        shutdown_delay: float | None = None,
         logs: str | None = None,
         commands: Mapping[str, str | int] | None = None,
         ports: Mapping[int, str | int] | None = None,
         cpu: str | None = None,
         memory: str | None = None,
     ) -> None:
-        """Says what pods with these labels do, for example `play("app=db", crash_after=5, exit_code=1)`.
+        """Sets the behaviour of current and future pods that match a label selector, in all namespaces.
 
-        All times are seconds of the cluster's clock. `fate` is Running, NotReady, ImagePullBackOff or Pending, or ends
-        the containers when they have run for `after` seconds: Completed, Failed or Evicted with the whole pod,
-        CrashLoopBackOff or OOMKilled as the pod's restartPolicy says. `crash_after=5` is short for
-        `fate="CrashLoopBackOff", after=5`. Pods are ready `ready_after` seconds after each start, and gone `end_after`
-        seconds after their deletion.
+        Times are seconds of the cluster's clock. A later call overrides only the arguments that it passes.
 
-        `logs` is what `kubectl logs` shows. `commands` has answers for `kubectl exec`: commands, also as patterns such
-        as `cat *`, with their output or exit code.
-
-        `ports` has the ports of the pod, for port-forward, proxies and webhooks: each with the port on 127.0.0.1 where
-        a server of the test listens, or with a text that answers all HTTP requests. `cpu` and `memory` are what each
-        pod uses, such as "500m" and "64Mi", for autoscalers and `kubectl top`.
-
-        What a later call says takes precedence; what it leaves out stays. Pods that run already follow, too.
+        - `state`: "Running", "NotReady", "Pending" or "ImagePullBackOff"; or "Completed", "Failed" or "Evicted", which
+          terminate the pod; or "CrashLoopBackOff" or "OOMKilled", after which the restartPolicy applies.
+        - `exit_after`: how long containers run before they exit, in the last five states.
+        - `crash_after`: short for `state="CrashLoopBackOff"` with `exit_after`.
+        - `exit_code`: the exit code for "Failed" and "CrashLoopBackOff"; 1 by default.
+        - `ready_after`: the time from each container start until the pod is ready.
+        - `shutdown_delay`: the time from the pod's deletion until it is gone.
+        - `logs`: the output of `kubectl logs`.
+        - `commands`: maps `kubectl exec` commands, or patterns such as `cat *`, to their output or exit code.
+        - `ports`: maps pod ports to a port on 127.0.0.1, or to the body returned for every HTTP request. Used by
+          port-forward, the apiserver's proxies and webhooks.
+        - `cpu`, `memory`: each pod's usage, such as "500m" and "64Mi", for the HPA and `kubectl top`.
         """
         if crash_after is not None:
-            fate = "CrashLoopBackOff"
-            after = crash_after
-        said = {
-            "fate": fate,
-            "after": after,
+            state = "CrashLoopBackOff"
+            exit_after = crash_after
+        arguments = {
+            "state": state,
+            "exit_after": exit_after,
             "exit_code": exit_code,
             "ready_after": ready_after,
-            "end_after": end_after,
+            "shutdown_delay": shutdown_delay,
             "logs": logs,
             "commands": commands,
             "ports": ports,
             "cpu": cpu,
             "memory": memory,
         }
-        self._call("play", labels=labels, script={name: value for name, value in said.items() if value is not None})
+        behavior = {name: value for name, value in arguments.items() if value is not None}
+        self._call("simulate_pods", selector=selector, behavior=behavior)
 
     # Operators
 
     @contextlib.contextmanager
-    def running(self, what: Any, *arguments: Any, **named: Any) -> Iterator[None]:
-        """Runs an operator while the test runs: a coroutine function such as `kopf.operator`, a function, or a command.
+    def run_operator(self, operator: Any, *args: Any, **kwargs: Any) -> Iterator[None]:
+        """Runs an operator for the duration of a `with` block.
 
-        It finds this cluster by KUBECONFIG, and is stopped at the end of the `with`. If it fails before that, `wait`
-        and the end of the `with` raise its error.
+        `operator` is a coroutine function such as `kopf.operator` (run in a thread), a function (run in a forked
+        process) or a command. Functions get `args` and `kwargs`. The operator finds the cluster by KUBECONFIG. If it
+        fails, `wait` and the end of the block raise its error.
         """
         environment = {**os.environ, "KUBECONFIG": str(self.kubeconfig)}
-        with operators.running(what, arguments, named, environment) as check:
+        with operators.running(operator, args, kwargs, environment) as check:
             self._checks.append(check)
             try:
                 yield
             finally:
                 self._checks.remove(check)
 
-    # What clients ask
+    # Request recording and fault injection
 
-    def requests(self) -> Sequence[ClientRequest]:
-        """Returns the API requests served since the last call, from operators and commands, also within the test's
-        process.
+    def recorded_requests(self) -> Sequence[RecordedRequest]:
+        """Returns the API requests of external clients since the last call, oldest first.
 
-        Requests by the cluster's components and by this object are excluded.
+        Requests of the cluster's components and of this object's methods are not recorded.
         """
-        return [ClientRequest(*one) for one in self._call("requests")]
+        return [RecordedRequest(*fields) for fields in self._call("recorded_requests")]
 
-    def refuse(
+    def inject_fault(
         self,
         verb: str = "",
         resource: str = "",
         *,
         code: int | None = None,
-        seconds: float = 0.0,
+        delay: float = 0.0,
         times: int | None = None,
-        client: str = "",
+        user_agent: str = "",
     ) -> contextlib.ExitStack:
-        """Refuses requests of clients: the next ones (`times`), until the end of a `with`, or of the test.
+        """Makes matching API requests of external clients fail or respond slowly.
 
-            cluster.refuse("update", "deployments", code=409, times=2)
-            with cluster.refuse("write", client="kopf"):
+        The fault lasts for `times` requests, until the end of a `with` block, or until the end of the test.
 
-        `verb` is one of the API's, or "write" for all that change something; `client` is a part of the user agent.
-        `code` is the answer, 503 by default; with 0, the connection breaks. Refused watches lose their connections,
-        too. With `seconds` the answer takes longer; without `code` it is then the usual one.
+        - `verb`: an API verb, or "write" for all that modify objects. Like the other filters, "" matches everything.
+        - `resource`: such as "deployments" or "pods/status".
+        - `user_agent`: a substring of the client's User-Agent.
+        - `code`: the HTTP status, 503 by default; 0 drops the connection. Matching open watches are disconnected.
+        - `delay`: seconds of real time before the response. Without `code`, the request then succeeds.
         """
-        code = 503 if code is None and not seconds else code
+        code = 503 if code is None and not delay else code
         number = next(self._numbers)
-        said = {"verb": verb, "resource": resource, "client": client, "code": code, "seconds": seconds, "times": times}
-        self._call("refuse", trouble={**said, "number": number})
-        end = contextlib.ExitStack()
-        end.callback(self._call, "accept", number=number)
-        return end
+        filters = {"verb": verb, "resource": resource, "user_agent": user_agent}
+        self._call("inject_fault", fault={**filters, "code": code, "delay": delay, "times": times, "number": number})
+        cleanup = contextlib.ExitStack()
+        cleanup.callback(self._call, "remove_fault", number=number)
+        return cleanup
 
-    def kill(self, what: str = "apiserver") -> None:
-        """Simulates an apiserver restart: all client connections and watches break, and it serves again at once."""
-        self._call("kill", what=what)
+    def restart_apiserver(self) -> None:
+        """Simulates an apiserver restart: drops all client connections and watches, then serves again at once."""
+        self._call("restart_apiserver")
 
     @contextlib.contextmanager
     def chaos(self, seed: int | None = None) -> Iterator[None]:
-        """Refuses, delays and breaks off requests of clients at random. A failed test's report has the seed."""
+        """Injects random errors, delays and disconnects into external clients' requests during a `with` block.
+
+        A failed test's report shows the seed; pass it as `seed` to get the same sequence of faults.
+        """
         self._call("chaos", seed=random.randrange(1_000_000) if seed is None else seed)
         try:
             yield
@@ -337,9 +375,9 @@ class Cluster:
 
     # After a failure
 
-    def report(self) -> str:
-        """Returns recent events and the components' warnings, to debug a failed test."""
-        return self._call("report")
+    def diagnostics(self) -> str:
+        """Returns recent Events and the components' warnings. The plugin adds them to a failed test's report."""
+        return self._call("diagnostics")
 
     def _call(self, method: str, /, **arguments: Any) -> Any:
         with self._lock:
@@ -349,26 +387,28 @@ class Cluster:
                 line = self._stream.readline()
                 self._unread -= 1
         if not line:
-            raise ClusterError("the cluster has ended")
-        answer = json.loads(line)
-        if "refused" in answer:
-            raise ClusterError(answer["refused"], answer["reason"], answer["code"])
-        return answer["answer"]
+            raise ClusterError("the cluster has exited")
+        response = json.loads(line)
+        if "error" in response:
+            raise ClusterError(response["error"], response["reason"], response["code"])
+        return response["result"]
 
 
-def _read(what: str | Path | Obj) -> list[tuple[str, str | Obj]]:
-    """With the names of files. `what` is a path unless it contains a line break or begins with `{`."""
-    if isinstance(what, dict) or (isinstance(what, str) and ("\n" in what or what.lstrip().startswith("{"))):
-        return [("", what)]
-    path = Path(what)
-    below = sorted(file for file in path.rglob("*") if file.suffix in (".yaml", ".yml", ".json"))
-    return [(str(file), file.read_text()) for file in (below if path.is_dir() else [path])]
+def _read_manifest(manifest: str | Path | Obj) -> list[tuple[str, str | Obj]]:
+    """Returns (file name, content) pairs. A string is a path unless it contains a line break or begins with `{`."""
+    if isinstance(manifest, dict):
+        return [("", manifest)]
+    if isinstance(manifest, str) and ("\n" in manifest or manifest.lstrip().startswith("{")):
+        return [("", manifest)]
+    path = Path(manifest)
+    files = sorted(file for file in path.rglob("*") if file.suffix in (".yaml", ".yml", ".json"))
+    return [(str(file), file.read_text()) for file in (files if path.is_dir() else [path])]
 
 
-def _holds(wish: str | Callable[[Obj], Any], obj: Obj | None) -> bool:
-    if wish == "deleted":
+def _satisfies(obj: Obj | None, condition: str | Callable[[Obj], Any]) -> bool:
+    if condition == "deleted":
         return obj is None
-    return obj is not None and (is_met(obj, wish) if isinstance(wish, str) else bool(wish(obj)))
+    return obj is not None and (is_met(obj, condition) if isinstance(condition, str) else bool(condition(obj)))
 
 
 def is_met(obj: Obj, name: str, value: str = "true") -> bool:
@@ -376,18 +416,21 @@ def is_met(obj: Obj, name: str, value: str = "true") -> bool:
     generation.
     """
     status = obj.get("status") or {}
-    for one in status.get("conditions") or ():
-        if str(one.get("type", "")).lower() == name.lower():
-            seen = one.get("observedGeneration") or status.get("observedGeneration")
+    for condition in status.get("conditions") or ():
+        if str(condition.get("type", "")).lower() == name.lower():
+            seen = condition.get("observedGeneration") or status.get("observedGeneration")
             is_old = seen is not None and seen < obj["metadata"].get("generation", 0)
-            return not is_old and str(one.get("status", "")).lower() == value.lower()
+            return not is_old and str(condition.get("status", "")).lower() == value.lower()
     return False
 
 
-def _kubeconfig(place: Mapping[str, str]) -> str:
+def _kubeconfig(credentials: Mapping[str, str]) -> str:
     """As JSON, which every YAML parser reads. Our other packages cannot be imported in other people's tests."""
-    cluster = {"server": place["server"], "certificate-authority-data": _base64(place["ca.crt"])}
-    user = {"client-certificate-data": _base64(place["admin.crt"]), "client-key-data": _base64(place["admin.key"])}
+    cluster = {"server": credentials["server"], "certificate-authority-data": _base64(credentials["ca.crt"])}
+    user = {
+        "client-certificate-data": _base64(credentials["admin.crt"]),
+        "client-key-data": _base64(credentials["admin.key"]),
+    }
     config = {
         "apiVersion": "v1",
         "kind": "Config",

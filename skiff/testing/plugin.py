@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from skiff.testing.cluster import Cluster, ClusterError
-from skiff.testing.host import START_SECONDS, Host
+from skiff.testing.fork_server import START_SECONDS, ForkServer
 
-_HOST = pytest.StashKey[Host]()
+_HOST = pytest.StashKey[ForkServer]()
 _CLUSTER = pytest.StashKey[Cluster]()
 #: Where pytest's cache says whether the previous run has used clusters.
 _NEEDED = "skiff/clusters"
@@ -48,10 +48,10 @@ def pytest_unconfigure(config: pytest.Config) -> None:
         host.close()
 
 
-def _host(config: pytest.Config) -> Host:
+def _host(config: pytest.Config) -> ForkServer:
     if (host := config.stash.get(_HOST, None)) is None:
         worker: dict[str, str] = getattr(config, "workerinput", {})  # of pytest-xdist
-        host = config.stash[_HOST] = Host(worker.get("testrunuid", ""))
+        host = config.stash[_HOST] = ForkServer(worker.get("testrunuid", ""))
     return host
 
 
@@ -62,9 +62,9 @@ def cluster(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.
     try:
         made = Cluster(host.connect(), tmp_path)
     except TimeoutError:
-        pytest.fail(f"no cluster: it is not ready after {START_SECONDS:g} s\n{host.last_words()}", pytrace=False)
+        pytest.fail(f"no cluster: it is not ready after {START_SECONDS:g} s\n{host.output()}", pytrace=False)
     except (ClusterError, OSError) as error:
-        pytest.fail(f"no cluster: {str(error) or type(error).__name__}\n{host.last_words()}", pytrace=False)
+        pytest.fail(f"no cluster: {str(error) or type(error).__name__}\n{host.output()}", pytrace=False)
     monkeypatch.setenv("KUBECONFIG", str(made.kubeconfig))
     for name in _CLIENTS:
         if name in sys.modules:
@@ -83,7 +83,7 @@ def pytest_runtest_makereport(
     report = yield
     if call.when == "call" and report.failed and (made := item.stash.get(_CLUSTER, None)) is not None:
         try:
-            report.sections.append(("the cluster", made.report()))
+            report.sections.append(("the cluster", made.diagnostics()))
         except (ClusterError, OSError):
-            report.sections.append(("the cluster has ended", _host(item.config).last_words()))
+            report.sections.append(("the cluster has ended", _host(item.config).output()))
     return report

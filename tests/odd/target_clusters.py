@@ -23,7 +23,7 @@ import yaml
 
 from apimachinery import Obj
 from skiff.testing import Cluster as Played
-from skiff.testing import host as hosts
+from skiff.testing import fork_server
 from tests.e2e.cluster import NODE_IP, Cluster
 from tests.integration.cluster_parts import launch, wait_for_port
 from tests.integration.ports import free_port
@@ -108,7 +108,7 @@ class TargetCluster:
         return "\n".join(found)
 
 
-class _LoggingHost(hosts.Host):
+class _LoggingHost(fork_server.ForkServer):
     """Like the one of `skiff.testing`, but all logs go to its file."""
 
     def _start(self, until: int) -> subprocess.Popen[bytes]:
@@ -146,7 +146,7 @@ def played() -> Iterator[Callable[[], Any]]:
                         return
                     cluster._connection.settimeout(REST_SECONDS)
                     try:
-                        cluster.advance(seconds=seconds)
+                        cluster.advance_clock(seconds=seconds)
                     except TimeoutError:
                         rests[0] = False
                         raise

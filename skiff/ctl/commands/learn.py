@@ -24,7 +24,7 @@ from skiff.ctl.session import Session, load_merged_kubeconfig
 from skiff.learn.environment import KubeconfigCluster, LessonEnvironment
 from skiff.learn.lesson import LESSONS_DIRECTORY, InvalidLessonError, Lesson, course
 from skiff.testing.cluster import Cluster
-from skiff.testing.host import Host
+from skiff.testing.fork_server import ForkServer
 
 #: `check` retries, since the learner's last change, such as starting a pod, may take a moment.
 CHECK_ATTEMPTS, CHECK_INTERVAL_SECONDS = 8, 0.5
@@ -298,9 +298,9 @@ def test(session: Session, name: str, here: bool, whole_cluster: bool, yes: bool
             kubeconfig = learner.kubeconfig
         else:
             directory = stack.enter_context(tempfile.TemporaryDirectory())
-            host = stack.enter_context(contextlib.closing(Host()))
+            host = stack.enter_context(contextlib.closing(ForkServer()))
             cluster = stack.enter_context(contextlib.closing(Cluster(host.connect(), Path(directory))))
-            cluster.play(cpu="1m", memory="1Mi")  # without it, there would be no metrics
+            cluster.simulate_pods(cpu="1m", memory="1Mi")  # without it, there would be no metrics
             kubeconfig = json.loads(cluster.kubeconfig.read_text())
         environment = LessonEnvironment(lesson, kubeconfig, lesson.is_builtin or whole_cluster)
         try:

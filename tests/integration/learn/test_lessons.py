@@ -54,10 +54,10 @@ def test_a_lesson(cluster: Cluster, name: str) -> None:
     played = stage(LESSONS_DIRECTORY / name, cluster)
     if lacking := played.lesson.missing_prerequisite(cluster):
         pytest.skip(f"this host has no means for it: it needs {lacking}")
-    cluster.play(cpu="1m", memory="1Mi")  # without it, there would be no metrics
+    cluster.simulate_pods(cpu="1m", memory="1Mi")  # without it, there would be no metrics
     before = outside(cluster)
     played.self_test(cluster)
-    cluster.settle()
+    cluster.wait_until_idle()
     assert outside(cluster) == before
 
 
@@ -161,11 +161,11 @@ def test_lesson_errors_are_reported_to_author(cluster: Cluster, tmp_path: Path) 
 
 @pytest.mark.parametrize("name", ["right-place", "reserved", "no-such-class"])
 def test_lesson_preserves_existing_objects(cluster: Cluster, name: str) -> None:
-    (node,) = cluster.nodes(1, disk="ssd")
+    (node,) = cluster.add_nodes(1, labels={"disk": "ssd"})
     assert run(["taint", "node", node, "reserved=databases:NoSchedule"]) == 0
     quick = {"metadata": {"name": "quick"}, "provisioner": "example.com/quick"}
     cluster.apply({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", **quick})
-    cluster.settle()
+    cluster.wait_until_idle()
     before = outside(cluster)
     run(["learn", "start", name])
     assert run(["learn", "quit"]) == 0
@@ -190,7 +190,7 @@ def test_a_lesson_can_be_left_although_it_cannot_tidy_up(cluster: Cluster, capsy
     user = ["--kubeconfig", str(kubeconfig_of_eve(cluster))]
     assert run(["create", "clusterrole", "places", "--verb=*", "--resource=namespaces,serviceaccounts"]) == 0
     assert run(["create", "clusterrolebinding", "eve", "--clusterrole=places", "--serviceaccount=default:eve"]) == 0
-    cluster.settle()
+    cluster.wait_until_idle()
     assert run(["learn", "start", "new-kind", *user]) == 0
     assert run(["learn", "quit", *user]) == 0
     assert "cannot delete" in capsys.readouterr().err
@@ -208,7 +208,7 @@ def kubeconfig_of_eve(cluster: Cluster) -> Path:
     document["users"][0]["user"] = {"token": token.getvalue().strip()}
     path = cluster.kubeconfig.with_name("eve")
     path.write_text(json.dumps(document))
-    cluster.settle()
+    cluster.wait_until_idle()
     return path
 
 
@@ -235,14 +235,14 @@ def test_other_solutions(cluster: Cluster, name: str, instead: str, other: str, 
     played = stage(LESSONS_DIRECTORY / name, cluster)
     if lacking := played.lesson.missing_prerequisite(cluster):
         pytest.skip(f"this host has no means for it: it needs {lacking}")
-    cluster.play(cpu="1m", memory="1Mi")
+    cluster.simulate_pods(cpu="1m", memory="1Mi")
     played.open()
     assert instead in played.lesson.commands("Solution")
     played.run_commands(played.lesson.commands("Solution").replace(instead, other))
     verdicts = []
     for seconds in (0, 20, 100):
-        cluster.settle()
-        cluster.advance(seconds=seconds)
+        cluster.wait_until_idle()
+        cluster.advance_clock(seconds=seconds)
         verdicts.append(not played.lesson.run_check(played.cluster)[1])
     assert any(verdicts) == is_right
 

@@ -83,7 +83,7 @@
   ends: {ReplicaSet high: {status: {readyReplicas: 2}}, Deployment web: {status: {replicas: 12, readyReplicas: 6}}}
 - shows: a Deployment past its deadline that is scaled still is
   story:
-  - create: {<<: *web, spec: {<<: *spec, progressDeadlineSeconds: 3, replicas: 1, template: {<<: *template, metadata: {labels: {app: web}, annotations: {testing.skiff.dev/fate: Pending}}}}}
+  - create: {<<: *web, spec: {<<: *spec, progressDeadlineSeconds: 3, replicas: 1, template: {<<: *template, metadata: {labels: {app: web}, annotations: {testing.skiff.dev/state: Pending}}}}}
   - wait: 5
   - patch: {apiVersion: apps/v1, kind: Deployment, metadata: *meta, spec: {replicas: 2}}
   ends: {Deployment web: {status: {conditions: [{type: Available}, {type: Progressing, reason: ProgressDeadlineExceeded}]}}}
@@ -163,7 +163,7 @@
   ends: {ReplicaSet set: {status: {conditions: [{type: ReplicaFailure, reason: FailedDelete}]}}}
 - shows: a Job that a user deletes goes missing, also where newer Jobs replace older ones
   story:
-  - {create: {apiVersion: batch/v1, kind: CronJob, metadata: {name: yearly}, spec: {schedule: "0 0 1 1 *", concurrencyPolicy: Replace, jobTemplate: {spec: {template: {metadata: {annotations: {testing.skiff.dev/fate: Running}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}}}}
+  - {create: {apiVersion: batch/v1, kind: CronJob, metadata: {name: yearly}, spec: {schedule: "0 0 1 1 *", concurrencyPolicy: Replace, jobTemplate: {spec: {template: {metadata: {annotations: {testing.skiff.dev/state: Running}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}}}}
   - {patch: {apiVersion: batch/v1, kind: CronJob, metadata: {name: yearly}, status: {lastScheduleTime: "2025-05-01T00:00:00Z"}}, subresource: status}
   - {all: Job, first: 1, delete: {propagationPolicy: Orphan}}
   ends: {"Event CronJob yearly: MissingJob": {type: Normal, times: 1}}

@@ -31,8 +31,8 @@ def core(cluster: Cluster) -> Iterator[Any]:
 
 def test_request_log_records_clients_and_changes(cluster: Cluster, core: Any) -> None:
     cluster.apply(deployment("web"))
-    cluster.settle()
-    assert cluster.requests() == [], "the test itself and the controllers do not count"
+    cluster.wait_until_idle()
+    assert cluster.recorded_requests() == [], "the test itself and the controllers do not count"
     core.create_namespaced_config_map("default", MAP)
     core.patch_namespaced_config_map("m", "default", {"data": {"a": "b"}})
     core.patch_namespaced_config_map("m", "default", {"data": {"a": "c"}}, dry_run="All")
@@ -41,7 +41,7 @@ def test_request_log_records_clients_and_changes(cluster: Cluster, core: Any) ->
     core.delete_namespaced_config_map("m", "default")
     with pytest.raises(client.ApiException):
         core.read_namespaced_config_map("m", "default")
-    requested = cluster.requests()
+    requested = cluster.recorded_requests()
     assert [(one.verb, one.resource, one.name, one.code, one.changed) for one in requested] == [
         ("create", "configmaps", "m", 201, True),
         ("patch", "configmaps", "m", 200, False),
@@ -52,29 +52,29 @@ def test_request_log_records_clients_and_changes(cluster: Cluster, core: Any) ->
         ("get", "configmaps", "m", 404, False),
     ]
     assert [one.is_write for one in requested].count(True) == 5
-    assert "python" in requested[0].client.lower()
-    assert not cluster.requests()
+    assert "python" in requested[0].user_agent.lower()
+    assert not cluster.recorded_requests()
 
 
 def test_injected_failures_respect_count(cluster: Cluster, core: Any) -> None:
     core.create_namespaced_config_map("default", MAP)
-    cluster.refuse("patch", "cm", code=409, times=1)
+    cluster.inject_fault("patch", "cm", code=409, times=1)
     with pytest.raises(client.ApiException, match="the object has been modified") as conflict:
         core.patch_namespaced_config_map("m", "default", {"data": {"a": "c"}})
     assert conflict.value.status == 409
     core.patch_namespaced_config_map("m", "default", {"data": {"a": "c"}})
-    with cluster.refuse("write", client="python"):
+    with cluster.inject_fault("write", user_agent="python"):
         core.list_namespaced_config_map("default")
         with pytest.raises(client.ApiException, match="503"):
             core.delete_namespaced_config_map("m", "default")
-    with cluster.refuse(code=0), pytest.raises(Exception, match="onnection"):
+    with cluster.inject_fault(code=0), pytest.raises(Exception, match="onnection"):
         core.list_namespaced_config_map("default")
-    cluster.refuse("get", seconds=0.3, times=1)
+    cluster.inject_fault("get", delay=0.3, times=1)
     began = monotonic()
     core.read_namespaced_config_map("m", "default")
     assert monotonic() - began >= 0.3
     with pytest.raises(ClusterError, match="'put' is not one of write, get"):
-        cluster.refuse("put")
+        cluster.inject_fault("put")
 
 
 @pytest.mark.parametrize("how", ["refuse", "kill"])
@@ -88,13 +88,13 @@ def test_watches_break(cluster: Cluster, core: Any, how: str) -> None:
         ended.set()
 
     threading.Thread(target=look, daemon=True).start()
-    cluster.requests()
-    while not any(one.verb == "watch" and one.code == 200 for one in cluster.requests()):
-        cluster.settle()
+    cluster.recorded_requests()
+    while not any(one.verb == "watch" and one.code == 200 for one in cluster.recorded_requests()):
+        cluster.wait_until_idle()
     if how == "kill":
-        cluster.kill("apiserver")
+        cluster.restart_apiserver()
     else:
-        cluster.refuse("watch", "configmaps", times=1)
+        cluster.inject_fault("watch", "configmaps", times=1)
     assert ended.wait(30)
     assert core.list_namespaced_config_map("default").items
 
@@ -105,12 +105,12 @@ def test_chaos_is_the_same_for_the_same_seed(cluster: Cluster, core: Any) -> Non
             for _ in range(30):
                 with contextlib.suppress(client.ApiException, urllib3.exceptions.HTTPError):
                     core.list_namespaced_config_map("default")
-        return [one.code for one in cluster.requests()]
+        return [one.code for one in cluster.recorded_requests()]
 
     first = codes()
     assert set(first) > {200}
     assert codes() == first
-    assert "cluster.chaos(seed=3)" in cluster.report()
+    assert "cluster.chaos(seed=3)" in cluster.diagnostics()
 
 
 async def test_an_operator_runs_in_the_tests_event_loop(cluster: Cluster) -> None:
@@ -122,17 +122,17 @@ async def test_an_operator_runs_in_the_tests_event_loop(cluster: Cluster) -> Non
         patch.status["seen"] = True
 
     cluster.apply(WIDGETS)
-    with pytest.raises(AssertionError, match="event loop stood still"):
-        cluster.wait("widget/w", "deleted-by-the-operator", seconds=0)
+    with pytest.raises(AssertionError, match="blocked the test's event loop"):
+        cluster.wait("widget/w", "deleted-by-the-operator", timeout=0)
     end = asyncio.Event()
-    cluster.refuse("watch", "widgets", code=410, times=1)
+    cluster.inject_fault("watch", "widgets", code=410, times=1)
     async with asyncio.TaskGroup() as group:
         group.create_task(kopf.operator(registry=registry, standalone=True, clusterwide=True, stop_flag=end))
         await cluster.async_.create({"apiVersion": "example.org/v1", "kind": "Widget", "metadata": {"name": "w"}})
         await cluster.async_.wait("widget/w", lambda found: found.get("status", {}).get("seen"))
-        await cluster.async_.settle()
+        await cluster.async_.wait_until_idle()
         end.set()
-    changes = [one.resource for one in cluster.requests() if one.changed and one.resource != "events"]
+    changes = [one.resource for one in cluster.recorded_requests() if one.changed and one.resource != "events"]
     assert set(changes) == {"widgets.example.org"}
 
 
@@ -148,7 +148,7 @@ def test_settle_reports_busy_clients(cluster: Cluster, core: Any) -> None:
     output = ""
     while "kubernetes-admin (OpenAPI-Generator): list secrets, " not in output:  # on a busy machine, the client pauses
         try:
-            cluster.settle(seconds=0.01)
+            cluster.wait_until_idle(timeout=0.01)
         except ClusterError as error:
             output = str(error)
     is_over.set()

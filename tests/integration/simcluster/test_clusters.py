@@ -81,16 +81,16 @@ def test_a_deployment_becomes_available(cluster: Cluster) -> None:
 
 
 def test_root_ca_is_published_and_old_csrs_deleted(cluster: Cluster) -> None:
-    cluster.settle()
+    cluster.wait_until_idle()
     (bundle,) = cluster.list("clustertrustbundles")
     assert bundle["spec"]["signerName"] == "kubernetes.io/kube-apiserver-serving"
     names = {"podName": "p", "serviceAccountName": "default", "nodeName": "node-1", "signerName": NAME}
     spec = {**names, "podUID": "1", "serviceAccountUID": "2", "nodeUID": "3", "stubPKCS10Request": stub()}
     kind = {"apiVersion": "certificates.k8s.io/v1", "kind": "PodCertificateRequest"}
     cluster.create({**kind, "metadata": {"name": "r"}, "spec": spec})
-    cluster.advance(minutes=14)
+    cluster.advance_clock(minutes=14)
     assert cluster.get("podcertificaterequest/r")
-    cluster.advance(minutes=2)
+    cluster.advance_clock(minutes=2)
     cluster.wait("podcertificaterequest/r", "deleted")
 
 
@@ -111,12 +111,12 @@ def test_an_operator_of_kopf(cluster: Cluster) -> None:
         client.AppsV1Api().create_namespaced_deployment(namespace or "", expected)
 
     cluster.apply(WIDGETS)
-    with cluster.running(kopf.operator, standalone=True):
+    with cluster.run_operator(kopf.operator, standalone=True):
         cluster.create({"apiVersion": "example.org/v1", "kind": "Widget", "metadata": {"name": "w"}})
         cluster.wait("deployment/w", "Available")
     cluster.patch("wd/w", {"metadata": {"finalizers": None}})
     cluster.delete("widget/w")
-    cluster.advance(minutes=1)  # the garbage collector looks for new kinds twice a minute, as upstream's does
+    cluster.advance_clock(minutes=1)  # the garbage collector looks for new kinds twice a minute, as upstream's does
     cluster.wait("deployment/w", "deleted")
 
 
@@ -124,7 +124,7 @@ def test_operator_failure_aborts_wait(cluster: Cluster) -> None:
     async def broken() -> None:
         raise ValueError("no such luck")
 
-    with pytest.raises(ValueError, match="no such luck"), cluster.running(broken):
+    with pytest.raises(ValueError, match="no such luck"), cluster.run_operator(broken):
         cluster.wait("deployment/w", "Available")
 
 
@@ -136,7 +136,7 @@ def test_rejection_includes_reason(cluster: Cluster) -> None:
         cluster.apply({**deployment("web"), "spec": {}})
     assert (invalid.value.reason, invalid.value.code) == ("Invalid", 422)
     with pytest.raises(AssertionError, match="there is no such object"):
-        cluster.wait("deployment/web", "Available", seconds=0.01)
+        cluster.wait("deployment/web", "Available", timeout=0.01)
 
 
 def test_names_are_as_kubectl_takes_them(cluster: Cluster) -> None:
@@ -165,11 +165,11 @@ def test_a_day_passes_at_once(cluster: Cluster) -> None:
     job = {"ttlSecondsAfterFinished": 7200, "template": {"spec": pod}}
     spec = {"schedule": "30 * * * *", "jobTemplate": {"spec": job}}
     cluster.apply({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "hourly"}, "spec": spec})
-    cluster.advance(hours=6)
+    cluster.advance_clock(hours=6)
     jobs = cluster.list("jobs")
     assert 2 <= len(jobs) <= 3, "each hour has its own, and two hours after their end they are gone"
     assert all(one["status"].get("succeeded") for one in jobs)
-    ready = cluster.wait("node/node-1", "Ready", seconds=0)
+    ready = cluster.wait("node/node-1", "Ready", timeout=0)
     assert ready is not None
 
 
@@ -179,22 +179,22 @@ def test_clients_need_a_certificate(cluster: Cluster) -> None:
 
 
 def test_simulated_pods_exit_by_cluster_clock(cluster: Cluster) -> None:
-    notes = {"testing.skiff.dev/fate": "Failed", "testing.skiff.dev/after": "90"}
+    notes = {"testing.skiff.dev/state": "Failed", "testing.skiff.dev/exit-after": "90"}
     spec = {"restartPolicy": "Never", "containers": [{"name": "main", "image": "example.org/job"}]}
     cluster.create({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "annotations": notes}, "spec": spec})
     cluster.wait("pod/p", "Ready")
-    cluster.advance(minutes=2)
+    cluster.advance_clock(minutes=2)
     pod = cluster.get("pod/p")
     assert pod is not None
     assert pod["status"]["phase"] == "Failed"
 
 
 def test_a_node_that_falls_silent_loses_its_pods(cluster: Cluster) -> None:
-    cluster.nodes(2, {"cpu": "1"}, zone="b")
+    cluster.add_nodes(2, {"cpu": "1"}, labels={"zone": "b"})
     cluster.apply(deployment("web", 3))
     cluster.wait("deployment/web", "Available")
-    cluster.silence("node-1")
-    cluster.advance(minutes=10)
+    cluster.stop_node("node-1")
+    cluster.advance_clock(minutes=10)
     cluster.wait("deployment/web", lambda found: found["status"].get("readyReplicas") == 3)
     alive = [pod for pod in cluster.list("pods") if "deletionTimestamp" not in pod["metadata"]]
     assert "node-1" not in {pod["spec"]["nodeName"] for pod in alive}
@@ -212,7 +212,7 @@ def test_skiff_dev_runs_a_command_with_its_cluster() -> None:
 
 
 def test_simulated_pods_return_configured_responses(cluster: Cluster) -> None:
-    cluster.play("app=web", logs="first\nsecond\n", commands={"cat /etc/*": "web\n", "false": 3})
+    cluster.simulate_pods("app=web", logs="first\nsecond\n", commands={"cat /etc/*": "web\n", "false": 3})
     cluster.apply(deployment("web", 1))
     cluster.wait("deployment/web", "Available")
     name = cluster.list("pods")[0]["metadata"]["name"]
@@ -232,7 +232,7 @@ def test_simulated_pods_return_configured_responses(cluster: Cluster) -> None:
 
 
 def test_simulated_pod_ports(cluster: Cluster) -> None:
-    cluster.play("app=web", ports={80: "hello\n"})
+    cluster.simulate_pods("app=web", ports={80: "hello\n"})
     cluster.apply(deployment("web", 1), service("web", 80))
     cluster.wait("deployment/web", "Available")
     name = cluster.list("pods")[0]["metadata"]["name"]
@@ -249,7 +249,7 @@ def test_simulated_pod_ports(cluster: Cluster) -> None:
 
 
 def test_hpa_follows_pod_usage(cluster: Cluster) -> None:
-    cluster.play("app=web", cpu="450m", memory="64Mi")
+    cluster.simulate_pods("app=web", cpu="450m", memory="64Mi")
     expected = deployment("web", 1)
     expected["spec"]["template"]["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "500m"}}
     spec: Obj = {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "maxReplicas": 3}
@@ -258,12 +258,12 @@ def test_hpa_follows_pod_usage(cluster: Cluster) -> None:
     scaler = {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "web"}}
     cluster.apply(expected, {**scaler, "spec": spec})
     cluster.wait("deployment/web", "Available")
-    cluster.advance(minutes=2)
+    cluster.advance_clock(minutes=2)
     assert len(cluster.list("pods")) == 3
     (use, *_) = cluster.list("pods.metrics.k8s.io")
     assert use["containers"][0]["usage"] == {"cpu": "450m", "memory": "64Mi"}
-    cluster.play("app=web", cpu="10m")
-    cluster.advance(minutes=10)
+    cluster.simulate_pods("app=web", cpu="10m")
+    cluster.advance_clock(minutes=10)
     assert len(cluster.list("pods")) == 1
     (node,) = cluster.list("nodes.metrics.k8s.io")
     assert node["usage"] == {"cpu": "10m", "memory": "64Mi"}
@@ -294,13 +294,13 @@ def test_a_webhook_in_the_tests_process(cluster: Cluster, behind_a_service: bool
 
     server = HTTPServer(("127.0.0.1", 0), Webhook)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(cluster.certificate, cluster.key)
+    context.load_cert_chain(cluster.tls_cert_file, cluster.tls_key_file)
     server.socket = context.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
     place: Obj = {"url": f"https://localhost:{server.server_port}/"}
     if behind_a_service:
-        cluster.play("app=hook", ports={443: server.server_port})
+        cluster.simulate_pods("app=hook", ports={443: server.server_port})
         cluster.apply(deployment("hook", 1), service("hook", 443))
         cluster.wait("deployment/hook", "Available")
         place = {"service": {"namespace": "default", "name": "hook"}}

@@ -33,7 +33,7 @@ spec: {selector: {app: web}, ports: [{name: main, port: 80, targetPort: http}]}
 
 
 def test_local_ports_lead_to_pods(cluster: Cluster) -> None:
-    cluster.play("app=web", ports={8080: "hello\n"})
+    cluster.simulate_pods("app=web", ports={8080: "hello\n"})
     cluster.apply(WEB)
     cluster.wait("pod/web", "Ready")
     command = [sys.executable, "-m", "skiff.ctl", "port-forward", "--address=127.0.0.1"]
@@ -413,7 +413,7 @@ def test_a_file_without_a_version_replaces_kinds_that_demand_one(cluster: Cluste
     file.write_text("{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: b}, spec: {minAvailable: 1}}")
     assert [run([verb, "-f", str(file)]) for verb in ("replace", "create")] == [1, 0]
     file.write_text(file.read_text().replace(": 1", ": 2"))
-    cluster.settle()
+    cluster.wait_until_idle()
     assert run(["replace", "-f", str(file)]) == 0
     assert (cluster.get("pdb/b") or {})["spec"]["minAvailable"] == 2
     file.write_text(file.read_text().replace("name: b", "name: b, resourceVersion: '1'"))
@@ -421,7 +421,7 @@ def test_a_file_without_a_version_replaces_kinds_that_demand_one(cluster: Cluste
 
 
 def test_streams_expect_the_name_in_the_certificate_that_was_given(cluster: Cluster) -> None:
-    cluster.play("app=web", commands={"true": 0})
+    cluster.simulate_pods("app=web", commands={"true": 0})
     cluster.apply(WEB)
     cluster.wait("pod/web", "Ready")
     other = f"--server={cluster.server.replace('127.0.0.1', '127.1')}"  # not in the certificate

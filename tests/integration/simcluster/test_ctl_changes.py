@@ -159,8 +159,8 @@ def test_a_headless_service_needs_no_port(cluster: Cluster) -> None:
 
 
 def test_a_taint_is_removed_from_all_nodes_that_have_it(cluster: Cluster) -> None:
-    last = max(cluster.nodes(2))
-    cluster.settle()
+    last = max(cluster.add_nodes(2))
+    cluster.wait_until_idle()
     assert run(["taint", "node", last, "old:NoSchedule"]) == 0
     assert run(["taint", "nodes", "--all", "old-"]) == 1
     assert not (cluster.get(f"node/{last}") or {})["spec"].get("taints")

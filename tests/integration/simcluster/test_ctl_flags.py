@@ -67,7 +67,7 @@ def test_logs_of_a_kubelet_that_is_not_trusted(cluster: Cluster, capsys: pytest.
 
 def test_can_i_matches_server(cluster: Cluster) -> None:
     assert run(["create", "rolebinding", "eve", "--clusterrole=cluster-admin", "--user=eve"]) == 0
-    cluster.settle()
+    cluster.wait_until_idle()
     for what, code in (("namespaces/default", 0), ("namespaces/kube-system", 1), ("nodes/node-1", 1)):
         assert run(["auth", "can-i", "get", what, "--as=eve"]) == run(["get", what, "--as=eve"]) == code, what
 
@@ -78,6 +78,6 @@ def test_can_i_list_covers_all_groups(cluster: Cluster, capsys: pytest.CaptureFi
         {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "a"}, "rules": rules}
     )
     assert run(["create", "rolebinding", "eve", "--role=a", "--user=eve"]) == 0
-    cluster.settle()
+    cluster.wait_until_idle()
     assert run(["auth", "can-i", "--list", "--as=eve"]) == 0
     assert {"deployments", "deployments.apps"} <= set(capsys.readouterr().out.split())

@@ -21,10 +21,10 @@ Printed = pytest.CaptureFixture[str]
 
 def asked(cluster: Cluster, line: str, resource: str = "pods") -> list[str]:
     """The verbs of a command's requests for a resource."""
-    cluster.settle()
-    cluster.requests()
+    cluster.wait_until_idle()
+    cluster.recorded_requests()
     assert run(line.split()) == 0
-    return [one.verb for one in cluster.requests() if one.resource == resource]
+    return [one.verb for one in cluster.recorded_requests() if one.resource == resource]
 
 
 def deploy(cluster: Cluster, name: str = "web", cpu: str = "1m") -> None:
@@ -32,7 +32,7 @@ def deploy(cluster: Cluster, name: str = "web", cpu: str = "1m") -> None:
     template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}}
     spec = {"replicas": 3, "selector": {"matchLabels": {"app": "web"}}, "template": template}
     cluster.apply({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": name}, "spec": spec})
-    cluster.settle()
+    cluster.wait_until_idle()
 
 
 @pytest.mark.parametrize(
@@ -76,8 +76,8 @@ def test_tree_stops_at_invalid_owners(kind: str, controls: bool, cluster: Cluste
 
 
 def test_top_reads_single_node_with_zero_capacity(cluster: Cluster) -> None:
-    cluster.nodes(1, {"cpu": "0"})
-    cluster.play(cpu="1m")
+    cluster.add_nodes(1, {"cpu": "0"})
+    cluster.simulate_pods(cpu="1m")
     assert asked(cluster, "top node node-2", "nodes") == ["get"]
 
 
@@ -105,7 +105,7 @@ def test_nodes_may_change_before_their_taint(cluster: Cluster, monkeypatch: pyte
         cluster.patch("node/node-2", {"metadata": {"labels": {"a": "b"}}})
         return await patch(self, *more)
 
-    cluster.nodes(1)
+    cluster.add_nodes(1)
     monkeypatch.setattr(Client, "patch", slowly)
     assert asked(cluster, "taint nodes --all a:NoSchedule", "nodes").count("patch") == 2
 

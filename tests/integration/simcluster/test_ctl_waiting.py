@@ -49,7 +49,7 @@ def test_waiting_outlasts_a_restart_of_the_apiserver(
     async def broken(*_: Any) -> AsyncIterator[WatchEvent]:
         yield WatchEvent("BOOKMARK", b"{}")
         cluster.patch("configmap/map", {"data": {"a": "b"}})
-        cluster.refuse("list", "configmaps", code=code, times=3)
+        cluster.inject_fault("list", "configmaps", code=code, times=3)
         raise httpx.ReadError("lost")
 
     cluster.apply(MAP)
@@ -64,7 +64,7 @@ def test_an_object_whose_kind_was_deleted_with_it_is_gone(
 
     async def slowly(self: Client, path: str, *more: Any) -> Obj:
         response = await delete(self, path, *more)
-        cluster.settle()
+        cluster.wait_until_idle()
         return response
 
     file = tmp_path / "all.yaml"
@@ -92,7 +92,7 @@ def test_a_dry_run_of_drain_on_the_server_meets_the_budgets(
 
 
 def test_a_workloads_name_stands_for_a_pod_that_stays(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
-    cluster.play("app=web", end_after=3600)
+    cluster.simulate_pods("app=web", shutdown_delay=3600)
     for name in ("a", "b"):
         assert run(["run", name, "--image=web", "--labels=app=web"]) == 0
         cluster.wait(f"pod/{name}", "Ready")

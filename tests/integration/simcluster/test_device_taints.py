@@ -46,7 +46,7 @@ def test_a_rule(cluster: Cluster) -> None:
     cluster.wait("pod/b", "Ready")
     taint = {"key": "broken", "effect": "None"}
     cluster.apply(make("DeviceTaintRule", "broken", {"deviceSelector": {"driver": "x.dev"}, "taint": taint}))
-    cluster.settle()
+    cluster.wait_until_idle()
     reported = progress(cluster)
     assert (reported["status"], reported["reason"]) == ("False", "NoEffect")
     assert reported["message"].startswith(
@@ -57,12 +57,12 @@ def test_a_rule(cluster: Cluster) -> None:
     cluster.wait("pod/a", "deleted")
     assert progress(cluster)["status"] == "True"
     cluster.apply(pod("c", "c"))
-    cluster.advance(seconds=60)
+    cluster.advance_clock(seconds=60)
     assert cluster.get("pod/b") is not None, "its claim tolerates the taint for two minutes"
     waiting = cluster.get("pod/c")
     assert waiting is not None
     assert "cannot allocate all claims" in waiting["status"]["conditions"][0]["message"]
-    cluster.advance(seconds=90)
+    cluster.advance_clock(seconds=90)
     assert cluster.get("pod/b") is None
     reported = progress(cluster)
     assert (reported["reason"], reported["message"]) == ("Completed", "2 pods evicted since starting the controller.")

@@ -289,8 +289,8 @@ def test_pod_simulation_survives_apiserver_restart(
         environment.apiserver.stop()
         environment.start_apiserver()
         address = run("new")["podIP"]
-        fate = {"metadata": {"annotations": {"testing.skiff.dev/fate": "Completed"}}}
-        environment.client.patch(f"{pods}/old", json=fate, headers={"content-type": "application/merge-patch+json"})
+        state = {"metadata": {"annotations": {"testing.skiff.dev/state": "Completed"}}}
+        environment.client.patch(f"{pods}/old", json=state, headers={"content-type": "application/merge-patch+json"})
         after = status("old", "Succeeded")
         assert (after["podIP"], after["startTime"]) == (before["podIP"], before["startTime"])
         assert address != before["podIP"]

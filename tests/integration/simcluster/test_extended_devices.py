@@ -19,7 +19,7 @@ def test_a_pod_gets_devices_without_a_claim_of_its_own(cluster: Cluster) -> None
         make("ResourceQuota", "devices", {"hard": hard}, "v1"),
         pod("a", 2),
     )
-    cluster.settle()
+    cluster.wait_until_idle()
     waiting = cluster.get("pod/a")
     assert waiting is not None
     assert "Insufficient example.com/gpu" in waiting["status"]["conditions"][0]["message"]
@@ -32,7 +32,7 @@ def test_a_pod_gets_devices_without_a_claim_of_its_own(cluster: Cluster) -> None
     assert created is not None
     assert {one["device"] for one in created["status"]["allocation"]["devices"]["results"]} == {"d0", "d1"}
 
-    cluster.settle()
+    cluster.wait_until_idle()
     quota = cluster.get("resourcequota/devices")
     assert quota is not None
     assert quota["status"]["used"] == dict.fromkeys(hard, "2")

@@ -77,8 +77,8 @@ async def test_a_route_is_published_for_the_proxies_and_withdrawn(
     assert (await asyncio.to_thread(why, "httproute/web")).startswith("Gateway front does not exist")
     cluster.create(GATEWAY)
     assert cluster.wait("gateway/front", "Accepted") is not None
-    cluster.advance(seconds=2)  # statuses come a second after what they tell of
-    cluster.settle()
+    cluster.advance_clock(seconds=2)  # statuses come a second after what they tell of
+    cluster.wait_until_idle()
     name = f"secret/{generated_name('default/front')}"
     published = cluster.get(name, NAMESPACE)
     assert published is not None
@@ -90,14 +90,14 @@ async def test_a_route_is_published_for_the_proxies_and_withdrawn(
     assert cluster.get("service/ingress", NAMESPACE) is not None
     assert {one["status"] for one in route["status"]["parents"][0]["conditions"]} == {"True"}
     cluster.patch("httproute/web", {"spec": {"parentRefs": [{"name": "front", "port": 81}]}})
-    cluster.settle()
-    cluster.advance(seconds=2)
-    cluster.settle()
+    cluster.wait_until_idle()
+    cluster.advance_clock(seconds=2)
+    cluster.wait_until_idle()
     output = "Gateway front has no listener with port 81 that is accepted; correct parentRefs"
     assert (await asyncio.to_thread(why, "httproute/web")).startswith(output)
     cluster.delete("gateway/front")
-    cluster.settle()
-    cluster.advance(seconds=2)
-    cluster.settle()
+    cluster.wait_until_idle()
+    cluster.advance_clock(seconds=2)
+    cluster.wait_until_idle()
     assert (cluster.get(name, NAMESPACE), cluster.get("service/ingress", NAMESPACE)) == (None, None)
     assert (cluster.get("httproute/web") or {})["status"]["parents"] == []

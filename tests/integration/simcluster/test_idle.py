@@ -131,9 +131,9 @@ def test_idle_cluster_does_not_write(cluster: Cluster) -> None:
     cluster.delete("namespace/stuck")
     cluster.wait("deployment/deployment-1", "Available")
     cluster.patch("deployment/deployment-1", {"spec": {"paused": True}})
-    cluster.advance(minutes=10)
+    cluster.advance_clock(minutes=10)
     before = writes(cluster)
-    cluster.advance(minutes=10)
+    cluster.advance_clock(minutes=10)
     done = writes(cluster) - before
     of_jobs = 2 * 9  # the two that are refused ask each minute, as upstream's do
     assert 0 < done.pop("POST pods/") - of_jobs < 20, "refused pods are tried again after longer and longer pauses"
@@ -143,7 +143,7 @@ def test_idle_cluster_does_not_write(cluster: Cluster) -> None:
 
 def test_pdb_with_unknown_scale_warns_once(cluster: Cluster) -> None:
     cluster.apply(MORE)
-    cluster.advance(minutes=1)
+    cluster.advance_clock(minutes=1)
     before = writes(cluster)
-    cluster.advance(minutes=2)
+    cluster.advance_clock(minutes=2)
     assert "PATCH poddisruptionbudgets/status" not in writes(cluster) - before

@@ -21,7 +21,7 @@ def test_the_kubeconfig_is_private(cluster: Cluster) -> None:
 
 
 def test_only_the_apiserver_gets_logs_from_the_simulated_kubelets(cluster: Cluster) -> None:
-    cluster.play("app=web", logs="private\n")
+    cluster.simulate_pods("app=web", logs="private\n")
     cluster.apply(POD)
     cluster.wait("pod/web", "Ready")
     assert subprocess.check_output([sys.executable, "-m", "skiff.ctl", "logs", "web"]) == b"private\n"

@@ -28,8 +28,8 @@ def container(found: Obj | None) -> Any:
 def test_containers_crash_loop_until_fixed(cluster: Cluster) -> None:
     cluster.apply(deployment("db", 1))
     cluster.wait("deployment/db", "Available")
-    cluster.play("app=db", crash_after=5, exit_code=3, logs="no disk\n")
-    cluster.advance(minutes=2)
+    cluster.simulate_pods("app=db", crash_after=5, exit_code=3, logs="no disk\n")
+    cluster.advance_clock(minutes=2)
     (found,) = cluster.list("pods")
     assert found["status"]["phase"] == "Running"
     status = container(found)
@@ -47,8 +47,8 @@ def test_containers_crash_loop_until_fixed(cluster: Cluster) -> None:
         4,
         {"component": "kubelet", "host": "node-1"},
     )
-    cluster.play("app=db", fate="Running")
-    cluster.advance(minutes=1)  # the present back-off ends first
+    cluster.simulate_pods("app=db", state="Running")
+    cluster.advance_clock(minutes=1)  # the present back-off ends first
     mended = cluster.wait("deployment/db", "Available")
     assert mended is not None
     assert container(cluster.list("pods")[0])["restartCount"] == 5
@@ -56,29 +56,29 @@ def test_containers_crash_loop_until_fixed(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize(("policy", "phase"), [("Never", "Failed"), ("OnFailure", "Running")])
 def test_restart_policy_determines_crash_handling(cluster: Cluster, policy: str, phase: str) -> None:
-    cluster.play(crash_after=1)
+    cluster.simulate_pods(crash_after=1)
     cluster.create(pod("db", policy))
     cluster.wait("pod/db", "Ready")
-    cluster.advance(seconds=10)
+    cluster.advance_clock(seconds=10)
     found = cluster.get("pod/db")
     assert found is not None
     assert found["status"]["phase"] == phase
 
 
 def test_pods_declare_simulated_failures(cluster: Cluster) -> None:
-    cluster.create(pod("hungry", fate="OOMKilled", after="2"))
-    cluster.create(pod("unknown", fate="ImagePullBackOff"))
-    cluster.create(pod("slow", ready_after="60", end_after="90"))
-    cluster.create(pod("evicted", fate="Evicted"))
-    cluster.advance(seconds=8)
-    cluster.settle()
+    cluster.create(pod("hungry", state="OOMKilled", exit_after="2"))
+    cluster.create(pod("unknown", state="ImagePullBackOff"))
+    cluster.create(pod("slow", ready_after="60", shutdown_delay="90"))
+    cluster.create(pod("evicted", state="Evicted"))
+    cluster.advance_clock(seconds=8)
+    cluster.wait_until_idle()
     reported = {
         (event["involvedObject"]["name"], event["reason"], event["message"]) for event in cluster.list("events")
     }
     assert ("unknown", "Failed", "Error: ImagePullBackOff") in reported
     assert ("slow", "Unhealthy", "Readiness probe failed: simulated by the test") in reported
     assert ("evicted", "Evicted", "The node was low on resource: memory. ") in reported
-    evicted = cluster.wait("pod/evicted", "DisruptionTarget", seconds=0)
+    evicted = cluster.wait("pod/evicted", "DisruptionTarget", timeout=0)
     assert evicted
     assert (evicted["status"]["phase"], evicted["status"]["reason"]) == ("Failed", "Evicted")
     hungry, unknown, slow = (cluster.get(f"pod/{name}") for name in ("hungry", "unknown", "slow"))
@@ -86,10 +86,10 @@ def test_pods_declare_simulated_failures(cluster: Cluster) -> None:
     assert (ended["exitCode"], ended["reason"]) == (137, "OOMKilled")
     assert container(unknown)["state"]["waiting"]["reason"] == "ImagePullBackOff"
     assert (container(slow)["started"], container(slow)["ready"]) == (True, False)
-    cluster.advance(seconds=60)
-    cluster.wait("pod/slow", "Ready", seconds=0)
+    cluster.advance_clock(seconds=60)
+    cluster.wait("pod/slow", "Ready", timeout=0)
     cluster.delete("pod/slow")
-    cluster.advance(seconds=80)
+    cluster.advance_clock(seconds=80)
     assert cluster.get("pod/slow")
-    cluster.advance(seconds=20)
+    cluster.advance_clock(seconds=20)
     assert not cluster.get("pod/slow")

@@ -15,24 +15,24 @@ from tests.integration.simcluster.test_pod_failures import pod
 
 
 def phase(cluster: Cluster, what: str) -> str:
-    cluster.settle()
+    cluster.wait_until_idle()
     return str((cluster.get(what) or {})["status"]["phase"])
 
 
 def test_cluster_survives_rejected_nodes(cluster: Cluster) -> None:
     with pytest.raises(ClusterError, match="quantities must match"):
-        cluster.nodes(2, {"memory": "64GB"})
-    assert cluster.nodes(1) == ["node-2"]
+        cluster.add_nodes(2, {"memory": "64GB"})
+    assert cluster.add_nodes(1) == ["node-2"]
 
 
 def test_a_new_node_takes_the_name_of_a_lost_one(cluster: Cluster) -> None:
-    cluster.silence("node-1")
-    cluster.advance(minutes=2)
+    cluster.stop_node("node-1")
+    cluster.advance_clock(minutes=2)
     cluster.delete("node/node-1")
-    assert cluster.nodes(1) == ["node-1"]
+    assert cluster.add_nodes(1) == ["node-1"]
     cluster.create(pod("db"))
-    cluster.advance(minutes=2)
-    assert cluster.wait("node/node-1", "Ready", seconds=0)
+    cluster.advance_clock(minutes=2)
+    assert cluster.wait("node/node-1", "Ready", timeout=0)
     assert phase(cluster, "pod/db") == "Running"
 
 
@@ -43,40 +43,40 @@ def test_pods_may_be_there_before_their_node(cluster: Cluster) -> None:
         cluster.create(early)
     cluster.delete("pod/deleted")
     assert phase(cluster, "pod/early") == "Pending"
-    cluster.nodes(1)
+    cluster.add_nodes(1)
     assert phase(cluster, "pod/early") == "Running"
     assert cluster.get("pod/deleted") is None
 
 
 def test_a_node_makes_the_volumes_that_were_ordered_during_its_silence(cluster: Cluster) -> None:
-    cluster.silence("node-1")
+    cluster.stop_node("node-1")
     meta = {"name": "data", "annotations": {"volume.kubernetes.io/selected-node": "node-1"}}
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     cluster.create({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": meta, "spec": spec})
     assert phase(cluster, "pvc/data") == "Pending"
-    cluster.silence("node-1", False)
+    cluster.start_node("node-1")
     assert phase(cluster, "pvc/data") == "Bound"
 
 
 def test_job_replaces_pod_after_termination(cluster: Cluster) -> None:
-    cluster.play(fate="Running")
+    cluster.simulate_pods(state="Running")
     spec = {"podReplacementPolicy": "Failed", "template": {"spec": pod("work", "Never")["spec"]}}
     cluster.create({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "work"}, "spec": spec})
-    cluster.settle()
+    cluster.wait_until_idle()
     (first,) = cluster.list("pods")
     cluster.delete(f"pod/{first['metadata']['name']}")
-    cluster.advance(minutes=1)
+    cluster.advance_clock(minutes=1)
     (second,) = cluster.list("pods")
     assert second["metadata"]["uid"] != first["metadata"]["uid"]
     assert (cluster.get("job/work") or {})["status"]["failed"] == 1
 
 
 def test_pods_follow_labels_and_annotations_that_they_get_later(cluster: Cluster) -> None:
-    cluster.play("sick=yes", fate="Failed")
+    cluster.simulate_pods("sick=yes", state="Failed")
     cluster.apply(pod("one"), pod("two"))
     assert phase(cluster, "pod/one") == phase(cluster, "pod/two") == "Running"
     cluster.patch("pod/one", {"metadata": {"labels": {"sick": "yes"}}})
-    cluster.apply(pod("two", fate="Completed"))
+    cluster.apply(pod("two", state="Completed"))
     assert (phase(cluster, "pod/one"), phase(cluster, "pod/two")) == ("Failed", "Succeeded")
 
 
@@ -86,7 +86,7 @@ def test_a_pod_starts_when_its_image_is_corrected(cluster: Cluster) -> None:
     cluster.apply(wrong)
     assert phase(cluster, "pod/db") == "Pending"
     cluster.apply(pod("db"))
-    cluster.advance(minutes=1)
+    cluster.advance_clock(minutes=1)
     assert phase(cluster, "pod/db") == "Running"
 
 
@@ -107,7 +107,7 @@ def test_function_ignoring_termination_is_killed(cluster: Cluster, monkeypatch: 
         its.send(os.getpid())
         its.recv()
 
-    with cluster.running(operator):
+    with cluster.run_operator(operator):
         pid = ours.recv()
     is_left = Path(f"/proc/{pid}").exists()
     ours.send("end")
@@ -115,7 +115,7 @@ def test_function_ignoring_termination_is_killed(cluster: Cluster, monkeypatch: 
 
 
 def conditions(cluster: Cluster, what: str) -> dict[str, tuple[str, str]]:
-    cluster.settle()
+    cluster.wait_until_idle()
     shown = (cluster.get(what) or {})["status"]["conditions"]
     return {one["type"]: (one["status"], one.get("reason", "")) for one in shown}
 
@@ -139,10 +139,10 @@ def test_a_pod_fails_at_its_deadline(cluster: Cluster, is_given_later: bool) -> 
     limited = pod("web")
     limited["spec"]["activeDeadlineSeconds"] = None if is_given_later else 600
     cluster.create(limited)
-    cluster.advance(minutes=9)
+    cluster.advance_clock(minutes=9)
     cluster.patch("pod/web", {"spec": {"activeDeadlineSeconds": 600}})
     assert phase(cluster, "pod/web") == "Running"
-    cluster.advance(minutes=2)
+    cluster.advance_clock(minutes=2)
     status = (cluster.get("pod/web") or {})["status"]
     assert (status["phase"], status["reason"]) == ("Failed", "DeadlineExceeded")
     assert "DisruptionTarget" not in conditions(cluster, "pod/web")
@@ -150,8 +150,8 @@ def test_a_pod_fails_at_its_deadline(cluster: Cluster, is_given_later: bool) -> 
 
 def test_a_node_makes_its_deleted_lease_again(cluster: Cluster) -> None:
     cluster.delete("lease/node-1", "kube-node-lease")
-    cluster.advance(minutes=2)
-    assert cluster.wait("node/node-1", "Ready", seconds=0)
+    cluster.advance_clock(minutes=2)
+    assert cluster.wait("node/node-1", "Ready", timeout=0)
     assert cluster.get("lease/node-1", "kube-node-lease")
 
 
@@ -180,7 +180,7 @@ def test_pods_resume_after_failing_webhook_is_removed(cluster: Cluster) -> None:
     cluster.delete("pod/old")
     assert (phase(cluster, "pod/new"), phase(cluster, "pod/old")) == ("Pending", "Running")
     cluster.delete("validatingwebhookconfiguration/down")
-    cluster.advance(seconds=20)
+    cluster.advance_clock(seconds=20)
     assert (phase(cluster, "pod/new"), cluster.get("pod/old")) == ("Running", None)
 
 
@@ -188,10 +188,10 @@ def test_nodes_stay_ready_without_a_write_in_each_step_of_time(cluster: Cluster)
     def revision() -> int:
         return max(int(one["metadata"]["resourceVersion"]) for one in cluster.list("leases", namespace=""))
 
-    cluster.nodes(20)
-    cluster.advance(seconds=1)
+    cluster.add_nodes(20)
+    cluster.advance_clock(seconds=1)
     before, nodes = revision(), cluster.list("nodes")
-    cluster.advance(seconds=60)
+    cluster.advance_clock(seconds=60)
     assert revision() - before < 10 * len(nodes)
-    cluster.advance(hours=1)
+    cluster.advance_clock(hours=1)
     assert cluster.list("nodes") == nodes

@@ -33,7 +33,7 @@ def test_objects_of_an_old_version(cluster: Cluster) -> None:
     for name in ("a", "b"):
         cluster.create({"apiVersion": "example.org/v1", "kind": "Widget", "metadata": {"name": name}, "size": 1})
     cluster.patch("crd/widgets.example.org", {"spec": {"versions": versions("v2")}})
-    cluster.settle()
+    cluster.wait_until_idle()
 
     def revisions() -> set[str]:
         return {one["metadata"]["resourceVersion"] for one in cluster.list("widgets")}
@@ -57,9 +57,9 @@ def test_objects_of_an_old_version(cluster: Cluster) -> None:
 def test_migration_failures(cluster: Cluster) -> None:
     cluster.apply(migration("lost", "gadgets", "example.org"), migration("fixed", "componentstatuses"))
     cluster.wait("storageversionmigration/fixed", "Failed")
-    cluster.settle()
+    cluster.wait_until_idle()
     assert set(conditions(cluster.get("storageversionmigration/lost"))) == {"Running"}
-    cluster.advance(seconds=70)
+    cluster.advance_clock(seconds=70)
     assert conditions(cluster.get("storageversionmigration/lost"))["Failed"] == (
         "True",
         "resource does not exist in discovery",

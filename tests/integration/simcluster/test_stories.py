@@ -15,7 +15,7 @@ def test_owners_at_another_place(cluster: Cluster) -> None:
     that shows at once.
     """
     (owner,) = cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "owner"}})
-    cluster.advance(minutes=1)  # the collector has seen it: an owner that nobody has seen is only absent
+    cluster.advance_clock(minutes=1)  # the collector has seen it: an owner that nobody has seen is only absent
     reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": owner["metadata"]["uid"]}
     cluster.apply(
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "owned", "ownerReferences": [reference]}},
@@ -24,7 +24,7 @@ def test_owners_at_another_place(cluster: Cluster) -> None:
     cluster.patch("secret/lost", {"metadata": {"ownerReferences": [reference]}}, namespace="owned")
     cluster.wait("secret/lost", "deleted", namespace="owned")
     cluster.delete("configmap/owner")
-    cluster.advance(minutes=1)
+    cluster.advance_clock(minutes=1)
     found = cluster.get("namespace/owned")
     assert found is not None
     assert found["status"]["phase"] == "Active"
@@ -43,21 +43,21 @@ def test_dependents_survive_removal_of_old_owner_version(cluster: Cluster) -> No
     spec = {"group": "example.com", "scope": "Namespaced", "names": {"kind": "Db", "plural": "dbs"}}
     head = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": name}}
     cluster.apply({**head, "spec": {**spec, "versions": [new, old]}})
-    cluster.advance(seconds=31)
+    cluster.advance_clock(seconds=31)
     for one in ("kept", "deleted"):
         owner = cluster.create({"apiVersion": "example.com/v1", "kind": "Db", "metadata": {"name": one}})["metadata"]
         reference = {"apiVersion": "example.com/v1beta1", "kind": "Db", "name": one, "uid": owner["uid"]}
         cluster.create(
             {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": one, "ownerReferences": [reference]}}
         )
-    cluster.advance(seconds=1)
+    cluster.advance_clock(seconds=1)
     cluster.delete("dbs/deleted")
-    cluster.advance(seconds=1)
+    cluster.advance_clock(seconds=1)
     cluster.patch(f"crd/{name}", {"spec": {"versions": [new]}})
-    cluster.advance(seconds=1)
+    cluster.advance_clock(seconds=1)
     cluster.patch("secret/kept", {"metadata": {"labels": {"operator": "new"}}})
-    cluster.advance(seconds=1)
-    cluster.advance(seconds=60)
+    cluster.advance_clock(seconds=1)
+    cluster.advance_clock(seconds=60)
     assert [one for one in ("kept", "deleted") if cluster.get(f"secret/{one}")] == ["kept"]
 
 
@@ -68,5 +68,5 @@ def test_a_cluster_has_not_settled_before_garbage_is_collected(cluster: Cluster)
         owner = {**kind, "name": name, "uid": cluster.create({**kind, "metadata": {"name": name}})["metadata"]["uid"]}
         cluster.create({**kind, "metadata": {"name": "owned", "ownerReferences": [owner]}})
         cluster.delete(f"role/{name}")
-        cluster.advance(seconds=1)
+        cluster.advance_clock(seconds=1)
         assert cluster.list("roles") == []

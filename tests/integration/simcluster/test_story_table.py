@@ -34,13 +34,13 @@ class Virtual(ScenarioCluster):
         self._cluster = cluster
 
     async def wait(self, seconds: float) -> None:
-        await asyncio.to_thread(self._cluster.advance, seconds=seconds)
+        await asyncio.to_thread(self._cluster.advance_clock, seconds=seconds)
         await self.rest()
 
     async def rest(self) -> None:
         """Also until all changes have been heard."""
         # On another thread, since the cluster also waits for watches, which are read here.
-        await asyncio.to_thread(self._cluster.settle)
+        await asyncio.to_thread(self._cluster.wait_until_idle)
         heard = -1
         while heard != (now := sum(scene.event_count for scene in self.trackers.values())):
             heard = now
@@ -50,7 +50,7 @@ class Virtual(ScenarioCluster):
         await asyncio.to_thread(self._cluster._call, "add_nodes", names=names, capacity=capacity, labels=labels)
 
     async def set_power(self, node: str, is_on: bool) -> None:
-        self._cluster.silence(node, not is_on)
+        (self._cluster.start_node if is_on else self._cluster.stop_node)(node)
 
 
 def fits(found: Any, expected: Any) -> bool:

@@ -115,14 +115,14 @@ def test_the_cause_comes_first(
 ) -> None:
     for part in manifest.split("\n---"):
         cluster.apply(part + "\n")
-        cluster.settle()
+        cluster.wait_until_idle()
     assert run(["why", word]) == 0
     assert capsys.readouterr().out.startswith(sentence)
 
 
 def test_why_works_for_read_only_user(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     cluster.apply(PODS.replace("containers:", "nodeSelector: {disk: ssd}, containers:"))
-    cluster.settle()
+    cluster.wait_until_idle()
     assert run(["create", "rolebinding", "v", "--clusterrole=view", "--user=eve"]) == 0
     assert run(["why", "deploy/web", "--as=eve"]) == 0
     assert "No node has the labels that the pod requires; compare deployment/web" in capsys.readouterr().out
@@ -148,13 +148,13 @@ def test_without_a_name_it_looks_at_all_pods(cluster: Cluster, capsys: pytest.Ca
     assert run(["why"]) == 1
     assert "there are no pods in default" in capsys.readouterr().err
     cluster.apply(PODS.replace("toolbox", "tolbox"))
-    cluster.settle()
+    cluster.wait_until_idle()
     assert run(["why"]) == 0
     assert "The registry has no image skiff.local/tolbox" in capsys.readouterr().out
 
 
 def why(cluster: Cluster, capsys: pytest.CaptureFixture[str], *words: str) -> str:
-    cluster.settle()
+    cluster.wait_until_idle()
     capsys.readouterr()
     assert run(["why", *words]) == 0
     return capsys.readouterr().out
@@ -185,8 +185,8 @@ def test_pods_on_a_lost_node(cluster: Cluster, capsys: pytest.CaptureFixture[str
     assert run(["create", "rolebinding", "v", "--clusterrole=view", "--user=eve"]) == 0
     capsys.readouterr()
     assert run(["get", "pods", "-o=jsonpath={.items[0].spec.nodeName}"]) == 0
-    cluster.silence(capsys.readouterr().out.strip())
-    cluster.advance(seconds=70)
+    cluster.stop_node(capsys.readouterr().out.strip())
+    cluster.advance_clock(seconds=70)
     assert why(cluster, capsys, "deploy/web").startswith("The node does not report; ")
     output = "The pod is not ready, and no event says that anything is wrong (its node may be lost)\n"
     assert why(cluster, capsys, "deploy/web", "--as=eve") == output, "she may not read nodes"
@@ -196,7 +196,7 @@ def test_a_rollout_that_cannot_begin_while_the_old_pods_are_well(
     cluster: Cluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
     cluster.apply(PODS, QUOTA.replace("pods: 0", "pods: 1") + "\n")
-    cluster.settle()
+    cluster.wait_until_idle()
     cluster.apply(PODS.replace("toolbox", "toolbox:latest"))
     assert why(cluster, capsys, "deploy/web").startswith("Quota none allows pods=1, pods=1 is taken")
 
@@ -204,13 +204,13 @@ def test_a_rollout_that_cannot_begin_while_the_old_pods_are_well(
 def test_advice_about_a_node_works_although_a_namespace_was_named(
     cluster: Cluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    (node,) = cluster.nodes(1)
+    (node,) = cluster.add_nodes(1)
     assert run(["cordon", node]) == 0
     assert run(why(cluster, capsys, "-n", "default", f"node/{node}").partition("skiffctl")[2].split()) == 0
 
 
 def test_not_all_that_names_a_node_is_a_pod(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
-    spec = {"attacher": "example.com", "nodeName": cluster.nodes(1)[0], "source": {"persistentVolumeName": "data"}}
+    spec = {"attacher": "example.com", "nodeName": cluster.add_nodes(1)[0], "source": {"persistentVolumeName": "data"}}
     cluster.apply(
         {"apiVersion": "storage.k8s.io/v1", "kind": "VolumeAttachment", "metadata": {"name": "a"}, "spec": spec}
     )
@@ -226,9 +226,9 @@ def test_not_all_that_names_a_node_is_a_pod(cluster: Cluster, capsys: pytest.Cap
     ],
 )
 def test_the_last_line_of_a_log(cluster: Cluster, capsys: pytest.CaptureFixture[str], line: str, sentence: str) -> None:
-    cluster.create(pod("db", "Never", fate="Failed", after="1", logs=f"{line}\n"))
+    cluster.create(pod("db", "Never", state="Failed", exit_after="1", logs=f"{line}\n"))
     cluster.wait("pod/db", "Ready")
-    cluster.advance(seconds=5)
+    cluster.advance_clock(seconds=5)
     assert why(cluster, capsys, "db").startswith(sentence)
 
 
@@ -244,7 +244,7 @@ def test_a_service_without_a_selector_needs_endpoints(cluster: Cluster, capsys: 
 def test_concurrently_deleted_pod_hides_no_other(
     cluster: Cluster, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster.apply(pod("a"), pod("b"), pod("c", fate="ImagePullBackOff"))
+    cluster.apply(pod("a"), pod("b"), pod("c", state="ImagePullBackOff"))
     look = Diagnoser.diagnose
 
     async def slowly(search: Diagnoser, obj: dict[str, Any]) -> None:

@@ -8,7 +8,7 @@ from apimachinery.quantity import Quantity
 from apimachinery.selectors import parse_labels
 from kubeclient.views import Meta, OwnerReference
 from simcluster.pod_behavior import (
-    AFTER,
+    EXIT_AFTER,
     EXIT_CODE,
     LOGS,
     MEMORY,
@@ -53,7 +53,7 @@ def test_phases(played: Pod, phases: list[str]) -> None:
 
 
 def test_a_failure_has_its_time_and_its_code() -> None:
-    failing = pod(**{STATE_ANNOTATION: "Failed", AFTER: "30", EXIT_CODE: "137"})
+    failing = pod(**{STATE_ANNOTATION: "Failed", EXIT_AFTER: "30", EXIT_CODE: "137"})
     assert lived(failing, 29)[0] == ["Running"]
     phases, life = lived(failing, 30)
     assert phases == ["Running", "Failed"]
@@ -63,13 +63,13 @@ def test_a_failure_has_its_time_and_its_code() -> None:
 
 
 def test_back_offs_double_and_are_forgotten_when_containers_run_long_enough() -> None:
-    crashing = pod(**{STATE_ANNOTATION: "CrashLoopBackOff", AFTER: "1"})
+    crashing = pod(**{STATE_ANNOTATION: "CrashLoopBackOff", EXIT_AFTER: "1"})
     assert [lived(crashing, seconds)[1].restarts for seconds in (0, 1, 2, 12, 33)] == [0, 1, 1, 2, 3]
-    assert lived(pod(**{STATE_ANNOTATION: "CrashLoopBackOff", AFTER: "601"}), 6010)[1].restarts == 10
+    assert lived(pod(**{STATE_ANNOTATION: "CrashLoopBackOff", EXIT_AFTER: "601"}), 6010)[1].restarts == 10
 
 
 def test_unparsable_settings_are_ignored() -> None:
-    assert lived(pod(**{STATE_ANNOTATION: "Completed", AFTER: "soon"}))[0] == ["Running", "Succeeded"]
+    assert lived(pod(**{STATE_ANNOTATION: "Completed", EXIT_AFTER: "soon"}))[0] == ["Running", "Succeeded"]
 
 
 def test_running_pod_is_ready_with_completed_init_containers() -> None:
@@ -82,14 +82,16 @@ def test_running_pod_is_ready_with_completed_init_containers() -> None:
 def test_rules_by_label() -> None:
     rules = [
         BehaviorRule(parse_labels(""), {"logs": "everybody"}),
-        BehaviorRule(parse_labels("app=db"), {"fate": "Failed", "after": 30.0, "exit_code": 137, "logs": "no disk"}),
+        BehaviorRule(
+            parse_labels("app=db"), {"state": "Failed", "exit_after": 30.0, "exit_code": 137, "logs": "no disk"}
+        ),
         BehaviorRule(parse_labels("app=db"), {"commands": {"cat *": "text", "false": 3}}),
-        BehaviorRule(parse_labels("app=web"), {"fate": "Pending"}),
+        BehaviorRule(parse_labels("app=web"), {"state": "Pending"}),
     ]
     db, other = pod(**{LOGS: "its own"}), pod("Job")
     db.metadata.labels["app"] = "db"
     found = resolve_behavior(db, rules)
-    assert (found.fate, found.after, found.exit_code) == ("Failed", 30.0, 137)
+    assert (found.state, found.exit_after, found.exit_code) == ("Failed", 30.0, 137)
     assert lived(other, 0, rules)[0] == ["Running", "Succeeded"]
     assert (resolve_behavior(db, rules).logs, resolve_behavior(other, rules).logs) == ("its own", "everybody")
     responses = [resolve_behavior(db, rules).exec_result(command) for command in (["cat", "/a b"], ["false"], ["true"])]

@@ -42,7 +42,7 @@ def test_settings_that_are_missing_are_waited_for() -> None:
 
 
 @pytest.mark.parametrize(
-    ("played", "fate", "code"),
+    ("played", "state", "code"),
     [
         (play("sh", "-c", "echo ${NAME:?is not set}; exec web"), "CrashLoopBackOff", 2),
         (play("sh", "-c", "echo so; exit 3"), "CrashLoopBackOff", 3),
@@ -66,5 +66,5 @@ def test_settings_that_are_missing_are_waited_for() -> None:
         ),
     ],
 )
-def test_simulated_failures(played: dict[str, Any], fate: str | None, code: int | None) -> None:
-    assert (played.get("fate"), played.get("exit_code")) == (fate, code)
+def test_simulated_failures(played: dict[str, Any], state: str | None, code: int | None) -> None:
+    assert (played.get("state"), played.get("exit_code")) == (state, code)

@@ -3,7 +3,7 @@
 any pod: &pod
   metadata:
     labels: {app: MAIN}
-    annotations: {any: [absent, absent, absent, absent, {testing.skiff.dev/fate: Pending}, {testing.skiff.dev/ready-after: "2"}, {testing.skiff.dev/end-after: "2"}]}
+    annotations: {any: [absent, absent, absent, absent, {testing.skiff.dev/state: Pending}, {testing.skiff.dev/ready-after: "2"}, {testing.skiff.dev/shutdown-delay: "2"}]}
   spec: &podspec
     terminationGracePeriodSeconds: {any: [0, 1]}
     priorityClassName: {any: [absent, absent, absent, absent, system-cluster-critical]}
@@ -100,7 +100,7 @@ mains:
   - {metadata: {annotations: {note: {any: [a, b]}}}}
   - &held {metadata: {finalizers: {any: [[example.com/held], [foregroundDeletion], null]}}}
   - &owned {metadata: {ownerReferences: [{apiVersion: v1, kind: ConfigMap, name: kube-root-ca.crt, blockOwnerDeletion: {any: [absent, true]}}]}}
-  - &fate {spec: {template: {metadata: {annotations: {testing.skiff.dev/fate: {any: [Pending, Running]}}}}}}
+  - &state {spec: {template: {metadata: {annotations: {testing.skiff.dev/state: {any: [Pending, Running]}}}}}}
 - share: 4
   create:
     apiVersion: apps/v1
@@ -123,7 +123,7 @@ mains:
   - *scale
   - *image
   - *image
-  - *fate
+  - *state
   - {spec: {updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0-3}}}}
   - *restart
   - {spec: {updateStrategy: {$retainKeys: [type], type: OnDelete}}}
@@ -146,7 +146,7 @@ mains:
   patch:
   - *image
   - *image
-  - *fate
+  - *state
   - {spec: {template: {spec: {nodeSelector: {tier: {any: [hot, none, null]}}}}}}
   - {spec: {updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: {any: [1, 2, 50%]}, maxSurge: 0}}}}
   - {spec: {updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 0, maxSurge: {any: [1, 2, 50%]}}}}}
@@ -173,7 +173,7 @@ mains:
       suspend: {any: [absent, absent, absent, true]}
       podReplacementPolicy: {any: [absent, absent, Failed]}
       template:
-        metadata: {labels: {app: MAIN}, annotations: {testing.skiff.dev/fate: {any: [Running, Running, Running, Failed, Completed]}}}
+        metadata: {labels: {app: MAIN}, annotations: {testing.skiff.dev/state: {any: [Running, Running, Running, Failed, Completed]}}}
         spec: {<<: *podspec, restartPolicy: Never}
   patch: &jobchanges
   - {spec: {suspend: true}}
@@ -219,7 +219,7 @@ mains:
       podFailurePolicy: absent
       managedBy: {any: [absent, absent, absent, absent, example.com/queue, kubernetes.io/job-controller]}
       template:
-        metadata: {labels: {app: MAIN}, annotations: {testing.skiff.dev/fate: {any: [Running, Running, Completed, CrashLoopBackOff]}}}
+        metadata: {labels: {app: MAIN}, annotations: {testing.skiff.dev/state: {any: [Running, Running, Completed, CrashLoopBackOff]}}}
         spec: {<<: *podspec, restartPolicy: OnFailure}
   patch: *jobchanges
 - share: 0.5
@@ -235,7 +235,7 @@ mains:
       concurrencyPolicy: {any: [absent, Forbid, Replace]}
       startingDeadlineSeconds: {any: [absent, absent, absent, 10]}
       successfulJobsHistoryLimit: {any: [absent, 0, 1]}
-      jobTemplate: {spec: {template: {metadata: {labels: {app: MAIN}, annotations: {testing.skiff.dev/fate: {any: [Running, Running, Completed, Failed]}}}, spec: {terminationGracePeriodSeconds: 0, restartPolicy: Never, containers: [{name: c, image: i}]}}}}
+      jobTemplate: {spec: {template: {metadata: {labels: {app: MAIN}, annotations: {testing.skiff.dev/state: {any: [Running, Running, Completed, Failed]}}}, spec: {terminationGracePeriodSeconds: 0, restartPolicy: Never, containers: [{name: c, image: i}]}}}}
   patch:
   - &missed {subresource: status, status: {lastScheduleTime: {any: ["2020-05-01T00:00:00Z", "2024-05-01T00:00:00Z", "2025-05-01T00:00:00Z"]}}}
   - *missed
@@ -428,7 +428,7 @@ others:
 - {apiVersion: v1, kind: ReplicationController, metadata: {name: elder}, spec: {replicas: 1-2, template: *plain}}
 - {apiVersion: v1, kind: Pod, metadata: {name: stray, labels: {app: MAIN}}, spec: {restartPolicy: {any: [Always, Never]}, terminationGracePeriodSeconds: 0, containers: [{name: c, image: i}]}}
 # As `kubectl create job --from=cronjob/…` makes it.
-- {apiVersion: batch/v1, kind: Job, metadata: {name: once, annotations: {cronjob.kubernetes.io/instantiate: manual}, ownerReferences: [{apiVersion: OWNERVERSION, kind: OWNERKIND, name: OWNER, controller: true}]}, spec: {template: {metadata: {annotations: {testing.skiff.dev/fate: {any: [Running, Completed, Failed]}}}, spec: {restartPolicy: Never, terminationGracePeriodSeconds: 0, containers: [{name: c, image: i}]}}}}
+- {apiVersion: batch/v1, kind: Job, metadata: {name: once, annotations: {cronjob.kubernetes.io/instantiate: manual}, ownerReferences: [{apiVersion: OWNERVERSION, kind: OWNERKIND, name: OWNER, controller: true}]}, spec: {template: {metadata: {annotations: {testing.skiff.dev/state: {any: [Running, Completed, Failed]}}}, spec: {restartPolicy: Never, terminationGracePeriodSeconds: 0, containers: [{name: c, image: i}]}}}}
 - {<<: *volume, metadata: {name: PLACE-owned, ownerReferences: [{apiVersion: OWNERVERSION, kind: OWNERKIND, name: OWNER}]}}
 
 # What is done to `others`, by their kinds. Each may also be deleted and made again.

@@ -157,7 +157,7 @@ class ScenarioCluster:
 
     async def set_power(self, node: str, is_on: bool) -> None:
         """Stops or resumes a node's writes, and waits until controllers notice."""
-        self.fake_nodes.silence(node, not is_on)
+        self.fake_nodes.set_node_down(node, not is_on)
         await self.wait(GRACE_SECONDS)
 
 

@@ -17,8 +17,8 @@ rollout:
 - delete: {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}}
 stuck:
 - create: {<<: *web, spec: {<<: *webspec, replicas: 10, revisionHistoryLimit: 10, strategy: {rollingUpdate: {maxSurge: 3, maxUnavailable: 2}}}}
-- patch: {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {template: {metadata: {annotations: {testing.skiff.dev/fate: Pending}}}}}
-- patch: {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {template: {metadata: {annotations: {testing.skiff.dev/fate: Pending, more: x}}}}}
+- patch: {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {template: {metadata: {annotations: {testing.skiff.dev/state: Pending}}}}}
+- patch: {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {template: {metadata: {annotations: {testing.skiff.dev/state: Pending, more: x}}}}}
 - patch: {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 15}}
 - patch: {apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 5}}
 recreate:
@@ -53,10 +53,10 @@ daemons:
 - patch: {apiVersion: apps/v1, kind: DaemonSet, metadata: {name: agent}, spec: {template: {spec: {containers: [{name: c, image: "i:2"}]}}}}
 - patch: {apiVersion: apps/v1, kind: DaemonSet, metadata: {name: agent}, spec: {template: {spec: {nodeSelector: {none: such}}}}}
 jobs:
-- create: {apiVersion: batch/v1, kind: Job, metadata: {name: good}, spec: {completions: 3, parallelism: 2, template: {metadata: {annotations: {testing.skiff.dev/fate: Completed}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}
-- create: {apiVersion: batch/v1, kind: Job, metadata: {name: bad}, spec: {backoffLimit: 0, template: {metadata: {annotations: {testing.skiff.dev/fate: Failed}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}
-- create: {apiVersion: batch/v1, kind: Job, metadata: {name: each}, spec: {completionMode: Indexed, completions: 2, parallelism: 2, backoffLimitPerIndex: 0, template: {metadata: {annotations: {testing.skiff.dev/fate: Failed}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}
-- create: {apiVersion: batch/v1, kind: Job, metadata: {name: late}, spec: {suspend: true, template: {metadata: {annotations: {testing.skiff.dev/fate: Completed}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}
+- create: {apiVersion: batch/v1, kind: Job, metadata: {name: good}, spec: {completions: 3, parallelism: 2, template: {metadata: {annotations: {testing.skiff.dev/state: Completed}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}
+- create: {apiVersion: batch/v1, kind: Job, metadata: {name: bad}, spec: {backoffLimit: 0, template: {metadata: {annotations: {testing.skiff.dev/state: Failed}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}
+- create: {apiVersion: batch/v1, kind: Job, metadata: {name: each}, spec: {completionMode: Indexed, completions: 2, parallelism: 2, backoffLimitPerIndex: 0, template: {metadata: {annotations: {testing.skiff.dev/state: Failed}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}
+- create: {apiVersion: batch/v1, kind: Job, metadata: {name: late}, spec: {suspend: true, template: {metadata: {annotations: {testing.skiff.dev/state: Completed}}, spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}
 - patch: {apiVersion: batch/v1, kind: Job, metadata: {name: late}, spec: {suspend: false}}
 - create: {apiVersion: batch/v1, kind: CronJob, metadata: {name: never}, spec: {schedule: "0 0 31 2 *", jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}}}
 services:

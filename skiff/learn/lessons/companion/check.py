@@ -1,4 +1,4 @@
-web = need("deployment/web")
+web = require("deployment/web")
 spec = web["spec"]["template"]["spec"]
 found = {one["name"]: str(one) for one in [*spec["containers"], *spec.get("initContainers", ())]}
 goal("reader" in found, "The pods of `web` have a container named `reader`.")

@@ -1,4 +1,4 @@
-db = need("statefulset/db")
+db = require("statefulset/db")
 goal(db["status"].get("readyReplicas") == 2, "Two of its pods are ready.")
 volumes = [volume for pod in cluster.list("pods") for volume in pod["spec"]["volumes"]]
 claims = {str(one["persistentVolumeClaim"]) for one in volumes if "persistentVolumeClaim" in one}

@@ -1,4 +1,4 @@
-service = need("service/db")
+service = require("service/db")
 goal(service["spec"]["clusterIP"] == "None", "It is headless.")
 slices = cluster.list("endpointslices", "kubernetes.io/service-name=db")
 names = {end.get("hostname") for one in slices for end in one["endpoints"] or ()}

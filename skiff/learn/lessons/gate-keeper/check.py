@@ -1,1 +1,1 @@
-goal(need("deployment/web")["status"].get("readyReplicas"), "The pod of `web` runs.")
+goal(require("deployment/web")["status"].get("readyReplicas"), "The pod of `web` runs.")

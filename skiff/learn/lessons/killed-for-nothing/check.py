@@ -1,4 +1,4 @@
-web = need("deployment/web")
+web = require("deployment/web")
 container = web["spec"]["template"]["spec"]["containers"][0]
 goal(probe := container.get("livenessProbe"), "There is still a liveness probe.")
 names = [one.get("name") for one in container.get("ports", ()) if one["containerPort"] == 8080]

@@ -1,3 +1,3 @@
-pod = need("pod/db-0")
+pod = require("pod/db-0")
 goal(pod and pod["spec"].get("nodeName") != "learn-lost", "The pod `db-0` is on another node.")
-goal(need("statefulset/db")["status"].get("readyReplicas"), "The database runs.")
+goal(require("statefulset/db")["status"].get("readyReplicas"), "The database runs.")

@@ -1,3 +1,3 @@
-pages = {cluster.read("service/shop:80", "proxy/") for _ in range(20)}
+pages = {cluster.read_subresource("service/shop:80", "proxy/") for _ in range(20)}
 goal(pages == {"welcome\n"}, "All requests to `shop` reach the real shop.")
-goal(need("deployment/shop-test")["status"].get("readyReplicas"), "The test still runs.")
+goal(require("deployment/shop-test")["status"].get("readyReplicas"), "The test still runs.")

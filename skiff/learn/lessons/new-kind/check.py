@@ -1,2 +1,2 @@
-need("customresourcedefinition/boats.learn.example.com")
-need("boats.learn.example.com/skiff")
+require("customresourcedefinition/boats.learn.example.com")
+require("boats.learn.example.com/skiff")

@@ -1,4 +1,4 @@
-web = need("deployment/web")
+web = require("deployment/web")
 probe = web["spec"]["template"]["spec"]["containers"][0].get("readinessProbe")
 goal(probe, "The pods of `web` have a readiness probe.")
 goal(probe["httpGet"]["path"] == "/", "It asks for the page `/`.")

@@ -1,2 +1,2 @@
-report = need("cronjob/report")
+report = require("cronjob/report")
 goal(report["spec"]["schedule"] == "0 6 * * 1", "It runs when the old manifest says.")

@@ -1,5 +1,5 @@
-secret = need("secret/login")
+secret = require("secret/login")
 goal(secret and secret["data"].get("password") == "c3dvcmRmaXNo", "The Secret `login` has the password `swordfish`.")
-spec = need("deployment/db")["spec"]["template"]["spec"]
+spec = require("deployment/db")["spec"]["template"]["spec"]
 goal("'secretName': 'login'" in str(spec.get("volumes")), "The pods of `db` have it as a volume.")
 goal("'mountPath': '/login" in str(spec["containers"]), "They see it in the folder `/login`.")

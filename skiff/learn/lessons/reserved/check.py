@@ -1,3 +1,3 @@
 taints = [one["spec"].get("taints", ()) for one in cluster.list("nodes")]
 goal(all("learn-reserved" in str(one) for one in taints), "The nodes are still reserved.")
-goal(need("deployment/web")["status"].get("readyReplicas"), "The pod of `web` runs.")
+goal(require("deployment/web")["status"].get("readyReplicas"), "The pod of `web` runs.")

@@ -1,1 +1,1 @@
-goal(need("persistentvolumeclaim/archive")["status"]["phase"] == "Bound", "The claim `archive` has got the volume.")
+goal(require("persistentvolumeclaim/archive")["status"]["phase"] == "Bound", "The claim `archive` has got the volume.")

@@ -1,5 +1,5 @@
-settings = need("configmap/settings")
+settings = require("configmap/settings")
 goal(settings["data"].get("GREETING") == "good morning", "Its key `GREETING` has the value `good morning`.")
-template = str(need("deployment/greeter")["spec"]["template"])
+template = str(require("deployment/greeter")["spec"]["template"])
 goal("'settings'" in template, "The Deployment `greeter` refers to the ConfigMap.")
-goal(cluster.read("service/greeter:80", "proxy/") == "good morning\n", "Its page says `good morning`.")
+goal(cluster.read_subresource("service/greeter:80", "proxy/") == "good morning\n", "Its page says `good morning`.")

@@ -1,1 +1,1 @@
-goal(need("deployment/mailer")["status"].get("readyReplicas"), "The pod of `mailer` runs.")
+goal(require("deployment/mailer")["status"].get("readyReplicas"), "The pod of `mailer` runs.")

@@ -23,7 +23,7 @@ START_SECONDS = 180.0
 STOP_SECONDS = 5.0
 
 
-class Host:
+class ForkServer:
     """The background process that creates test clusters. The constructor returns at once; a connection waits until the
     first cluster is ready.
     """
@@ -84,7 +84,7 @@ class Host:
         connection.connect(str(self._address))
         return connection
 
-    def last_words(self) -> str:
+    def output(self) -> str:
         """What the process has printed, which is nothing unless it failed."""
         return self._log.read_text(errors="replace").strip()
 

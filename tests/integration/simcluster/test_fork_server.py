@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from skiff.testing import host as hosts
+from skiff.testing import fork_server
 from skiff.testing.cluster import Cluster
 
 #: Until the first cluster is ready: 1074 with Python 3.11, and up to 20 that the process imports right after it.
@@ -22,8 +22,8 @@ MOST_MODULES = 1130
 def test_no_keys_stay_if_the_process_must_be_killed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("TMPDIR", str(tmp_path))
-    monkeypatch.setattr(hosts, "STOP_SECONDS", 0.1)
-    host = hosts.Host()
+    monkeypatch.setattr(fork_server, "STOP_SECONDS", 0.1)
+    host = fork_server.ForkServer()
     Cluster(host.connect(), tmp_path).close()
     assert list(tmp_path.glob("skiff-testing-*"))
     assert host._process is not None
@@ -47,9 +47,9 @@ def test_the_first_cluster_waits_for_few_modules(tmp_path: Path, monkeypatch: py
     """Each thousandth of a second counts: import in the function what only some clusters need."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setenv("PYTHONPROFILEIMPORTTIME", "1")
-    with closing(hosts.Host()) as host:
+    with closing(fork_server.ForkServer()) as host:
         Cluster(host.connect(), tmp_path).close()
-        imported = {line.rpartition("|")[2].strip() for line in host.last_words().splitlines() if "|" in line}
+        imported = {line.rpartition("|")[2].strip() for line in host.output().splitlines() if "|" in line}
     assert "apiserver.server" in imported
     assert len(imported) < MOST_MODULES
     unwanted = {"apimachinery.cel.environment", "click", "httpx", "jwt", "numpy"}

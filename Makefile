@@ -165,6 +165,20 @@ chaos-lab: .venv/.ready          ## breaks the lab LAB (stacked, full, masters, 
 bench-controllers: .venv/.ready   ## a Deployment of CONTROLLED pods (1000) created, rolled over, deleted, or SERVICES Deployments with a Service each; compared with upstream's (UPSTREAM=directory of its binaries)
 	$(PY) -m tools.bench controllers --pods $(or $(CONTROLLED),1000) --services $(or $(SERVICES),0) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
+bench-%: .venv/.ready
+	$(PY) -m tools.bench $* $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(ARGS)
+
+bench-api:           ## apiserver throughput for creates, gets, lists and watches (wrk); UPSTREAM=directory
+bench-clients:       ## CPU per request of Python HTTP clients
+bench-cluster:       ## time to the first pod, and idle usage per component (root)
+bench-create-times:  ## latency of a create by layer; UPSTREAM=directory
+bench-dashboard:     ## first paint and scrolling with 5000 pods (Chromium)
+bench-decisions:     ## CPU per scheduling decision
+bench-growth:        ## apiserver memory and latency as pods grow; ARGS=--pods=50000
+bench-node:          ## pod startup and deletion on a kubelet (root); UPSTREAM=directory
+bench-node-hour:     ## an idle hour of the node components (root)
+bench-testing:       ## startup of the pytest fixture and envtest; UPSTREAM=directory
+
 bench-cores: .venv/.ready         ## creates and gets in a second with 1 and 8 cores, of which two real ones are enough (as root), compared with upstream's (UPSTREAM=directory)
 	$(PY) -m tools.bench cores $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
@@ -188,7 +202,7 @@ bench-idle: .venv/.ready          ## CPU, memory and disk (as root) of a control
 	$(PY) -m tools.bench idle $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-store: compiled            ## our datastore compared with etcd (Debian's, or in the directory UPSTREAM), 1 and 3 members, ratios and budgets (5 minutes)
-	$(PY) -m tools.bench store $(if $(UPSTREAM),--beside $(UPSTREAM))
+	$(PY) -m tools.bench store $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-large: .venv/.ready         ## requests, pods and components with NODES (500 1000 2000) simulated nodes, each with its Lease, its watch, and PODS lasting pods; PROXIES=1: and a watch of endpoints; QUIET=1: only Leases change; FOR=900: seconds, to meet snapshots and compactions; beside UPSTREAM; SLOWER=4: on two cores without the load (root)
 	$(PY) -m tools.bench large --nodes $(or $(NODES),500 1000 2000) $(if $(PODS),--pods-per-node $(PODS)) $(if $(SLOWER),--slower $(SLOWER)) $(if $(PROXIES),--proxies) $(if $(QUIET),--quiet) $(if $(FOR),--seconds $(FOR)) $(if $(UPSTREAM),--upstream $(UPSTREAM))

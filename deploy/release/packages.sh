@@ -14,17 +14,21 @@ umask 022
 fail() { echo "release: $1" >&2; exit 1; }
 grep -qx "version = \"$version\"" pyproject.toml || fail "pyproject.toml has another version than $version; see CONTRIBUTING.md"
 [[ -z $(git status --porcelain) ]] || fail "commit or stash your changes: a release has what is committed"
-[[ $address != */OWNER/* ]] || echo "release: the pages will name OWNER/skiff; say who publishes: REPOSITORY=you/skiff"
+[[ $address != */OWNER/* ]] || echo "release: no publisher is set; pass REPOSITORY=you/skiff"
 compgen -G "LICEN[CS]E*" >/dev/null || echo "release: there is no licence, so nobody may use this: put one's text into the file LICENSE"
 rm -rf "$work" dist/*.whl dist/*.tar.gz
 mkdir -p "$source" dist
 git archive HEAD | tar -x -C "$source"
 cp apimachinery/schema/v*.json "$source/apimachinery/schema" # from a large package, which users need not fetch
 sed -i 's/, "kubernetes-validate==[^"]*"//' "$source/pyproject.toml"
-sed -i '/^\*(`OWNER` stands for/,+1d' "$source/README.md"
+# In the repository, the manual names only what a clone can build. A release names the published artifacts.
+if [[ $address != */OWNER/* ]]; then
+  sed -i -E "/^<!-- unreleased -->/,/^<!-- \/unreleased -->/d; s#skiff\.local/node:[0-9.]+#$image:$version#g
+    s#\./vendor/skiff#skiff-cluster#g" "$source/README.md" "$source"/docs/*.md
+fi
 # Pages are also read far from the sources, as on PyPI.
 grep -rlZ OWNER/skiff "$source" --include='*.md' --include='*.toml' |
-  xargs -0 sed -i "s#https://github.com/OWNER/skiff#$address#g; s#ghcr.io/OWNER/skiff#$image#g"
+  xargs -0 sed -i "s#https://github.com/OWNER/skiff#$address#g"
 sed -i -E "s#\]\(([a-zA-Z][^:)]*\.png)\)#]($address/raw/v$version/\1)#g; s#\]\(([a-zA-Z][^:)]*)\)#]($address/blob/v$version/\1)#g" \
   "$source/README.md"
 "$tools/python" -m build --no-isolation --skip-dependency-check -o "$work/made" "$source" >"$work/log" 2>&1 ||

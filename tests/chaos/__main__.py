@@ -1,6 +1,6 @@
 """`make chaos-lab LAB=…`: an installation loses services, hosts and networks while clients use it.
 
-Prints tables of how long the clients waited; see docs/high-availability.md. ONLY=masters, stores or workers
+Prints tables of how long the clients waited; see docs/high-availability.md. ONLY=control-plane, etcd or workers
 leaves out the others.
 """
 
@@ -23,7 +23,7 @@ from tools.lab.hosts import Lan
 from tools.lab.installations import get_installation
 
 PROGRAMS = ("nft", "haproxy", "containerd", "etcdctl")
-PARTS = ("masters", "stores", "workers")
+PARTS = ("control-plane", "etcd", "workers")
 
 
 @contextmanager
@@ -52,9 +52,9 @@ def main(name: str, only: str = "") -> int:
         if "workers" in expected and lab.workers:
             workers.break_all(lab)
         writing = Writing(lab)
-        if "stores" in expected and lab.etcd_hosts:
+        if "etcd" in expected and lab.etcd_hosts:
             stores.break_all(writing)
-        if "masters" in expected:
+        if "control-plane" in expected:
             masters.break_all(writing)
     return 0
 

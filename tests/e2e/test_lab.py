@@ -119,7 +119,7 @@ def test_writes_survive_loss_of_control_plane_node_and_etcd_member(lab: Lab) -> 
 
     for number in range(20):
         if number == 10:
-            lose_power("master-1")
+            lose_power("cp-1")
             lose_power("store-1")
         eventually(write, "a write", 60)
     found = lab.kubectl("get", "configmaps", "-o=name").split()

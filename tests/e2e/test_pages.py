@@ -60,23 +60,21 @@ def commands(block: str) -> Iterator[Command]:
 class Reader:
     """Types commands into one shell after the other, and keeps variables and functions.
 
-    They find what a reader has after `sudo make up`: kubectl on the path, and our programs in `.venv/bin` of their
-    folder. Only root may use `skiff`, and `sudo` finds no programs but the system's.
+    They find what a reader has after `sudo make up`: kubectl, skiff and skiffctl on PATH. Only root may use `skiff`.
     """
 
     def __init__(self, cluster: Cluster, kubectl: Path, directory: Path, namespace: str = "default") -> None:
         self.cluster = cluster
         self.directory = directory
         self.variables = ""
-        programs, ours = directory / "bin", directory / ".venv" / "bin"
+        programs = directory / "bin"
         programs.mkdir()
-        ours.mkdir(parents=True)
         (programs / "kubectl").symlink_to(kubectl)
-        (ours / "skiffctl").symlink_to(SKIFF.with_name("skiffctl"))
+        (programs / "skiffctl").symlink_to(SKIFF.with_name("skiffctl"))
         here = f'command=$1; shift; exec {SKIFF} "$command" --state-dir={cluster.directory} "$@"'
         for program, lines in (
-            (ours / "skiff", f'[ "$BY_SUDO" ] || {{ echo "skiff: only root may" >&2; exit 1; }}\n{here}'),
-            (programs / "sudo", f'exec env PATH={SYSTEM_PATH} BY_SUDO=yes "$@"'),
+            (programs / "skiff", f'[ "$BY_SUDO" ] || {{ echo "skiff: only root may" >&2; exit 1; }}\n{here}'),
+            (programs / "sudo", f'exec env PATH={programs}:{SYSTEM_PATH} BY_SUDO=yes "$@"'),
         ):
             program.write_text(f"#!/bin/sh\n{lines}\n")
             program.chmod(0o755)

@@ -48,7 +48,7 @@ async def test_connections_are_shared_fairly() -> None:
 
     async def client(name: str) -> None:
         for _ in range(2):
-            await load.ask("get", "GET", name)
+            await load.request("get", "GET", name)
 
     load = Load(Mock(), Mock())
     load.use([Mock(prepared=lambda _, path, *__: path, exchange=exchange)])

@@ -8,6 +8,7 @@ import pytest
 from skiff.__main__ import root as skiff_root
 from skiff.ctl.__main__ import root as skiffctl_root
 from tests.tidy.test_tidy import ROOT, text_of, tracked
+from tools.reference import benchmarks
 from tools.reference.pages import PAGES, VARIABLES, render, walk_commands
 
 
@@ -32,3 +33,8 @@ def test_environment_variables_are_documented() -> None:
     product = [path for path in tracked("*.py") if path.relative_to(ROOT).parts[0] not in ("tests", "tools")]
     used = {name for path in product for name in re.findall(r'"(SKIFF(?:CTL)?_[A-Z_]+)"', text_of(path))}
     assert not used.difference(*VARIABLES.values()), "describe them in tools/reference/environment.yaml"
+
+
+def test_benchmark_tables_and_plots_are_current() -> None:
+    stale = [name for name, text in benchmarks.render_files().items() if (ROOT / "docs" / name).read_text() != text]
+    assert not stale, "run `make reference`"

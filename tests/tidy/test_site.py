@@ -7,10 +7,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 
-import pytest
-
 from skiff.learn.lesson import LESSONS_DIRECTORY, Lesson, course
-from tests.e2e.test_pages import steps
 from tests.tidy.test_tidy import ROOT
 
 
@@ -40,12 +37,10 @@ def test_each_decision_has_a_number_of_its_own() -> None:
     assert not [page.name for page in pages if not page.read_text().startswith(f"# {int(page.name[:4])}. ")]
 
 
-@pytest.mark.parametrize("page", ["tutorial", "introduction"])
-def test_beginners_find_our_programs_in_the_clone(page: str) -> None:
-    """After `make up` they are not on the path."""
-    typed = [command.text for found in steps(page).values() for command in found]
-    assert typed
-    assert not [text for text in typed if re.search(r"(?:^|sudo |[(;|&]\s*)skiff(?:ctl)? ", text, re.MULTILINE)]
+def test_pages_name_no_unpublished_artifact() -> None:
+    """`make release` fills in the published names."""
+    pages = [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]
+    assert not [page.name for page in pages if re.search(r"OWNER/|install.* skiff-cluster", page.read_text())]
 
 
 def test_the_tables_of_lessons_are_true() -> None:

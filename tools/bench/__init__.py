@@ -1,1 +1,1 @@
-"""Measurements, not tests: `make bench-…`. Timings vary with the machine; compare figures of one run only."""
+"""Benchmarks: `make bench-NAME`. Timings depend on the machine, so compare results only within one run."""

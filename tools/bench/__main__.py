@@ -1,7 +1,4 @@
-"""`python -m tools.bench WHAT` measures and prints a table.
-
-WHAT is controllers, cores, creates, idle, large, network, pods, proxy, sched or store.
-"""
+"""Runs a benchmark: `python -m tools.bench NAME [--help]`. `make help` lists them."""
 
 import importlib
 import os
@@ -16,10 +13,10 @@ if __name__ == "__main__":
     if which in ("-h", "--help"):
         print(__doc__)
         sys.exit()
-    for number in (signal.SIGTERM, signal.SIGHUP):  # services in their own sessions would not get these
+    for number in (signal.SIGTERM, signal.SIGHUP):  # components in their own sessions would not get these
         signal.signal(number, signal.default_int_handler)
     try:
-        importlib.import_module("tools.bench." + {"sched": "scheduling"}.get(which, which)).main()
+        importlib.import_module("tools.bench." + {"sched": "scheduling"}.get(which, which.replace("-", "_"))).main()
     except KeyboardInterrupt:
         for child in child_pids(os.getpid()):  # nobody else stops one that was still starting
             with suppress(OSError, KeyboardInterrupt):

@@ -1,4 +1,4 @@
-"""What is put into apiservers: pods and ConfigMaps, and namespaces with all the objects of an application."""
+"""Sample objects: pods, ConfigMaps and complete applications."""
 
 import asyncio
 from typing import Any
@@ -8,7 +8,7 @@ from kubeclient.rest import RestClient
 
 NAMESPACES = "/api/v1/namespaces"
 PODS, MAPS = f"{NAMESPACES}/bench/pods", f"{NAMESPACES}/bench/configmaps"
-SPACE = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+PVC_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 
 
 def config_map(name: str) -> dict[str, Any]:
@@ -16,7 +16,7 @@ def config_map(name: str) -> dict[str, Any]:
 
 
 def pod(name: str) -> dict[str, Any]:
-    """No scheduler takes it."""
+    """Returns a pod that no scheduler handles."""
     container = {
         "name": "app",
         "image": "registry.example/app:v1",
@@ -33,7 +33,7 @@ def pod(name: str) -> dict[str, Any]:
 
 
 def objects(name: str) -> list[tuple[str, dict[str, Any]]]:
-    """Each with its collection, without `/namespaces/NAMESPACE/`."""
+    """Returns ("API_PREFIX PLURAL", body) for each object of an application."""
     labels = {"app": name}
     selector = {"matchLabels": labels}
     container = {"name": "app", "image": "registry.example/app:v1", "resources": {"requests": {"cpu": "10m"}}}
@@ -51,10 +51,13 @@ def objects(name: str) -> list[tuple[str, dict[str, Any]]]:
     autoscaler = {"maxReplicas": 4, "scaleTargetRef": target, "metrics": [cpu]}
     role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": name}
     backend = {"service": {"name": name, "port": {"number": 80}}}
-    way = {"host": f"{name}.example", "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]}}
+    ingress_rule = {
+        "host": f"{name}.example",
+        "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]},
+    }
     specs: list[tuple[str, dict[str, Any]]] = [
         ("/api/v1 services", {"selector": labels, "ports": [{"port": 80}]}),
-        ("/api/v1 persistentvolumeclaims", SPACE),
+        ("/api/v1 persistentvolumeclaims", PVC_SPEC),
         ("/api/v1 resourcequotas", {"hard": {"pods": "100"}}),
         ("/apis/apps/v1 deployments", {"replicas": 3, "selector": selector, "template": template}),
         ("/apis/batch/v1 jobs", {"template": once}),
@@ -62,21 +65,21 @@ def objects(name: str) -> list[tuple[str, dict[str, Any]]]:
         ("/apis/policy/v1 poddisruptionbudgets", {"minAvailable": 1, "selector": selector}),
         ("/apis/autoscaling/v2 horizontalpodautoscalers", autoscaler),
         ("/apis/networking.k8s.io/v1 networkpolicies", {"podSelector": selector}),
-        ("/apis/networking.k8s.io/v1 ingresses", {"rules": [way]}),
+        ("/apis/networking.k8s.io/v1 ingresses", {"rules": [ingress_rule]}),
     ]
-    rights = [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get"]}]
+    rules = [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get"]}]
     subjects = [{"kind": "ServiceAccount", "name": name}]
     return [
         ("/api/v1 serviceaccounts", {}),
         ("/api/v1 secrets", {"stringData": {"word": name}}),
-        ("/apis/rbac.authorization.k8s.io/v1 roles", {"rules": rights}),
+        ("/apis/rbac.authorization.k8s.io/v1 roles", {"rules": rules}),
         ("/apis/rbac.authorization.k8s.io/v1 rolebindings", {"roleRef": role, "subjects": subjects}),
         *((where, {"spec": spec}) for where, spec in specs),
     ]
 
 
 async def start(client: RestClient, name: str) -> None:
-    """In a namespace of its own, which has the same name."""
+    """Creates an application in a new namespace of the same name."""
     await client.create(NAMESPACES, {"metadata": {"name": name}})
     for where, body in objects(name):
         group, plural = where.split()

@@ -1,7 +1,6 @@
-"""Measures creates and gets with 1 and 8 cores: `python -m tools.bench cores --upstream FOLDER`, as root.
+"""Measures creates and gets on 1 and 8 simulated cores. Needs root.
 
-Two real cores are enough, since each of these is a tenth of one. The processes of a plane get as many such parts as it
-has cores, and none of ours more than one part: that is all that its single thread could use.
+A simulated core is a CPU quota of 10 %. Each skiff process is limited to one, since it is single-threaded.
 """
 
 import os
@@ -16,9 +15,9 @@ from component_base.processes import child_pids
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.containers.resources import CFS_PERIOD, MAX_SHARES, PodCgroup
 from tests.waiting import eventually
-from tools.bench import beside, lean_http
+from tools.bench import comparison, lean_http
 from tools.bench.applications import MAPS
-from tools.bench.plane import Plane
+from tools.bench.control_plane import ControlPlane
 
 GROUP = "/skiff-bench-cores"
 #: So many that each process always has something to do, although it rests for nine tenths of the time.
@@ -27,12 +26,12 @@ CONNECTIONS = 256
 COUNT = 1000
 
 
-def confine(plane: Plane, cores: int, part: float) -> None:
-    """Gives the processes of the plane so many simulated cores, each this part of a real one, until they end."""
+def limit_cpu(plane: ControlPlane, cores: int, part: float) -> None:
+    """Limits the control plane to `cores` simulated cores, each the fraction `part` of a real one."""
     tree = CgroupManager()
     quota = int(CFS_PERIOD * part)
     upstream = plane.upstream is not None
-    pids = [pid for one in plane.processes.values() for pid in (one.process.pid, *child_pids(one.process.pid))]
+    pids = [pid for item in plane.processes.values() for pid in (item.process.pid, *child_pids(item.process.pid))]
     plane.afterwards.callback(tree.remove, GROUP)
     tree.ensure(GROUP, PodCgroup(MAX_SHARES, quota * cores))
     for number, pid in enumerate(pids):
@@ -48,12 +47,12 @@ def measure(cores: int, upstream: Path | None) -> list[float]:
     flags = [] if upstream else [f"--workers={workers}"]
     with (
         tempfile.TemporaryDirectory(prefix="skiff-bench-") as directory,
-        Plane(Path(directory), upstream, *flags) as plane,
+        ControlPlane(Path(directory), upstream, *flags) as plane,
     ):
         plane.make_namespace("bench")
         eventually(lambda: upstream or plane.server.text().count("serving https://") == workers)
-        time.sleep(5.0)  # services load what they need after that, too; with a tenth of a core it would take minutes
-        confine(plane, cores, 0.1)
+        time.sleep(5.0)  # components load what they need after that, too; with a tenth of a core it would take minutes
+        limit_cpu(plane, cores, 0.1)
         body = {"data": {"key": "x" * 200}}
         return [
             uvloop.run(lean_http.rate(plane.config, CONNECTIONS, count, request))
@@ -65,9 +64,9 @@ def measure(cores: int, upstream: Path | None) -> list[float]:
 
 
 def main() -> None:
-    given = beside.options(__doc__, turns=1).parse_args()
+    args = comparison.argument_parser(__doc__, rounds=1).parse_args()
     for cores in (1, 8):
-        sides = [beside.medians(side) for side in beside.measured(given, partial(measure, cores))]
+        sides = [comparison.medians(side) for side in comparison.run_rounds(args, partial(measure, cores))]
         for name, which in (("creates", 0), ("gets", 1)):
             rates = "".join(f"{side[which]:10.0f}/s" for side in sides)
-            print(f"{cores} cores, {name:8}{rates}{beside.ratios(sides, which)}", flush=True)
+            print(f"{cores} cores, {name:8}{rates}{comparison.ratios(sides, which)}", flush=True)

@@ -1,7 +1,6 @@
-"""A file system of its own, whose device tells what programs write: bytes and flushes, with the journal's.
+"""A loop-mounted filesystem whose block device counts written bytes and flushes, including the journal.
 
-The kernel's counters of processes (`/proc/PID/io`) do not help: on new kernels a change of a few bytes counts as half a
-megabyte.
+/proc/PID/io is unsuitable: recent kernels count half a megabyte for a change of a few bytes.
 """
 
 import os
@@ -27,7 +26,7 @@ class Disk:
 
 @contextmanager
 def mounted(directory: Path, size: int = 1 << 30) -> Iterator[Disk | None]:
-    """Mounts a disk in the folder; None for ordinary users, who may not."""
+    """Mounts a new filesystem below `directory`. Yields None without root."""
     if os.geteuid() != 0:
         yield None
         return

@@ -1,9 +1,6 @@
-"""Measures what an idle control plane uses: `python -m tools.bench idle --upstream FOLDER`.
+"""Measures the CPU, memory (PSS) and, as root, disk writes of an idle control plane with one node Lease.
 
-Store, apiserver, scheduler and controller manager with leader election, ours and upstream's in turn, and a node whose
-Lease is renewed: right after their start, and after three busy times, whose objects are all deleted again. CPU is the
-share of one core over a minute; memory is the processes' proportional share (PSS). As root it also tells what reaches
-the disk in an hour at this rate, with the file system's journal, and how often it is flushed.
+It samples for a minute after startup, and again after three bursts of activity whose objects are deleted.
 """
 
 import asyncio
@@ -18,31 +15,31 @@ import uvloop
 from component_base.clock import SystemClock
 from kubeclient.rest import RestClient
 from kubelet.node.lease import NodeLease
-from tools.bench import beside
+from tools.bench import comparison
+from tools.bench.control_plane import ControlPlane, started
 from tools.bench.disk import Disk, mounted
-from tools.bench.plane import Plane, started
 from tools.bench.soak import use
 
-LOOK_SECONDS = 60.0
+SAMPLE_SECONDS = 60.0
 #: After the use; a third of it after the start.
-REST_SECONDS = 90.0
+IDLE_SECONDS = 90.0
 
 
-def look(plane: Plane, disk: Disk | None) -> tuple[float, float, float, float]:
-    """Per cent of a core, megabytes of memory; megabytes written and flushes an hour, 0 if nobody knows."""
+def sample(plane: ControlPlane, disk: Disk | None) -> tuple[float, float, float, float]:
+    """Returns CPU in percent of a core, memory in MB, and MB written and flushes per hour (0 without `disk`)."""
     os.sync()  # what was written before
     before = sum(plane.cpu().values())
-    began = time.monotonic()
+    start_time = time.monotonic()
     written = disk.written() if disk else (0, 0)
-    time.sleep(LOOK_SECONDS)
+    time.sleep(SAMPLE_SECONDS)
     spent = sum(plane.cpu().values()) - before
-    seconds = time.monotonic() - began
+    seconds = time.monotonic() - start_time
     size, flushes = (now - then for now, then in zip(disk.written() if disk else (0, 0), written, strict=True))
     return spent / seconds * 100, sum(plane.memory().values()), size / seconds * 0.0036, flushes / seconds * 3600
 
 
-async def beat(plane: Plane) -> None:
-    """Until the first service ends, a node's kubelet renews its Lease."""
+async def heartbeat(plane: ControlPlane) -> None:
+    """Renews a node's Lease until the scheduler exits."""
     async with RestClient(plane.config) as client:
         ready = {"type": "Ready", "status": "True", "reason": "KubeletReady"}
         node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}, "status": {"conditions": [ready]}}
@@ -53,7 +50,7 @@ async def beat(plane: Plane) -> None:
 
 
 def main() -> None:
-    given = beside.options(__doc__, turns=1).parse_args()
+    args = comparison.argument_parser(__doc__, rounds=1).parse_args()
 
     def measure(upstream: Path | None) -> tuple[float, ...]:
         with tempfile.TemporaryDirectory() as directory, mounted(Path(directory)) as disk:
@@ -61,17 +58,17 @@ def main() -> None:
             with started(upstream, elects=True) as plane:
                 tempfile.tempdir = None
                 plane.start_scheduler()
-                threading.Thread(target=lambda: uvloop.run(beat(plane)), daemon=True).start()
-                time.sleep(REST_SECONDS / 3)
-                fresh = look(plane, disk)
+                threading.Thread(target=lambda: uvloop.run(heartbeat(plane)), daemon=True).start()
+                time.sleep(IDLE_SECONDS / 3)
+                fresh = sample(plane, disk)
                 for _ in range(3):
                     uvloop.run(use(plane.config, 300))
-                time.sleep(REST_SECONDS)
-                return *fresh, *look(plane, disk)
+                time.sleep(IDLE_SECONDS)
+                return *fresh, *sample(plane, disk)
 
-    sides = [beside.medians(turns) for turns in beside.measured(given, measure)]
+    sides = [comparison.medians(rounds) for rounds in comparison.run_rounds(args, measure)]
     print(f"{'':22}{'CPU':>8}{'memory':>12}{'written in an hour':>22}{'flushes':>10}")
     for name, figures in zip(("ours", "upstream"), sides, strict=False):
         for when, (cpu, memory, size, flushes) in (("fresh", figures[:4]), ("after use", figures[4:])):
             print(f"{name:10}{when:12}{cpu:6.2f} %{memory:9.0f} MB{size:19.1f} MB{flushes:10.0f}")
-    print("ratios" + beside.ratios(sides, *(n for n in range(8) if sides[1][n])) if len(sides) == 2 else "")
+    print("ratios" + comparison.ratios(sides, *(n for n in range(8) if sides[1][n])) if len(sides) == 2 else "")

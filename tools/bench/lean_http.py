@@ -1,7 +1,7 @@
 """A load generator that uses less CPU than the server it measures: prepared requests over open TLS connections.
 
 httpx spends about a millisecond of CPU on a request; if it shares the machine's cores with the server, the benchmark
-would measure httpx instead. Only answers with a Content-Length or in chunks are understood.
+would measure httpx instead. Only responses with a Content-Length or in chunks are understood.
 """
 
 import asyncio
@@ -26,11 +26,11 @@ class LeanConnection:
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
     host: str
-    #: Opens it once more: a server with several processes sends clients away now and then.
-    again: Callable[[], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
+    #: Reopens the connection, which a server with several workers closes to balance its load.
+    reconnect: Callable[[], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
 
     def prepared(self, method: str, path: str, body: Any = None, content_type: str = JSON) -> bytes:
-        """Bytes are protobuf, and their sender prefers that in answers, as client-go does."""
+        """Bytes are protobuf, and their sender prefers that in responses, as client-go does."""
         content = body or b""
         kind = f"Content-Type: {PROTOBUF}\r\nAccept: {PROTOBUF}, {JSON}\r\n" if body else ""
         if not isinstance(body, bytes | None):
@@ -40,9 +40,9 @@ class LeanConnection:
         return head.encode() + content
 
     async def exchange(self, request: bytes) -> bytes:
-        """The body of the answer. Raises RuntimeError for anything but success."""
+        """The body of the response. Raises RuntimeError for anything but success."""
         if self.writer.is_closing():  # only now: a server closes connections that begin with silence
-            self.reader, self.writer = await self.again()
+            self.reader, self.writer = await self.reconnect()
         self.writer.write(request)
         head = (await self.reader.readuntil(b"\r\n\r\n")).lower()
         _, has_length, rest = head.partition(b"\r\ncontent-length:")
@@ -61,7 +61,7 @@ class LeanConnection:
         return body
 
     async def length(self, request: bytes) -> int:
-        """Reads a successful answer and drops it: to keep 100 MB takes longer than to send them."""
+        """Reads a successful response and drops it: to keep 100 MB takes longer than to send them."""
         self.writer.write(request)
         head, total = (await self.reader.readuntil(b"\r\n\r\n")).lower(), 0
         if head[9:12] != b"200":
@@ -73,6 +73,16 @@ class LeanConnection:
             await self.reader.readexactly(0 if whole else 2)
         await self.reader.readexactly(0 if whole else 2)
         return total
+
+    async def count_events(self, request: bytes, count: int) -> None:
+        """Reads a watch until it has delivered `count` events, without decoding them."""
+        self.writer.write(request)
+        head = await self.reader.readuntil(b"\r\n\r\n")
+        assert head.startswith(b"HTTP/1.1 200"), head[:40]
+        while count > 0:
+            size = int(await self.reader.readline(), 16)
+            assert size, "the watch ended early"
+            count -= (await self.reader.readexactly(size + 2)).count(b"\n", 0, size)
 
     async def drain(self, path: str) -> None:
         """Watches as client-go does, and drops the events."""
@@ -98,17 +108,17 @@ async def rate(config: KubeConfig, connections: int, count: int, request: Reques
     """Requests per second, for `count` requests in all. Each connection has one unanswered request at a time."""
     async with opened(config, connections) as senders:
         ready = [request(senders[0], number) for number in range(count)]
-        began = time.monotonic()
+        start_time = time.monotonic()
         await send(senders, count, lambda _, number: ready[number])
-        return count / (time.monotonic() - began)
+        return count / (time.monotonic() - start_time)
 
 
 @asynccontextmanager
 async def opened(config: KubeConfig, count: int) -> AsyncIterator[list[LeanConnection]]:
     server = urlsplit(config.server)
     context = config.ssl_context()
-    again = partial(asyncio.open_connection, server.hostname, server.port, ssl=context, limit=1 << 24)
-    connections = [LeanConnection(*await again(), server.netloc, again) for _ in range(count)]
+    reconnect = partial(asyncio.open_connection, server.hostname, server.port, ssl=context, limit=1 << 24)
+    connections = [LeanConnection(*await reconnect(), server.netloc, reconnect) for _ in range(count)]
     yield connections
     for connection in connections:
         connection.writer.close()
@@ -118,8 +128,8 @@ async def send(connections: Sequence[LeanConnection], count: int, request: Reque
     free = list(connections)
 
     async def exchange(number: int) -> None:
-        one = free.pop()
-        await one.exchange(request(one, number))
-        free.append(one)
+        item = free.pop()
+        await item.exchange(request(item, number))
+        free.append(item)
 
     await for_each(range(count), exchange, len(free))

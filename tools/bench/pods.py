@@ -1,7 +1,7 @@
-"""Measures a control plane that holds many pods: `python -m tools.bench pods --upstream FOLDER`.
+"""Measures a control plane that holds many pods: `python -m tools.bench pods --upstream DIRECTORY`.
 
 15,000 pods of 4 KB are created over 16 connections, 30 for each of 500 nodes without kubelets. Then they are listed,
-all and by node, and the apiserver is restarted. Memory is that of all four services.
+all and by node, and the apiserver is restarted. Memory is that of all four components.
 """
 
 import statistics
@@ -13,11 +13,11 @@ from typing import cast
 import uvloop
 
 from tests.integration.cluster_parts import START_SECONDS, launch
-from tools.bench import beside, lean_http
+from tools.bench import comparison, lean_http
 from tools.bench.applications import PODS
+from tools.bench.control_plane import NO_HEARTBEATS, ControlPlane, started
 from tools.bench.creates import POD
-from tools.bench.plane import NO_HEARTBEATS, Plane, started
-from tools.bench.played import make_nodes
+from tools.bench.simulated_nodes import make_nodes
 
 NODES, COUNT = 500, 15_000
 ROWS = (
@@ -26,7 +26,7 @@ ROWS = (
 )
 
 
-async def create(plane: Plane) -> float:
+async def create(plane: ControlPlane) -> float:
     async with lean_http.opened(plane.config, 16) as connections:
         await make_nodes(connections, NODES)
 
@@ -37,14 +37,14 @@ async def create(plane: Plane) -> float:
     return await lean_http.rate(plane.config, 16, COUNT, request)
 
 
-async def listed(plane: Plane, queries: list[str], count: int) -> float:
+async def listed(plane: ControlPlane, queries: list[str], count: int) -> float:
     """The median in milliseconds. Each list must be long enough for `count` pods."""
     times = []
     async with lean_http.opened(plane.config, 1) as (connection,):
         for query in queries:
-            began = time.monotonic()
+            start_time = time.monotonic()
             length = await connection.length(connection.prepared("GET", f"/api/v1/pods{query}"))
-            times.append((time.monotonic() - began) * 1000)
+            times.append((time.monotonic() - start_time) * 1000)
             assert length > count * 4000
     return statistics.median(times)
 
@@ -52,7 +52,7 @@ async def listed(plane: Plane, queries: list[str], count: int) -> float:
 def measure(upstream: Path | None) -> list[float]:
     with started(upstream, NO_HEARTBEATS, elects=True) as plane:
         plane.start_scheduler()
-        time.sleep(5.0)  # services still load what they need
+        time.sleep(5.0)  # components still load what they need
         found = [sum(plane.memory().values()), uvloop.run(create(plane))]
         time.sleep(5.0)  # those who watch catch up
         found.append(sum(plane.memory().values()))
@@ -60,18 +60,21 @@ def measure(upstream: Path | None) -> list[float]:
         of_nodes = [f"?fieldSelector=spec.nodeName%3Dn{node}" for node in range(NODES)]
         found.append(uvloop.run(listed(plane, of_nodes, COUNT // NODES)))
         plane.server.stop()
-        began = time.monotonic()
+        start_time = time.monotonic()
         plane.enter_context(launch("again", cast(list[str], plane.server.process.args), plane.server.log.parent))
-        while time.monotonic() < began + START_SECONDS:
+        while time.monotonic() < start_time + START_SECONDS:
             with suppress(OSError, RuntimeError):  # it does not listen yet, or is not ready
                 uvloop.run(listed(plane, [""], COUNT))
-                return [*found, (time.monotonic() - began) * 1000]
+                return [*found, (time.monotonic() - start_time) * 1000]
             time.sleep(0.05)
         raise TimeoutError("the apiserver has not come back")
 
 
 def main() -> None:
-    sides = [beside.medians(side) for side in beside.measured(beside.options(__doc__, turns=1).parse_args(), measure)]
+    sides = [
+        comparison.medians(side)
+        for side in comparison.run_rounds(comparison.argument_parser(__doc__, rounds=1).parse_args(), measure)
+    ]
     print(f"{'':36}{'ours':>10}{'upstream':>10}{'ratio':>8}")
     for number, name in enumerate(ROWS):
-        print(f"{name:36}{''.join(f'{side[number]:10.1f}' for side in sides)}{beside.ratios(sides, number)}")
+        print(f"{name:36}{''.join(f'{side[number]:10.1f}' for side in sides)}{comparison.ratios(sides, number)}")

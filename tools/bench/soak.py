@@ -1,8 +1,4 @@
-"""A busy time of a control plane, after which nothing may stay in its memory: part of `python -m tools.bench idle`.
-
-It makes nodes, pods, ConfigMaps, custom kinds with objects, and namespaces with applications, reads and watches them as
-controllers do, and deletes all of it.
-"""
+"""Creates, reads, watches and deletes many kinds of objects, to measure what stays in memory afterwards."""
 
 import asyncio
 import itertools
@@ -14,10 +10,10 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import MERGE_PATCH, RestClient
 from tools.bench import applications
 from tools.bench.applications import MAPS, PODS, config_map, pod
-from tools.bench.played import AMOUNTS, SENDERS, until_served
+from tools.bench.simulated_nodes import NODE_CAPACITY, SENDERS, until_served
 
 NODES = "/api/v1/nodes"
-DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 #: What a kubelet tells of a node with some images: 6 KB.
 IMAGES = [{"names": [f"registry.example/app-{n}:v1", f"registry.example/app-{n}@sha256:{'0' * 64}"]} for n in range(30)]
 
@@ -32,9 +28,11 @@ async def work(client: RestClient, size: int) -> None:
     watches = [asyncio.ensure_future(follow(client, path)) for path in (NODES, PODS, MAPS)]
     names = [f"s-{number}" for number in range(size)]
     await each(names, lambda name: client.create(NODES, {"metadata": {"name": name}}))
-    for beat in range(3):  # as kubelets report
-        ready = {"type": "Ready", "status": "True", "reason": "KubeletReady", "message": f"beat {beat}"}
-        status = {"status": {"conditions": [ready], "images": IMAGES, "capacity": AMOUNTS, "allocatable": AMOUNTS}}
+    for heartbeat in range(3):  # as kubelets report
+        ready = {"type": "Ready", "status": "True", "reason": "KubeletReady", "message": f"beat {heartbeat}"}
+        status = {
+            "status": {"conditions": [ready], "images": IMAGES, "capacity": NODE_CAPACITY, "allocatable": NODE_CAPACITY}
+        }
         await each(names, lambda name: client.patch(f"{NODES}/{name}/status", status, MERGE_PATCH))  # noqa: B023
     await each(names, lambda name: client.create(PODS, pod(name)))
     await each(names, lambda name: client.create(MAPS, config_map(name)))
@@ -47,7 +45,7 @@ async def work(client: RestClient, size: int) -> None:
     await each(apps, lambda name: applications.end(client, name))
     for path in (PODS, MAPS, NODES):
         await each(names, lambda name: client.delete(f"{path}/{name}", {"gracePeriodSeconds": 0}))  # noqa: B023
-    await each(kinds, lambda kind: client.delete(f"{DEFINITIONS}/{kind}s.soak.example.com"))
+    await each(kinds, lambda kind: client.delete(f"{CRDS}/{kind}s.soak.example.com"))
     for watch in watches:
         watch.cancel()
     await asyncio.gather(*watches, return_exceptions=True)
@@ -56,7 +54,7 @@ async def work(client: RestClient, size: int) -> None:
 async def each(names: list[str], work: Callable[[str], Awaitable[object]]) -> None:
     """Tries again if a busy machine could not answer in time; the first try may have done its work after all."""
 
-    async def patiently(name: str) -> None:
+    async def with_retries(name: str) -> None:
         for tries in itertools.count():
             try:
                 await work(name)
@@ -67,18 +65,18 @@ async def each(names: list[str], work: Callable[[str], Awaitable[object]]) -> No
                 if error.code < 500:
                     raise
 
-    await for_each(names, patiently, SENDERS)
+    await for_each(names, with_retries, SENDERS)
 
 
 async def custom(client: RestClient, kind: str) -> None:
-    """A kind with a schema and a rule, and ten objects of it."""
+    """Creates a CRD with a validation rule, and ten custom resources."""
     words = {"type": "string", "maxLength": 40, "pattern": f"^{kind}"}
     spec = {"type": "object", "properties": {"word": words}, "x-kubernetes-validations": [{"rule": "has(self.word)"}]}
     schema = {"type": "object", "properties": {"spec": spec}}
     version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
     names = {"kind": kind.capitalize(), "plural": f"{kind}s", "singular": kind}
     body = {"group": "soak.example.com", "scope": "Cluster", "names": names, "versions": [version]}
-    await client.create(DEFINITIONS, {"metadata": {"name": f"{kind}s.soak.example.com"}, "spec": body})
+    await client.create(CRDS, {"metadata": {"name": f"{kind}s.soak.example.com"}, "spec": body})
     path = f"/apis/soak.example.com/v1/{kind}s"
     await until_served(client, path)
     for number in range(10):

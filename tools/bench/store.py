@@ -1,11 +1,6 @@
-"""Our store beside upstream's etcd, in one run on one machine: `python -m tools.bench store [--members 3] [--seconds
-3]`.
+"""Compares the datastore with etcd: throughput, then memory, restart time and idle fsyncs with --keys keys.
 
-Both are started anew in a temporary folder and loaded by the same generator in turns, a short while each and several
-times over, so that what else the machine does falls on both. It prints operations per second (the median of the turns)
-and the ratio ours/etcd beside the budget for it. Then it fills two new stores with `--keys` keys and measures what
-they cost: memory, a restart, and syncs while nobody asks for anything. The generator is Python and takes a core of its
-own: on two cores ratios mean more than rates, and where answers are large (lists) it limits both.
+The Python load generator needs a core, and limits both sides on large responses. Compare ratios, not rates.
 """
 
 import argparse
@@ -30,7 +25,7 @@ from tests.integration.etcd_raft.processes import KV, MAINTENANCE, MemberProcess
 
 WATCH = rpc_pb2.DESCRIPTOR.services_by_name["Watch"]
 VALUE = b"x" * 1024
-TURNS = 3
+ROUNDS = 3
 IDLE_SECONDS = 5.0
 OURS = (sys.executable, "-m", "etcd_raft")
 
@@ -80,14 +75,14 @@ class Store:
             member.end()
 
 
-async def lead_by_first(store: Store) -> None:
+async def transfer_leadership(store: Store) -> None:
     """Makes the first member the leader in both stores: requests to other members take longer."""
     while True:
-        told = [await channel.unary(MAINTENANCE, "Status", rpc_pb2.Empty()) for channel in store.channels]
-        first, leader = told[0].header.member_id, told[0].leader
+        statuses = [await channel.unary(MAINTENANCE, "Status", rpc_pb2.Empty()) for channel in store.channels]
+        first, leader = statuses[0].header.member_id, statuses[0].leader
         if first == leader:
             return
-        for channel, status in zip(store.channels, told, strict=True):
+        for channel, status in zip(store.channels, statuses, strict=True):
             if status.header.member_id == leader:
                 with contextlib.suppress(RpcError):  # another member may lead by now
                     await channel.unary(MAINTENANCE, "MoveLeader", rpc_pb2.MoveLeaderRequest(targetID=first))
@@ -178,16 +173,16 @@ LOADS: dict[str, tuple[Callable[[Store, float], Awaitable[float]], float, float]
 
 def row(name: str, etcd: float, ours: float, budget: float = 0.0) -> None:
     ratio = ours / etcd if etcd else float("nan")
-    wanted = f"{budget:8.1f}  {'met' if ratio >= budget else 'missed'}" if budget else ""
-    print(f"{name:28}{etcd:10.1f}{ours:10.1f}{ratio:8.2f}{wanted}", flush=True)
+    verdict = f"{budget:8.1f}  {'met' if ratio >= budget else 'missed'}" if budget else ""
+    print(f"{name:28}{etcd:10.1f}{ours:10.1f}{ratio:8.2f}{verdict}", flush=True)
 
 
-async def measure(stores: Sequence[Store], what: Callable[[Sequence[Store]], Awaitable[None]]) -> None:
+async def measure(stores: Sequence[Store], benchmark: Callable[[Sequence[Store]], Awaitable[None]]) -> None:
     for store in stores:
         store.start()
     try:
         await asyncio.gather(*(store.ready() for store in stores))
-        await what(stores)
+        await benchmark(stores)
     finally:
         await asyncio.gather(*(store.stop() for store in stores))
 
@@ -197,14 +192,14 @@ async def measure_loads(stores: Sequence[Store], seconds: float, members: int) -
     print(f"{f'{members} member(s)':28}{'etcd':>10}{'ours':>10}{'ratio':>8}{'budget':>8}")
     for name, (load, *budgets) in LOADS.items():
         found: dict[str, list[float]] = {store.kind: [] for store in stores}
-        for store in [*stores] * TURNS:
-            await lead_by_first(store)
+        for store in [*stores] * ROUNDS:
+            await transfer_leadership(store)
             found[store.kind].append(await load(store, seconds))
         row(name, statistics.median(found["etcd"]), statistics.median(found["ours"]), budgets[members > 1])
     row("MB per member after these", *(store.resident_megabytes() for store in stores))
 
 
-async def measure_upkeep(stores: Sequence[Store], keys: int) -> None:
+async def measure_overhead(stores: Sequence[Store], keys: int) -> None:
     """What so many keys of 1 KB cost; smaller is better. Needs new stores: loads leave more in the faster one."""
     memory = []
     restart = []
@@ -229,13 +224,13 @@ async def measure_upkeep(stores: Sequence[Store], keys: int) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--members", type=int, nargs="*", default=[1, 3], help="sizes of the clusters to compare")
-    parser.add_argument("--seconds", type=float, default=2.0, help="length of one turn")
+    parser.add_argument("--seconds", type=float, default=2.0, help="length of one round")
     parser.add_argument("--keys", type=int, default=200_000, help="keys to measure memory and restart with; 0: none")
-    parser.add_argument("--beside", type=Path, default=Path("/usr/bin"), metavar="FOLDER", help="where etcd is")
+    parser.add_argument("--upstream", type=Path, default=Path("/usr/bin"), metavar="DIRECTORY", help="where etcd is")
     arguments = parser.parse_args()
-    commands = {"etcd": (str(arguments.beside.resolve() / "etcd"),), "ours": OURS}
+    commands = {"etcd": (str(arguments.upstream.resolve() / "etcd"),), "ours": OURS}
     runs = [(n, partial(measure_loads, seconds=arguments.seconds, members=n)) for n in arguments.members]
-    for members, what in [*runs, (1, partial(measure_upkeep, keys=arguments.keys))] if arguments.keys else runs:
+    for members, benchmark in [*runs, (1, partial(measure_overhead, keys=arguments.keys))] if arguments.keys else runs:
         with tempfile.TemporaryDirectory() as directory:
             stores = [Store(kind, command, members, Path(directory)) for kind, command in commands.items()]
-            uvloop.run(measure(stores, what))
+            uvloop.run(measure(stores, benchmark))

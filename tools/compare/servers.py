@@ -8,7 +8,7 @@ from pathlib import Path
 
 from component_base.processes import child_pids
 from tests.integration.cluster_parts import MASTERS, Certificates
-from tools.bench.plane import Plane
+from tools.bench.control_plane import ControlPlane
 from tools.compare.exchange import Peer
 
 NAMESPACE = "compare"
@@ -27,7 +27,9 @@ def start_both(directory: Path, upstream: Path | None) -> Iterator[tuple[Peer, P
     with ExitStack() as stack:
         peers = []
         for name, binaries in (("ours", None), ("upstream", upstream)):
-            plane = Plane(directory / name, binaries, "--allow-privileged=true", GATES, certificates=certificates)
+            plane = ControlPlane(
+                directory / name, binaries, "--allow-privileged=true", GATES, certificates=certificates
+            )
             stack.enter_context(plane).make_namespace(NAMESPACE)
             peers.append(Peer(name, int(plane.server.url.rpartition(":")[2]), plane.server.tls()))
         yield peers[0], peers[1]

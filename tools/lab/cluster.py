@@ -50,7 +50,7 @@ class Lab:
 
     @property
     def control_planes(self) -> list[Host]:
-        return self.hosts_with_prefix("control-plane") + self.hosts_with_prefix("master-")
+        return self.hosts_with_prefix("control-plane") + self.hosts_with_prefix("cp-")
 
     @property
     def etcd_hosts(self) -> list[Host]:

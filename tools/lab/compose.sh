@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # compose.sh up|down|status LAB: a cluster of several nodes in containers. `make lab-up` and its neighbours call it.
-# LAB is one of single, workers (or small), stacked, masters, full, etcd; README.md describes them.
+# LAB is one of single, workers (or small), stacked, external, full, etcd; README.md describes them.
 #
 # WORKERS=2        how many workers, instead of the lab's own number
 # LAB_BASE=IMAGE   base of the node image; else debian:bookworm-slim where it can be pulled, else one of debootstrap
@@ -128,13 +128,13 @@ up() {
   "${compose[@]}" up -d >"$work/compose.log" 2>&1 ||
     { tail -n 20 "$work/compose.log" >&2; fail "the containers did not start; see $work/compose.log"; }
   say "$(wc -l <<<"$hosts") containers run"
-  local first masters workers
-  mapfile -t masters < <(named master-)
+  local first control_planes workers
+  mapfile -t control_planes < <(named cp-)
   mapfile -t workers < <(named worker-)
-  first=${masters[0]:-control-plane}
+  first=${control_planes[0]:-control-plane}
   await_control_plane
   say "the control plane is ready"
-  join_all --control-plane --no-pods "${masters[@]:1}"
+  join_all --control-plane --no-pods "${control_planes[@]:1}"
   join_all "" "" "${workers[@]}"
   inside "$first" cat /var/lib/skiff/kubeconfig/admin.conf |
     sed -E "s#server: https://.*#server: https://127.0.0.1:${LAB_PORT:-16443}#" >"$work/kubeconfig"

@@ -61,13 +61,13 @@ def service(name: str, address: str, topology: Installation, addresses: dict[str
         volumes.append(f"{WORK}/certificates:/certificates:ro")
     stores = {store: ip for store, ip in addresses.items() if store.startswith("store-")}
     if name == "balancer":
-        control_planes = " ".join(ip for host, ip in addresses.items() if host.startswith("master-"))
-        return common | {"command": ["balancer"], "environment": {"MASTERS": control_planes}, "volumes": []}
+        control_planes = " ".join(ip for host, ip in addresses.items() if host.startswith("cp-"))
+        return common | {"command": ["balancer"], "environment": {"APISERVERS": control_planes}, "volumes": []}
     if name in stores:
         members = ",".join(f"{store}=https://{ip}:2380" for store, ip in stores.items())
         environment = {"STORE_ADDRESS": address, "STORE_MEMBERS": members, "STORE_PROGRAM": topology.etcd_binary}
         return common | {"command": ["store"], "environment": environment}
-    if name not in ("control-plane", "master-1"):
+    if name not in ("control-plane", "cp-1"):
         return common | {"command": ["joins"]}  # compose.sh runs `skiff join` on all other nodes.
     flags = ["--apiserver-name", name]
     if stores:

@@ -1,6 +1,6 @@
 """Hosts that are network namespaces on one bridge, each with a name and a state directory of its own.
 
-master-1, worker-1, … ── eth0 ── bridge0 ── skiff-lab ── this machine, if it is connected
+cp-1, worker-1, … ── eth0 ── bridge0 ── skiff-lab ── this machine, if it is connected
 
 They share this machine's binaries, files and processes, so `skiff` runs on them as it is.
 """

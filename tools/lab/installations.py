@@ -26,7 +26,7 @@ INSTALLATIONS = {
     "single": Installation(workers=0),
     "workers": Installation(),
     "stacked": Installation(control_planes=3),
-    "masters": Installation(control_planes=3, etcd_hosts=1, workers=1),
+    "external": Installation(control_planes=3, etcd_hosts=1, workers=1),
     "full": Installation(control_planes=3, etcd_hosts=3),
     "etcd": Installation(etcd_hosts=1, workers=1, etcd_binary="etcd"),
 }
@@ -49,7 +49,7 @@ def host_octets(topology: Installation) -> dict[str, int]:
     kinds = {
         10: ["control-plane"]
         if topology.control_planes == 1
-        else [f"master-{n}" for n in range(1, topology.control_planes + 1)],
+        else [f"cp-{n}" for n in range(1, topology.control_planes + 1)],
         20: [f"store-{n}" for n in range(1, topology.etcd_hosts + 1)],
         30: ["balancer"] if topology.control_planes > 1 else [],
         100: [f"worker-{n}" for n in range(1, topology.workers + 1)],

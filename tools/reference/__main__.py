@@ -1,7 +1,10 @@
 """Writes the generated pages to docs/."""
 
+from tools.reference import benchmarks
 from tools.reference.pages import PAGES, ROOT, render
 
 for name in PAGES:
     (ROOT / "docs" / name).write_text(render(name))
     print(f"docs/{name}")
+for name, text in benchmarks.render_files().items():
+    (ROOT / "docs" / name).write_text(text)

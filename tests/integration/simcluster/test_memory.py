@@ -22,7 +22,7 @@ from pathlib import Path
 
 from apiserver.storage import watch_cache
 from tools.bench import soak
-from tools.bench.played import make_namespace
+from tools.bench.simulated_nodes import make_namespace
 from component_base.free_memory import clear_caches
 from kubeclient import events
 from serving import request_head_cache

@@ -28,7 +28,7 @@ def compose_file(lab: str, workers: str = "", *flags: str) -> dict[str, Any]:
     return document
 
 
-@pytest.mark.parametrize("lab", ["single", "workers", "stacked", "masters", "full", "etcd"])
+@pytest.mark.parametrize("lab", ["single", "workers", "stacked", "external", "full", "etcd"])
 @pytest.mark.parametrize("flags", [(), ("--unprivileged",)])
 def test_both_compose_generations_know_the_keys(lab: str, flags: tuple[str, ...]) -> None:
     document = compose_file(lab, "", *flags)
@@ -45,9 +45,9 @@ def test_both_compose_generations_know_the_keys(lab: str, flags: tuple[str, ...]
     [
         ("single", "", ["control-plane"]),
         ("workers", "3", ["control-plane", "worker-1", "worker-2", "worker-3"]),
-        ("stacked", "1", ["master-1", "master-2", "master-3", "balancer", "worker-1"]),
-        ("masters", "", ["master-1", "master-2", "master-3", "store-1", "balancer", "worker-1"]),
-        ("full", "0", ["master-1", "master-2", "master-3", "store-1", "store-2", "store-3", "balancer"]),
+        ("stacked", "1", ["cp-1", "cp-2", "cp-3", "balancer", "worker-1"]),
+        ("external", "", ["cp-1", "cp-2", "cp-3", "store-1", "balancer", "worker-1"]),
+        ("full", "0", ["cp-1", "cp-2", "cp-3", "store-1", "store-2", "store-3", "balancer"]),
         ("etcd", "0", ["control-plane", "store-1"]),
     ],
 )

@@ -14,7 +14,7 @@ from scheduler.framework import cycle
 from serving.component import run_main
 
 if TYPE_CHECKING:  # as a script, this only finds what is installed
-    from tools.bench.plane import Plane
+    from tools.bench.control_plane import ControlPlane
 
 _original_choose = cycle.select_host
 #: By the suffix of a simulated node's name: its zone and its number there.
@@ -35,7 +35,7 @@ class _Extender(BaseHTTPRequestHandler):
         self.wfile.write(f"HTTP/1.0 200 OK\r\n\r\n{scores}".encode())
 
 
-def start(plane: "Plane") -> None:
+def start(plane: "ControlPlane") -> None:
     if not plane.upstream:
         return plane.start_scheduler(script=__file__)
     server = plane.enter_context(HTTPServer(("127.0.0.1", 0), _Extender))

@@ -23,7 +23,7 @@ from kubeclient.connection_pool import StreamedResponse
 from kubeclient.rest import RestClient
 from simcluster.clock import ClusterClock
 from simcluster.fake_nodes import FakeNodes
-from tools.bench.plane import Plane
+from tools.bench.control_plane import ControlPlane
 from tools.compare.bodies import SERVED
 from tools.compare.scenarios import scheduler
 from tools.compare.servers import GATES
@@ -164,7 +164,7 @@ class ScenarioCluster:
 @asynccontextmanager
 async def start_cluster(directory: Path, upstream: Path | None) -> AsyncIterator[ScenarioCluster]:
     """Starts a cluster from upstream's binaries in the directory `upstream`, or ours if it is None."""
-    with Plane(directory, upstream, GATES, *SERVER_FLAGS) as plane:
+    with ControlPlane(directory, upstream, GATES, *SERVER_FLAGS) as plane:
         plane.start_controllers(*CONTROLLER_FLAGS, *(() if upstream else OWN_FLAGS))
         scheduler.start(plane)
         cluster = ScenarioCluster(RetryingClient(plane.config))

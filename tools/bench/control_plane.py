@@ -1,8 +1,9 @@
-"""A whole control plane without nodes, ours or upstream's from a folder of programs, each process by its name."""
+"""Runs skiff's or upstream's control plane, without nodes."""
 
 import re
 import sys
 import tempfile
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -27,14 +28,15 @@ from tests.waiting import eventually
 
 #: Upstream's clients limit themselves to 20 to 100 requests a second by default.
 UNLIMITED = ("--kube-api-qps=5000", "--kube-api-burst=5000")
-#: For planes whose nodes send no heartbeats: the controller that judges nodes by them must be off.
+#: For planes whose nodes send no heartbeats: the controller that monitors them must be off.
 NO_HEARTBEATS = "--controllers=*,-node-lifecycle-controller"
 
 
-class Plane(ExitStack):
-    """`upstream` is the folder of its programs; None: ours. `flags` are the apiserver's. The scheduler starts when it
-    is asked for. Scheduler and controllers have the rights that they have under `skiff up`, or with kubeadm; with
-    `elects`, they hold Leases as there.
+class ControlPlane(ExitStack):
+    """A datastore and an apiserver; the scheduler and controller manager start on request.
+
+    `upstream` is the directory of upstream's binaries, or None for skiff. `flags` go to the apiserver. `elects`
+    enables leader election. Components have the RBAC permissions of a real cluster.
     """
 
     def __init__(
@@ -46,7 +48,7 @@ class Plane(ExitStack):
         certificates: Certificates | None = None,
     ) -> None:
         super().__init__()
-        #: What is done when all processes have ended.
+        #: Cleanup that runs after all processes have exited.
         self.afterwards = self.enter_context(ExitStack())
         self._directory = directory
         self.upstream = upstream
@@ -54,7 +56,9 @@ class Plane(ExitStack):
         self._certificates = certificates or Certificates.create(
             directory / "pki", MASTERS
         )  # whose requests never wait
-        if not (proxies := self._certificates.directory / "front-proxy-ca.crt").exists():  # planes may share the folder
+        if not (
+            proxies := self._certificates.directory / "front-proxy-ca.crt"
+        ).exists():  # planes may share the directory
             proxies.write_bytes(CertificateAuthority.create("front-proxy-ca").certificate_pem)
         self._flags = f"--requestheader-client-ca-file={proxies}", *flags  # as under `skiff up`
         program = str(upstream / "etcd") if upstream else "ours"
@@ -87,6 +91,7 @@ class Plane(ExitStack):
         return [*urls, *pair, f"--trusted-ca-file={authority}", "--client-cert-auth"]
 
     def start_apiserver(self) -> None:
+        start_time = time.monotonic()
         self.server: ApiServer = start_apiserver(
             self._directory,
             self._store_url,
@@ -99,14 +104,15 @@ class Plane(ExitStack):
         self.processes["apiserver"] = self.enter_context(self.server)
         with self.server.http() as client:
             eventually(lambda: client.get("/readyz").is_success, START_SECONDS)
+        self.ready_seconds = time.monotonic() - start_time
         self.kubeconfig = self.server.kubeconfig
         self.config = KubeConfig.load(self.kubeconfig())
         self.kubeconfig().with_name(APISERVERS_FILE).write_text(
             self.server.url
-        )  # as kube_proxy does: there is one master
+        )  # as kube_proxy does: there is one apiserver
 
     def make_namespace(self, name: str) -> None:
-        """With the account that pods need. If controllers run, this waits until they have made it."""
+        """Creates a namespace and waits for its default ServiceAccount."""
         with self.server.http() as client:
             client.post("/api/v1/namespaces", json={"metadata": {"name": name}}).raise_for_status()
             accounts = f"/api/v1/namespaces/{name}/serviceaccounts"
@@ -120,8 +126,8 @@ class Plane(ExitStack):
         with self.server.http() as client:
             for path, body in () if self.upstream else extra_rbac_objects(client.get(ROLES).json()["items"], {}):
                 client.post(path, json=body).raise_for_status()
-        own_rights = "--use-service-account-credentials=true"
-        self._component("kube-controller-manager", "controller_manager", own_rights, *files, *flags)
+        own_credentials = "--use-service-account-credentials=true"
+        self._component("kube-controller-manager", "controller_manager", own_credentials, *files, *flags)
 
     def start_scheduler(self, *flags: str, script: str = "") -> None:
         """`script` runs in place of ours."""
@@ -139,7 +145,7 @@ class Plane(ExitStack):
         return (str(self.upstream / theirs),) if self.upstream else (sys.executable, "-m", ours)
 
     def cpu(self) -> dict[str, float]:
-        """Seconds that each process has computed since it began, with the workers that it has now."""
+        """Returns the CPU seconds of each component, including its current workers."""
         pids = {name: running.process.pid for name, running in self.processes.items()}
         return {name: sum(map(cpu_seconds, (pid, *child_pids(pid)))) for name, pid in pids.items()}
 
@@ -148,17 +154,17 @@ class Plane(ExitStack):
         found = {}
         for name, running in self.processes.items():
             pid = running.process.pid
-            told = "".join(Path(f"/proc/{one}/smaps_rollup").read_text() for one in (pid, *child_pids(pid)))
-            found[name] = sum(map(int, re.findall(r"^Pss:\s+(\d+) kB", told, re.MULTILINE))) / 1000
+            report_text = "".join(Path(f"/proc/{item}/smaps_rollup").read_text() for item in (pid, *child_pids(pid)))
+            found[name] = sum(map(int, re.findall(r"^Pss:\s+(\d+) kB", report_text, re.MULTILINE))) / 1000
         return found
 
 
 @contextmanager
-def started(upstream: Path | None, *flags: str, serving: Sequence[str] = (), **more: Any) -> Iterator[Plane]:
-    """A plane in a temporary folder, with a namespace `bench`. `flags` are for controllers, the rest for Plane."""
+def started(upstream: Path | None, *flags: str, serving: Sequence[str] = (), **more: Any) -> Iterator[ControlPlane]:
+    """Runs a temporary control plane with the namespace `bench`. `flags` go to the controller manager."""
     with (
         tempfile.TemporaryDirectory(prefix="skiff-bench-", ignore_cleanup_errors=True) as directory,
-        Plane(Path(directory), upstream, *serving, **more) as plane,
+        ControlPlane(Path(directory), upstream, *serving, **more) as plane,
     ):
         plane.start_controllers(*flags)
         plane.make_namespace("bench")

@@ -1,8 +1,6 @@
-"""Requests from outside through a node's proxy, beside nginx as a plain reverse proxy: part of `python -m tools.bench
-proxy`.
+"""Compares the Ingress proxy with nginx. Needs root, wrk and nginx.
 
-Needs root, wrk and nginx. The client has a network of its own. All take turns; each figure is the median of its rounds.
-CPU is that of the proxy alone, so it says more on a busy machine than the rate does.
+The client runs in its own network namespace. CPU time counts only the proxy.
 """
 
 import asyncio
@@ -45,7 +43,7 @@ from kubeclient.informer import Informer, InformerFactory
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
 from tests.unit.kube_proxy.places import Place
-from tools.bench.beside import medians
+from tools.bench.comparison import medians
 
 ROUNDS, SECONDS, CONNECTIONS = 5, 2, 32
 NODE, CLIENT = "192.0.2.1", "192.0.2.2"
@@ -62,15 +60,16 @@ frontend application
     http-request return status 200 content-type text/plain string "hello"
 """
 _NGINX = """\
-worker_processes {threads}; daemon off; pid {folder}/pid; error_log {folder}/error.log;
+worker_processes {threads}; daemon off; pid {directory}/pid; error_log {directory}/error.log;
 events {{ worker_connections 4096; }}
 http {{
-    access_log off; client_body_temp_path {folder}/a; proxy_temp_path {folder}/b; fastcgi_temp_path {folder}/c;
-    uwsgi_temp_path {folder}/d; scgi_temp_path {folder}/e;
+    access_log off; client_body_temp_path {directory}/a; proxy_temp_path {directory}/b; fastcgi_temp_path {directory}/c;
+    uwsgi_temp_path {directory}/d; scgi_temp_path {directory}/e;
     upstream application {{ server 127.0.0.1:{application}; keepalive 64; }}
     server {{
         listen 8080; listen 8081 ssl; ssl_protocols TLSv1.2 TLSv1.3; ssl_ecdh_curve X25519:prime256v1;
-        ssl_session_cache off; ssl_session_tickets off; ssl_certificate {folder}/pem; ssl_certificate_key {folder}/pem;
+        ssl_session_cache off; ssl_session_tickets off;
+        ssl_certificate {directory}/pem; ssl_certificate_key {directory}/pem;
         proxy_http_version 1.1; proxy_set_header Host $host; proxy_set_header X-Real-IP $remote_addr;
         proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Forwarded-Proto $scheme;
         proxy_set_header X-Forwarded-Host $host; proxy_set_header X-Forwarded-Port $server_port;
@@ -78,7 +77,7 @@ http {{
         location /echo {{ proxy_pass http://127.0.0.1:{echo}; proxy_set_header Upgrade $http_upgrade;
                           proxy_set_header Connection upgrade; }}
     }}
-    server {{ listen 8082; access_log {folder}/log; location / {{ proxy_pass http://127.0.0.1:{application}; }} }}
+    server {{ listen 8082; access_log {directory}/log; location / {{ proxy_pass http://127.0.0.1:{application}; }} }}
 }}
 """
 
@@ -105,7 +104,7 @@ def http_proxy(directory: Path, threads: int) -> tuple[HttpProxy, HaproxyProcess
 
 
 async def start(directory: Path, document: RoutesDocument) -> int:
-    """The result is the proxy's process id."""
+    """Starts the proxy and returns its PID."""
     proxy, process, informers, secrets = http_proxy(directory, os.cpu_count() or 1)
     for name, port in (("application", APPLICATION), ("echo", ECHO)):
         put_slice(informers, name, ["127.0.0.1"], port)
@@ -117,7 +116,7 @@ async def start(directory: Path, document: RoutesDocument) -> int:
 def put_slice(informers: InformerFactory, name: str, addresses: list[str], port: int = 8080) -> None:
     piece = {
         "metadata": {"name": name, "namespace": "bench", "labels": {"kubernetes.io/service-name": name}},
-        "endpoints": [{"addresses": [one], "nodeName": "another"} for one in addresses],
+        "endpoints": [{"addresses": [item], "nodeName": "another"} for item in addresses],
         "ports": [{"name": "http", "port": port, "protocol": "TCP"}],
     }
     put(informers.informer_for("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice), piece)
@@ -135,16 +134,16 @@ def spent(pid: int) -> float:
 def wrk(url: str, host: str, *more: str) -> tuple[int, float, float]:
     """Requests, and the median and the 99th percentile of their milliseconds."""
     command = ["wrk", "-t1", f"-c{CONNECTIONS}", f"-d{SECONDS}s", "--latency", "-H", f"Host: {host}", *more, url]
-    said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    found = re.search(r"50%\s+([\d.]+)(\w+).*99%\s+([\d.]+)(\w+)\s+(\d+) requests in", said, re.DOTALL)
-    if "Non-2xx" in said or found is None:
-        raise SystemExit(f"{url} does not answer as it should: {said!r}")
+    output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    found = re.search(r"50%\s+([\d.]+)(\w+).*99%\s+([\d.]+)(\w+)\s+(\d+) requests in", output, re.DOTALL)
+    if "Non-2xx" in output or found is None:
+        raise SystemExit(f"{url} does not answer as it should: {output!r}")
     middle, slowest = (float(found[at]) * {"us": 0.001, "ms": 1, "s": 1000}[found[at + 1]] for at in (1, 3))
     return int(found[5]), middle, slowest
 
 
-async def chat(port: int) -> tuple[int, float, float]:
-    """The same for messages that came back over 32 WebSockets; only their bytes matter to a proxy."""
+async def websocket_load(port: int) -> tuple[int, float, float]:
+    """Echoes messages over 32 WebSockets. Returns the count, and median and p99 latency in ms."""
     times: list[float] = []
     end = time.monotonic() + SECONDS
 
@@ -165,15 +164,15 @@ async def chat(port: int) -> tuple[int, float, float]:
 
 
 async def echo() -> None:
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def response(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         accepted = b"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
         writer.write(b"HTTP/1.1 101 Switching Protocols\r\n" + accepted + b"\r\n\r\n")
-        while said := await reader.read(4096):
-            writer.write(said)
+        while output := await reader.read(4096):
+            writer.write(output)
         writer.close()
 
-    async with await asyncio.start_server(answer, "127.0.0.1", ECHO) as server:
+    async with await asyncio.start_server(response, "127.0.0.1", ECHO) as server:
         await server.serve_forever()
 
 
@@ -181,38 +180,38 @@ def main() -> None:
     if missing := [name for name in ("wrk", "nginx") if shutil.which(name) is None]:
         print(f"\nno requests from outside without {' and '.join(missing)}: apt-get install them")
         return
-    with ExitStack() as until_the_end:
-        compare(until_the_end)
+    with ExitStack() as cleanup:
+        compare(cleanup)
 
 
-def compare(until_the_end: ExitStack) -> None:
-    node, client = (until_the_end.enter_context(closing(Place(name))) for name in ("bench-node", "bench-client"))
+def compare(cleanup: ExitStack) -> None:
+    node, client = (cleanup.enter_context(closing(Place(name))) for name in ("bench-node", "bench-client"))
     node.run("ip", "link", "add", "out", "type", "veth", "peer", "name", "out", "netns", client.name)
     for place, address in ((node, NODE), (client, CLIENT)):
         place.run("ip", "address", "add", f"{address}/24", "dev", "out")
         for device in ("out", "lo"):
             place.run("ip", "link", "set", device, "up")
-    directory = Path(until_the_end.enter_context(tempfile.TemporaryDirectory(prefix="bench-outside-")))
+    directory = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="bench-outside-")))
     pair = CertificateAuthority.create("bench").issue(HOST, dns=[HOST], usages=Usage.SERVER)
     pem = (pair.certificate + pair.key).decode()
     threads = min(4, os.cpu_count() or 1)
-    nginx = _NGINX.format(folder=directory, threads=threads, application=APPLICATION, echo=ECHO)
+    nginx = _NGINX.format(directory=directory, threads=threads, application=APPLICATION, echo=ECHO)
     for name, text in (("pem", pem), ("application", _APPLICATION), ("nginx", nginx)):
         (directory / name).write_text(text)
     found: dict[str, tuple[int, int, str]] = {}
     for command in (
         ["haproxy", "-f", str(directory / "application")],
-        [sys.executable, "-c", "import asyncio; from tools.bench.outside import echo; asyncio.run(echo())"],
+        [sys.executable, "-c", "import asyncio; from tools.bench.ingress import echo; asyncio.run(echo())"],
         ["nginx", "-c", str(directory / "nginx")],
     ):
         process = node.do(partial(subprocess.Popen, command, stderr=subprocess.DEVNULL))
-        until_the_end.callback(process.wait)
-        until_the_end.callback(process.terminate)
+        cleanup.callback(process.wait)
+        cleanup.callback(process.terminate)
         found["nginx"] = process.pid, 8080, HOST
         found["nginx as Debian configures it"] = process.pid, 8082, "any.example.com"
     for port, count in ((10280, 1), (10290, 1000)):
         pid = node.do(partial(asyncio.run, start(directory / str(port), routes(count, port, pem))))
-        until_the_end.callback(os.kill, pid, signal.SIGTERM)
+        cleanup.callback(os.kill, pid, signal.SIGTERM)
         found[f"{count} hosts"] = pid, port, HOST
         found[f"{count} hosts, a changed header"] = pid, port, "changed.example.com"
     time.sleep(1)
@@ -224,14 +223,14 @@ def compare(until_the_end: ExitStack) -> None:
                 url = f"https://{NODE}:{port + 1}/"
                 loads["requests on open TLS connections"] = partial(wrk, url, host)
                 loads["requests on new TLS connections"] = partial(wrk, url, host, "-H", "Connection: close")
-                loads["WebSocket messages"] = partial(asyncio.run, chat(port))
-            for what, load in loads.items():
+                loads["WebSocket messages"] = partial(asyncio.run, websocket_load(port))
+            for label, load in loads.items():
                 before = spent(pid)
                 count, *times = client.do(load)
                 used = (spent(pid) - before) / count * 1e6
-                rows.setdefault(what, {}).setdefault(name, []).append((count / SECONDS, *times, used))
-    for what, by_name in rows.items():
-        print(f"\n{what.ljust(36)}{'a second':>10}{'median':>12}{'p99':>12}{'CPU':>12}")
+                rows.setdefault(label, {}).setdefault(name, []).append((count / SECONDS, *times, used))
+    for label, by_name in rows.items():
+        print(f"\n{label.ljust(36)}{'a second':>10}{'median':>12}{'p99':>12}{'CPU':>12}")
         for name, figures in by_name.items():
             rate, middle, slowest, used = medians(figures)
             print(f"{name.ljust(36)}{rate:>10,.0f}{middle:>9.1f} ms{slowest:>9.1f} ms{used:>9.0f} µs")

@@ -1,4 +1,4 @@
-"""Nodes without kubelets, namespaces, and watches that go on."""
+"""Creates Nodes without kubelets and namespaces, and resumes watches."""
 
 import asyncio
 import re
@@ -11,14 +11,14 @@ from tools.bench.lean_http import LeanConnection, send
 
 SENDERS = 16
 _revision = re.compile(rb'"resourceVersion":"(\d+)"').search
-AMOUNTS = {"cpu": "32", "memory": "128Gi", "pods": "110", "ephemeral-storage": "100Gi"}
+NODE_CAPACITY = {"cpu": "32", "memory": "128Gi", "pods": "110", "ephemeral-storage": "100Gi"}
 
 
 def node(number: int) -> dict[str, Any]:
     name = f"n{number}"
     labels = {"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": f"z{number % 3}"}
-    condition = {"type": "Ready", "status": "True", "reason": "KubeletReady", "message": "played"}
-    status = {"capacity": AMOUNTS, "allocatable": AMOUNTS, "conditions": [condition]}
+    condition = {"type": "Ready", "status": "True", "reason": "KubeletReady", "message": "simulated"}
+    status = {"capacity": NODE_CAPACITY, "allocatable": NODE_CAPACITY, "conditions": [condition]}
     return {"metadata": {"name": name, "labels": labels}, "status": status}
 
 
@@ -46,10 +46,8 @@ async def now(client: RestClient, path: str) -> str:
     return (await client.get(path, {"limit": "1"}))["metadata"]["resourceVersion"]
 
 
-async def followed(client: RestClient, path: str, since: str) -> AsyncIterator[WatchEvent]:
-    """Yields each change after the revision `since`, for ever, although upstream's apiserver ends watches that are read
-    too slowly. Raises RuntimeError if the server has forgotten some.
-    """
+async def watch_from(client: RestClient, path: str, since: str) -> AsyncIterator[WatchEvent]:
+    """Yields all events after the revision `since`, reconnecting as needed. Raises RuntimeError if it has expired."""
     while True:
         async for event in client.watch(path, {"resourceVersion": since, "timeoutSeconds": "3600"}):
             if event.type == "ERROR":

@@ -92,7 +92,7 @@ class KubeletService:
         self._disk_cleaner = DiskCleaner(agent)
         self._eviction_manager = EvictionManager(agent, self._stats, self._disk_cleaner.reclaim_disk_space)
         self._host_port_checker = HostPortChecker(
-            settings.hostname, client, clock, lambda: agent.state.ips, agent.pod_workers.active_pods
+            settings.hostname, client, clock, lambda: settings.node_ip or agent.state.ips, agent.pod_workers.active_pods
         )
         self._https: HttpsServer | None = None
         self._node_status = NodeStatusManager(agent, client, self._port, self._on_node)

@@ -3,7 +3,7 @@
 import os
 from collections.abc import Callable
 
-from tests.e2e.cluster import POD_CIDRS, SERVICE_CIDRS
+from tests.e2e.cluster import POD_CIDRS, SERVICE_CIDRS, eventually
 from tests.networks.topology import Host, Topology
 
 Layout = Callable[[Topology], None]
@@ -101,9 +101,22 @@ def one_to_one_nat(net: Topology) -> None:
     net.up(net.host("cp", "172.31.0.1", vpc="172.31.0.10/24"), "--node-external-ip=203.0.113.10")
     net.join(rented(net, "w1", 20))
     assert "NAT" not in net.join(net.host("w2", "172.31.0.1", vpc="172.31.0.11/24")).stdout
-    assert {"type": "ExternalIP", "address": "203.0.113.10"} in net.kubectl.json("get", "node/cp")["status"][
-        "addresses"
-    ]
+    addresses = net.kubectl.json("get", "node/cp")["status"]["addresses"]
+    assert {"type": "ExternalIP", "address": "203.0.113.10"} in addresses
+    health = "curl -sf --noproxy '*' -m 3 http://172.31.0.{}:10256/livez"
+    eventually(lambda: all(net.nodes["w1"].sh(health.format(n)) for n in (10, 11)), "responses from private node IPs")
+
+
+@layout
+def no_inbound_connections(net: Topology) -> None:
+    """A firewall in front of the worker, without NAT, in a cluster without an overlay."""
+    control_plane, worker = subnets(net, "cp", "w1")
+    net.hosts["router"].nft("""table inet firewall {
+        chain in { type filter hook forward priority 0; oifname lan2 ct state new drop; }
+    }""")
+    net.up(control_plane, "--network-backend=host-gw", *DUAL_STACK)
+    net.join(worker, "--no-wait")
+    worker.skiff("up", "--behind-nat")
 
 
 @layout

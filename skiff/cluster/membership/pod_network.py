@@ -128,7 +128,7 @@ async def prepare_join(
         port = data.get(APISERVER_PORT, "6443")
         # Not at --server: a load balancer there would look like NAT, and 1:1 NAT in front of it would not.
         servers = (f"https://{join_host_port(record.address, port)}" for record in records)
-        probes = (_client_ip(KubeConfig(server, config.ca, token=config.token)) for server in servers)
+        probes = (_client_ip(server, config) for server in servers)
         seen = [address for address in await asyncio.gather(*probes) if address]
         behind_nat = not any(map(is_local_ip, seen)) if seen else any(record.externalIP for record in records)
         if records and not seen and not behind_nat:
@@ -148,11 +148,15 @@ async def prepare_join(
     return replace(node, behind_nat=behind_nat)
 
 
-async def _client_ip(config: KubeConfig) -> str:
+async def _client_ip(server: str, config: KubeConfig) -> str:
     """Returns the address from which an apiserver sees this host connect, or "" if it does not respond."""
     review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
+    timeout = None if server == config.server else PROBE_SECONDS  # that one is reachable, however slow it is
     try:
-        async with asyncio.timeout(PROBE_SECONDS), RestClient(config, "skiff") as client:
+        async with (
+            asyncio.timeout(timeout),
+            RestClient(KubeConfig(server, config.ca, token=config.token), "skiff") as client,
+        ):
             result = await client.create("/apis/authentication.k8s.io/v1/selfsubjectreviews", review, {CLIENT_IP: "1"})
     except failures():
         return ""

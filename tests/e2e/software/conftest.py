@@ -96,5 +96,5 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     if SOURCES:
-        head = ("", "| program | what was done | what had to be changed |", "|---|---|---|")
+        head = ("", "| Software | Test | Changes needed |", "|---|---|---|")
         terminalreporter.write_line("\n".join([*head, *sorted(_rows)]))

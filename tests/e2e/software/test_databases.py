@@ -18,9 +18,7 @@ NUMBERS = itertools.count(1)
 
 
 def test_patroni(trial: Trial) -> None:
-    """Three members choose a leader by Endpoints. A table is written; the leader's pod is deleted, another member
-    leads, has the table, and takes writes.
-    """
+    """Three members elect a leader through Endpoints, and fail over without losing data."""
     root = debian(trial.directory, "patroni", "python3-kubernetes", "postgresql-15", "locales", "gzip")
     run("chroot", root, "localedef", "-i", "en_US", "-f", "UTF-8", "en_US.UTF-8")
     (root / "usr/local/bin").mkdir(parents=True, exist_ok=True)
@@ -94,9 +92,7 @@ def entry(root: Path, script: str) -> list[str]:
 
 
 def test_rabbitmq(trial: Trial) -> None:
-    """Three members find each other through the apiserver. A message in a replicated queue is there after its
-    leader's pod was deleted.
-    """
+    """Three members discover each other through the API. A replicated queue survives the loss of its leader."""
     root = debian(trial.directory, "rabbitmq-server", "curl", "procps")
     trial.program = f"RabbitMQ {version('rabbitmq-server')}"
     lines = ["ENV PATH=/usr/lib/rabbitmq/bin:/usr/sbin:/usr/bin", "ENV HOME=/var/lib/rabbitmq", "ENV LC_ALL=C.UTF-8"]
@@ -125,9 +121,7 @@ def test_rabbitmq(trial: Trial) -> None:
 
 
 def test_wordpress(trial: Trial) -> None:
-    """The tutorial of Kubernetes: WordPress and its database, each with a volume, by `kubectl apply -k`. The
-    site is there after both pods were deleted.
-    """
+    """The Kubernetes tutorial, with `kubectl apply -k`. The site survives deleting both pods."""
     trial.program = "WordPress {} with MariaDB {}"
     mysql = debian(trial.directory / "mysql", "mariadb-server")
     trial.image("docker.io/library/mysql:8.0", mysql, lines=entry(mysql, MYSQL))
@@ -158,9 +152,7 @@ def test_wordpress(trial: Trial) -> None:
 
 
 def test_minio(trial: Trial) -> None:
-    """Its chart with four servers and a bucket, which a Job makes. What was written is read while one server is away,
-    and after `helm upgrade` has replaced all.
-    """
+    """Its chart with four servers. Objects stay readable with one server down, and after `helm upgrade`."""
     found = trial.kubectl.cluster.run(trial.sources / "minio/bin/minio", "--version").stdout.split()
     trial.program = f"MinIO {found[2].removeprefix('RELEASE.').partition('T')[0]}"
     chart = trial.sources / "minio/helm/minio"
@@ -218,9 +210,7 @@ asyncio.run(main())
 
 
 def test_nats(trial: Trial) -> None:
-    """Its chart with three servers and JetStream. A message in a stream is there after the pod of the stream's leader
-    was deleted, and after all were.
-    """
+    """Its chart with three servers and JetStream. A stream survives deleting its leader, then all pods."""
     server = debian(trial.directory / "server", "nats-server")
     trial.program = f"NATS {version('nats-server')}"
     chart = trial.sources / "nats-k8s/helm/charts/nats"

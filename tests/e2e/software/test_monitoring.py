@@ -38,9 +38,7 @@ spec:
 
 
 def test_prometheus(trial: Trial) -> None:
-    """With its example configuration for Kubernetes it finds the apiserver, the node and pods, and knows the
-    memory of its own pod; again after that pod was deleted.
-    """
+    """Discovers and scrapes the apiserver, node and pods with its example configuration, also after a restart."""
     root = conda(trial.directory, "prometheus")  # Debian's cannot ask a cluster
     trial.program = f"Prometheus {version('prometheus', root)}"
     trial.image("docker.io/library/prometheus:latest", root, lines=[CONDA])
@@ -94,8 +92,8 @@ user-guides/alerting/prometheus-example-rules
 
 
 def test_prometheus_operator(trial: Trial) -> None:
-    """Its guides: an application is watched by a ServiceMonitor, a rule's alert goes from two Prometheuses to three
-    Alertmanagers. One of each is deleted, and the operator; the application's Prometheus gets a third replica.
+    """A ServiceMonitor and an alert with two Prometheus and three Alertmanager replicas. Survives pod deletions and
+    scales up.
     """
     source = trial.sources / "prometheus-operator"
     trial.program = f"Prometheus operator {(source / 'VERSION').read_text().strip()}"
@@ -165,9 +163,7 @@ def test_prometheus_operator(trial: Trial) -> None:
 
 
 def test_kube_state_metrics(trial: Trial) -> None:
-    """Its example with shards: two pods of a StatefulSet share the cluster's objects. Together they know every pod;
-    also with three pods, and after one was deleted.
-    """
+    """Shards cover every pod with two and three replicas, and after a pod deletion."""
     trial.program = "kube-state-metrics 2.18, a fork with its libraries"
     source = trial.sources / "kube-state-metrics"
     files = sorted((source / "examples/autosharding").glob("*.yaml"))
@@ -202,9 +198,7 @@ def test_kube_state_metrics(trial: Trial) -> None:
 
 
 def test_k9s(trial: Trial) -> None:
-    """With the rights to edit one namespace: its terminal lists the pods, shows a log, and deletes a pod, whose
-    successor appears by itself.
-    """
+    """Lists pods, shows logs and deletes a pod, with edit permission in one namespace."""
     program = trial.sources / "k9s/bin/k9s"
     run = trial.kubectl.cluster.run
     trial.program = f"k9s {re.findall(r'([0-9.]{5,})', run(program, 'version', '--short').stdout)[0]}"

@@ -51,10 +51,7 @@ EXAMPLES = (
 
 
 def test_tekton(trial: Trial) -> None:
-    """All of its manifests with three webhooks. The tutorial's pipeline runs, and five of its examples. The
-    controller's pod is deleted while a pipeline runs, which ends all the same. The webhook refuses a wrong Task, also
-    after its pod was deleted.
-    """
+    """Runs the tutorial's pipeline and five examples. Runs and webhook validation survive deleting their pods."""
     source = trial.sources / "pipeline"
     trial.program = "Tekton Pipelines, August 2026"
     trial.changed += [
@@ -102,9 +99,8 @@ def test_tekton(trial: Trial) -> None:
 
 
 def test_kueue(trial: Trial) -> None:
-    """Its quick start, with Jobs that wait in a queue for three of them, in the order that its Visibility API shows.
-    The controller's pod is deleted, which has the webhooks. An urgent Job takes the place of another, which waits
-    again. Kueue is removed, and Jobs run without it.
+    """Queues and preempts Jobs in the order of its Visibility API, across a controller restart. Jobs still run after
+    uninstalling it.
     """
     source = trial.sources / "kueue"
     trial.program = "Kueue, August 2026"

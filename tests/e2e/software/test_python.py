@@ -48,9 +48,7 @@ spec:
 
 
 def test_dask(trial: Trial) -> None:
-    """The operator's chart, and a DaskCluster that computes. `kubectl scale` adds a worker; with the DaskCluster
-    all of its pods go.
-    """
+    """A DaskCluster computes, scales with `kubectl scale`, and is deleted with its pods."""
     root = python(trial.directory, "dask-kubernetes", "distributed", "dask")
     trial.program = f"Dask's operator {version('dask_kubernetes', root)}"
     trial.changed.append("`dask scheduler` for `dask-scheduler`, which the newest Dask does not have")
@@ -127,9 +125,7 @@ esac
 
 
 def test_spark(trial: Trial) -> None:
-    """`spark-submit` in cluster mode: a driver's pod starts two executors and computes π. An executor is deleted
-    meanwhile, and the driver starts another; in the end the executors are gone.
-    """
+    """`spark-submit` in cluster mode computes π, replaces a deleted executor and cleans up."""
     root = conda(trial.directory, "pyspark", "openjdk=17", "procps-ng")
     trial.program = f"Apache Spark {version('pyspark', root)}"
     library = next(root.glob("opt/conda/lib/python3*/site-packages/pyspark"))
@@ -155,8 +151,8 @@ def test_spark(trial: Trial) -> None:
 
 
 def test_jupyterhub(trial: Trial) -> None:
-    """Its chart with all parts: a scheduler of its own with a leader, image pullers, NetworkPolicies. Somebody logs
-    in and gets a notebook with a volume. Its pod is deleted; the next one has the file. `helm upgrade`.
+    """Its full chart, with scheduler, image pullers and NetworkPolicies. A notebook's files survive a pod deletion;
+    `helm upgrade` works.
     """
     chart = trial.sources / "zero-to-jupyterhub-k8s/jupyterhub"
     values = yaml.safe_load((chart / "values.yaml").read_text())
@@ -249,9 +245,7 @@ PLAYBOOK = """
 
 
 def test_ansible(trial: Trial) -> None:
-    """Its collection `kubernetes.core`, with the rights to edit one namespace: a playbook makes a Deployment, scales it
-    and runs a command in a pod. The second run mends a Deployment that was deleted, and removes it.
-    """
+    """A playbook creates, scales, recreates and removes a Deployment and runs a command, in one namespace."""
     run(sys.executable, "-m", "pip", "install", "-q", f"--target={trial.directory}/lib", "ansible-core", "kubernetes")
     core = (
         next((trial.directory / "lib").glob("ansible_core-*.dist-info")).name.removesuffix(".dist-info").split("-")[1]

@@ -74,9 +74,8 @@ def install(trial: Trial) -> None:
 
 
 def test_knative(trial: Trial) -> None:
-    """Its manifests, with its ingress for the Gateway API in front of skiff's Gateways. The tutorial's Service answers,
-    sleeps when nobody asks, and wakes up for the next request. Then a second revision gets half of the requests.
-    Meanwhile the pods of the activator and the controller are deleted, and no request fails.
+    """Scales to zero and back and splits traffic, through skiff's Gateways. No request fails when the activator and
+    controller are deleted.
     """
     trial.program = "Knative Serving, August 2026"
     trial.changed.append("names of images, as its own `ko` does")

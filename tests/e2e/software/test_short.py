@@ -56,8 +56,8 @@ items:
 
 
 def test_redis(trial: Trial) -> None:
-    """A leader with a volume and two followers, as in Kubernetes' guestbook: what is written to the leader is read
-    from the followers. The leader's pod is deleted: its data are there again, and the followers find it by name.
+    """Replicates from a primary with a volume to two replicas. Data and replication survive deleting the primary's
+    pod.
     """
     debian(trial.directory, "redis-server")
     trial.program = f"Redis {version('redis-server')}"
@@ -128,8 +128,8 @@ spec:
 
 
 def test_etcd(trial: Trial) -> None:
-    """Three members find each other by name. One is evicted; its PodDisruptionBudget protects the next, and what was
-    written is read from the others. The member comes back with its volume.
+    """Three members form a cluster by DNS name. One is evicted and returns with its volume; a PodDisruptionBudget
+    protects the rest.
     """
     debian(trial.directory, "etcd-server", "etcd-client")
     trial.program = f"etcd {version('etcd-server')}"
@@ -250,8 +250,8 @@ spec:
 
 
 def test_kopf(trial: Trial) -> None:
-    """The operator of its tutorial makes a claim for each EphemeralVolumeClaim, and passes labels on. One is
-    deleted while the operator is away: it goes when the operator is back, and its claim with it.
+    """The tutorial's operator creates PVCs and propagates labels. A deletion while it is down completes when it
+    returns.
     """
     root = python(trial.directory, "kopf", "pykube-ng")
     trial.program = f"kopf {version('kopf', root)}"

@@ -9,9 +9,7 @@ from tests.e2e.software.trial import Trial
 
 
 def test_local_path_provisioner(trial: Trial) -> None:
-    """Its example: a claim gets a folder of the node when a pod wants it. The pod is replaced and finds its file. With
-    the claim the volume and the folder go, after the provisioner itself was deleted and came back.
-    """
+    """Provisions a volume whose data outlives its pod, and deletes it with the PVC after a provisioner restart."""
     source = trial.sources / "local-path-provisioner"
     manifest = (source / "deploy/local-path-storage.yaml").read_text()
     image = next(line.split()[-1] for line in manifest.splitlines() if "image: docker.io/rancher" in line)

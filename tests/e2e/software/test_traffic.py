@@ -40,8 +40,8 @@ spec:
 
 
 def test_traefik(trial: Trial) -> None:
-    """Its chart, beside skiff's own Ingresses and Gateways: an Ingress, an IngressRoute and an HTTPRoute lead to an
-    application. The pod is deleted; `helm upgrade` makes two; `helm uninstall`.
+    """Its chart serves an Ingress, IngressRoute and HTTPRoute next to skiff's controller, through a restart, upgrade
+    and uninstall.
     """
     found = trial.kubectl.cluster.run(trial.sources / "traefik/bin/traefik", "version").stdout.split()
     number = found[found.index("Version:") + 1]
@@ -93,9 +93,8 @@ metadata: {name: empty, namespace: metallb-system}
 
 
 def test_metallb(trial: Trial) -> None:
-    """In layer 2 mode, with `skiff addons disable load-balancer`: a Service gets an address of a pool, and another host
-    of the network reaches it there, also after the pods of MetalLB were deleted. Its webhook refuses a wrong pool.
-    Without MetalLB the Service gets the node's address.
+    """Layer 2 mode replaces the load-balancer add-on. Another host reaches the Service, also after a restart. Its
+    webhook rejects an invalid pool.
     """
     trial.program = "MetalLB, May 2026"
     cluster, host = trial.kubectl.cluster, f"{trial.kubectl.cluster.namespace}-lan"
@@ -139,8 +138,8 @@ def test_metallb(trial: Trial) -> None:
 
 
 def test_vault(trial: Trial) -> None:
-    """Its chart. A pod reads a secret with its ServiceAccount's token, which Vault lets the cluster review; another
-    account may not. The pod is deleted, unsealed, and has the secret.
+    """Kubernetes authentication admits one ServiceAccount and denies another. The secret survives a restart and
+    unsealing.
     """
     number = trial.kubectl.cluster.run(trial.sources / "vault/bin/vault", "version").stdout.split()[1]
     trial.program = f"Vault {number.strip('v,')}"
@@ -190,10 +189,7 @@ def test_vault(trial: Trial) -> None:
 
 
 def test_sealed_secrets(trial: Trial) -> None:
-    """Its chart. `kubeseal` seals a Secret with the controller's certificate, which it gets through the apiserver, and
-    the cluster opens it. Another one is opened after the controller's pod was deleted. With a SealedSecret its Secret
-    goes.
-    """
+    """`kubeseal` seals Secrets, which are unsealed across a controller restart and deleted with their SealedSecret."""
     chart = trial.sources / "sealed-secrets/helm/sealed-secrets"
     image = yaml.safe_load((chart / "values.yaml").read_text())["image"]
     trial.program = f"sealed-secrets {image['tag']}"

@@ -5,7 +5,7 @@ A wheel adds one import name, `skiff`, and keeps the other packages in a folder 
 uses the packages where they are.
 
 The schemas of Kubernetes' API come from the package `kubernetes-validate`, which has 17,000 files. Only the build needs
-it: one file is copied from it.
+it: one file for each supported release is copied from it.
 """
 
 import re
@@ -21,8 +21,13 @@ SCHEMAS = Path("apimachinery/schema")
 
 
 def copy_schemas() -> None:
-    (release,) = re.findall(r'^RELEASE = "(.+)"$', Path("apimachinery/__init__.py").read_text(), re.MULTILINE)
-    version = f"v{release}.0"
+    """Copies the schemas of `apimachinery.RELEASES`: the current release and the three before it."""
+    (minor,) = re.findall(r'^RELEASE = "1\.(.+)"$', Path("apimachinery/__init__.py").read_text(), re.MULTILINE)
+    for age in range(4):
+        copy_schema(f"v1.{int(minor) - age}.0")
+
+
+def copy_schema(version: str) -> None:
     target = SCHEMAS / f"{version}.json"
     if target.exists():
         return

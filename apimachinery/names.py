@@ -7,6 +7,7 @@ import ipaddress
 import re
 from collections.abc import Callable
 
+from apimachinery import features
 from apimachinery.integers import parse_unsigned
 from component_base.string_cache import cached_if_short
 
@@ -29,6 +30,7 @@ _KEY_MESSAGE = (
 )
 
 EMPTY = "must be non-empty"
+INVALID_CIDR_MESSAGE = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
 INVALID_IP_MESSAGE = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
 
 
@@ -228,7 +230,6 @@ def canonical_ip_address(value: str) -> list[str]:
 
 def cidr(value: str) -> list[str]:
     """Validates a CIDR in a legacy field, which need not be in canonical form."""
-    message = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
     address, _, length = value.partition("/")
     errors = ip_address(address)
     if (
@@ -236,7 +237,7 @@ def cidr(value: str) -> list[str]:
         or bits > (128 if ":" in address else 32)
         or errors == [INVALID_IP_MESSAGE]
     ):
-        return [message]
+        return [INVALID_CIDR_MESSAGE]
     if errors == ["must not have leading 0s"] or (len(length) > 1 and length.startswith("0")):
         return ["must not have leading 0s in IP or prefix length"]
     if errors:
@@ -245,6 +246,18 @@ def cidr(value: str) -> list[str]:
     if network.network_address != ipaddress.ip_interface(value).ip:
         return ["must not have bits set beyond the prefix length"]
     return []
+
+
+def legacy_ip_address(value: str) -> list[str]:
+    """Validates like `ip_address`; without StrictIPCIDRValidation, leading zeros and IPv4-mapped forms are valid."""
+    errors = ip_address(value)
+    return [] if INVALID_IP_MESSAGE not in errors and features.is_disabled("StrictIPCIDRValidation") else errors
+
+
+def legacy_cidr(value: str) -> list[str]:
+    """Validates like `cidr`; without StrictIPCIDRValidation, ambiguous forms such as 10.0.0.1/24 are valid."""
+    errors = cidr(value)
+    return [] if INVALID_CIDR_MESSAGE not in errors and features.is_disabled("StrictIPCIDRValidation") else errors
 
 
 def interface_address(value: str) -> list[str]:

@@ -67,7 +67,6 @@ from component_base.metrics_text import register_collector
 from component_base.rng import Rng, system_rng
 from component_base.rpc import RpcError
 from component_base.tasks import spawn
-from kinds import write_strategy
 from kinds.resources import RESOURCES, require
 from serving.version import VERSION
 
@@ -338,9 +337,6 @@ class Registry:
     """
 
     def __init__(self, etcd: EncryptedStore, server_options: Options, clock: Clock, rng: Rng) -> None:
-        write_strategy.enabled_features.update(
-            name for name, enabled in server_options.values["feature-gates"].items() if enabled
-        )
         self.catalog = Catalog(server_options.resources)
         self.reflector = Reflector(etcd, clock)
         for info in (*RESOURCES, *server_options.resources):  # some are needed internally even if they are not served

@@ -26,7 +26,6 @@ _UNSUPPORTED = {
     "cors-allowed-origins": "CORS is not supported",
     "debug-socket-path": "profiling is not supported",
     "egress-selector-config-file": "all connections are direct",
-    "emulated-version": "version emulation is not supported",
     "etcd-servers-overrides": "all objects are in --etcd-servers",
     "max-connection-bytes-per-sec": "connections are not throttled",
     "service-account-signing-endpoint": "use --service-account-signing-key-file",
@@ -35,7 +34,7 @@ _UNSUPPORTED = {
 
 
 def add_flags(flags: FlagSet) -> None:
-    component_flags.add_flags(flags, _BOOLEAN_FLAGS, _STRING_FLAGS)
+    component_flags.add_flags(flags, _BOOLEAN_FLAGS, _STRING_FLAGS, emulates=True)
     for name, hint in _UNSUPPORTED.items():
         flags.string(name, "", f"accepted, without effect: {hint}")
 

@@ -20,6 +20,7 @@ from component_base.flags import Flag, FlagSet, Values, fail
 from component_base.hosts import default_route_ip
 from component_base.rpc import ClientTls
 from kinds import runtime_config
+from serving import component_flags
 
 PROGRAM = "apiserver"
 
@@ -99,6 +100,7 @@ class Options:
 def parse(arguments: list[str] | None = None) -> Options:
     """Parses and validates the command line. Exits with a one-line message if a flag is invalid."""
     values = build_flag_set().parse(arguments)
+    component_flags.apply_emulation(values)
     for warning in ignored_flags.unsupported_flag_warnings(values):
         print(f"{PROGRAM}: {warning}", file=sys.stderr)
     if values["etcd-prefix"].strip("/") != "registry":

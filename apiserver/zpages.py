@@ -5,7 +5,7 @@ from functools import partial
 
 import orjson
 
-from apimachinery import RELEASE, Obj, errors, timestamps
+from apimachinery import RELEASE, Obj, errors, features, timestamps
 from apiserver.request.exchange import TEXT, HttpExchange, as_yaml
 from apiserver.request.request_info import JSON, YAML, parse_accept
 from component_base.clock import Clock
@@ -21,7 +21,12 @@ def handlers(flags: Values, clock: Clock) -> dict[str, Callable[[HttpExchange], 
     texts = {"flags": {name: format_value(value, flags.kinds.get(name, "")) for name, value in sorted(flags.items())}}
 
     def status() -> Obj:
-        versions = {"goVersion": "", "binaryVersion": f"{RELEASE}.0", "emulationVersion": RELEASE, "paths": PATHS}
+        versions = {
+            "goVersion": "",
+            "binaryVersion": f"{RELEASE}.0",
+            "emulationVersion": features.version(),
+            "paths": PATHS,
+        }
         return {"startTime": timestamps.format(started), "uptimeSeconds": int(clock.now() - started), **versions}
 
     return {"/flagz": partial(_respond, "Flagz", lambda: texts), "/statusz": partial(_respond, "Statusz", status)}

@@ -17,7 +17,7 @@ from component_base.durations import format_duration, parse_duration
 #: Returns all feature gates, each with its locked value, or None if it can be changed.
 Features = Callable[[], Mapping[str, bool | None]]
 #: Former flag names, which stored `--extra-config` settings and users' units may still contain.
-RENAMED_FLAGS = {"most-workers": "max-workers", "patient-prefix": "deferred-sync-prefix"}
+RENAMED_FLAGS = {"most-workers": "max-workers", "most-workers": "max-workers", "patient-prefix": "deferred-sync-prefix"}
 
 
 def parse_boolean(text: str) -> bool:
@@ -42,6 +42,15 @@ def parse_mapping(text: str, default_value: str | None = None) -> dict[str, str]
             raise ValueError(f"{pair!r} is not of the form key=value")
         result[key.strip()] = value.strip() or default_value or ""
     return result
+
+
+def check_feature_gates(gates: Mapping[str, bool], locked_values: Mapping[str, bool | None]) -> None:
+    """Raises ValueError if a gate is not in `locked_values`, or differs from its locked value."""
+    for name, enabled in gates.items():
+        if name not in locked_values:
+            raise ValueError(f"unrecognized feature gate: {name}{_did_you_mean(name, locked_values)}")
+        if locked_values[name] is (not enabled):
+            raise ValueError(f"{name} is locked to {str(not enabled).lower()}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +100,8 @@ class FlagSet:
         self.program = program_name
         self.summary = summary
         self._flags: dict[str, Flag] = {}
+        #: Checks of flags that depend on each other. They raise FlagError.
+        self.validators: list[Callable[[Values], None]] = []
 
     def string(self, name: str, default: str, help: str, required: bool = False) -> None:
         self.add(Flag(name, default, help, "string", str, required=required))
@@ -157,12 +168,8 @@ class FlagSet:
 
         def parse(text: str) -> dict[str, bool]:
             gates = {key: parse_boolean(value) for key, value in parse_mapping(text, default_value).items()}
-            locked_values = known_gates() if known_gates is not None and gates else dict.fromkeys(gates)
-            for key, enabled in gates.items():
-                if key not in locked_values:
-                    raise ValueError(f"unrecognized feature gate: {key}{_did_you_mean(key, locked_values)}")
-                if locked_values[key] is (not enabled):
-                    raise ValueError(f"{key} is locked to {str(not enabled).lower()}")
+            if known_gates is not None and gates:
+                check_feature_gates(gates, known_gates())
             return gates
 
         self.add(Flag(name, {}, help, "name=true|false,…", parse, repeated=True))
@@ -208,6 +215,8 @@ class FlagSet:
         for flag in self._flags.values():
             if flag.required and not values[flag.name]:
                 raise FlagError(f"--{flag.name} is required: {flag.help}")
+        for validate in self.validators:
+            validate(values)
         return values
 
     def _parse_arguments(self, arguments: Sequence[str]) -> Values:

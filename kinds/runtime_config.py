@@ -7,6 +7,7 @@ stable version only the type is known: no field is filled in, and whatever fits 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from apimachinery import features
 from apimachinery.gvk import version_rank
 from apimachinery.kind import Kind
 from apimachinery.resources import STORAGE_ROOT, VERB_SETS, ResourceInfo, SubresourceInfo
@@ -19,14 +20,16 @@ _CLUSTER_SCOPED = ("ResourcePoolStatusRequest", "StorageVersion")
 
 
 def served_resources(runtime_config: Mapping[str, bool]) -> tuple[ResourceInfo, ...]:
-    """Returns the built-in resources that are served with this --runtime-config."""
+    """Returns the built-in resources that the emulated release serves with this --runtime-config."""
+    newer = features.newer_kinds()
+    stable = tuple(info for info in RESOURCES if f"{info.api_version} {info.kind}" not in newer)
     if not runtime_config:
-        return RESOURCES
+        return stable
     settings = {name.removeprefix("api/"): is_on for name, is_on in runtime_config.items()}
 
     return tuple(
         info
-        for by_default, resources in ((True, RESOURCES), (False, _prerelease_resources()))
+        for by_default, resources in ((True, stable), (False, _prerelease_resources()))
         for info in resources
         if next((settings[name] for name in runtime_config_keys(info) if name in settings), by_default)
     )

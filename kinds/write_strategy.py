@@ -14,11 +14,12 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from apimachinery import Obj, content_cache, timestamps
+from apimachinery import Obj, content_cache, features, timestamps
 from apimachinery.gvk import GroupVersionKind
 from apimachinery.integers import MAX_INT64
 from apimachinery.kind import EVERY_FIELD
 from apimachinery.schema import definitions, type_of
+from kinds import gated_fields
 from kinds.parts import field_defaults
 from kinds.parts.fields import copy_field, semantic_equal
 
@@ -28,8 +29,6 @@ if TYPE_CHECKING:
 #: Metadata that a writer may leave out but never change; validation reports differences.
 _KEPT_METADATA = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
 
-#: Features that are off by default, but not in this process: their fields are kept. Set it before the first write.
-enabled_features: set[str] = set()
 #: Declarative defaulters by kind, compiled on first use.
 _defaulters: dict[GroupVersionKind, field_defaults.Defaulter | None] = {}
 
@@ -59,7 +58,7 @@ def prepare_create(info: ResourceInfo, obj: Obj, now: float = 0.0) -> list[str]:
     first_status = kind.initial_status_by_version.get(info.version, kind.initial_status)
     if first_status is not None:
         obj["status"] = copy.deepcopy(first_status) if first_status else {}
-    if kind.generation_fields is not None and kind.initial_generation:
+    if kind.generation_fields is not None and kind.initial_generation and _tracks_generation(info):
         metadata["generation"] = kind.initial_generation
     _drop_disabled(info, obj)
     warnings = kind.prepare_for_create(obj, timestamps.format(now)) if kind.prepare_for_create is not None else None
@@ -90,6 +89,7 @@ def prepare_subresource_update(info: ResourceInfo, subresource: str, obj: Obj, o
     if subresource == "status":
         _prepare_status_update(info, obj, old, timestamps.format(now))
     elif (change := info.strategy.prepare_for_subresource.get(subresource)) is not None:
+        _drop_disabled(info, obj, old)
         _keep_metadata(obj, old)
         change(obj, old, timestamps.format(now))
         _update_generation(info, obj, old)
@@ -132,7 +132,7 @@ def _disabled_fields() -> dict[str, dict[str, Any]]:
     for kind, paths in orjson.loads(definitions.read_data_file("dropped.json")).items():
         for path, feature in paths.items():
             fields = trees.setdefault(kind, {})
-            for name in path.split(".") if feature not in enabled_features else ():
+            for name in path.split(".") if not features.is_opted_in(feature) else ():
                 fields = fields.setdefault(name, {})
     return trees
 
@@ -141,6 +141,12 @@ def _drop_disabled(info: ResourceInfo, obj: Obj, old: Obj | None = None) -> None
     """Removes the fields of disabled features, except those that the stored object already uses, as upstream does."""
     if fields := _disabled_fields().get(f"{info.storage_api_version} {info.kind}"):
         _drop_fields((obj,), fields, old)
+    if not features.is_default() and info.custom is None:
+        _drop_fields((obj,), gated_fields.disabled_fields(info.gvk), old)
+        pod_specs = gated_fields.pod_specs(info.gvk)
+        old_spec = next((parent["spec"] for parent, _ in _find_set_fields((old or {},), pod_specs)), None)
+        for parent, _ in _find_set_fields((obj,), pod_specs):
+            gated_fields.drop_from_pod_spec(parent["spec"] or {}, old_spec or {})
 
 
 def _drop_fields(parts: Iterable[Obj], fields: dict[str, Any], old: Obj | None = None) -> None:
@@ -187,10 +193,16 @@ def as_stored(info: ResourceInfo, obj: Obj) -> Obj:
     return info.strategy.to_stored(obj) if info.strategy.to_stored is not None else obj
 
 
+def _tracks_generation(info: ResourceInfo) -> bool:
+    return info.group != "autoscaling" or not features.is_disabled("HPAGeneration")
+
+
 def _update_generation(info: ResourceInfo, obj: Obj, old: Obj) -> None:
     """Increments the generation if a field that counts for it has changed."""
     kind, metadata, old_metadata = info.strategy, obj["metadata"], old.get("metadata") or {}
     copy_field(metadata, old_metadata, "generation")
+    if not _tracks_generation(info):
+        return
     if kind.generation_fields == EVERY_FIELD:  # in a custom resource, empty and absent values may differ
         fields = (obj.keys() | old.keys()) - {"metadata", "apiVersion", "kind"}
         changed = not all(content_cache.json_equal(obj.get(field), old.get(field)) for field in fields)

@@ -127,6 +127,8 @@ class Informer(Generic[V]):
         self._decode: Callable[[Any], V] = msgspec.json.Decoder(view).decode
         self._objects: dict[str, V] = {}
         self._handlers: list[Handler[V]] = []
+        #: False while the apiserver does not serve the resource; the cache is then synced and empty.
+        self.is_served = True
         self._recorder = recorder
         self._errors = ErrorIsolator(f"watching {path}", self.record_error_event)
         #: By (key, handler index), for failed handler calls: the last state handled, or None for a new object.
@@ -287,6 +289,7 @@ class Informer(Generic[V]):
                     await self._watch(_WATCH_LIST_PARAMS)
                 else:
                     await self._relist(can_resume and self.synced.is_set() and self._resource_version not in ("", "0"))
+                self.is_served = True
                 delay = FIRST_DELAY
                 can_resume = True
                 empty_watches = 0
@@ -305,6 +308,10 @@ class Informer(Generic[V]):
                 self._resource_version = ""
                 continue
             except Exception as error:  # a component cannot work without its cache, so always retry
+                if getattr(error, "code", 0) == 404 and await self._sync_as_unserved():
+                    await self._clock.sleep(delay)
+                    delay = min(delay * 2, MAX_DELAY)
+                    continue
                 level = logging.INFO if isinstance(error, httpx.TransportError) else logging.WARNING
                 expected = isinstance(error, StatusError | httpx.HTTPError | OSError | msgspec.DecodeError)
                 reason = str(error) or type(error).__name__
@@ -313,9 +320,6 @@ class Informer(Generic[V]):
                 )
                 # After a long outage, any successful request ends the backoff: a partitioned node must soon learn which
                 # pods it may no longer run.
-                if getattr(error, "code", 0) == 404 and not self.synced.is_set() and await self._is_resource_disabled():
-                    log.warning("the apiserver does not serve %s, so there are no such objects here", self.path)
-                    self.synced.set()
                 backoff = delay * (1 + self._rng.random())
                 if isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
                     await self._clock.sleep(FIRST_DELAY)
@@ -327,6 +331,14 @@ class Informer(Generic[V]):
                 # many attempts, a restored store may have come to this revision again, with other objects.
                 is_unreachable = isinstance(error, httpx.TransportError) and not isinstance(error, httpx.ReadTimeout)
                 can_resume = can_resume and (is_unreachable or getattr(error, "code", 0) == 429) and delay < MAX_DELAY
+
+    async def _sync_as_unserved(self) -> bool:
+        """Handles a 404 response, and returns whether the resource is known not to be served."""
+        if not self.synced.is_set() and await self._is_resource_disabled():
+            log.info("the apiserver does not serve %s, so there are no such objects here", self.path)
+            self.is_served = False
+            self.synced.set()
+        return not self.is_served
 
     async def _is_resource_disabled(self) -> bool:
         """Whether discovery works and does not name the kind, as after `--runtime-config=autoscaling/v2=false`.

@@ -3,11 +3,8 @@
 import re
 from ssl import TLSVersion
 
-import orjson
-
-from apimachinery import RELEASE
-from apimachinery.schema import definitions
-from component_base.flags import Flag, FlagSet, Values, parse_boolean
+from apimachinery import RELEASE, RELEASES, features
+from component_base.flags import Flag, FlagError, FlagSet, Values, check_feature_gates, parse_boolean
 from component_base.tls_options import TlsOptions, parse_suites
 from serving.version import VERSION
 
@@ -22,8 +19,11 @@ _TLS_VERSIONS = dict.fromkeys(("", "VersionTLS10", "VersionTLS11", "VersionTLS12
 _TLS_VERSIONS["VersionTLS13"] = TLSVersion.TLSv1_3
 
 
-def add_flags(flags: FlagSet, ignored_bools: str = "", ignored_strings: str = "") -> None:
-    """Declares the shared flags. `ignored_bools` and `ignored_strings` name additional flags without effect."""
+def add_flags(flags: FlagSet, ignored_bools: str = "", ignored_strings: str = "", emulates: bool = False) -> None:
+    """Declares the shared flags. `ignored_bools` and `ignored_strings` name additional flags without effect.
+
+    With `emulates`, the component also has --emulated-version, which determines the valid feature gates.
+    """
     flags.integer("v", 0, "log level verbosity; 4 or higher enables debug logs", 0)
     flags.choice("logging-format", "text", ("text", "json"), "log format")
     flags.choice("tls-min-version", "", tuple(_TLS_VERSIONS), "minimum TLS version: 1.2 or 1.3")
@@ -33,10 +33,14 @@ def add_flags(flags: FlagSet, ignored_bools: str = "", ignored_strings: str = ""
     flags.add(Flag("tls-curve-preferences", "", help_text, "ints", _reject_curves))
     flags.boolean("disable-http2-serving", False, "serve only HTTP/1.1; only the apiserver supports HTTP/2")
     flags.integer("http2-max-streams-per-connection", 0, "maximum concurrent HTTP/2 streams per connection (0: 100)", 0)
-    help_text = "feature gates to enable or disable; most have no effect here"
-    flags.bool_map(
-        "feature-gates", help_text, known_gates=lambda: orjson.loads(definitions.read_data_file("features.json"))
-    )
+    if emulates:
+        help_text = f"Kubernetes version whose API is served: {', '.join(RELEASES)}"
+        flags.add(Flag("emulated-version", RELEASE, help_text, "version", features.parse_version))
+        flags.bool_map("feature-gates", "feature gates of --emulated-version to enable or disable")
+        flags.validators.append(_check_emulated_gates)
+    else:
+        help_text = "feature gates to enable or disable; most have no effect here"
+        flags.bool_map("feature-gates", help_text, known_gates=features.known_gates)
     flags.add(
         Flag("version", False, "print the version and exit; v1.37.0-NAME overrides it", "bool", _handle_version_flag)
     )
@@ -44,6 +48,23 @@ def add_flags(flags: FlagSet, ignored_bools: str = "", ignored_strings: str = ""
         flags.boolean(name, False, "accepted, without effect")
     for name in f"{_IGNORED_STRING_FLAGS} {ignored_strings}".split():
         flags.string(name, "", "accepted, without effect")
+
+
+def _check_emulated_gates(values: Values) -> None:
+    release = values["emulated-version"]
+    try:
+        check_feature_gates(values["feature-gates"], features.known_gates(release))
+    except ValueError as error:
+        raise FlagError(f"--feature-gates: {error} (Kubernetes {release})") from None
+
+
+def apply_emulation(values: Values) -> None:
+    """Applies --emulated-version and --feature-gates to this process."""
+    release = values["emulated-version"]
+    features.configure(release, values["feature-gates"])
+    # Upstream changes only `emulationMinor`, but Helm and operators choose their behaviour by these two.
+    VERSION["minor"] = release.removeprefix("1.")
+    VERSION["gitVersion"] = re.sub(r"^v1\.\d+", f"v{release}", VERSION["gitVersion"])
 
 
 def tls_options(values: Values) -> TlsOptions:

@@ -180,6 +180,7 @@ def _cache_entry(name: str) -> tuple[Module, CodeType] | None:
 def cache_path() -> str:
     """Returns the cache file's path for this Python version, cache format, optimization level and `sys.path`."""
     own = os.stat(__file__)
-    parts = sys.version, str(sys.flags.optimize), str(own.st_mtime_ns), str(own.st_size), *sys.path
+    release = os.environ.get("SKIFF_KUBERNETES_VERSION", "")  # each has its own schemas and bootstrap objects
+    parts = release, sys.version, str(sys.flags.optimize), str(own.st_mtime_ns), str(own.st_size), *sys.path
     cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
     return os.path.join(cache, "skiff-testing", source_hash("\0".join(parts).encode()).hex())

@@ -6,9 +6,11 @@ generated for this process.
 
 import asyncio
 import gc
+import os
 from collections.abc import Callable
 from pathlib import Path
 
+from apimachinery import RELEASE
 from apiserver import options
 from apiserver.assembly import ServerComponents
 from component_base.clock import Clock
@@ -95,11 +97,12 @@ class ControlPlane:
             (self.directory / f"{name}.crt").write_bytes(pair.certificate)
             (self.directory / f"{name}.key").write_bytes(pair.key)
         self.write_tokens()
+        server_options = options.parse(self._flags())  # selects the release, on which the cache depends
         objects = bootstrap_cache.restore(self.cache)
         machine = StoreMachine()
         populate(machine, bootstrap_cache.with_timestamps(objects, self.clock.now()))
         start_datastore(loop, self.clock, self._rng, machine)
-        app = await self.start_apiserver(options.parse(self._flags()), 6443, bool(objects))
+        app = await self.start_apiserver(server_options, 6443, bool(objects))
         if not objects:
             await self.create_controller_rbac()
             # Creates the StorageClass that claims get by default.
@@ -162,6 +165,8 @@ class ControlPlane:
         directory = self.directory
         return [
             f"--etcd-servers=http://{STORE}:2379",
+            f"--emulated-version={os.environ.get('SKIFF_KUBERNETES_VERSION') or RELEASE}",
+            f"--feature-gates={os.environ.get('SKIFF_FEATURE_GATES', '')}",
             f"--bind-address={ADDRESS}",
             f"--tls-cert-file={directory / 'server.crt'}",
             f"--tls-private-key-file={directory / 'server.key'}",

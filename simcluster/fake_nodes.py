@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from itertools import count
 from typing import Any
 
-from apimachinery import RELEASE, Obj, timestamps
+from apimachinery import Obj, features, timestamps
 from apimachinery.errors import StatusError, tolerate
 from component_base.tasks import spawn
 from controller_manager.views import Node
@@ -318,7 +318,7 @@ def new_node(name: str, address: str, capacity: dict[str, str], labels: dict[str
     resources = {"cpu": "8", "memory": "32Gi", "ephemeral-storage": "100Gi", "pods": "110", **capacity}
     info = dict.fromkeys(("machineID", "systemUUID", "bootID"), name)
     info |= dict.fromkeys(("kernelVersion", "osImage", "kubeProxyVersion"), "")
-    info |= {"containerRuntimeVersion": "simcluster://1", "kubeletVersion": f"v{RELEASE}.0"}
+    info |= {"containerRuntimeVersion": "simcluster://1", "kubeletVersion": f"v{features.version()}.0"}
     info |= {"operatingSystem": "linux", "architecture": "amd64"}
     machine = {"os": "linux", "arch": "amd64"}
     default_labels = {f"{beta}kubernetes.io/{key}": value for key, value in machine.items() for beta in ("", "beta.")}

@@ -9,6 +9,7 @@ import orjson
 from msgspec import Struct
 from msgspec.structs import replace
 
+from apimachinery import RELEASE, features
 from apimachinery.content_cache import ContentCache, compact_bytes, content_key
 from apimachinery.gvk import GroupVersionKind, version_rank
 from apimachinery.schema import definitions, field_tags, nodes
@@ -185,6 +186,10 @@ def served_schemas() -> dict[str, Any]:
     in `_OTHER_FORMS`.
     """
     shipped = definitions.load()
+    if features.version() != RELEASE:
+        # Kinds that became stable later are not served, but their beta versions use the stable type and its rules.
+        newest = definitions.load(RELEASE)
+        shipped = {name: schema for name, schema in newest.items() if ".v1." in name} | shipped
     versions = {name: match for name in shipped if (match := _VERSION.search(name))}
     schemas = {name: schema for name, schema in shipped.items() if name not in versions or not versions[name][2]}
     kinds = {_VERSION.sub(".", name): schema for name, schema in schemas.items() if _KINDS in schema}

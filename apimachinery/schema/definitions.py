@@ -10,21 +10,26 @@ from typing import Any
 
 import orjson
 
-from apimachinery import RELEASE
+from apimachinery import RELEASE, features
 
 VERSION = f"v{RELEASE}.0"
 REFERENCE_PREFIX = "#/$defs/"
 
 
-def schema_path() -> Path:
-    """The path of the schemas' file. In an environment that has the package, a checkout works without the copy."""
-    copy = Path(__file__).with_name(f"{VERSION}.json")
+def schema_path(release: str = "") -> Path:
+    """Returns the schema file of a release, by default the emulated one. Raises FileNotFoundError.
+
+    In an environment that has the package, a checkout works without the copy.
+    """
+    release = release or features.version()
+    version = VERSION if release == RELEASE else f"v{release}.0"
+    copy = Path(__file__).with_name(f"{version}.json")
     if copy.exists():
         return copy
     spec = find_spec("kubernetes_validate")  # not imported, since its own imports are slow
     if spec is None or spec.origin is None:
         raise FileNotFoundError(f"{copy} is missing: run `make setup`")
-    return Path(spec.origin).parent / "kubernetes-json-schema" / f"{VERSION}-local" / "_definitions.json"
+    return Path(spec.origin).parent / "kubernetes-json-schema" / f"{version}-local" / "_definitions.json"
 
 
 def read_data_file(name: str) -> bytes:
@@ -38,6 +43,6 @@ def enums() -> dict[str, dict[str, list[str]]]:
     return orjson.loads(read_data_file("enums.json"))
 
 
-def load() -> dict[str, dict[str, Any]]:
-    """All definitions by full name, with descriptions: about 5 MB, so keep only the parts you need."""
-    return orjson.loads(schema_path().read_bytes())["$defs"]
+def load(release: str = "") -> dict[str, dict[str, Any]]:
+    """Returns all definitions of a release by full name: about 5 MB, so keep only the parts you need."""
+    return orjson.loads(schema_path(release).read_bytes())["$defs"]

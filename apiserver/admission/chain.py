@@ -64,6 +64,8 @@ class Plugin:
     configured_by: ClassVar[tuple[str, str] | None] = None
     #: Whether the plugin is enabled by default.
     enabled_by_default: ClassVar[bool] = True
+    #: The feature gate without which the plugin does nothing.
+    feature_gate: ClassVar[str] = ""
     #: True until the plugin has received its required section of `--admission-control-config-file`.
     lacks_configuration = False
     #: Event handlers for objects loaded from static manifests, keyed by resource plural.

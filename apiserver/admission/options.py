@@ -2,6 +2,7 @@
 
 import logging
 
+from apimachinery import features
 from apiserver.admission import (
     certificates,
     classes,
@@ -17,9 +18,9 @@ from apiserver.admission.limit_ranger import LimitRanger
 from apiserver.admission.node_restriction import NodeRestriction
 from apiserver.admission.pod_security.plugin import PodSecurity
 from apiserver.admission.policies import plugins as policies
-from apiserver.admission.policies.param_authorization import AuthorRights
+from apiserver.admission.policies.param_authorization import PolicyParamAuthorization
 from apiserver.admission.rbac_escalation import EscalationCheck
-from apiserver.admission.resource_claim_status import ClaimStatusRights
+from apiserver.admission.resource_claim_status import ResourceClaimStatusAuthorization
 from apiserver.admission.resource_quota import ResourceQuota
 from apiserver.admission.service_account import ServiceAccount
 from apiserver.authz.rbac import RbacIndex
@@ -103,13 +104,13 @@ def build(dependencies: PluginDependencies, rbac: RbacIndex | None) -> Chain:
     enabled -= set(values["disable-admission-plugins"])
     plugins = [factory(dependencies) for name, factory in factories.items() if factory is not None and name in enabled]
     always: list[Plugin] = [
-        ClaimStatusRights(dependencies),
+        ResourceClaimStatusAuthorization(dependencies),
         certificates.PodCertificateSigning(dependencies),
-        AuthorRights(dependencies),
+        PolicyParamAuthorization(dependencies),
     ]
     if rbac is not None:
         always.append(EscalationCheck(dependencies.authorizer, rbac))
-    chain = Chain(plugins, clock, always)
+    chain = Chain(_without_gated(plugins), clock, _without_gated(always))
     always_active = set[str]()
     if file := values["admission-control-config-file"]:
         from apiserver.admission import manifests  # lazy import: rarely needed
@@ -125,3 +126,7 @@ def build(dependencies: PluginDependencies, rbac: RbacIndex | None) -> Chain:
         raise ValueError(f"--enable-admission-plugins: {unconfigured[0]} requires --admission-control-config-file")
     chain.watch_plugin_configs(dependencies.objects, always_active)
     return chain
+
+
+def _without_gated(plugins: list[Plugin]) -> list[Plugin]:
+    return [plugin for plugin in plugins if not (plugin.feature_gate and features.is_disabled(plugin.feature_gate))]

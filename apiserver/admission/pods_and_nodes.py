@@ -41,6 +41,7 @@ class PodTopologyLabels(Plugin):
     handles = PODS
     operations = frozenset({Operation.CREATE})
     subresources = frozenset({"", "binding"})
+    feature_gate = "PodTopologyLabelsAdmission"
 
     async def mutate(self, request: AdmissionRequest) -> None:
         """Adds the node's labels to the Binding; the verb that binds copies them to the pod."""
@@ -110,6 +111,7 @@ class NodeDeclaredFeatureValidator(_NodeLookupPlugin):
     """Denies pod updates that need a feature that the node does not declare (KEP-5328)."""
 
     subresources = frozenset({"", "resize"})
+    feature_gate = "NodeDeclaredFeatures"
 
     async def validate(self, request: AdmissionRequest) -> None:
         assert request.old is not None

@@ -24,12 +24,13 @@ _STATUS = Path("status")
 _DEVICE_KEY_FIELDS = ("driver", "pool", "device", "shareID")
 
 
-class ClaimStatusRights(Plugin):
+class ResourceClaimStatusAuthorization(Plugin):
     """Checks the per-field permissions of a ResourceClaim status update. Always enabled."""
 
     handles = frozenset({(GROUP, "resourceclaims")})
     operations = frozenset({Operation.UPDATE})
     subresources = frozenset({"status"})
+    feature_gate = "DRAResourceClaimGranularStatusAuthorization"
 
     async def validate(self, request: AdmissionRequest) -> None:
         """Checks admin access, binding and driver permissions. Raises StatusError 422 naming the fields,

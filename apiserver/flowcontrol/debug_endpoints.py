@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
 
 from apimachinery import timestamps
-from apiserver.flowcontrol.limiter import ApfLimiter
+from apiserver.flowcontrol.limiter import CANCELLED, ApfLimiter
 from apiserver.flowcontrol.queues import ESTIMATED_SERVICE_SECONDS, TIME_OUT
 from apiserver.request.exchange import TEXT, HttpExchange
 
@@ -43,10 +43,11 @@ def _level_rows(limiter: ApfLimiter, _: bool) -> Rows:
     for name, level in sorted(limiter.configuration.levels.items()):
         counts = [metrics for (level_name, _), metrics in limiter.configuration.counts.items() if level_name == name]
         rejected = sum(sum(metrics.rejected.values()) for metrics in counts)
-        timed_out = sum(metrics.rejected.get(TIME_OUT, 0) for metrics in counts)
+        # Upstream counts every request that left a queue unserved as cancelled, and none in TimedoutRequests.
+        cancelled = sum(metrics.rejected.get(reason, 0) for metrics in counts for reason in (TIME_OUT, CANCELLED))
         idle = str(not level.waiting and not level.executing).lower()
         state = name, sum(bool(queue.waiting) for queue in level.queues), idle, "false", level.waiting, level.executing
-        yield *state, sum(metrics.dispatched for metrics in counts), rejected, 0, timed_out
+        yield *state, sum(metrics.dispatched for metrics in counts), rejected, 0, cancelled
 
 
 def _queue_rows(limiter: ApfLimiter, _: bool) -> Rows:

@@ -15,6 +15,8 @@ from component_base.metrics_text import MetricFamily
 WAIT_FRACTION, MAX_WAIT_SECONDS = 0.25, 60.0
 #: A list takes one seat for each BYTES_PER_SEAT in memory. It never holds more than LIST_BYTES at once.
 BYTES_PER_SEAT, LIST_BYTES = 100_000, 1_000_000
+#: The rejection reason of a request whose client disconnected while it was queued.
+CANCELLED = "cancelled"
 
 
 class TooManyRequestsError(Exception):
@@ -94,7 +96,7 @@ class ApfLimiter:
         if (sink := self.active[ticket][1].sink) is not None and sink.disconnected:
             # Otherwise a long queue would only serve clients that have given up, and stay long.
             self.leave(flow, ticket)
-            raise self._reject(flow, "cancelled")
+            raise self._reject(flow, CANCELLED)
         elapsed = self.clock.monotonic() - start
         record_wait_time(elapsed)
         flow.counts.dispatched += 1

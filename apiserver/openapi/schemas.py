@@ -55,7 +55,8 @@ def load(dialect: int, exceptions: Mapping[str, Obj] | None = None) -> dict[str,
     descriptions = enum_descriptions()
     for name, enums in definitions.enums().items():
         for field, values in enums.items():
-            _add_enum_values(result[name]["properties"][field], values, descriptions)
+            if field in result.get(name, {}).get("properties", ()):  # an emulated release may lack it
+                _add_enum_values(result[name]["properties"][field], values, descriptions)
     if dialect == V3:
         for name, schema in result.items():
             _add_defaults(name, schema, result)
@@ -63,7 +64,8 @@ def load(dialect: int, exceptions: Mapping[str, Obj] | None = None) -> dict[str,
             exceptions = orjson.loads(definitions.read_data_file("openapi_defaults.json"))
         for name, fields in exceptions.items():
             for field, value in fields.items():
-                _set_default(result[name]["properties"][field], value)
+                if field in result.get(name, {}).get("properties", ()):
+                    _set_default(result[name]["properties"][field], value)
     return result
 
 

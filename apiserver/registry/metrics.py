@@ -34,7 +34,7 @@ def storage_collector(
         try:
             size, allocated = asyncio.run_coroutine_threadsafe(query_etcd(), loop).result()
         except (RpcError, TimeoutError) as error:
-            log.info("failed to get the etcd database size: %s", error or "no response")
+            log.info("failed to get the etcd database size: %s", str(error) or "no response")
             return
         bytes_used = MetricFamily("apiserver_storage_size_bytes", "gauge", "Size of the etcd database")
         bytes_used.add('storage_cluster_id="etcd-0"', size)

@@ -15,6 +15,8 @@ from kubeclient.runner import Controller
 from kubeclient.views import TrustBundle
 
 BUNDLES = "/apis/certificates.k8s.io/v1/clustertrustbundles"
+#: An apiserver that emulates 1.36 or older has no ClusterTrustBundles, but may restart as a newer one.
+UNSERVED_RETRY_SECONDS = 300.0
 SIGNER = "kubernetes.io/kube-apiserver-serving"
 CONFIG_MAP_NAME = "kube-root-ca.crt"
 DESCRIPTION_ANNOTATION = "kubernetes.io/description"
@@ -77,6 +79,8 @@ class TrustBundlePublisher(Controller):
         enqueue(SIGNER)
 
     def reconcile(self, key: str, now: float) -> Plan:
+        if not self._bundles.is_served:
+            return Plan([], UNSERVED_RETRY_SECONDS)
         spec = {"signerName": SIGNER, "trustBundle": self._root_ca}
         signer_bundles = {name: bundle for name, bundle in self._bundles.items() if bundle.spec.signerName == SIGNER}
         current = signer_bundles.pop(self._name, None)

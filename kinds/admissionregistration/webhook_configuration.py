@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from apimachinery import Obj
+from apimachinery import Obj, features
 from apimachinery.fields import Errors, Path, invalid, required
 from apimachinery.kind import Kind, Rules
 from kinds.authorization.reviews import REVIEW_RESOURCE_NAMES
@@ -22,7 +22,7 @@ def validate_unreserved_name(obj: Obj) -> Errors:
     name = (obj.get("metadata") or {}).get("name") or ""
     return (
         [invalid(Path("metadata", "name"), name, RESERVED_NAME_MESSAGE)]
-        if name.endswith(STATIC_MANIFEST_SUFFIX)
+        if name.endswith(STATIC_MANIFEST_SUFFIX) and not features.is_disabled("ManifestBasedAdmissionControlConfig")
         else []
     )
 

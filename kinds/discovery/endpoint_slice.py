@@ -41,7 +41,7 @@ def _validate_address(text: str, address_type: str, list_path: Path, path: Path)
         return
     if address_type not in {"IPv4", "IPv6"}:
         return
-    messages = names.ip_address(text) if address_type == "IPv4" else names.canonical_ip_address(text)
+    messages = names.legacy_ip_address(text) if address_type == "IPv4" else names.canonical_ip_address(text)
     if messages:
         yield from [invalid(path, text, message) for message in messages]
         return

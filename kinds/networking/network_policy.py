@@ -23,7 +23,7 @@ def _validate_port(port: Obj, path: Path) -> Errors:
 def _validate_ip_block(block: Obj, path: Path) -> Errors:
     cidr = block.get("cidr") or ""
     for field_path, part in path.child("except").items(block.get("except") if cidr else ()):
-        yield from [invalid(field_path, part, message) for message in names.cidr(part)]
+        yield from [invalid(field_path, part, message) for message in names.legacy_cidr(part)]
         for outer, inner in zip(parse_cidrs([cidr]), parse_cidrs([part]), strict=False):
             if not contains(outer, inner) or inner.prefixlen == outer.prefixlen:
                 yield invalid(field_path, part, "must be a strict subset of `cidr`")

@@ -68,9 +68,7 @@ def validate_endpoint_ip(text: str, path: Path) -> Errors:
 
 @cached_if_short(8192)
 def _special_ip_errors(text: str) -> tuple[str, ...]:
-    try:
-        address = ipaddress.ip_address(text)
-    except ValueError:
+    if (address := _parse_ip_leniently(text)) is None:
         return ("must be a valid IP address",)
     mapped = getattr(address, "ipv4_mapped", None)
     address = mapped or address
@@ -102,7 +100,7 @@ def validate_load_balancer_status(new: Obj, old: Obj, service: str | None = None
         mode = ingress.get("ipMode")
         host = ingress.get("hostname") or ""
         if address and address not in old_ips:
-            yield from [invalid(item_path.child("ip"), address, text) for text in names.ip_address(address)]
+            yield from [invalid(item_path.child("ip"), address, text) for text in names.legacy_ip_address(address)]
         if mode is None and address and service:
             yield required(item_path.child("ipMode"), "must be specified when `ip` is set")
         elif mode is not None and not address:

@@ -1,14 +1,24 @@
 """Compiles the `if(...)` predicates of `field_rules.txt` and `field_defaults.txt`, such as `a&!b&c=x,y&d.e>1`."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
-from apimachinery import Obj
+from apimachinery import Obj, features
 from apimachinery.schema import ObjectNode, SchemaNode, field_tags
 
 Predicate = Callable[[Obj], bool]
+_WHEN = re.compile(r"  when\((\S+)\) (.*)")
 _TERM = re.compile(r"(!?)([\w.]+)(?:([=>])([\w,./*-]+))?")
+
+
+def active_lines(text: str) -> Iterator[str]:
+    """Yields the lines of a rule file. One that begins with `when(...)` is omitted unless `features.holds` is true."""
+    for line in text.splitlines():
+        if (match := _WHEN.fullmatch(line)) is None:
+            yield line
+        elif features.holds(match[1]):
+            yield f"  {match[2]}"
 
 
 def field_getter(path: str) -> Callable[[Obj], Any]:

@@ -32,6 +32,8 @@ number. The field `.` is the struct itself, `a.b` one of a struct in it. They ar
 | any other | follows this rule |
 
 In their messages, `{a}` stands for the value of `a`.
+
+A line that begins with `when(!Gate)` or `when(<1.36)` applies only if the gate is off or an older release is emulated.
 """
 
 import json
@@ -61,7 +63,7 @@ from apimachinery.fields import (
 )
 from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, definitions, field_tags, types
 from apimachinery.schema.nodes import AnyNode
-from kinds.parts.field_predicates import compile_predicate, field_getter, is_set_predicate
+from kinds.parts.field_predicates import active_lines, compile_predicate, field_getter, is_set_predicate
 from kinds.parts.fields import semantic_equal
 from kinds.parts.formats import FORMATS, Rule
 from kinds.parts.metadata import IMMUTABLE
@@ -139,7 +141,7 @@ def _load_rules() -> tuple[dict[str, dict[str, str]], dict[str, list[tuple[str, 
     tags_by_type: dict[str, dict[str, str]] = orjson.loads(definitions.read_data_file("rules.json"))["rules"]
     conditional: dict[str, list[tuple[str, str]]] = {}
     current_types: list[str] = []
-    for line in File(__file__).with_suffix(".txt").read_text().splitlines():
+    for line in active_lines(File(__file__).with_suffix(".txt").read_text()):
         names, _, tags = line.strip().partition(" ")
         if names == "#":
             continue

@@ -222,8 +222,8 @@ FORMATS: Mapping[str, Rule] = {
     "port": _as_rule(names.port_number),
     "port-name": _as_rule(names.port_name),
     "id": _as_rule(lambda value: names.in_range(value, 0, 2**31 - 1)),
-    "cidr": _as_rule(names.cidr),
-    "ip": _as_rule(names.ip_address),
+    "cidr": _as_rule(names.legacy_cidr),
+    "ip": _as_rule(names.legacy_ip_address),
     "reachable-ip": lambda text, path: [*FORMATS["ip"](text, path), *validate_endpoint_ip(text, path)],
     "variable": _as_rule(names.environment_name),
 }

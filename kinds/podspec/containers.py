@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from msgspec import Struct
 
-from apimachinery import Obj, names
+from apimachinery import Obj, features, names
 from apimachinery.fields import (
     Errors,
     Path,
@@ -70,6 +70,9 @@ def validate_init_containers(
             seen.add(name)
         yield from validate_host_ports([container], path)
         if container.get("restartPolicy") == "Always":
+            if container.get("restartPolicyRules") and features.is_disabled("RestartAllContainersOnContainerExits"):
+                detail = "restartPolicyRules are not allowed for init containers with restart policy Always"
+                yield forbidden(field_path.child("restartPolicyRules"), detail)
             yield from _validate_lifecycle_and_probes(container, context, field_path)
         else:
             for field in ("lifecycle", *_PROBES):

@@ -51,8 +51,8 @@ async def serve(
     """
     controllers, nodes = parse_components(os.environ.get(COMPONENTS_VARIABLE, ""))
     plane = ControlPlane(directory, clock)
+    parsed = _options(plane, flags)  # selects the release, on which the cache depends
     objects = [item for item in bootstrap_cache.restore(cache) if not item[0].startswith(_FLAG_DEPENDENT_PREFIXES)]
-    parsed = _options(plane, flags)
     values = parsed.values
     logs.setup("apiserver", values["v"], values["logging-format"])
     pair = Path(values["tls-cert-file"]), Path(values["tls-private-key-file"])

@@ -13,6 +13,8 @@ lists the features with their defaults. The program writes to `apimachinery/sche
   applies them. Tags that are alpha are left out: upstream's older code still validates those.
 - `dropped.json`: for each kind the fields that are off, each with its feature; `kinds/write_strategy.py` removes them.
 - `features.json`: all features; those that nobody can switch any more with the value that they keep.
+- `releases.json` (needs GATES): for each older release that can be emulated, its gates and the stable kinds it lacks.
+- `gated_fields.json` (needs GATES): the fields of each gate; `kinds/gated_fields.py` drops them while it is off.
 
 `decisions.json` says what was decided of each feature that a field has, and of fields, kinds and verbs without one:
 "on", "off", maybe with a reason, or "undecided", which a test rejects. What is off upstream is off here, unless it is

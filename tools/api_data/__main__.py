@@ -16,6 +16,7 @@ import yaml
 from apimachinery.schema import build, definitions
 from apiserver.openapi import schemas as openapi
 from kinds.resources import RESOURCES, find_kind
+from tools.api_data import releases
 from tools.api_data.go_types import GoField, Package, load_package
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -150,6 +151,14 @@ def _feature_gates(field: GoField | None, pattern: str = r"\+featureGate=(\w+)")
     return re.findall(pattern, field.comment) if field else []
 
 
+def marked_fields(sources: GoSources) -> Iterator[tuple[str, str]]:
+    """Yields (gate, full field name) for each `+featureGate` marker of a stable type."""
+    for name in filter(_SERVED.search, definitions.load()):
+        for field, go_field in sources.fields(name).items():
+            for gate in _feature_gates(go_field):
+                yield gate, f"{name}.{field}"
+
+
 def dropped_fields(sources: GoSources, decisions: dict[str, str]) -> dict[str, dict[str, str]]:
     shipped = definitions.load()
 
@@ -251,7 +260,9 @@ def main(version: str, api: str, gates: str = "") -> None:
     previous = json.loads(DECISIONS.read_text())
     features = {}
     if gates:
-        features = {entry["name"]: entry["versionedSpecs"][-1] for entry in yaml.safe_load(Path(gates).read_text())}
+        feature_list = yaml.safe_load(Path(gates).read_text())
+        releases.write(DATA, version, feature_list, marked_fields(sources))
+        features = {entry["name"]: entry["versionedSpecs"][-1] for entry in feature_list}
         locked = {name: entry["default"] if entry["lockToDefault"] else None for name, entry in features.items()}
         target = DATA / "features.json"  # keeps those of client-go, which the list lacks
         target.write_text(json.dumps(json.loads(target.read_text()) | locked, indent=0) + "\n")

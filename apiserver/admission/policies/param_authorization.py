@@ -23,7 +23,7 @@ _POLICY_RESOURCE_BY_BINDING = {
 _UNKNOWN = (ALL, ALL, ALL)
 
 
-class AuthorRights(Plugin):
+class PolicyParamAuthorization(Plugin):
     """Requires read permission on a policy's paramKind or a binding's paramRef. Always enabled."""
 
     handles = frozenset(

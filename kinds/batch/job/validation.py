@@ -3,7 +3,7 @@
 import copy
 from typing import Any
 
-from apimachinery import Obj, names
+from apimachinery import Obj, features, names
 from apimachinery.fields import SPEC, Errors, Path, invalid, not_supported, required
 from apimachinery.selectors import from_label_selector
 from kinds.batch.indexes import count_indexes
@@ -168,19 +168,19 @@ def _validate_template_update(spec: Obj, old_spec: Obj, status: Obj) -> Errors:
     template, old_template = spec.get("template") or {}, copy.deepcopy(old_spec.get("template") or {})
     conditions = {condition.get("type"): condition.get("status") for condition in status.get("conditions") or ()}
     suspended = bool(old_spec.get("suspend"))
-    mutable = suspended and (not status.get("startTime") or conditions.get("Suspended") == "True")
-    if not mutable or status.get("active"):
-        return validate_immutable(template, old_template, SPEC.child("template"))
+    is_idle = suspended and not status.get("active")
+    mutable = is_idle and (not status.get("startTime") or conditions.get("Suspended") == "True")
+    mutable_resources = mutable and not features.is_disabled("MutablePodResourcesForSuspendedJobs")
+    if features.is_disabled("MutableSchedulingDirectivesForSuspendedJobs"):
+        mutable = suspended and not status.get("startTime")
     pod = template.get("spec") or {}
     old_pod = old_template.setdefault("spec", {})
-    for field in ("nodeSelector", "tolerations", "schedulingGates"):
-        copy_field(old_pod, pod, field)
-    affinity, old_affinity = pod.get("affinity"), dict(old_pod.get("affinity") or {})
-    copy_field(old_affinity, affinity or {}, "nodeAffinity")
-    if old_affinity or affinity is not None:
-        old_pod["affinity"] = old_affinity
-    else:
-        old_pod.pop("affinity", None)
+    if mutable:
+        _copy_scheduling_directives(old_pod, pod)
+        for field in ("labels", "annotations"):
+            copy_field(old_template.setdefault("metadata", {}), template.get("metadata") or {}, field)
+    if not mutable_resources:
+        return validate_immutable(template, old_template, SPEC.child("template"))
     for field in ("containers", "initContainers"):
         containers = pod.get(field) or []
         old_containers = old_pod.get(field) or []
@@ -189,3 +189,14 @@ def _validate_template_update(spec: Obj, old_spec: Obj, status: Obj) -> Errors:
                 if container.get("name") == old_container.get("name"):
                     copy_field(old_container, container, "resources")
     return validate_immutable(pod, old_pod, SPEC.child("template.spec"))
+
+
+def _copy_scheduling_directives(old_pod: Obj, pod: Obj) -> None:
+    for field in ("nodeSelector", "tolerations", "schedulingGates"):
+        copy_field(old_pod, pod, field)
+    affinity, old_affinity = pod.get("affinity"), dict(old_pod.get("affinity") or {})
+    copy_field(old_affinity, affinity or {}, "nodeAffinity")
+    if old_affinity or affinity is not None:
+        old_pod["affinity"] = old_affinity
+    else:
+        old_pod.pop("affinity", None)

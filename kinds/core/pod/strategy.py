@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from apimachinery import Obj
+from apimachinery import Obj, features
 from apimachinery.fields import Path
 from apimachinery.kind import RESET_BY_STATUS
 from kinds.parts.fields import copy_field
@@ -89,7 +89,7 @@ def prepare_for_status_update(pod: Obj, old: Obj, now: str) -> None:
     """
     status, old_status = pod.setdefault("status", {}), old.get("status") or {}
     for field in ("resourceClaimStatuses", "extendedResourceClaimStatus"):
-        if status.get(field) is None:
+        if status.get(field) is None and not features.is_before("1.37"):
             copy_field(status, old_status, field)
     for field in ("qosClass", "observedGeneration"):
         if not status.get(field) and old_status.get(field):

@@ -4,7 +4,7 @@ import copy
 from collections.abc import Sequence
 from typing import Any
 
-from apimachinery import Obj, names
+from apimachinery import Obj, features, names
 from apimachinery.fields import SPEC, Errors, FieldError, Path, forbidden, invalid, quote, required
 from kinds.parts.fields import copy_field, format_diff, semantic_equal
 from kinds.parts.metadata import validate_object_meta
@@ -217,6 +217,10 @@ def validate_resize(pod: Obj, old: Obj) -> Errors:
     ]
     if running and running[0].get("resources") is None:
         errors.append(forbidden(SPEC, "Pod running on node without support for resize"))
+    if features.is_disabled("InPlacePodLevelResourcesVerticalScaling") and (
+        spec.get("resources") or old_spec.get("resources")
+    ):
+        return [*errors, forbidden(Path("[]"), "pods with pod-level resources cannot be resized")]
     munged = copy.deepcopy(spec)
     errors += _validate_pod_level_resize(munged, spec, old_spec)
     if order_errors := [*_validate_container_order(spec, old_spec)]:
@@ -266,6 +270,11 @@ def _validate_container_order(spec: Obj, old_spec: Obj) -> Errors:
 def _validate_only_cpu_and_memory(munged: Obj, old_spec: Obj) -> Errors:
     for field in ("containers", "initContainers"):
         for index, (container, old) in enumerate(zip(munged.get(field) or (), old_spec.get(field) or (), strict=True)):
+            runs_once = field == "initContainers" and container.get("restartPolicy") != "Always"
+            if runs_once and features.is_disabled("InPlacePodVerticalScalingInitContainers"):
+                if not semantic_equal(container, old):
+                    yield forbidden(SPEC, "resources for non-sidecar init containers are immutable")
+                continue
             container["resources"] = _revert_cpu_and_memory(
                 container.get("resources") or {}, old.get("resources") or {}
             )
@@ -280,6 +289,9 @@ def _validate_only_cpu_and_memory(munged: Obj, old_spec: Obj) -> Errors:
 
 def _revert_cpu_and_memory(new: Obj, old: Obj) -> Obj:
     munged: Obj = {}
+    # Upstream 1.36 loses the claims here, and so rejects any resize of such a pod (kubernetes/kubernetes#138641).
+    if not features.is_before("1.37"):
+        copy_field(munged, new, "claims")
     for side in ("limits", "requests"):
         resource_list = {name: text for name, text in (new.get(side) or {}).items() if name not in {"cpu", "memory"}}
         resource_list.update({n: t for n, t in (old.get(side) or {}).items() if n in {"cpu", "memory"}})

@@ -1,6 +1,6 @@
 """Services: defaulting, warnings, table columns and the `Kind` declaration."""
 
-from apimachinery import Obj, names
+from apimachinery import Obj, features, names
 from apimachinery.fields import SPEC, Warnings
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import selectable_spec_fields
@@ -79,11 +79,17 @@ def _external_addresses(obj: Obj) -> str:
     return "<unknown>"
 
 
+def _validate_name(name: str) -> list[str]:
+    if features.is_disabled("RelaxedServiceNameValidation"):
+        return names.dns1035_label(name)
+    return names.dns1123_label(name)
+
+
 SERVICE = Kind(
     "v1 services Service n all short=svc cat=all proxy:proxy:ServiceProxyOptions status:status key=services/specs",
     defaults=set_defaults,
     rules=Rules(
-        name=names.dns1123_label,
+        name=_validate_name,
         create=service_validation.validate_service,
         update=service_validation.validate_update,
         create_on_update=False,

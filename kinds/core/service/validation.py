@@ -82,7 +82,7 @@ def validate_service(service: Obj, old: Obj | None = None) -> Errors:
         yield from validate_cluster_ips(spec, old_spec.get("clusterIPs") or ())
     for field_path, address in SPEC.each(spec, "externalIPs"):
         if address not in (old_spec.get("externalIPs") or ()):
-            messages = names.ip_address(address)
+            messages = names.legacy_ip_address(address)
             yield from [invalid(field_path, address, text) for text in messages] or validate_endpoint_ip(
                 address, field_path
             )
@@ -160,7 +160,9 @@ def _validate_source_ranges(service: Obj, old: Obj, service_type: str) -> Errors
     if not ranges and annotation and annotation.strip() and annotation != old_annotation:
         new = [(field_path, cidr) for cidr in annotation.split(",")]
     yield from [
-        invalid(item_path, cidr.strip(), message) for item_path, cidr in new for message in names.cidr(cidr.strip())
+        invalid(item_path, cidr.strip(), message)
+        for item_path, cidr in new
+        for message in names.legacy_cidr(cidr.strip())
     ]
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apiserver.admission.policies.param_authorization import AuthorRights
+from apiserver.admission.policies.param_authorization import PolicyParamAuthorization
 from apiserver.interfaces import AccessDecision, AdmissionRequest, Attributes, Operation, User
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 from tests.unit.apiserver.test_admission import parts
@@ -36,7 +36,7 @@ async def refusal(plural: str, spec: Obj | None, old: Obj | None = None, user: U
     obj = {"metadata": {"name": "x"}, **({} if spec is None else {"spec": spec})}
     request = AdmissionRequest(operation, info(plural, GROUP), "", "", "x", obj, old and {"spec": old}, user)
     try:
-        await AuthorRights(parts(objects)._replace(authorizer=requested)).validate(request)
+        await PolicyParamAuthorization(parts(objects)._replace(authorizer=requested)).validate(request)
     except StatusError as error:
         return error.message.partition("Forbidden: ")[2], requested.question
     return "", requested.question
@@ -83,4 +83,4 @@ async def test_unchanged_references_are_not_reauthorized() -> None:
 
 @pytest.mark.parametrize("kind", ["validating", "mutating"])
 async def test_webhook_configurations_have_no_spec(kind: str) -> None:
-    assert (GROUP, f"{kind}webhookconfigurations") not in (AuthorRights.handles or ())
+    assert (GROUP, f"{kind}webhookconfigurations") not in (PolicyParamAuthorization.handles or ())

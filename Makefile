@@ -223,7 +223,7 @@ test-wheel-cluster: .venv/.ready  ## `skiff up` in a new environment with nothin
 	@bash deploy/setup/test-wheel.sh cluster
 
 compare: .venv/.ready            ## N requests (10000) to our apiserver and to upstream's in the directory UPSTREAM; prints what differs
-	$(PY) -m tools.compare $(UPSTREAM) $(if $(SEED),--seed $(SEED)) $(if $(N),--n $(N)) $(if $(ONLY),--only $(ONLY))
+	$(PY) -m tools.compare $(UPSTREAM) $(if $(SEED),--seed $(SEED)) $(if $(N),--n $(N)) $(if $(ONLY),--only $(ONLY)) $(if $(EMULATE),--emulate $(EMULATE))
 
 lab-up: setup         ## a cluster of several hosts: LAB=single, workers, stacked, masters, full or etcd; WORKERS=n; HOSTS=containers or namespaces
 	@$(LAB_HOSTS) up $(LAB)

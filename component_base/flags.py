@@ -17,7 +17,7 @@ from component_base.durations import format_duration, parse_duration
 #: Returns all feature gates, each with its locked value, or None if it can be changed.
 Features = Callable[[], Mapping[str, bool | None]]
 #: Former flag names, which stored `--extra-config` settings and users' units may still contain.
-RENAMED_FLAGS = {"most-workers": "max-workers", "most-workers": "max-workers", "patient-prefix": "deferred-sync-prefix"}
+RENAMED_FLAGS = {"most-workers": "max-workers", "patient-prefix": "deferred-sync-prefix"}
 
 
 def parse_boolean(text: str) -> bool:

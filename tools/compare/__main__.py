@@ -1,5 +1,5 @@
 """`python -m tools.compare DIR`: sends the same requests to upstream's apiserver and to ours, then the same workloads
-to the controllers of both, and prints the differences. `--only stories` runs randomly generated scenarios.
+to the controllers of both, and prints the differences. `--only scenarios` runs randomly generated scenarios.
 
 DIR holds upstream's kube-apiserver, kube-controller-manager and etcd. The exit status is 1 if there is a difference
 that `accepted.yaml` does not list.
@@ -19,6 +19,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
+from apimachinery import RELEASES
 from tools.compare import bodies
 from tools.compare.cases import Case, verbs
 from tools.compare.comparison import Comparison
@@ -34,7 +35,7 @@ SUBJECTS |= {"fuller": 0, "subresources": 0, "turns": 0}  # only with --only
 FULL_RUN, DEFAULT_SCENARIOS = 10_000, 500
 #: The number of the first additional case for missing combinations: the same in each run, whatever came before.
 FIRST_EXTRA_CASE, MAX_EXTRA_CASES = 100_000, 1_000
-CONTROLLERS, STORIES = "controllers", "stories"
+CONTROLLERS, SCENARIOS = "controllers", "scenarios"
 #: Finished scenarios are recorded here, so that an interrupted run can resume.
 JOURNAL_DIR = Path("build")
 #: A run without controllers.
@@ -59,7 +60,7 @@ def generate_cases(seed: int, only: str) -> Iterator[tuple[str, Case]]:
 def compare_requests(directory: Path, arguments: argparse.Namespace, report: Report) -> str:
     """Compares `--n` requests and adds the differences to the report. Returns a summary."""
     bodies.remove_newer_fields()
-    with start_both(directory, arguments.upstream) as peers:
+    with start_both(directory, arguments.upstream, arguments.emulate) as peers:
         comparison = Comparison(*peers, report, verbose=arguments.verbose)
         for name, case in generate_cases(arguments.seed, arguments.only):
             comparison.run(name, case)
@@ -80,9 +81,9 @@ def compare_requests(directory: Path, arguments: argparse.Namespace, report: Rep
 
 def compare_scenarios(directory: Path, arguments: argparse.Namespace, report: Report) -> str:
     only = arguments.case
-    if arguments.subject == STORIES:
+    if arguments.subject == SCENARIOS:
         numbers = [int(only)] if only else range(arguments.n or DEFAULT_SCENARIOS)
-        scenarios = {f"{STORIES}:{number}": generate.random_scenario(arguments.seed, number) for number in numbers}
+        scenarios = {f"{SCENARIOS}:{number}": generate.random_scenario(arguments.seed, number) for number in numbers}
     else:
         scenarios = {
             f"{CONTROLLERS}:{name}": scenario for name, scenario in generate.workloads().items() if only in ("", name)
@@ -90,7 +91,7 @@ def compare_scenarios(directory: Path, arguments: argparse.Namespace, report: Re
     JOURNAL_DIR.mkdir(exist_ok=True)
     total = len(scenarios)
     undecided = []
-    journal = JOURNAL_DIR / f"stories-{arguments.seed}-{total}.jsonl"
+    journal = JOURNAL_DIR / f"scenarios-{arguments.seed}-{total}.jsonl"
     with journal.open("a+") as file:
         file.seek(0)
         for line in map(json.loads, file):
@@ -113,8 +114,8 @@ def compare_scenarios(directory: Path, arguments: argparse.Namespace, report: Re
                 )
 
         asyncio.run(run.run_scenarios(directory, arguments.upstream, scenarios, record))
-    journal.unlink(missing_ok=True)  # runs of single stories share it
-    return f"{total} stories ({len(undecided)} undecided{f', {earlier} of an interrupted run' if earlier else ''})"
+    journal.unlink(missing_ok=True)  # runs of single scenarios share it
+    return f"{total} scenarios ({len(undecided)} undecided{f', {earlier} of an interrupted run' if earlier else ''})"
 
 
 def _stop(number: int, _: object) -> None:
@@ -131,8 +132,10 @@ def main() -> int:
     parser.add_argument(
         "--n", type=int, default=0, help=f"number of requests ({FULL_RUN}) or scenarios ({DEFAULT_SCENARIOS})"
     )
-    subjects = (*SUBJECTS, REQUESTS, CONTROLLERS, STORIES)
+    subjects = (*SUBJECTS, REQUESTS, CONTROLLERS, SCENARIOS)
     parser.add_argument("--only", default="", help=f"one of {', '.join(subjects)}, or one case of it: objects:17")
+    help_text = "the release of upstream's binaries, which ours then emulates; controllers are not compared"
+    parser.add_argument("--emulate", default="", choices=RELEASES, help=help_text)
     parser.add_argument("--verbose", action="store_true", help="print each request with both responses")
     arguments = parser.parse_args()
     selected, _, arguments.case = arguments.only.partition(":")
@@ -141,6 +144,8 @@ def main() -> int:
         arguments.only = ""
     if selected not in ("", *subjects):
         parser.error(f"--only: unknown subject {arguments.only}")
+    if arguments.emulate and selected in (CONTROLLERS, SCENARIOS):
+        parser.error("--emulate: only the apiserver emulates older releases, so only requests can be compared")
     if arguments.upstream:
         arguments.upstream = arguments.upstream.resolve()
         missing = [name for name in BINARIES if not (arguments.upstream / name).is_file()]
@@ -149,11 +154,11 @@ def main() -> int:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, _stop)
     parts = (
-        [compare_scenarios if selected in (CONTROLLERS, STORIES) else compare_requests]
-        if selected
+        [compare_scenarios if selected in (CONTROLLERS, SCENARIOS) else compare_requests]
+        if selected or arguments.emulate
         else [compare_requests, compare_scenarios]
     )
-    report = Report()
+    report = Report(arguments.emulate)
     done = []
     try:
         with tempfile.TemporaryDirectory(prefix="skiff-compare-") as directory:

@@ -24,11 +24,16 @@ class AcceptedDifference:
     kind: str = ""
     sent: str = ""
     parts: bool = False
+    #: The emulated releases for which it is accepted, "" for no emulation; by default all.
+    emulated: tuple[str, ...] = ()
 
 
 ACCEPTED = tuple(
     AcceptedDifference(
-        field=field, reason=entry["reason"], **{name: value for name, value in where.items() if name != "fields"}
+        field=field,
+        reason=entry["reason"],
+        emulated=tuple(entry.get("emulated", ())),
+        **{name: value for name, value in where.items() if name != "fields"},
     )
     for entry in yaml.safe_load(Path(__file__).with_suffix(".yaml").read_text())
     for where in entry["where"]
@@ -46,7 +51,9 @@ _LARGE_AMOUNTS = AcceptedDifference(
 )
 
 
-def find_accepted(difference: Difference, kind: str = "", request: str = "") -> AcceptedDifference | None:
+def find_accepted(
+    difference: Difference, kind: str = "", request: str = "", emulated: str = ""
+) -> AcceptedDifference | None:
     """Returns the entry of `accepted.yaml` that covers a difference, or None."""
     grown = rf"{re.escape(str(difference.upstream))}(?:(?:000)+E|e\+\d\d)"
     if re.fullmatch(grown, str(difference.ours)) and _AMOUNT_FIELDS.search(difference.field):
@@ -54,6 +61,8 @@ def find_accepted(difference: Difference, kind: str = "", request: str = "") -> 
     fields = (difference.field, _OBJECT_PREFIX.sub("object.", difference.field))
     theirs = {"None": "null", "[]": "[]"}.get(str(difference.upstream), difference.upstream)
     for entry in ACCEPTED:
+        if entry.emulated and emulated not in entry.emulated:
+            continue
         if entry.field not in fields or entry.kind not in ("", kind) or not re.search(entry.sent, request):
             continue
         if entry.ours not in str(difference.ours) or entry.theirs not in str(difference.upstream):

@@ -1,8 +1,9 @@
 # Accepted differences with their reasons. Each names fields, or in `status` one message by its first words; there are no
 # wildcards. `object.` stands for an object in any form in which it is read: alone, in lists, tables and events.
 # upstream: only if its answer is this, or a sentence that begins with it; ours, theirs: only if the answer contains these
-# words; kind: only for it; sent: only if this expression is found in the request or story; parts: the servers now keep
+# words; kind: only for it; sent: only if this expression is found in the request or scenario; parts: the servers now keep
 # different objects, so that all else that differs in this case follows from it.
+# emulated: only while our apiserver emulates one of these releases; '' stands for no emulation.
 - reason: no program reads how a body that cannot be decoded is refused; here the text names the field
   where:
   - fields: [body.message]
@@ -213,6 +214,7 @@
     kind: Namespace
     sent: '"generateName"'
 - reason: stop signals work here; 1.36 drops them, because the feature is off by default
+  emulated: ['']
   where:
   - fields: ['object.spec.containers[].lifecycle', 'object.spec.containers[].lifecycle.stopSignal', 'object.spec.initContainers[].lifecycle',
       'object.spec.initContainers[].lifecycle.stopSignal', 'object.spec.ephemeralContainers[].lifecycle', 'object.spec.ephemeralContainers[].lifecycle.stopSignal',
@@ -662,6 +664,7 @@
     theirs: required storage feature RequestWatchProgress is disabled
 # What Kubernetes 1.37 changes, as long as the server to compare with is one of 1.36; each with the number of its change.
 - reason: 'new in 1.37: migrations (138560), device taint rules (138676), trust bundles (139437), pod certificates (139579)'
+  emulated: ['']
   where:
   - fields: [status]
     upstream: '404'
@@ -689,11 +692,13 @@
   - fields: [headers.warning, 'headers.warning, items']
     ours: is excluded from admission webhooks
 - reason: 'names that end in .static.k8s.io are for webhooks and policies in files since 1.37 (KEP-5793)'
+  emulated: ['']
   where:
   - fields: [status]
     upstream: '201'
     ours: are reserved for static manifest-based configurations
 - reason: 'autoscalers can scale to zero since 1.37 (HPAScaleToZero)'
+  emulated: ['']
   where:
   - fields: ['body.details.causes[].message']
     ours: must be greater than or equal to 0
@@ -712,6 +717,7 @@
   - fields: [headers.warning, 'headers.warning, items']
     ours: 'x-kubernetes-list-type: set for items of type'
 - reason: 'volumes may be mounted with a label of SELinux since 1.37 (139956)'
+  emulated: ['']
   where:
   - fields: [status]
     upstream: '422 '
@@ -740,6 +746,7 @@
     upstream: <absent>
     ours: does not allow evicting pods currently
 - reason: 'the user of a running container may have any number since 1.37 (138574)'
+  emulated: ['']
   where:
   - fields: [status]
     upstream: '422 '
@@ -756,6 +763,7 @@
     ours: may not be more than 1024 bytes
     theirs: may not be more than 262144 bytes
 - reason: 'who does not know of the claims of a pod keeps them since 1.37 (139876)'
+  emulated: ['']
   where:
   - fields: [object.status.resourceClaimStatuses, object.status.extendedResourceClaimStatus]
     upstream: <absent>
@@ -783,11 +791,13 @@
     theirs: estimated rule cost
     parts: true
 - reason: CSINodes have a status since 1.37, which is empty without CSIVolumeHealth
+  emulated: ['']
   where:
   - fields: [object.status]
     upstream: <absent>
     kind: CSINode
 - reason: CSIDrivers can keep pods away from nodes that lack them since 1.37 (VolumeLimitScaling)
+  emulated: ['']
   where:
   - fields:
     - object.spec.preventPodSchedulingIfMissing
@@ -813,6 +823,7 @@
     kind: SubjectAccessReview
     sent: storage-version-migrator-controller
 - reason: 'autoscalers count their changes since 1.37, and say which one they have seen (138228)'
+  emulated: ['']
   where:
   - fields: [object.metadata.generation, 'body[].object.metadata.generation']
     kind: HorizontalPodAutoscaler
@@ -842,6 +853,7 @@
     upstream: <absent>
     ours: Unused
 - reason: certificates for pods are on by default since 1.37 (KEP-4317)
+  emulated: ['']
   where:
   - fields: [status]
     upstream: '200'

@@ -55,7 +55,9 @@ class Comparison:
             if diverged:
                 continue
             differences = list(diff_responses(ours, upstream))
-            accepted = [(item, find_accepted(item, case.kind, str(step))) for item in differences]
+            accepted = [
+                (item, find_accepted(item, case.kind, str(step), self._report.emulated)) for item in differences
+            ]
             causes = [item for item, entry in accepted if entry is not None and entry.parts]
             for difference in causes or differences:
                 if difference.key not in reported:
@@ -69,7 +71,7 @@ class Comparison:
         coverage = self.coverage
         rejected = coverage.rejected / coverage.distinct
         return (
-            f"{coverage.distinct} different requests, {rejected:.0%} refused by upstream, "
+            f"{coverage.distinct} different requests, {rejected:.0%} rejected by upstream, "
             f"least often {coverage.rarest()} (of {len(combinations())} combinations)"
         )
 

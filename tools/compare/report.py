@@ -25,11 +25,13 @@ class DifferenceGroup:
 class Report:
     """Collects differences and prints them in groups."""
 
+    #: The release that our apiserver emulates, if any.
+    emulated: str = ""
     groups: dict[tuple[str, str, str], DifferenceGroup] = field(default_factory=dict)
     accepted: Counter[AcceptedDifference] = field(default_factory=Counter)
 
     def add(self, case: str, kind: str, request: ComparedRequest | str, difference: Difference) -> None:
-        accepted = find_accepted(difference, kind, str(request))
+        accepted = find_accepted(difference, kind, str(request), self.emulated)
         if accepted:
             self.accepted[accepted] += 1
             return

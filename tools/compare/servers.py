@@ -17,8 +17,15 @@ GATES = "--feature-gates=MaxUnavailableStatefulSet=true,ClusterTrustBundle=true,
 BINARIES = ("kube-apiserver", "kube-controller-manager", "etcd")
 
 
+def apiserver_flags(upstream: Path | None, emulated_version: str) -> tuple[str, ...]:
+    """Returns the flags that bring upstream's apiserver, or ours if `upstream` is None, close to the other one."""
+    if not emulated_version:
+        return (GATES,)
+    return () if upstream else (f"--emulated-version={emulated_version}",)
+
+
 @contextmanager
-def start_both(directory: Path, upstream: Path | None) -> Iterator[tuple[Peer, Peer]]:
+def start_both(directory: Path, upstream: Path | None, emulated_version: str = "") -> Iterator[tuple[Peer, Peer]]:
     """Starts both control planes and yields (ours, upstream's).
 
     Without a directory of upstream binaries, both are ours.
@@ -27,8 +34,9 @@ def start_both(directory: Path, upstream: Path | None) -> Iterator[tuple[Peer, P
     with ExitStack() as stack:
         peers = []
         for name, binaries in (("ours", None), ("upstream", upstream)):
+            flags = apiserver_flags(binaries, emulated_version)
             plane = ControlPlane(
-                directory / name, binaries, "--allow-privileged=true", GATES, certificates=certificates
+                directory / name, binaries, "--allow-privileged=true", *flags, certificates=certificates
             )
             stack.enter_context(plane).make_namespace(NAMESPACE)
             peers.append(Peer(name, int(plane.server.url.rpartition(":")[2]), plane.server.tls()))

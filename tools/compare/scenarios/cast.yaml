@@ -1,5 +1,5 @@
-# What stories are drawn from. `{any: [a, b]}` becomes one of them, `absent` leaves the field out, and `1-5` is a number.
-# Each story has one of `mains`, sometimes some of `others`, and steps of `steps` and of its main.
+# What scenarios are drawn from. `{any: [a, b]}` becomes one of them, `absent` leaves the field out, and `1-5` is a number.
+# Each scenario has one of `mains`, sometimes some of `others`, and steps of `steps` and of its main.
 any pod: &pod
   metadata:
     labels: {app: MAIN}
@@ -328,10 +328,10 @@ others:
 - - {apiVersion: storage.k8s.io/v1, kind: CSIDriver, metadata: {name: PLACE.example.com}, spec: {attachRequired: {any: [true, true, false]}}}
   - {<<: *volume, metadata: {name: PLACE-csi}, spec: {accessModes: [{any: [ReadWriteOnce, ReadWriteOnce, ReadWriteOncePod]}], storageClassName: PLACE-none, capacity: {storage: 2Gi}, persistentVolumeReclaimPolicy: {any: [Retain, Delete]}, csi: {driver: PLACE.example.com, volumeHandle: one}}}
   - {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: disk}, spec: {accessModes: [{any: [ReadWriteOnce, ReadWriteOnce, ReadWriteOncePod]}], storageClassName: PLACE-none, volumeName: {any: [absent, PLACE-csi]}, resources: {requests: {storage: 1Gi}}}}
-# Devices for claims: two on any node of the story.
+# Devices for claims: two on any node of the scenario.
 - &devices
   - {apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: PLACE}, spec: {selectors: [{cel: {expression: "device.driver == 'PLACE.example.com'"}}]}}
-  - {apiVersion: resource.k8s.io/v1, kind: ResourceSlice, metadata: {name: PLACE}, spec: {driver: PLACE.example.com, pool: {name: PLACE, generation: 1, resourceSliceCount: 1}, nodeSelector: {nodeSelectorTerms: [{matchExpressions: [{key: story, operator: In, values: [PLACE]}]}]}, devices: [{name: one}, {name: two}]}}
+  - {apiVersion: resource.k8s.io/v1, kind: ResourceSlice, metadata: {name: PLACE}, spec: {driver: PLACE.example.com, pool: {name: PLACE, generation: 1, resourceSliceCount: 1}, nodeSelector: {nodeSelectorTerms: [{matchExpressions: [{key: scenario, operator: In, values: [PLACE]}]}]}, devices: [{name: one}, {name: two}]}}
   - {apiVersion: resource.k8s.io/v1, kind: ResourceClaimTemplate, metadata: {name: gpu}, spec: {spec: &claim {devices: {requests: [{name: a, exactly: {deviceClassName: PLACE, allocationMode: {any: [absent, All]}}}]}}}}
   - {apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: gpu}, spec: *claim}
   - {apiVersion: v1, kind: Pod, metadata: {name: user}, spec: {terminationGracePeriodSeconds: 0, resourceClaims: [{name: r, resourceClaimName: gpu}], containers: [{name: c, image: i, resources: {claims: [{name: r}]}}]}}

@@ -44,7 +44,7 @@ class ScenarioRunner:
     async def run(self, scenario: Scenario) -> tuple[int, Outcome]:
         """Runs a scenario until the clusters differ. Returns the number of steps taken and the differences, if any."""
         async with self._slots:
-            namespace = f"story-{next(self._namespace_numbers):05}"
+            namespace = f"scenario-{next(self._namespace_numbers):05}"
             executors = [StepExecutor(cluster, namespace) for cluster in self._clusters]
             try:
                 await asyncio.gather(*(executor.set_up() for executor in executors))
@@ -208,17 +208,17 @@ async def run_scenarios(
                         end = short_outcome
                     reported.update(signatures(end))
                 diffs, varying = list(map(asdict, end.values())), [] if end else sorted({field for _, field in seen})
-                record({"name": name, "found": diffs, "story": list(scenario) if end else [], "varying": varying})
+                record({"name": name, "found": diffs, "scenario": list(scenario) if end else [], "varying": varying})
 
         await asyncio.gather(*(work() for _ in range(MAX_SCENARIOS)))
 
 
 def format_table_row(line: Mapping[str, Any]) -> str:
-    """A line of the journal as a row of `tests/integration/simcluster/story_table.yaml`."""
+    """A line of the journal as a row of `tests/integration/simcluster/scenario_table.yaml`."""
     ends: dict[str, Any] = {}
     for diff in line["found"]:
         expected = ends.setdefault(diff["about"], diff["expected"])
         if isinstance(expected, dict) and isinstance(diff["expected"], dict):
             expected.update(diff["expected"])
-    steps = (f"  - {json.dumps(step)}" for step in line["story"])
-    return "\n".join([f"- shows: {line['name']}", "  story:", *steps, f"  ends: {json.dumps(ends)}"])
+    steps = (f"  - {json.dumps(step)}" for step in line["scenario"])
+    return "\n".join([f"- shows: {line['name']}", "  scenario:", *steps, f"  ends: {json.dumps(ends)}"])

@@ -1,6 +1,6 @@
 """Makes both schedulers break ties alike. `python -P tools/compare/scenarios/scheduler.py` runs ours with this patch.
 
-Ours would choose at random, and upstream's by its list of nodes, whose order depends on what other stories have done.
+Ours would choose at random, and upstream's by its list of nodes, whose order depends on what other scenarios have done.
 """
 
 import json

@@ -31,7 +31,7 @@ from tools.compare.servers import GATES
 log = logging.getLogger(__name__)
 #: For one request, a tenth of a second apart.
 ATTEMPTS = 50
-#: Time-outs are short, so that a story can wait for them.
+#: Time-outs are short, so that a scenario can wait for them.
 HEARTBEAT_SECONDS, GRACE_SECONDS, TOLERATED_SECONDS = 4, 16, 3
 SERVER_FLAGS = tuple(
     f"--default-{taint}-toleration-seconds={TOLERATED_SECONDS}" for taint in ("not-ready", "unreachable")
@@ -44,7 +44,7 @@ CONTROLLER_FLAGS = (
 #: Upstream's binaries have no load balancer.
 OWN_FLAGS = ("--controllers=*,-load-balancer-controller",)
 #: A scenario's namespace, also part of the names of its cluster-scoped objects.
-NAMESPACE_PATTERN = re.compile(rb"story-\d{5}")
+NAMESPACE_PATTERN = re.compile(rb"scenario-\d{5}")
 _GROUPS = (
     "admissionregistration.k8s.io apiextensions.k8s.io apps autoscaling batch discovery.k8s.io policy"
     " rbac.authorization.k8s.io resource.k8s.io scheduling.k8s.io storage.k8s.io"

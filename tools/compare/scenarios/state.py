@@ -31,7 +31,7 @@ _ZONE = "topology.kubernetes.io/zone"
 _INDEXED, _PLACEMENT_FIELDS = re.compile(r'"name":"[a-z]+-\d-GENERATED"'), {"hints", "nodeName", "zone", _ZONE}
 _NUMBER = re.compile(r"-\d+(?=$|-GENERATED$)")
 _ADDRESS = re.compile(r"\b10\.(?:1|244)\.\d+\.\d+\b")
-#: The scheduler counts the nodes of all stories, also those that others have tainted. Of two budgets, any is chosen.
+#: The scheduler counts the nodes of all scenarios, also those that others have tainted. Of two budgets, any is chosen.
 _UNSTABLE_MESSAGE_PARTS = re.compile(
     r"\b\d+(?=/\d+ nodes are|(?: nodes are available: )| node\(s\) didn't (?:match Pod's node aff|satisfy)"
     r'| Preemption is not)|(?<=Chose ")\w+(?=" arbitrarily)'
@@ -41,7 +41,7 @@ _TAINTS = re.compile(rf", {_TAINTED}(?=\.)|{_TAINTED}(?:, )?")
 _IGNORED_FIELDS = {
     "creationTimestamp", "lastHeartbeatTime", "lastProbeTime", "lastTransitionTime", "lastUpdateTime", "managedFields",
     "resourceVersion", "uid",
-    "node.alpha.kubernetes.io/ttl",  # changes with the number of nodes, also of other stories
+    "node.alpha.kubernetes.io/ttl",  # changes with the number of nodes, also of other scenarios
     "ca.crt",  # each cluster has its own
 }  # fmt: skip
 #: What every namespace has.
@@ -139,7 +139,7 @@ class StateNormalizer:
                 "messages": sorted(
                     {self._message(item.get("message", "")) for item in group if reason != "FailedScheduling"}
                 ),
-                # The scheduler looks again when nodes of other stories change.
+                # The scheduler looks again when nodes of other scenarios change.
                 "times": times if reason != "FailedScheduling" else 0,
             }
         # How many pods of each name there have been.

@@ -31,7 +31,7 @@ Step = dict[str, Any]
 #: Each scenario has its own nodes, equally many per zone, so the scheduler's choice among them does not matter.
 ZONES, NODES_PER_ZONE = ("zone-x", "zone-y"), 2
 NODE_CAPACITY = {"cpu": "4", "memory": "8Gi", "pods": "20"}
-_LABEL, _FINALIZER = "story", "example.com/held"
+_LABEL, _FINALIZER = "scenario", "example.com/held"
 #: How long a rejected eviction is retried, as by `kubectl drain`.
 _DRAIN_SECONDS = 10
 #: Upstream syncs a Job one second after a pod changes; wait for that before changing the next pod.
@@ -49,7 +49,7 @@ class StepExecutor:
         self._client = cluster.client
         self.namespace = namespace
         self.tracker = cluster.trackers[namespace]
-        #: Real names of nodes -> names in the story.
+        #: Real names of nodes -> names in the scenario.
         self._roles: dict[str, str] = {}
 
     def normalizer(self) -> StateNormalizer:

@@ -1,6 +1,6 @@
-"""Stories that once ended differently here than upstream, with a part of their ends there: see `story_table.yaml`.
+"""Scenarios that once ended differently here than upstream, with a part of their ends there: see `scenario_table.yaml`.
 
-`python -m tools.compare --only stories` finds them, and prints them as such rows.
+`python -m tools.compare --only scenarios` finds them, and prints them as such rows.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from tools.compare.scenarios import generate
 from tools.compare.scenarios.stage import ScenarioCluster, resource_of
 from tools.compare.scenarios.steps import StepExecutor
 
-ROWS = yaml.safe_load(Path(__file__).with_name("story_table.yaml").read_text())
+ROWS = yaml.safe_load(Path(__file__).with_name("scenario_table.yaml").read_text())
 #: By the cluster's clock.
 TIMEOUT_SECONDS = 15
 
 
 class Virtual(ScenarioCluster):
-    """The fixture's cluster, whose clock a story advances."""
+    """The fixture's cluster, whose clock a scenario advances."""
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(RestClient(KubeConfig.load(cluster.kubeconfig)))
@@ -72,10 +72,10 @@ async def played(cluster: Cluster) -> list[tuple[str, Any]]:
     """Plays all rows at once, step by step. Returns those that do not end as expected, with their ends."""
     stage = Virtual(cluster)
     await stage.watch()
-    actors = [StepExecutor(stage, f"story-{number:05}") for number in range(len(ROWS))]
+    actors = [StepExecutor(stage, f"scenario-{number:05}") for number in range(len(ROWS))]
     await asyncio.gather(*(actor.set_up() for actor in actors))
     rejections: dict[str, list[str]] = {}
-    for steps in zip_longest(*(row["story"] for row in ROWS)):
+    for steps in zip_longest(*(row["scenario"] for row in ROWS)):
         for actor, step in zip(actors, steps, strict=True):
             if step is not None:
                 rejections[actor.namespace] = await actor.execute(step)
@@ -98,7 +98,7 @@ def test_scenario_results_match_upstream(cluster: Cluster) -> None:
     assert asyncio.run(played(cluster)) == []
 
 
-async def test_drawn_stories_begin_with_valid_objects(cluster: Cluster) -> None:
+async def test_drawn_scenarios_begin_with_valid_objects(cluster: Cluster) -> None:
     client = Virtual(cluster).client
     for number in range(150):
         for step in takewhile(lambda step: "create" in step, generate.random_scenario(1, number)):
@@ -109,7 +109,7 @@ async def test_drawn_stories_begin_with_valid_objects(cluster: Cluster) -> None:
     await client.close()
 
 
-async def test_each_story_sees_its_custom_objects_which_can_be_owners(cluster: Cluster) -> None:
+async def test_each_scenario_sees_its_custom_objects_which_can_be_owners(cluster: Cluster) -> None:
     stage, kind = Virtual(cluster), {"apiVersion": "PLACE.example.com/v1", "kind": "Thing"}
     steps = (step for number in range(999) for step in generate.random_scenario(1, number))
     definition = next(step for step in steps if step.get("create", {}).get("kind") == "CustomResourceDefinition")
@@ -126,7 +126,7 @@ async def test_each_story_sees_its_custom_objects_which_can_be_owners(cluster: C
         await asyncio.to_thread(eventually, lambda: "ownerReferences" in str(actor.tracker.of_kind("Thing")))
         return actor
 
-    for actor in [await play(StepExecutor(stage, place)) for place in ("story-00001", "story-00002")]:
+    for actor in [await play(StepExecutor(stage, place)) for place in ("scenario-00001", "scenario-00002")]:
         owner, owned = (one["metadata"] for one in actor.tracker.of_kind("Thing"))
         assert owned["ownerReferences"][0]["uid"] == owner["uid"]
     await stage.client.close()

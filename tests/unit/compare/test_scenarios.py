@@ -1,4 +1,4 @@
-"""What counts as the same end of two stories, and how stories are drawn and shortened."""
+"""What counts as the same end of two scenarios, and how scenarios are drawn and shortened."""
 
 from __future__ import annotations
 
@@ -55,26 +55,26 @@ def scene(template: str, *pods: tuple[str, str], **status: Any) -> ObjectTracker
 )
 def test_names_by_chance_are_no_difference_but_how_pods_are_spread_is(other: ObjectTracker, fields: set[str]) -> None:
     one = scene("5f8b", ("bbbbb", "n1"), ("ccccc", "n2"))
-    found = diff_states(*(StateNormalizer(side, "story-00001", {}).state() for side in (one, other)))
+    found = diff_states(*(StateNormalizer(side, "scenario-00001", {}).state() for side in (one, other)))
     assert {difference.field.partition(", ")[0] for difference in found} == fields
 
 
 def test_which_of_two_budgets_is_chosen_is_chance() -> None:
-    text = StateNormalizer(ObjectTracker(), "story-00001", {}).normalize_text
+    text = StateNormalizer(ObjectTracker(), "scenario-00001", {}).normalize_text
     assert text('Chose "budget" arbitrarily.') == text('Chose "second" arbitrarily.')
 
 
 @pytest.mark.parametrize(("pod", "is_chance"), [("shards-1-bbbbb", True), ("db-1", False), ("work-bbbbb", False)])
 def test_where_the_endpoint_of_an_index_is_is_chance(pod: str, is_chance: bool) -> None:
     slices = ({"metadata": {}, "endpoints": [{"targetRef": {"name": pod}, "zone": zone}]} for zone in "xy")
-    one, other = map(StateNormalizer(ObjectTracker(), "story-00001", {}).normalize_object, slices)
+    one, other = map(StateNormalizer(ObjectTracker(), "scenario-00001", {}).normalize_object, slices)
     assert (one == other) == is_chance
 
 
 def test_scenario_steps_are_executable() -> None:
     assert generate.random_scenario(3, 5) == generate.random_scenario(3, 5) != generate.random_scenario(3, 6)
-    for story in [*generate.workloads().values(), *(generate.random_scenario(1, number) for number in range(200))]:
-        for step in story:
+    for scenario in [*generate.workloads().values(), *(generate.random_scenario(1, number) for number in range(200))]:
+        for step in scenario:
             obj = next((step[verb] for verb in ("create", "patch", "apply", "delete") if verb in step), None)
             if step.keys() & {"pods", "all", "node", "wait"}:
                 continue
@@ -83,9 +83,12 @@ def test_scenario_steps_are_executable() -> None:
             assert find_kind(group, version, obj["kind"]) or obj["kind"] == "Thing", obj
 
 
-def test_a_story_is_shortened_by_steps_and_by_fields() -> None:
-    story: list[dict[str, Any]] = [{"wait": 1}, {"create": {"spec": {"a": 1, "b": 2}}}, {"wait": 2}]
-    assert remove_parts(story, [(0, ()), (1, ("create", "spec", "a"))]) == [{"create": {"spec": {"b": 2}}}, {"wait": 2}]
+def test_a_scenario_is_shortened_by_steps_and_by_fields() -> None:
+    scenario: list[dict[str, Any]] = [{"wait": 1}, {"create": {"spec": {"a": 1, "b": 2}}}, {"wait": 2}]
+    assert remove_parts(scenario, [(0, ()), (1, ("create", "spec", "a"))]) == [
+        {"create": {"spec": {"b": 2}}},
+        {"wait": 2},
+    ]
 
 
 def test_a_field_leaves_only_one_of_two_steps_that_share_an_object() -> None:
@@ -93,42 +96,44 @@ def test_a_field_leaves_only_one_of_two_steps_that_share_an_object() -> None:
     assert remove_parts([{"create": obj}, {"apply": obj}], [(0, ("create", "a"))]) == [{"create": {}}, {"apply": obj}]
 
 
-async def test_a_difference_stays_if_a_shorter_story_showed_it_by_chance(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_difference_stays_if_a_shorter_scenario_showed_it_by_chance(monkeypatch: pytest.MonkeyPatch) -> None:
     whole, lucky = [{"wait": 1}, {"wait": 2}], iter([True] * 2)
 
-    async def play(theatre: run.ScenarioRunner, story: Scenario) -> tuple[int, Outcome]:
-        shows = story == whole or (story == whole[1:] and next(lucky, False))
-        return len(story), {("Pod a", "x"): ObjectDifference("x", 1, 2, "Pod a", None)} if shows else {}
+    async def play(runner: run.ScenarioRunner, scenario: Scenario) -> tuple[int, Outcome]:
+        shows = scenario == whole or (scenario == whole[1:] and next(lucky, False))
+        return len(scenario), {("Pod a", "x"): ObjectDifference("x", 1, 2, "Pod a", None)} if shows else {}
 
     monkeypatch.setattr(run, "start_cluster", lambda directory, upstream: nullcontext())
     monkeypatch.setattr(run.ScenarioRunner, "run", play)
     reported: list[dict[str, Any]] = []
     await run.run_scenarios(Path(), None, {"s": whole}, reported.append)
-    assert [(len(one["found"]), one["story"]) for one in reported] == [(1, whole)]
+    assert [(len(one["found"]), one["scenario"]) for one in reported] == [(1, whole)]
 
 
 async def test_differing_scenario_is_rerun_fully(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise nobody would have compared the later steps."""
     plays: list[int] = []
 
-    async def play(theatre: run.ScenarioRunner, story: Scenario) -> tuple[int, Outcome]:
-        plays.append(len(story))
+    async def play(runner: run.ScenarioRunner, scenario: Scenario) -> tuple[int, Outcome]:
+        plays.append(len(scenario))
         return (
-            (1, {("Pod a", "x"): ObjectDifference("x", 1, 2, "Pod a", None)}) if len(plays) == 1 else (len(story), {})
+            (1, {("Pod a", "x"): ObjectDifference("x", 1, 2, "Pod a", None)})
+            if len(plays) == 1
+            else (len(scenario), {})
         )
 
     monkeypatch.setattr(run, "start_cluster", lambda directory, upstream: nullcontext())
     monkeypatch.setattr(run.ScenarioRunner, "run", play)
     reported: list[dict[str, Any]] = []
     await run.run_scenarios(Path(), None, {"s": [{"wait": 1}, {"wait": 2}, {"wait": 3}]}, reported.append)
-    assert (plays, reported) == ([3, 1, 3], [{"name": "s", "found": [], "story": [], "varying": []}])
+    assert (plays, reported) == ([3, 1, 3], [{"name": "s", "found": [], "scenario": [], "varying": []}])
 
 
 @pytest.mark.parametrize("step", [1, 2])
 async def test_never_matching_scenario_is_not_equal(monkeypatch: pytest.MonkeyPatch, step: int) -> None:
     upstream = count(1)
 
-    async def play(theatre: run.ScenarioRunner, story: Scenario) -> tuple[int, Outcome]:
+    async def play(runner: run.ScenarioRunner, scenario: Scenario) -> tuple[int, Outcome]:
         return step, {("Pod a", "x"): ObjectDifference("x", 0, next(upstream), "Pod a", None)}
 
     monkeypatch.setattr(run, "start_cluster", lambda directory, upstream: nullcontext())
@@ -138,7 +143,7 @@ async def test_never_matching_scenario_is_not_equal(monkeypatch: pytest.MonkeyPa
     assert [(one["found"], one["varying"]) for one in reported] == [([], ["x"])]
 
 
-def test_no_story_can_take_the_volumes_of_another() -> None:
+def test_no_scenario_can_take_the_volumes_of_another() -> None:
     created = [
         step["create"] for number in range(300) for step in generate.random_scenario(1, number) if "create" in step
     ]
@@ -154,7 +159,7 @@ def test_the_order_of_nodes_only_decides_between_equal_ones(scores: list[int], n
 
 @pytest.mark.parametrize("times", [1, 2])
 async def test_the_time_of_a_cronjob_may_only_differ_after_it_was_set_back_again(times: int) -> None:
-    actors = [StepExecutor(ScenarioCluster(cast(Any, None)), "story-00001") for _ in range(2)]
+    actors = [StepExecutor(ScenarioCluster(cast(Any, None)), "scenario-00001") for _ in range(2)]
     for actor, day in zip(actors, ("2021-01-03", "2020-05-01"), strict=True):
         cron = {"metadata": {"name": "a", "uid": "a"}, "status": {"lastScheduleTime": f"{day}T00:00:00Z"}}
         actor.tracker.observe("CronJob", "ADDED", cron)
@@ -163,7 +168,7 @@ async def test_the_time_of_a_cronjob_may_only_differ_after_it_was_set_back_again
 
 async def test_missed_events_are_recovered_by_list() -> None:
     def pod(name: str, version: str) -> dict[str, Any]:
-        metadata = {"name": name, "namespace": "story-00001", "uid": name, "resourceVersion": version}
+        metadata = {"name": name, "namespace": "scenario-00001", "uid": name, "resourceVersion": version}
         return {"apiVersion": "v1", "metadata": metadata}
 
     now, resumed = [pod("changed", "7"), pod("new", "8")], asyncio.Event()
@@ -184,11 +189,13 @@ async def test_missed_events_are_recovered_by_list() -> None:
     following = asyncio.create_task(stage._watch_resource(WATCHED["Pod"], "1"))
     await asyncio.wait_for(resumed.wait(), SECONDS)
     following.cancel()
-    assert stage.trackers["story-00001"].of_kind("Pod") == [{"apiVersion": "v1", "kind": "Pod", **one} for one in now]
+    assert stage.trackers["scenario-00001"].of_kind("Pod") == [
+        {"apiVersion": "v1", "kind": "Pod", **one} for one in now
+    ]
 
 
 async def test_step_waits_for_its_first_event(monkeypatch: pytest.MonkeyPatch) -> None:
-    actors = [StepExecutor(ScenarioCluster(cast(Any, None)), "story-00001") for _ in range(2)]
+    actors = [StepExecutor(ScenarioCluster(cast(Any, None)), "scenario-00001") for _ in range(2)]
     monkeypatch.setattr(run, "time", SimpleNamespace(monotonic=count(1000).__next__))
     monkeypatch.setattr("tools.compare.scenarios.stage.time", SimpleNamespace(monotonic=lambda: 1000))
     monkeypatch.setattr(run, "POLL_SECONDS", 0)

@@ -4,6 +4,7 @@ import re
 from ssl import TLSVersion
 
 from apimachinery import RELEASE, RELEASES, features
+from apimachinery.schema import definitions
 from component_base.flags import Flag, FlagError, FlagSet, Values, check_feature_gates, parse_boolean
 from component_base.tls_options import TlsOptions, parse_suites
 from serving.version import VERSION
@@ -37,7 +38,7 @@ def add_flags(flags: FlagSet, ignored_bools: str = "", ignored_strings: str = ""
         help_text = f"Kubernetes version whose API is served: {', '.join(RELEASES)}"
         flags.add(Flag("emulated-version", RELEASE, help_text, "version", features.parse_version))
         flags.bool_map("feature-gates", "feature gates of --emulated-version to enable or disable")
-        flags.validators.append(_check_emulated_gates)
+        flags.validators.append(_check_emulation)
     else:
         help_text = "feature gates to enable or disable; most have no effect here"
         flags.bool_map("feature-gates", help_text, known_gates=features.known_gates)
@@ -50,8 +51,12 @@ def add_flags(flags: FlagSet, ignored_bools: str = "", ignored_strings: str = ""
         flags.string(name, "", "accepted, without effect")
 
 
-def _check_emulated_gates(values: Values) -> None:
+def _check_emulation(values: Values) -> None:
     release = values["emulated-version"]
+    try:
+        definitions.schema_path(release)
+    except FileNotFoundError as error:
+        raise FlagError(f"--emulated-version: {error}") from None
     try:
         check_feature_gates(values["feature-gates"], features.known_gates(release))
     except ValueError as error:

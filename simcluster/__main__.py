@@ -19,19 +19,22 @@ def main() -> None:
     import shutil
     import socket
     import tempfile
-    from contextlib import suppress
     from pathlib import Path
 
     from simcluster.fork_server import TemplateCluster, quiet_logs
 
     listener = socket.socket(fileno=int(sys.argv[1]))
     quiet_logs()
-    with suppress(SystemExit), tempfile.TemporaryDirectory(prefix="keys-", dir=sys.argv[2]) as directory:
-        template = TemplateCluster(Path(directory), import_cache.load_value())
-        template.start()
-        import_cache.store_value(template.plane.cache)
-        import_cache.uninstall()
-        template.serve(listener)
+    try:
+        with tempfile.TemporaryDirectory(prefix="keys-", dir=sys.argv[2]) as directory:
+            template = TemplateCluster(Path(directory), import_cache.load_value())
+            template.start()
+            import_cache.store_value(template.plane.cache)
+            import_cache.uninstall()
+            template.serve(listener)
+    except SystemExit as stop:
+        if stop.code:
+            raise  # an invalid feature gate: the client needs the log
     shutil.rmtree(sys.argv[2])
 
 

@@ -19,7 +19,7 @@ from collections.abc import Coroutine
 from pathlib import Path
 from typing import Any
 
-from apimachinery import schema
+from apimachinery import features, schema
 from apimachinery.errors import StatusError
 from apimachinery.schema import definitions
 from apimachinery.schema.nodes import ObjectNode
@@ -115,7 +115,7 @@ class TemplateCluster:
             name: (self.plane.directory / name).read_text()
             for name in ("ca.crt", "admin.crt", "admin.key", "server.crt", "server.key")
         }
-        writer.write(_line({"server": f"https://{ADDRESS}:{port}", **files}))
+        writer.write(_line({"server": f"https://{ADDRESS}:{port}", "version": features.version(), **files}))
         while request := await reader.readline():
             name, arguments = json.loads(request)
             writer.write(_line(await _call_result(getattr(self.control_api, name)(**arguments))))

@@ -189,7 +189,7 @@ def served_schemas() -> dict[str, Any]:
     if features.version() != RELEASE:
         # Kinds that became stable later are not served, but their beta versions use the stable type and its rules.
         newest = definitions.load(RELEASE)
-        shipped = {name: schema for name, schema in newest.items() if ".v1." in name} | shipped
+        shipped = {name: schema for name, schema in newest.items() if ".v1." in name or _KINDS not in schema} | shipped
     versions = {name: match for name in shipped if (match := _VERSION.search(name))}
     schemas = {name: schema for name, schema in shipped.items() if name not in versions or not versions[name][2]}
     kinds = {_VERSION.sub(".", name): schema for name, schema in schemas.items() if _KINDS in schema}

@@ -12,6 +12,7 @@ import click
 
 from component_base.clock import SystemClock
 from skiff.commands.conventions import Progress, fail
+from skiff.commands.version_option import kubernetes_version_option
 from skiff.testing.cluster import Cluster, ClusterError
 from skiff.testing.fork_server import ForkServer
 
@@ -21,8 +22,10 @@ from skiff.testing.fork_server import ForkServer
     context_settings={"ignore_unknown_options": True},
 )
 @click.option("--nodes", default=1, type=click.IntRange(1, 5000), show_default=True, help="Number of simulated nodes.")
+@kubernetes_version_option
+@click.option("--feature-gates", default="", metavar="NAME=BOOL,...", help="Feature gates of the apiserver.")
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
-def dev(nodes: int, command: tuple[str, ...]) -> None:
+def dev(nodes: int, kubernetes_version: str, feature_gates: str, command: tuple[str, ...]) -> None:
     """Run a temporary cluster until Ctrl-C. Its nodes are simulated: pods become Ready, but no containers run.
 
     \b
@@ -33,7 +36,7 @@ def dev(nodes: int, command: tuple[str, ...]) -> None:
     progress = Progress(SystemClock())
     with (
         contextlib.suppress(KeyboardInterrupt),
-        contextlib.closing(ForkServer()) as host,
+        contextlib.closing(ForkServer("", kubernetes_version, feature_gates)) as host,
         tempfile.TemporaryDirectory(prefix="skiff-dev-") as name,
     ):
         try:

@@ -9,6 +9,7 @@ import json
 import os
 import random
 import socket
+import tempfile
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
@@ -17,6 +18,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from skiff.testing import operators
+from skiff.testing.fork_server import ForkServer
 
 Obj = dict[str, Any]
 #: Default timeouts of `wait` and `wait_until_idle`, in seconds.
@@ -77,8 +79,39 @@ class Cluster:
     if the cluster rejects the request.
     """
 
-    def __init__(self, connection: socket.socket, directory: Path) -> None:
-        """Returns when the cluster is ready. Its kubeconfig is written to `directory`."""
+    def __init__(
+        self,
+        connection: socket.socket | None = None,
+        directory: Path | None = None,
+        *,
+        kubernetes_version: str = "",
+        feature_gates: str = "",
+    ) -> None:
+        """Starts a cluster and returns when it is ready: `with Cluster(kubernetes_version="1.34") as cluster`.
+
+        `feature_gates` is like "ImageVolume=true". The kubeconfig is written to `directory`, by default a temporary
+        one. The fixture passes a `connection` to its fork server, which has its own version and gates.
+        Raises ValueError for an unsupported version, and ClusterError for an unknown gate.
+        """
+        with contextlib.ExitStack() as stack:
+            directory = directory or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="skiff-cluster-")))
+            if connection is not None:
+                self._attach(connection, directory)
+            else:
+                server = stack.enter_context(contextlib.closing(ForkServer("", kubernetes_version, feature_gates)))
+                try:
+                    self._attach(stack.enter_context(server.connect()), directory)
+                except (ClusterError, OSError) as error:
+                    raise ClusterError(f"cannot start the cluster: {server.output() or repr(error)}") from None
+            self._owned = stack.pop_all()
+
+    def __enter__(self) -> "Cluster":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def _attach(self, connection: socket.socket, directory: Path) -> None:
         self._stream = connection.makefile("rb")
         self._connection = connection
         self._lock = threading.Lock()
@@ -92,6 +125,8 @@ class Cluster:
         credentials = json.loads(greeting)
         #: The URL of the apiserver.
         self.server: str = credentials["server"]
+        #: The Kubernetes version whose API is served, such as "1.34".
+        self.kubernetes_version: str = credentials["version"]
         #: The default namespace of all methods.
         self.namespace = "default"
         #: The path of a kubeconfig with cluster-admin permissions.
@@ -112,6 +147,7 @@ class Cluster:
         """Shuts down the cluster."""
         self._stream.close()
         self._connection.close()
+        self._owned.close()
 
     # Objects
 

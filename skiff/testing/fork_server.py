@@ -14,6 +14,7 @@ import tempfile
 from pathlib import Path
 
 import skiff
+from skiff.testing.releases import resolve_version
 
 #: The packages of the services: in a wheel they are in a folder of `skiff`, in a checkout beside it.
 _HERE = Path(skiff.__file__).parent
@@ -28,9 +29,19 @@ class ForkServer:
     first cluster is ready.
     """
 
-    def __init__(self, run: str = "") -> None:
-        """All hosts with the same `run`, which others cannot guess, share one process."""
+    def __init__(self, run: str = "", kubernetes_version: str = "", feature_gates: str = "") -> None:
+        """All instances with the same `run`, which others cannot guess, and the same version share one process.
+
+        `feature_gates` has the syntax of --feature-gates. Raises ValueError for an unsupported version.
+        """
+        self.kubernetes_version = resolve_version(kubernetes_version)
+        is_default = self.kubernetes_version == resolve_version("")
+        self._emulation = {
+            "SKIFF_KUBERNETES_VERSION": "" if is_default else self.kubernetes_version,
+            "SKIFF_FEATURE_GATES": feature_gates,
+        }
         if run:
+            run += self._emulation["SKIFF_KUBERNETES_VERSION"]
             self._folder = Path(tempfile.gettempdir(), f"skiff-testing-{run}")
             self._folder.mkdir(mode=0o700, exist_ok=True)
         else:
@@ -72,7 +83,7 @@ class ForkServer:
                 stdout=log,
                 stderr=log,
                 pass_fds=[listener.fileno()],
-                env={**os.environ, "PYTHONPATH": path, "OPENBLAS_NUM_THREADS": "1"},
+                env={**os.environ, **self._emulation, "PYTHONPATH": path, "OPENBLAS_NUM_THREADS": "1"},
                 cwd=self._folder,
                 start_new_session=True,  # so that Ctrl-C reaches only the tests
             )

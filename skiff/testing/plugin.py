@@ -6,10 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from skiff.testing import versions
 from skiff.testing.cluster import Cluster, ClusterError
 from skiff.testing.fork_server import START_SECONDS, ForkServer
+from skiff.testing.releases import resolve_version
+from skiff.testing.versions import kubernetes_version as kubernetes_version
 
-_HOST = pytest.StashKey[ForkServer]()
+_HOST = pytest.StashKey[dict[str, ForkServer]]()
 _CLUSTER = pytest.StashKey[Cluster]()
 #: Where pytest's cache says whether the previous run has used clusters.
 _NEEDED = "skiff/clusters"
@@ -17,8 +20,17 @@ _NEEDED = "skiff/clusters"
 _CLIENTS = ("kubernetes.config.kube_config", "kubernetes_asyncio.config.kube_config")
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    versions.add_options(parser)
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    versions.parametrize(metafunc)
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """Starts the first cluster while pytest imports the tests, if the previous run has needed one."""
+    versions.configure(config)
     only_collects = config.option.collectonly or getattr(config.option, "dist", "no") != "no"  # the latter in xdist
     cache = getattr(config, "cache", None)
     if cache is not None and cache.get(_NEEDED, False) and not only_collects:
@@ -44,21 +56,26 @@ def _wants_cluster(item: pytest.Item) -> bool:
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
-    if (host := config.stash.get(_HOST, None)) is not None:
+    for host in config.stash.get(_HOST, {}).values():
         host.close()
 
 
-def _host(config: pytest.Config) -> ForkServer:
-    if (host := config.stash.get(_HOST, None)) is None:
+def _host(config: pytest.Config, version: str = "") -> ForkServer:
+    """Returns the fork server of a Kubernetes version, by default of the first selected one."""
+    version = resolve_version(version or next(iter(versions.selected_versions(config)), ""))
+    servers = config.stash.setdefault(_HOST, {})
+    if version not in servers:
         worker: dict[str, str] = getattr(config, "workerinput", {})  # of pytest-xdist
-        host = config.stash[_HOST] = ForkServer(worker.get("testrunuid", ""))
-    return host
+        servers[version] = ForkServer(worker.get("testrunuid", ""), version, versions.feature_gates(config))
+    return servers[version]
 
 
 @pytest.fixture
-def cluster(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
+def cluster(
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kubernetes_version: str
+) -> Iterator[Cluster]:
     """An empty cluster with one node. KUBECONFIG points to it while the test runs."""
-    host = _host(request.config)
+    host = _host(request.config, kubernetes_version)
     try:
         made = Cluster(host.connect(), tmp_path)
     except TimeoutError:
@@ -85,5 +102,5 @@ def pytest_runtest_makereport(
         try:
             report.sections.append(("the cluster", made.diagnostics()))
         except (ClusterError, OSError):
-            report.sections.append(("the cluster has ended", _host(item.config).output()))
+            report.sections.append(("the cluster has ended", _host(item.config, made.kubernetes_version).output()))
     return report

@@ -17,6 +17,8 @@ skiffctl:
   XDG_STATE_HOME: Where lesson progress is saved, instead of `~/.local/state`.
 Tests and development:
   SKIFF_ENVTEST: Selects controllers and simulated nodes for [envtest](go-operators.md).
+  SKIFF_KUBERNETES_VERSION: Internal. Passes `--kubernetes-version` to the process of a test cluster.
+  SKIFF_FEATURE_GATES: Internal. Passes the feature gates to the process of a test cluster.
   XDG_CACHE_HOME: Where the fixture and envtest keep their caches, instead of `~/.cache`.
   SKIFF_PYTHON: The interpreter with which `make` creates `.venv`.
   SKIFF_COMPILED: Set to `no` to run Python sources instead of compiled modules, for debuggers and profilers.

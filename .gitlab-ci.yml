@@ -1,5 +1,5 @@
 # The same as .github/workflows, for GitLab. The runner must allow privileged containers.
-# Once before: name this project as a trusted publisher of `skiff-cluster` at PyPI.
+# One-time setup: add this project as a trusted publisher of `skiff-cluster` on PyPI.
 default:
   image: debian:trixie
   before_script: [apt-get update -q, apt-get install -y -q git make python3-venv ca-certificates]

@@ -10,7 +10,7 @@ ACCEL ?= tcg
 ROOT := $(shell id -u)
 HOSTS ?= containers
 BINDIR ?= $(if $(filter 0,$(ROOT)),/usr/local/bin,$(HOME)/.local/bin)
-# Who publishes. `make release` writes these addresses into all pages; CI knows them.
+# The publisher, which `make release` writes into the documentation. CI sets it.
 REPOSITORY ?= OWNER/skiff
 ADDRESS ?= https://github.com/$(REPOSITORY)
 IMAGE ?= ghcr.io/$(shell echo $(REPOSITORY) | tr A-Z a-z)
@@ -56,7 +56,7 @@ BROKEN_VENV := $(shell bash deploy/setup/check-environment.sh || echo broken-ven
 .venv/.runtime: $(BROKEN_VENV) requirements/build.txt requirements/runtime.txt pyproject.toml
 	@bash deploy/setup/python-environment.sh runtime
 
-up:                   ## an all-in-one cluster on this host, with what it needs and no more; kubeconfig context `skiff`
+up:                   ## install what is missing, link the commands, and start a single-node cluster (root)
 	@bash deploy/setup/system-packages.sh node & packages=$$!; \
 	$(MAKE) --no-print-directory -s .venv/.runtime; made=$$?; wait $$packages && exit $$made
 	@bash deploy/setup/link-commands.sh add "$(BINDIR)"
@@ -69,7 +69,7 @@ link: .venv/.runtime  ## link skiff and skiffctl into BINDIR (/usr/local/bin, or
 unlink:               ## remove this clone's links from BINDIR
 	@bash deploy/setup/link-commands.sh remove "$(BINDIR)"
 
-dev: .venv/.runtime   ## a cluster until Ctrl-C, without root and containers: for `skiffctl learn` and first steps
+dev: .venv/.runtime   ## run a temporary cluster with simulated nodes, without root
 	@.venv/bin/skiff dev
 
 down:                 ## stop the cluster, keep its state
@@ -93,7 +93,7 @@ check: .venv/.ready   ## format, lint, types, import contracts, sizes
 	$(PY) -m pip check
 	$(PYTEST) -q tests/tidy
 
-test-unit: .venv/.ready          ## pure decisions and small parts, no root needed
+test-unit: .venv/.ready          ## run the unit tests, without root
 	$(PYTEST) -q -n 2 tests/unit tests/scripts
 
 fuzz: .venv/.ready               ## random requests to an apiserver; SEED=n replays a run, N=n says how many (10000)
@@ -104,7 +104,7 @@ hostile: .venv/.ready            ## N (1000) hostile clients of each kind on eve
 	HOSTILE_N=$(or $(N),1000) HOSTILE_MIXED=$(MIXED) $(PYTEST) -q -s -o faulthandler_timeout=0 $(if $(ONLY),-k '$(ONLY)') \
 		tests/e2e/test_listeners.py tests/integration/apiserver/test_hostile_clients.py
 
-odd: .venv/.ready                ## N (2000) valid but odd objects on simulated nodes, or ON=nodes with containers (root): an application must work beside them; SEED=n replays a run
+odd: .venv/.ready                ## create N (2000) valid but unusual objects next to an application; ON=nodes uses containers (root); SEED=n
 	$(PY) -m tests.odd $(if $(N),--n $(N)) $(if $(SEED),--seed $(SEED)) $(if $(ON),--on $(ON))
 
 sim: .venv/.ready                ## the datastore in one process on virtual time; SEED=n replays one run
@@ -141,13 +141,13 @@ e2e-first e2e-rest: .venv/.ready
 test-fresh:           ## the default suite on a newly installed Debian (root, debootstrap; RELEASE=trixie)
 	@bash deploy/setup/fresh-machine.sh $(RELEASE)
 
-test-first-pod:       ## a stopwatch from a newly installed Debian to the first pod (root, debootstrap; RELEASE=trixie)
+test-first-pod:       ## time from a fresh Debian to the first pod (root, debootstrap; RELEASE=trixie)
 	@bash deploy/setup/fresh-machine.sh $(RELEASE) "bash deploy/setup/first-pod.sh"
 
 chaos: .venv/.ready              ## kill -9, full disks, partitions, against hosts the suite makes itself
 	$(PYTEST) -q -s -o faulthandler_timeout=0 tests/chaos
 
-chaos-node: .venv/.ready         ## pods come and go while the components of their node are killed, for N seconds (300; root); SEED=n
+chaos-node: .venv/.ready         ## kill node components during pod churn, for N seconds (300; root); SEED=n
 	SKIFF_TEST_SOAK=$(or $(N),300) SEED=$(SEED) $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_soak.py
 
 .PHONY: chaos-lifecycle chaos-lifecycle-short
@@ -159,10 +159,10 @@ chaos-lifecycle-short: .venv/.ready  ## a few fixed steps of chaos-lifecycle, as
 	$(PYTEST) -q -o faulthandler_timeout=0 tests/chaos/lifecycle
 
 chaos-lab: LAB = stacked
-chaos-lab: .venv/.ready          ## breaks the lab LAB (stacked, full, masters, workers) in every way while clients use it, and prints how long these wait (root, 20 minutes); ONLY=masters, stores or workers
+chaos-lab: .venv/.ready          ## inject faults into LAB (stacked, full, external, workers) and report downtime (root, 20 minutes); ONLY=control-plane, etcd or workers
 	$(PY) -m tests.chaos $(LAB) $(ONLY)
 
-bench-controllers: .venv/.ready   ## a Deployment of CONTROLLED pods (1000) created, rolled over, deleted, or SERVICES Deployments with a Service each; compared with upstream's (UPSTREAM=directory of its binaries)
+bench-controllers: .venv/.ready   ## create, update and delete a Deployment of CONTROLLED pods (1000); SERVICES=n, UPSTREAM=directory
 	$(PY) -m tools.bench controllers --pods $(or $(CONTROLLED),1000) --services $(or $(SERVICES),0) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-%: .venv/.ready
@@ -179,10 +179,10 @@ bench-node:          ## pod startup and deletion on a kubelet (root); UPSTREAM=d
 bench-node-hour:     ## an idle hour of the node components (root)
 bench-testing:       ## startup of the pytest fixture and envtest; UPSTREAM=directory
 
-bench-cores: .venv/.ready         ## creates and gets in a second with 1 and 8 cores, of which two real ones are enough (as root), compared with upstream's (UPSTREAM=directory)
+bench-cores: .venv/.ready         ## throughput on 1 and 8 simulated cores (root); UPSTREAM=directory
 	$(PY) -m tools.bench cores $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
-bench-creates: compiled           ## ConfigMaps, pods and Secrets created through a running control plane, compared with upstream's (UPSTREAM=directory; 4 minutes), or WORKERS=2 beside one, and beside two planes
+bench-creates: compiled           ## create throughput for pods, ConfigMaps and Secrets (4 minutes); UPSTREAM=directory or WORKERS=2
 	$(PY) -m tools.bench creates $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(if $(WORKERS),--workers $(WORKERS))
 
 bench-pods: compiled              ## 15,000 pods: their creation, memory, lists, a restart of the apiserver, compared with upstream's (UPSTREAM=directory; 2 minutes)
@@ -192,19 +192,19 @@ bench-pods: compiled              ## 15,000 pods: their creation, memory, lists,
 bench-network: .venv/.ready       ## iperf3 between pods over VXLAN and WireGuard, compared with hand-made tunnels (root, iperf3)
 	$(PY) -m tools.bench network
 
-bench-proxy: .venv/.ready         ## what a change costs a node with up to 10,000 Services, 3000 NetworkPolicies and 1000 Ingresses, and its requests beside nginx (as root)
+bench-proxy: .venv/.ready         ## kube-proxy's CPU per change, and Ingress throughput compared with nginx (root)
 	$(PY) -m tools.bench proxy
 
 bench-sched: .venv/.ready         ## pods bound in a second on NODES nodes (1000) compared with upstream's scheduler (UPSTREAM=directory of its binaries)
 	$(PY) -m tools.bench sched --nodes $(or $(NODES),1000) --pods $(or $(SCHED_PODS),3000) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
-bench-idle: .venv/.ready          ## CPU, memory and disk (as root) of a control plane without work, fresh and after use, compared with upstream's (UPSTREAM=directory; 10 minutes)
+bench-idle: .venv/.ready          ## CPU, memory and disk writes of an idle control plane (10 minutes); UPSTREAM=directory
 	$(PY) -m tools.bench idle $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-store: compiled            ## our datastore compared with etcd (Debian's, or in the directory UPSTREAM), 1 and 3 members, ratios and budgets (5 minutes)
 	$(PY) -m tools.bench store $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
-bench-large: .venv/.ready         ## requests, pods and components with NODES (500 1000 2000) simulated nodes, each with its Lease, its watch, and PODS lasting pods; PROXIES=1: and a watch of endpoints; QUIET=1: only Leases change; FOR=900: seconds, to meet snapshots and compactions; beside UPSTREAM; SLOWER=4: on two cores without the load (root)
+bench-large: .venv/.ready         ## latency with NODES (500 1000 2000) simulated nodes and PODS pods each; FOR=seconds, PROXIES=1, QUIET=1, SLOWER=4 (root), UPSTREAM=directory
 	$(PY) -m tools.bench large --nodes $(or $(NODES),500 1000 2000) $(if $(PODS),--pods-per-node $(PODS)) $(if $(SLOWER),--slower $(SLOWER)) $(if $(PROXIES),--proxies) $(if $(QUIET),--quiet) $(if $(FOR),--seconds $(FOR)) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 test-envtest: .venv/.ready       ## Go projects' tests in the directory SOURCES on the programs of `skiff envtest`, and on upstream's in UPSTREAM; ONLY=pattern, TURNS=n (needs Go)
@@ -225,7 +225,7 @@ test-wheel-cluster: .venv/.ready  ## `skiff up` in a new environment with nothin
 compare: .venv/.ready            ## N requests (10000) to our apiserver and to upstream's in the directory UPSTREAM; prints what differs
 	$(PY) -m tools.compare $(UPSTREAM) $(if $(SEED),--seed $(SEED)) $(if $(N),--n $(N)) $(if $(ONLY),--only $(ONLY)) $(if $(EMULATE),--emulate $(EMULATE))
 
-lab-up: setup         ## a cluster of several hosts: LAB=single, workers, stacked, masters, full or etcd; WORKERS=n; HOSTS=containers or namespaces
+lab-up: setup         ## start a multi-node lab: LAB=single, workers, stacked, external, full or etcd; WORKERS=n; HOSTS=containers or namespaces
 	@$(LAB_HOSTS) up $(LAB)
 
 lab-stop:             ## stop a lab of HOSTS=namespaces, which keeps its data; prints how to start it again
@@ -255,7 +255,7 @@ test-streams: .venv/.ready        ## checksums of 300 MB through exec, attach, c
 test-credentials: .venv/.ready    ## revocation and key rotation on three control-plane nodes and a worker (root, ten minutes)
 	SKIFF_TEST_CREDENTIALS=1 $(PYTEST) -q -s -x -o faulthandler_timeout=0 tests/e2e/test_credentials.py
 
-test-autoscaling: .venv/.ready    ## one pod with work becomes five, and one again (root, two minutes)
+test-autoscaling: .venv/.ready    ## an HPA scales from one pod to five and back (root, two minutes)
 	SKIFF_TEST_AUTOSCALING=1 $(PYTEST) -q -s tests/e2e/test_autoscaling.py
 
 .PHONY: test-backup
@@ -271,7 +271,7 @@ test-boot: setup                 ## systemd starts a cluster after a loss of pow
 	@bash deploy/setup/test-boot.sh
 
 .PHONY: test-software
-test-software: .venv/.ready       ## other people's programs, JOBS (2) at a time, installed, used and broken; prints the table of docs/software.md, which says what is in SOURCES; ONLY=names (root)
+test-software: .venv/.ready       ## third-party applications (root); SOURCES=directory as in docs/software.md, JOBS=2, ONLY=names
 	SKIFF_TEST_SOFTWARE=$(SOURCES) $(PYTEST) -q -s -n $(or $(JOBS),2) --dist worksteal -o faulthandler_timeout=0 \
 		tests/e2e/software $(if $(ONLY),-k '$(ONLY)')
 
@@ -280,12 +280,12 @@ test-dashboard: .venv/.ready      ## the dashboard's buttons, logs, terminal and
 
 # The last two releases; until there are two, a commit stands for one.
 FROM ?= $(shell { git tag --list 'v*' --sort=-version:refname; echo 50889c59; } | head -n 2)
-test-upgrade: .venv/.ready        ## clusters of earlier versions change to this one: FROM=tags, commits or directorys, else the last two releases (root, ten minutes)
+test-upgrade: .venv/.ready        ## upgrade clusters from FROM (tags, commits or directories; default: the last two releases) (root, ten minutes)
 	@for earlier in $(FROM); do \
-	  folder=$$earlier; [ -d "$$folder" ] || folder=build/earlier/$$earlier; \
-	  [ -d "$$folder" ] || { mkdir -p "$$folder" && git archive "$$earlier" | tar -x -C "$$folder"; } || exit; \
-	  [ -e "$$folder/.venv/.runtime" ] || bash "$$folder/deploy/setup/python-environment.sh" runtime || exit; \
-	  SKIFF_TEST_UPGRADE=$$(realpath "$$folder") $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_upgrade.py || exit; \
+	  directory=$$earlier; [ -d "$$directory" ] || directory=build/earlier/$$earlier; \
+	  [ -d "$$directory" ] || { mkdir -p "$$directory" && git archive "$$earlier" | tar -x -C "$$directory"; } || exit; \
+	  [ -e "$$directory/.venv/.runtime" ] || bash "$$directory/deploy/setup/python-environment.sh" runtime || exit; \
+	  SKIFF_TEST_UPGRADE=$$(realpath "$$directory") $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_upgrade.py || exit; \
 	done
 
 test-docker: .venv/.ready         ## pods on Docker instead of containerd: the shim's tests, and the hello sample (root, docker.io, five minutes)
@@ -294,27 +294,27 @@ test-docker: .venv/.ready         ## pods on Docker instead of containerd: the s
 test-container: .venv/.ready      ## the node image IMAGE as one container: kubectl, Ingress, dashboard, a worker, a stop and a start (docker, kubectl)
 	SKIFF_TEST_CONTAINER=$(IMAGE) $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_container.py
 
-# What it takes from the end-to-end suite, beside all of test_vm.py.
+# End-to-end tests that run in addition to test_vm.py.
 CASES ?= test_healing.py::test_a_killed_container_is_started_again_in_its_pod \
 	test_workloads.py::test_jobs_complete_fail_and_are_created_by_cron_job test_pods.py::test_pod_with_most_features \
 	test_pods.py::test_pods_with_user_namespaces
 .PHONY: test-vm
-test-vm: .venv/.ready             ## a cluster on a whole Debian with systemd, AppArmor and cgroups of version 2, in a virtual machine; ARCH=arm64, KERNEL=arm64-16k (pages of 16 KB), ACCEL=kvm, CASES=tests of tests/e2e (root, debootstrap, qemu; an hour when emulated)
+test-vm: .venv/.ready             ## a cluster in a Debian VM with systemd, AppArmor and cgroup v2 (root, debootstrap, qemu; an hour); ARCH=arm64, KERNEL=arm64-16k, ACCEL=kvm, CASES=tests
 	@bash tests/vm/disk.sh $(RELEASE) $(ARCH) $(KERNEL)
 	ACCEL=$(ACCEL) SKIFF_TEST_PATIENCE=$(if $(filter kvm,$(ACCEL)),1,10) SKIFF_TEST_VM=build/vm/$(RELEASE)-$(ARCH) \
 		$(PYTEST) -q -s --durations=0 --log-cli-level=INFO -o log_cli_format='%(asctime)s %(message)s' \
 		-o faulthandler_timeout=0 $(addprefix tests/e2e/,$(CASES) test_vm.py)
 
-critest: .venv/.ready   ## CRITEST=program of kubernetes-sigs/cri-tools on containerd's plugin, our shim and Docker, as a table (root, 20 minutes; ONLY=shim)
+critest: .venv/.ready   ## validate the CRI runtimes with CRITEST=binary from cri-tools (root, 20 minutes); ONLY=shim
 	@bash tests/integration/cri_shim/critest/run.sh $(CRITEST) $(if $(ONLY),--only $(ONLY))
 
-gateway-conformance:    ## SUITE=conformance program of kubernetes-sigs/gateway-api, on the cluster of KUBECONFIG, which needs a pool of addresses; ends with the report
+gateway-conformance:    ## run the Gateway API conformance binary SUITE against KUBECONFIG, which needs an address pool
 	@mkdir -p build
 	$(SUITE) -test.run='^TestConformance$$' -gateway-class=skiff -allow-crds-mismatch -report-output=build/gateway-conformance.yaml \
 		-conformance-profiles=GATEWAY-HTTP,GATEWAY-TLS,GATEWAY-GRPC $(foreach part,organization project url version contact,-$(part)=skiff) $(ARGS)
 	cat build/gateway-conformance.yaml
 
-tutorial: .venv/.ready  ## the pages for beginners, typed on a fresh cluster, and charts if there is helm (root, five minutes)
+tutorial: .venv/.ready  ## run the tutorials' commands on a fresh cluster (root, five minutes)
 	SKIFF_TEST_PAGES=1 $(PYTEST) -q -o faulthandler_timeout=0 tests/e2e/test_pages.py
 
 CLIENT_TESTS := $(addprefix tests/integration/apiserver/test_,kubectl.py clients.py async_clients.py operators.py tools.py)
@@ -322,7 +322,7 @@ compatibility: .venv/.ready      ## docs/compatibility.md from the results of te
 	-KUBECTLS=all $(PYTEST) -q -o faulthandler_timeout=0 --junitxml=build/results/clients.xml $(CLIENT_TESTS)
 	$(PY) deploy/docs/compatibility.py build/results/clients.xml
 
-release: release-packages release-images release-artifacts  ## what VERSION consists of, from the last commit, in dist/ (buildah, and qemu-user-static for images)
+release: release-packages release-images release-artifacts  ## build all release artifacts from the last commit into dist/ (buildah, qemu-user-static)
 
 build/release-tools/.ready: requirements/release.txt
 	python3 -m venv build/release-tools
@@ -333,7 +333,7 @@ release-packages: .venv/.ready build/release-tools/.ready   ## release step: the
 	@bash deploy/setup/system-packages.sh compiler
 	@bash deploy/release/packages.sh $(VERSION) $(ADDRESS) $(IMAGE)
 
-release-images: build/release-tools/.ready   ## release step: the node image for x86_64 and arm64; BASE=IMAGE is what it stands on
+release-images: build/release-tools/.ready   ## release step: the node image for x86_64 and arm64; BASE=base image
 	@BASE=$(BASE) PLATFORMS="$(PLATFORMS)" bash deploy/release/images.sh $(VERSION)
 
 release-artifacts: build/release-tools/.ready   ## release step: licences, bill of materials, notes, checksums
@@ -358,12 +358,12 @@ audit: build/audit-tools/.ready   ## check the pinned Python and JavaScript depe
 	done; \
 	npm audit --package-lock-only --prefix deploy/dashboard || failed=1; exit $$failed
 
-check-workflows: build/release-tools/.ready   ## the files for GitHub and GitLab, by their published schemas and, if it is there, actionlint
+check-workflows: build/release-tools/.ready   ## validate the GitHub and GitLab CI files
 	build/release-tools/bin/check-jsonschema --builtin-schema vendor.github-workflows .github/workflows/*.yml
 	build/release-tools/bin/check-jsonschema --builtin-schema vendor.gitlab-ci --data-transform gitlab-ci .gitlab-ci.yml
 	if command -v actionlint; then actionlint; fi
 
-next: .venv/.ready    ## after a release: note what it had, and begin VERSION in pyproject.toml and CHANGELOG.md
+next: .venv/.ready    ## after a release: record its commands and flags, and bump the version to VERSION
 	$(PY) -m tests.tidy.test_released $(VERSION)
 
 reference: .venv/.ready  ## regenerate the reference pages in docs/ from the code
@@ -372,7 +372,7 @@ reference: .venv/.ready  ## regenerate the reference pages in docs/ from the cod
 docs:                 ## the documentation as a site: build/site/index.html
 	@bash deploy/docs/build.sh
 
-compiled: .venv/.ready           ## the datastore's hot modules as machine code: a fifth less CPU (two minutes)
+compiled: .venv/.ready           ## compile the datastore's hot modules with mypyc (two minutes)
 	@bash deploy/setup/system-packages.sh compiler
 	@$(PY) -P deploy/setup/compile_modules.py
 
@@ -382,7 +382,7 @@ kubernetes: .venv/.ready  ## data about the API of VERSION (1.37) from SOURCES, 
 proto: .venv/.ready   ## regenerate skiff_pb from proto/
 	$(PY) proto/generate.py
 
-dashboard-libraries:  ## make the dashboard's libraries again, from the packages in deploy/dashboard (needs npm)
+dashboard-libraries:  ## rebuild the dashboard's bundled libraries (npm)
 	@bash deploy/dashboard/build.sh
 
 clean:                ## remove build products, keep the environment

@@ -1,4 +1,4 @@
-# What a KubeProxyConfiguration may have, as in upstream's kube-proxy. `serving/config_file.py` explains it.
+# The schema of KubeProxyConfiguration. `serving/config_file.py` explains the format.
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 properties:

@@ -1,4 +1,4 @@
-# What a KubeletConfiguration may have, as in upstream's kubelet. `serving/config_file.py` explains it.
+# The schema of KubeletConfiguration. `serving/config_file.py` explains the format.
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 properties:

@@ -1,4 +1,4 @@
-# What a KubeSchedulerConfiguration may have, as in upstream's kube-scheduler. `serving/config_file.py` explains it.
+# The schema of KubeSchedulerConfiguration. `serving/config_file.py` explains the format.
 apiVersion: kubescheduler.config.k8s.io/v1
 kind: KubeSchedulerConfiguration
 type: object

@@ -1,4 +1,4 @@
-# The documentation as a site. Once before: Settings, Pages, Source: GitHub Actions.
+# Publishes the documentation. One-time setup: Settings, Pages, Source: GitHub Actions.
 name: pages
 on:
   push: {branches: [main]}

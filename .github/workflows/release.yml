@@ -1,6 +1,6 @@
 # `git tag v0.1.0 && git push origin v0.1.0` publishes: packages on PyPI, the image on ghcr.io, files and notes on GitHub.
-# Once before: name this workflow and its environment `pypi` as a trusted publisher of `skiff-cluster` at PyPI. No secrets
-# are needed. Once after: see at GitHub, under Packages, that the image is public.
+# One-time setup: add this workflow and its environment `pypi` as a trusted publisher of `skiff-cluster` on PyPI. No secrets
+# are needed. After the first release, check under Packages on GitHub that the image is public.
 name: release
 on:
   push: {tags: ["v*"]}
@@ -20,7 +20,7 @@ jobs:
       - run: make release-packages VERSION="${GITHUB_REF_NAME#v}"
         env: {SKIFF_PYTHON: "${{ steps.python.outputs.python-path }}"}
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
-        # What is for all Pythons comes from the first one.
+        # Version-independent artifacts come from the first Python.
         with: {name: "packages-${{ matrix.python }}", path: "dist/${{ matrix.python == '3.11' && '*' || '*-cp*' }}"}
   files:
     needs: packages

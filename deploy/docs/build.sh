@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The documentation as a site in build/site. Its tools live in a folder of their own, since nothing else needs them.
+# Builds the documentation in build/site, with Sphinx in a separate virtual environment.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 tools=build/docs-tools

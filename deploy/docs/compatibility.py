@@ -20,12 +20,12 @@ CLIENTS = (
     (r"test_operators\.", "operators written with kopf", "kopf", "handlers, peering, admission webhooks"),
 )
 KUBECTL = re.compile(r"test_kubectl\.test_a_session\[(.+)-kubectl\.(.+)\]")
-HEAD = """# Compatibility
+HEAD = """# Client compatibility
 
-What our tests use on the apiserver, and how it went. `make compatibility` runs them and writes this page.
-[Compared with upstream](compared-with-upstream.md) has the few differences that are meant to stay.
+The clients that are tested against the apiserver. `make compatibility` runs the tests and writes this page.
+[Compared with upstream](compared-with-upstream.md) lists the known differences.
 
-| client | version | tests passed | what they do |
+| client | version | tests passed | coverage |
 |---|---|---|---|
 """
 

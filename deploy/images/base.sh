@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# base.sh ARCH: what the node image stands on where no image can be pulled, as a tar on the standard output. It comes from
+# base.sh ARCH: writes a base image to stdout as a tar, for hosts that cannot pull one. It comes from
 # the same mirror as this host's own packages; the same packages give the same bytes.
 set -euo pipefail
 packages=apparmor,busybox-static,ca-certificates,containerd,containernetworking-plugins,etcd-server,haproxy,iproute2,mount,nftables,procps,python3,python3-venv,restic,runc,wireguard-go,wireguard-tools
@@ -9,11 +9,11 @@ command -v debootstrap >/dev/null || fail "debootstrap is missing; apt-get insta
 mirror=$(sed -n 's/^URIs: *//p' /etc/apt/sources.list.d/debian.sources 2>/dev/null | head -n 1)
 [[ -n $mirror ]] || mirror=$(awk '$1 == "deb" { print $2; exit }' /etc/apt/sources.list 2>/dev/null)
 [[ -n $mirror ]] || fail "no image can be pulled and this host names no Debian mirror; name a base image"
-folder=$(mktemp -d)
-trap 'rm -rf --one-file-system "$folder" "$folder.log"' EXIT
+directory=$(mktemp -d)
+trap 'rm -rf --one-file-system "$directory" "$directory.log"' EXIT
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-0}
-debootstrap --variant=minbase --arch="$1" --include="$packages" bookworm "$folder" "$mirror" >"$folder.log" 2>&1 ||
-  { tail -n 20 "$folder.log" >&2; fail "debootstrap failed"; }
-cd "$folder"
+debootstrap --variant=minbase --arch="$1" --include="$packages" bookworm "$directory" "$mirror" >"$directory.log" 2>&1 ||
+  { tail -n 20 "$directory.log" >&2; fail "debootstrap failed"; }
+cd "$directory"
 rm -rf var/cache/* var/log/* var/lib/apt/lists/* var/lib/dpkg/*-old etc/*- etc/resolv.conf etc/hostname etc/machine-id tmp/*
 tar -c --sort=name --mtime="@$SOURCE_DATE_EPOCH" --numeric-owner .

@@ -1,4 +1,4 @@
-"""A release's papers in dist/: what is inside (CycloneDX), under which licences, what is new, and checksums.
+"""Writes a release's SBOM (CycloneDX), licences, notes and checksums to dist/.
 
 Usage: `artifacts.py VERSION ROOT ADDRESS`. ROOT is the unpacked file system of the node image, which has all that is
 delivered; ADDRESS is where the sources are.
@@ -22,7 +22,7 @@ HERE, DIST = Path(__file__).parents[2], Path(__file__).parents[2] / "dist"
 
 
 class Part(NamedTuple):
-    """Something that is delivered with skiff; `purl` is its name among all kinds of packages."""
+    """A bundled dependency. `purl` is its package URL."""
 
     purl: str
     name: str
@@ -67,16 +67,16 @@ def bill_of_materials(version: str, parts: list[Part]) -> str:
     bom = {"bomFormat": "CycloneDX", "specVersion": "1.6", "version": 1, "metadata": {"component": about}}
     text = json.dumps(bom | {"components": components}, indent=1)
     if error := JsonStrictValidator(SchemaVersion.V1_6).validate_str(text):
-        raise SystemExit(f"papers: the bill of materials is not valid: {error}")
+        raise SystemExit(f"artifacts: the bill of materials is not valid: {error}")
     return text
 
 
 def notes(version: str, address: str) -> str:
-    """The section of this version in CHANGELOG.md. People read it far from the files that it links to."""
+    """Returns this version's section of CHANGELOG.md, with absolute links."""
     changes = (HERE / "CHANGELOG.md").read_text()
     found = re.search(rf"^## {re.escape(version)}\b.*?\n(.*?)(?=^## |\Z)", changes, re.M | re.S)
     if found is None:
-        raise SystemExit(f"papers: CHANGELOG.md has no section `## {version}`")
+        raise SystemExit(f"artifacts: CHANGELOG.md has no section `## {version}`")
     return re.sub(r"\]\((?=[a-zA-Z][^:)]*\))", f"]({address}/blob/v{version}/", found.group(1).strip()) + "\n"
 
 

@@ -26,7 +26,7 @@ if [[ $address != */OWNER/* ]]; then
   sed -i -E "/^<!-- unreleased -->/,/^<!-- \/unreleased -->/d; s#skiff\.local/node:[0-9.]+#$image:$version#g
     s#\./vendor/skiff#skiff-cluster#g" "$source/README.md" "$source"/docs/*.md
 fi
-# Pages are also read far from the sources, as on PyPI.
+# Make links absolute, for PyPI.
 grep -rlZ OWNER/skiff "$source" --include='*.md' --include='*.toml' |
   xargs -0 sed -i "s#https://github.com/OWNER/skiff#$address#g"
 sed -i -E "s#\]\(([a-zA-Z][^:)]*\.png)\)#]($address/raw/v$version/\1)#g; s#\]\(([a-zA-Z][^:)]*)\)#]($address/blob/v$version/\1)#g" \
@@ -46,7 +46,7 @@ read -r tag triplet headers < <("$python" -c 'import sys, sysconfig
 print("cp%d%d" % sys.version_info[:2], sysconfig.get_config_var("MULTIARCH"), sysconfig.get_path("include"))')
 mkdir "$work/headers"
 for machine in x86_64 aarch64; do
-  # Debian keeps one of Python's headers in a folder for each processor. Its content is the same for these two.
+  # Debian keeps one of Python's headers in a directory for each processor. Its content is the same for these two.
   ln -s "$(dirname "$headers")/$triplet" "$work/headers/$machine-linux-gnu"
   compiler="$tools/python -m ziglang cc -target $machine-linux-gnu.2.17"
   rm -rf "$source/build"

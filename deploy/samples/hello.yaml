@@ -1,4 +1,4 @@
-# Three pods that answer HTTP with their own names, behind a Service: port 80, and port 30080 of the node's address (not of
+# Three pods that respond to HTTP with their names, behind a Service: port 80, and port 30080 of the node's address (not of
 # localhost, as with upstream's nftables proxy).
 # The page comes from a ConfigMap: change it, and within a minute every pod shows the new one.
 apiVersion: v1

@@ -1,4 +1,4 @@
-"""`make compiled`: translates the store's hot modules into machine code, with mypyc, which comes with mypy.
+"""`make compiled`: compiles the datastore's hot modules with mypyc.
 
 It takes a C compiler, Python's headers and some minutes. `component_base/compiled.py` says when the result is used.
 `deploy/release/packages.sh` gives the argument `wheel`, and names compilers for other processors in the environment.
@@ -49,8 +49,8 @@ LIST = "deploy/setup/compile_modules.py"
 FOR_WHEEL = sys.argv[1:] == ["wheel"]
 
 
-class SideBySide(build_ext):  # type: ignore[misc]
-    """Compiles as many files at a time as there are processors; setuptools alone takes one after the other."""
+class ParallelBuild(build_ext):  # type: ignore[misc]
+    """Compiles files in parallel, one per CPU."""
 
     def build_extension(self, extension: Extension) -> None:
         flags = {"include_dirs": extension.include_dirs, "extra_postargs": extension.extra_compile_args}
@@ -76,7 +76,7 @@ def main() -> None:
     earlier = sorted(Path(DIRECTORY).glob("*/"), key=lambda directory: directory.stat().st_mtime)
     made = Path(DIRECTORY, "wheel" if FOR_WHEEL else f"{time.time_ns():x}")
     extensions = translated(sources)
-    command = SideBySide(Distribution({"name": "skiff-compiled", "ext_modules": extensions}))
+    command = ParallelBuild(Distribution({"name": "skiff-compiled", "ext_modules": extensions}))
     command.build_lib = str(made)
     command.build_temp = "build/objects"
     command.ensure_finalized()
@@ -92,13 +92,13 @@ def main() -> None:
     # Written last and in one step, so that an unfinished result is never used.
     Path(f"{MANIFEST}.new").write_text(json.dumps(manifest, indent=1))
     os.replace(f"{MANIFEST}.new", MANIFEST)
-    for directory in earlier[:-1]:  # running services may still load modules from the last one
+    for directory in earlier[:-1]:  # running components may still load modules from the last one
         shutil.rmtree(directory)
     print("done: what starts from now on uses them")
 
 
 def check(sources: list[str]) -> None:
-    """Refuses `await` in a `finally`, for which `async with` is a substitute.
+    """Rejects `await` in a `finally`; use `async with` instead.
 
     With mypyc 2.4, an exception that passes such an `await` is never freed, and all later ones refer to it.
     """
@@ -125,7 +125,7 @@ def translated(sources: list[str]) -> list[Extension]:
 
 
 def imported(sources: list[str]) -> set[str]:
-    """Files of ours that these import: constants are taken over from them."""
+    """Returns the project files that these modules import, whose constants mypyc inlines."""
     found: set[str] = set()
     for source in sources:
         for node in ast.walk(ast.parse(Path(source).read_text())):

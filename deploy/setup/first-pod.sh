@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Stop how long a clone on a bare Debian takes until it has a cluster, and until its first pods are ready; then remove the
+# Measures the time from a clone on a bare Debian to a running cluster and its first ready pods, then removes the
 # cluster. `make test-first-pod` runs it on a newly installed Debian, as `make test-fresh` does before the suites.
 set -euo pipefail
 cd "$(dirname "$0")/../.."

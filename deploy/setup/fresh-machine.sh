@@ -2,7 +2,7 @@
 # Run a command in a clone of what is committed, on a Debian that was installed a minute ago: with that release's Python,
 # containerd, runc and etcd, and with nothing that happens to be on this machine but its kernel and network.
 # Usage: fresh-machine.sh [RELEASE] [COMMAND]     such as: fresh-machine.sh trixie "make setup test-unit"
-# KEEP=FOLDER is where it stays, for a next time; MORE=PACKAGE,… are in it, too; ARCH=arm64 needs qemu-user-static.
+# KEEP=DIRECTORY keeps the installation for reuse; MORE=PACKAGE,… adds packages; ARCH=arm64 needs qemu-user-static.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -29,9 +29,9 @@ fi
 git -C "$root/skiff" fetch -q "$PWD" HEAD
 git -C "$root/skiff" reset -q --hard FETCH_HEAD
 cp -L /etc/resolv.conf /etc/hosts "$root/etc/"
-cp -L /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/host.crt" # This network may have authorities of its own.
+cp -L /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/host.crt" # The network may use private CAs.
 
-# Containers need a root that is one: in a chroot runc fails. The mounts go with the last process that sees them.
+# runc fails in a chroot, so this needs a real root mount. The mounts disappear with their namespace.
 export root command
 unshare --mount --propagation private bash -euc '
   mount --bind "$root" "$root"

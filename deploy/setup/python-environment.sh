@@ -37,7 +37,7 @@ install() {
   .venv/bin/python -m pip install --disable-pip-version-check --no-deps --no-compile "$@" 2>&1
 }
 
-# What pip says while all is well becomes a line now and then; everything else is shown as it is.
+# Condenses pip's normal output into progress lines, and passes everything else through.
 total=$(cat "${requirements[@]}" | grep -o '^[^ #]*==' | sort -u | wc -l)
 progress() {
   local line count=0

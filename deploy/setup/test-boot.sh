@@ -40,7 +40,7 @@ remove() {
   done
   for folder in "$machine"/groups/*/; do
     kind=$(basename "$folder")
-    # The kernel forgets a kind only if it is unmounted after its groups have really ended. With more kinds than before,
+    # The kernel drops a cgroup hierarchy only if it is unmounted after its cgroups are gone. With extra hierarchies,
     # containerd would find no usage of containers.
     for _ in {1..600}; do # seconds on a busy machine
       umount "$folder" 2>/dev/null || break
@@ -61,7 +61,7 @@ power_off() {
   pid=
 }
 
-# Systemd mounts each kind of control group, which only works for those that are mounted outside as well.
+# systemd mounts every cgroup hierarchy, which works only for those that the host has mounted too.
 for kind in $(awk 'NR > 1 && $4 == 1 { print $1 }' /proc/cgroups); do
   [[ -d /sys/fs/cgroup/$kind ]] && continue
   mkdir "$machine/groups/$kind"

@@ -1,4 +1,4 @@
--- What HAProxy's own rules cannot do: finds the rule that serves a request, and changes requests and answers as it says.
+-- Route matching and request and response filters that HAProxy's own rules cannot express.
 --
 -- `tables.py` writes the table of rules, with the names of `kubeclient/contracts/routes.py`. It is read as data:
 -- nothing in it can call a function. Loops over what a client sends are bounded by the table or a constant.
@@ -161,7 +161,7 @@ local function new_path(txn, change, rule, path)
   return made:sub(1, 1) == "/" and made or "/" .. made
 end
 
--- Ends a request with an answer of our own. `cors`: headers, without which browsers would hide it from scripts.
+-- Ends a request with a response of our own. `cors`: headers, without which browsers would hide it from scripts.
 local function finish(txn, answer, cors)
   for name, value in pairs(cors or NONE) do answer.headers[name] = { value } end
   txn:done(answer)
@@ -268,7 +268,7 @@ local function refusal(txn, wanted)
   if wanted.max_body > 0 and tonumber(txn.f:req_fhdr("content-length") or 0) > wanted.max_body then return 413 end
 end
 
--- The answer of another application of ours, with status 503 if it has none.
+-- Sends a subrequest to another backend and returns its response, or status 503.
 local function ask(backend, method, host, path, headers)
   headers["x-forwarded-inside"], headers["x-forwarded-asked"], headers.host = { backend }, { "1" }, { host }
   local request = { url = "http://inside" .. path, headers = headers, dst = INSIDE, timeout = ASK_MILLISECONDS }
@@ -277,7 +277,7 @@ local function ask(backend, method, host, path, headers)
   return answer and answer.status and answer.status > 0 and answer or { status = 503, headers = {}, body = "" }
 end
 
--- Ends answers to `ask` that are larger than a page can be.
+-- Ends responses to `ask` that are larger than a page can be.
 core.register_action("shorten", { "http-res" }, function(txn)
   local body = txn.f:res_body() or ""
   if #body <= MAX_PAGE then return end
@@ -293,14 +293,14 @@ local function expanded(txn, text, host)
   return (text:gsub("%$([%a_]+)", values))
 end
 
--- Many applications take x_user for X-User, so a client could say with one what the other must not.
+-- Many backends treat x_user as X-User, which would let a client spoof it.
 local function forget(http, name)
   for given in pairs(http:req_get_headers()) do
     if given:gsub("_", "-") == name:lower():gsub("_", "-") then http:req_del_header(given) end
   end
 end
 
--- Lets another application decide. The result is the answer for a request that it refuses.
+-- External authentication. Returns the response for a denied request.
 local function refused_by(txn, auth, host, later)
   local headers = txn.http:req_get_headers()
   for _, name in ipairs({ "content-length", "transfer-encoding", "connection", "upgrade", "expect" }) do
@@ -326,7 +326,7 @@ local function refused_by(txn, auth, host, later)
   return { status = (status == 401 or status == 403) and status or 500, headers = { ["www-authenticate"] = asks } }
 end
 
--- What a script of this origin may do, as headers. Caches keep one answer for each origin, also for "", which is none.
+-- Returns the CORS headers for an origin. Responses vary by origin, including "" for none.
 local function cors_headers(cors, origin)
   for _, one in ipairs(origin ~= "" and cors.origins or NONE) do
     local head, tail = one:match("^([^*]*)%*(.*)$")
@@ -344,7 +344,7 @@ local function cors_headers(cors, origin)
   return { vary = "Origin" }
 end
 
--- Answers a browser that asks what is allowed before it sends the request itself.
+-- Responds to a CORS preflight request.
 local function preflight(txn, cors, headers, asked)
   local function listed(names, wanted)
     return names and (names[1] == "*" and wanted or table.concat(names, ", ")) or nil
@@ -476,7 +476,7 @@ function Count:http_payload(txn, message)
 end
 core.register_filter("count", Count, function(count) return count end)
 
--- Copies go through a frontend of our own, which knows the endpoints. Nobody waits for them.
+-- Mirrored requests go through an internal frontend that knows the endpoints, and are not awaited.
 local running = 0
 core.register_action("mirror", { "http-req" }, function(txn)
   local body, length = txn.f:req_body() or "", txn.f:req_fhdr("content-length")
@@ -507,7 +507,7 @@ core.register_action("mirror", { "http-req" }, function(txn)
   end
 end, 0)
 
--- Where a connection goes that is not HTTP, by the name that the client gives for TLS.
+-- Routes a non-HTTP connection by SNI.
 core.register_action("connect", { "tcp-req" }, function(txn, number, is_encrypted)
   -- After TLS is terminated, only the name in that handshake counts, whatever the client sends through it.
   local host = (txn.f:ssl_fc() == 1 and (txn.f:ssl_fc_sni() or "") or txn.f:req_ssl_sni() or ""):lower()
@@ -520,6 +520,6 @@ core.register_action("connect", { "tcp-req" }, function(txn, number, is_encrypte
   if listener.terminator ~= "tcp" then return end -- the backends of HTTP listeners are only reached through `find`
   local rule = nearest(listener.sites or NONE, host, rule_of, txn, "", trusted)
   local share = rule and pick(rule.shares)
-  -- Without a backend the connection ends; a page with a status would be no answer.
+  -- Without a backend the connection ends; a page with a status would be no valid response.
   if share and not share.backend:find("^status%-") then txn:set_var("txn.backend", share.backend) end
 end, 2)

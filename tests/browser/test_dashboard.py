@@ -37,7 +37,7 @@ def test_namespace_viewer_sees_only_that_namespace(page: Page, shop: Shop) -> No
         expect(page.get_by_role("alert")).to_contain_text("forbidden")
         expect(page.get_by_text("bank-web", exact=True)).to_have_count(0)
     assert not [url for url in responses if re.search(r"/(secrets|nodes|namespaces/bank)\b", url)]
-    page.get_by_role("button", name="See the past").click()
+    page.get_by_role("button", name="Show history").click()
     expect(page.get_by_text('cannot get path "/revisions"')).to_be_visible()
 
 
@@ -185,12 +185,12 @@ def test_a_shell_in_a_container(page: Page, shop: Shop) -> None:
     expect(page.get_by_label("Terminal input")).not_to_be_focused()
     page.get_by_label("Terminal input").focus()
     page.keyboard.press("Control+d")
-    expect(page.get_by_role("status")).to_contain_text("The shell has ended")
+    expect(page.get_by_role("status")).to_contain_text("The shell has exited")
 
 
 def test_a_workload_is_created_edited_after_a_review_scaled_and_deleted(page: Page, shop: Shop) -> None:
     log_in(page, shop, "owner", "#!/create?namespace=shop")
-    page.get_by_role("button", name="Try").click()
+    page.get_by_role("button", name="Dry run").click()
     expect(page.get_by_role("status")).to_contain_text("would be created")
     path = "/apis/apps/v1/namespaces/shop/deployments/hello"
     assert shop.api.get(path).status_code == 404

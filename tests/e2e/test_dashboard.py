@@ -123,7 +123,7 @@ def test_every_button_on_a_real_cluster(
 
     kubectl("create", "deployment", "web", "--image=skiff.local/toolbox", "--port=8080", "--replicas=2")
     kubectl("expose", "deployment", "web")
-    expect(page.get_by_text("gives a pod its node").first).to_be_visible()
+    expect(page.get_by_text("binds a pod to a node").first).to_be_visible()
     picture(page, "map")
     expect(page.get_by_text("reports that the pod is Ready")).to_be_visible()
     expect(page.get_by_text("lists the pod behind the Service web").first).to_be_visible()
@@ -176,7 +176,7 @@ def test_every_button_on_a_real_cluster(
     expect(page.get_by_role("cell", name="mauve")).to_be_visible()
 
     go(page, "overview")
-    page.get_by_role("button", name="See the past").click()
+    page.get_by_role("button", name="Show history").click()
     expect(page.get_by_role("slider", name="Time")).to_be_visible()
     page.get_by_role("link", name="Pods", exact=True).click()
     expect(page.get_by_role("heading", name="Pods")).to_be_visible()

@@ -157,4 +157,4 @@ def main() -> None:
             trusting = ssl.create_default_context(cafile=str(directory / "ca.crt"))
             uvloop.run(measure(f"https://127.0.0.1:{listener.getsockname()[1]}", trusting, args.rounds, args.count))
         finally:
-            server.terminate()
+            server.kill()

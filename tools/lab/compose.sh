@@ -90,7 +90,7 @@ await_control_plane() {
 # Hosts whose names begin with $1, in their order.
 named() { awk -v begin="$1" 'index($1, begin) == 1 { print $1 }' <<<"$hosts"; }
 
-# On a busy host the services take longer than `skiff join` waits for them. Without settings it has not joined.
+# On a busy host, `skiff join` can time out after it has joined. Without settings, it has not joined.
 wait_again() {
   inside "$1" sh -c 'test -e /var/lib/skiff/cluster.json && skiff up --no-kubeconfig' >>"$work/$1.log" 2>&1
 }
@@ -110,7 +110,7 @@ join_all() {
   done
 }
 
-# For the hosts of an outside store.
+# Certificates for external etcd members.
 certificates() {
   local addresses
   mapfile -t addresses < <(awk '$1 ~ /^store-/ { print $2 }' <<<"$hosts")
@@ -120,7 +120,7 @@ certificates() {
 
 up() {
   need docker "docker.io, or do without: make lab-up HOSTS=namespaces"
-  docker info >/dev/null 2>&1 || fail "the docker engine does not answer; start it (systemctl start docker) and try again"
+  docker info >/dev/null 2>&1 || fail "the docker engine is not responding; start it (systemctl start docker) and try again"
   "${compose[@]}" version >/dev/null 2>&1 || fail "docker compose is missing; apt-get install docker-compose"
   build
   describe "${confined[@]}" >"$lab_file"

@@ -3,40 +3,40 @@ import {
   Button, Group, IconArrowsVertical, IconChevronDown, IconPlayerPause, IconPlayerPlay, IconRefresh, IconTrash, Menu,
   Modal, NumberInput, Stack, Text, notifications, useEffect, useState,
 } from "./libraries/core.js";
-import { may, write } from "./api.js";
+import { canI, write } from "./api.js";
 import { html } from "./html.js";
 import { kindOf, pathOf, pluralOf } from "./kinds.js";
 import { go, useRoute } from "./route.js";
 
 const MERGE = "application/merge-patch+json";
-export const ROLLED = ["apps/deployments", "apps/statefulsets", "apps/daemonsets"];
+export const ROLLOUT_KINDS = ["apps/deployments", "apps/statefulsets", "apps/daemonsets"];
 
 /** Does `work` and shows the user `done`, or the error. Returns whether it succeeded. */
-export async function attempt(done, work) {
+export async function runWithNotification(done, work) {
   try {
     await work();
     notifications.show({ color: "teal", message: done });
     return true;
   } catch (error) {
-    notifications.show({ color: "red", title: "That did not work", message: error.message, autoClose: 10_000 });
+    notifications.show({ color: "red", title: "Request failed", message: error.message, autoClose: 10_000 });
     return false;
   }
 }
 
 /** Which actions the user may do: {name: allowed} for {name: [verb, subresource]}, empty until the server has answered. */
-export function useRights(kind, object, wanted) {
+export function usePermissions(kind, object, required) {
   const { namespace = "", name } = object.metadata;
-  const [rights, setRights] = useState({});
+  const [permissions, setPermissions] = useState({});
   const isPast = Boolean(useRoute().query.at);
   useEffect(() => {
-    let gone = false;
-    const asked = Object.entries(wanted).map(async ([word, [verb, subresource]]) => [
-      word, await may(verb, { group: kind.group, resource: kind.plural, subresource, namespace, name }),
+    let cancelled = false;
+    const checks = Object.entries(required).map(async ([word, [verb, subresource]]) => [
+      word, await canI(verb, { group: kind.group, resource: kind.plural, subresource, namespace, name }),
     ]);
-    Promise.all(asked).then((answers) => gone || setRights(Object.fromEntries(answers)));
-    return () => (gone = true);
+    Promise.all(checks).then((responses) => cancelled || setPermissions(Object.fromEntries(responses)));
+    return () => (cancelled = true);
   }, [kind.id, namespace, name]);
-  return isPast ? {} : rights; // nobody changes the past
+  return isPast ? {} : permissions; // history is read-only
 }
 
 function Scale({ path, object, onClose }) {
@@ -44,7 +44,7 @@ function Scale({ path, object, onClose }) {
   const submit = async (event) => {
     event.preventDefault();
     const change = () => write("PATCH", `${path}/scale`, { spec: { replicas: Number(count) } }, MERGE);
-    if (await attempt(`${object.metadata.name} is to have ${count} replicas.`, change)) onClose();
+    if (await runWithNotification(`${object.metadata.name} was scaled to ${count} replicas.`, change)) onClose();
   };
   return html`<${Modal} opened onClose=${onClose} title=${`Scale ${object.metadata.name}`} centered>
     <form onSubmit=${submit}><${Stack}>
@@ -53,38 +53,38 @@ function Scale({ path, object, onClose }) {
     <//></form><//>`;
 }
 
-const restarted = () => ({ spec: { template: { metadata: { annotations: { "kubectl.kubernetes.io/restartedAt": new Date().toISOString() } } } } });
-const DEEDS = {
-  Delete: ["Deleting", (path) => write("DELETE", path, { propagationPolicy: "Background" }), "What belongs to them is deleted too. This cannot be undone."],
-  Restart: ["Restarting", (path) => write("PATCH", path, restarted(), MERGE), "Their pods are replaced, one after the other."],
+const restartPatch = () => ({ spec: { template: { metadata: { annotations: { "kubectl.kubernetes.io/restartedAt": new Date().toISOString() } } } } });
+const BULK_ACTIONS = {
+  Delete: ["Deleting", (path) => write("DELETE", path, { propagationPolicy: "Background" }), "Their dependents are deleted too. This cannot be undone."],
+  Restart: ["Restarting", (path) => write("PATCH", path, restartPatch(), MERGE), "Their pods are replaced, one after the other."],
 };
 
 /** Asks once, then deletes or restarts all `objects` of a kind. */
-function Confirm({ kind, objects, deed, onClose, onDone }) {
-  const [done, act, warning] = DEEDS[deed];
+function Confirm({ kind, objects, action, onClose, onDone }) {
+  const [done, act, warning] = BULK_ACTIONS[action];
   const names = objects.map(({ metadata }) => (metadata.namespace ? `${metadata.namespace}/` : "") + metadata.name);
   const title = objects.length > 1 ? `${objects.length} ${pluralOf(kind)}` : `${kind.kind} ${objects[0].metadata.name}`;
   const submit = async () => {
-    const all = () => Promise.allSettled(objects.map(({ metadata }) => act(pathOf(kind, metadata.namespace, metadata.name)))).then((found) => {
-      const failed = found.filter((one) => one.reason);
-      if (failed.length) throw new Error(`${failed.length} of ${found.length}: ${failed[0].reason.message}`);
+    const all = () => Promise.allSettled(objects.map(({ metadata }) => act(pathOf(kind, metadata.namespace, metadata.name)))).then((result) => {
+      const failed = result.filter((item) => item.reason);
+      if (failed.length) throw new Error(`${failed.length} of ${result.length}: ${failed[0].reason.message}`);
     });
     onClose();
-    if (await attempt(`${done} ${title}.`, all)) onDone();
+    if (await runWithNotification(`${done} ${title}.`, all)) onDone();
   };
-  return html`<${Modal} opened onClose=${onClose} title=${`${deed} ${title}?`} centered>
+  return html`<${Modal} opened onClose=${onClose} title=${`${action} ${title}?`} centered>
     <${Stack}><${Text} size="sm" mah=${200} style=${{ overflow: "auto", overflowWrap: "anywhere" }}>${names.join(", ")}<//><${Text} size="sm">${warning}<//>
       <${Group} justify="flex-end"><${Button} variant="default" onClick=${onClose} data-autofocus>Cancel<//>
-        <${Button} color=${deed === "Delete" ? "red" : undefined} onClick=${submit}>${deed}<//><//><//><//>`;
+        <${Button} color=${action === "Delete" ? "red" : undefined} onClick=${submit}>${action}<//><//><//><//>`;
 }
 
 /** What can be done to the selected rows of a list. */
-export function Many({ kind, objects, onDone }) {
-  const [deed, setDeed] = useState("");
-  const rights = useRights(kind, objects[0], { Restart: ["patch", ""], Delete: ["delete", ""] });
-  return html`${["Restart", "Delete"].filter((one) => rights[one] && (one === "Delete" || ROLLED.includes(kind.id))).map((one) => html`
-      <${Button} key=${one} size="xs" variant="light" color=${one === "Delete" ? "red" : "blue"} onClick=${() => setDeed(one)}>${one} ${objects.length}…<//>`)}
-    ${deed && html`<${Confirm} kind=${kind} objects=${objects} deed=${deed} onClose=${() => setDeed("")} onDone=${onDone} />`}`;
+export function BulkActions({ kind, objects, onDone }) {
+  const [action, setAction] = useState("");
+  const permissions = usePermissions(kind, objects[0], { Restart: ["patch", ""], Delete: ["delete", ""] });
+  return html`${["Restart", "Delete"].filter((item) => permissions[item] && (item === "Delete" || ROLLOUT_KINDS.includes(kind.id))).map((item) => html`
+      <${Button} key=${item} size="xs" variant="light" color=${item === "Delete" ? "red" : "blue"} onClick=${() => setAction(item)}>${item} ${objects.length}…<//>`)}
+    ${action && html`<${Confirm} kind=${kind} objects=${objects} action=${action} onClose=${() => setAction("")} onDone=${onDone} />`}`;
 }
 
 /** A Job from the template of a CronJob, as `kubectl create job --from` makes it. */
@@ -99,32 +99,32 @@ export function Actions({ kind, object }) {
   const [dialog, setDialog] = useState("");
   const { name, namespace } = object.metadata;
   const path = pathOf(kind, namespace, name);
-  const rights = useRights(kind, object, { patch: ["patch", ""], scale: ["patch", "scale"], delete: ["delete", ""] });
+  const permissions = usePermissions(kind, object, { patch: ["patch", ""], scale: ["patch", "scale"], delete: ["delete", ""] });
   const patch = (change) => () => write("PATCH", path, change, MERGE);
   const flag = kind.id === "apps/deployments" ? "paused" : "suspend";
-  const isHeld = Boolean(object.spec?.[flag]);
+  const isPaused = Boolean(object.spec?.[flag]);
   const items = [
-    kind.subresources.includes("scale") && rights.scale && ["Scale…", IconArrowsVertical, () => setDialog("scale")],
-    ROLLED.includes(kind.id) && rights.patch && ["Restart", IconRefresh, () => attempt(`The pods of ${name} are replaced, one after the other.`, patch(restarted()))],
-    kind.id === "batch/cronjobs" && rights.patch && ["Run now", IconPlayerPlay, () =>
-      attempt(`${name} runs.`, () => write("POST", pathOf(kindOf("batch/jobs"), namespace), jobOf(object)))],
-    ["apps/deployments", "batch/cronjobs", "batch/jobs"].includes(kind.id) && rights.patch && [
-      isHeld ? "Resume" : "Pause", isHeld ? IconPlayerPlay : IconPlayerPause,
-      () => attempt(isHeld ? `${name} goes on.` : `${name} is paused.`, patch({ spec: { [flag]: !isHeld } }))],
-    kind.id === "nodes" && rights.patch && [
+    kind.subresources.includes("scale") && permissions.scale && ["Scale…", IconArrowsVertical, () => setDialog("scale")],
+    ROLLOUT_KINDS.includes(kind.id) && permissions.patch && ["Restart", IconRefresh, () => runWithNotification(`The pods of ${name} are replaced, one after the other.`, patch(restartPatch()))],
+    kind.id === "batch/cronjobs" && permissions.patch && ["Run now", IconPlayerPlay, () =>
+      runWithNotification(`A Job was created from ${name}.`, () => write("POST", pathOf(kindOf("batch/jobs"), namespace), jobOf(object)))],
+    ["apps/deployments", "batch/cronjobs", "batch/jobs"].includes(kind.id) && permissions.patch && [
+      isPaused ? "Resume" : "Pause", isPaused ? IconPlayerPlay : IconPlayerPause,
+      () => runWithNotification(isPaused ? `${name} was resumed.` : `${name} is paused.`, patch({ spec: { [flag]: !isPaused } }))],
+    kind.id === "nodes" && permissions.patch && [
       object.spec.unschedulable ? "Uncordon" : "Cordon", object.spec.unschedulable ? IconPlayerPlay : IconPlayerPause,
-      () => attempt(`${name} ${object.spec.unschedulable ? "takes" : "takes no"} new pods.`, patch({ spec: { unschedulable: !object.spec.unschedulable } }))],
-    rights.delete && ["Delete…", IconTrash, () => setDialog("delete")],
+      () => runWithNotification(`${name} ${object.spec.unschedulable ? "was uncordoned" : "was cordoned"}.`, patch({ spec: { unschedulable: !object.spec.unschedulable } }))],
+    permissions.delete && ["Delete…", IconTrash, () => setDialog("delete")],
   ].filter(Boolean);
   const onClose = () => setDialog("");
   return html`
     ${items.length > 0 && html`<${Menu} position="bottom-end">
       <${Menu.Target}><${Button} variant="default" rightSection=${html`<${IconChevronDown} size=${16} />`}>Actions<//><//>
-      <${Menu.Dropdown}>${items.map(([words, icon, act]) => html`
-        <${Menu.Item} key=${words} color=${words === "Delete…" ? "red" : undefined} leftSection=${html`<${icon} size=${16} />`} onClick=${act}>${words}<//>`)}<//>
+      <${Menu.Dropdown}>${items.map(([label, icon, act]) => html`
+        <${Menu.Item} key=${label} color=${label === "Delete…" ? "red" : undefined} leftSection=${html`<${icon} size=${16} />`} onClick=${act}>${label}<//>`)}<//>
     <//>`}
     ${dialog === "scale" && html`<${Scale} path=${path} object=${object} onClose=${onClose} />`}
-    ${dialog === "delete" && html`<${Confirm} kind=${kind} objects=${[object]} deed="Delete" onClose=${onClose} onDone=${() => go(kind.id.split("/"))} />`}
+    ${dialog === "delete" && html`<${Confirm} kind=${kind} objects=${[object]} action="Delete" onClose=${onClose} onDone=${() => go(kind.id.split("/"))} />`}
   `;
 }
 

@@ -1,11 +1,11 @@
-// Requests to the apiserver, with the rights of the page's user.
+// Requests to the apiserver, with the permissions of the page's user.
 
 // The page is served at …/ui/ and, under `kubectl proxy`, at the path of a Service. The API's paths have the same prefix.
 const PREFIX = location.pathname.split(/\/ui\/|\/api\/v1\/namespaces\/kube-system\/services\//)[0];
 const KEY = "skiff-dashboard-key"; // useless without a cookie that no script can read
 
 // On a node, each new or deleted pod changes the network interfaces, and browsers then abort all requests: repeat reads.
-const AGAIN_MS = 300, TRIES = 5;
+const RETRY_DELAY_MS = 300, TRIES = 5;
 export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 export const TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
@@ -26,18 +26,18 @@ export const whenLoggedOut = (callback) => (onLoggedOut = callback);
 
 /** The response. Raises ApiError with the server's message unless the request succeeded. */
 export async function send(path, { headers = {}, ...options } = {}) {
-  const known = key();
-  const ask = (tries) =>
-    fetch(address(path), { ...options, headers: { Accept: "application/json", ...(known && { [KEY]: known }), ...headers } }).catch((error) => {
+  const sessionKey = key();
+  const fetchWithRetry = (tries) =>
+    fetch(address(path), { ...options, headers: { Accept: "application/json", ...(sessionKey && { [KEY]: sessionKey }), ...headers } }).catch((error) => {
       if (error.name === "AbortError" || options.method || tries === 1) throw error;
-      return pause(AGAIN_MS).then(() => ask(tries - 1));
+      return pause(RETRY_DELAY_MS).then(() => fetchWithRetry(tries - 1));
     });
   let response;
   try {
-    response = await ask(TRIES);
+    response = await fetchWithRetry(TRIES);
   } catch (error) {
     if (error.name === "AbortError") throw error;
-    throw new ApiError(0, "The apiserver does not answer.");
+    throw new ApiError(0, "The apiserver is not responding.");
   }
   if (response.ok) return response;
   const text = await response.text();
@@ -45,24 +45,24 @@ export async function send(path, { headers = {}, ...options } = {}) {
   try {
     status = JSON.parse(text);
   } catch {
-    // not every answer is a Status
+    // not every response is a Status
   }
-  if (response.status === 401 && known) {
+  if (response.status === 401 && sessionKey) {
     localStorage.removeItem(KEY);
-    onLoggedOut("Your session has ended. Log in again.");
+    onLoggedOut("Your session has expired. Log in again.");
   }
   throw new ApiError(response.status, status.message, status.reason);
 }
 
 // The API's integers have 64 bits. A Number would round those beyond 53, and the next write would store that.
-const exact = (_, value, { source } = {}) => (/^-?\d+$/.test(source) && !Number.isSafeInteger(value) ? BigInt(source) : value);
-const digits = (_, value) => (typeof value === "bigint" ? JSON.rawJSON?.(value) ?? Number(value) : value);
-export const parse = (text) => JSON.parse(text, /[:,[]\s*-?\d{16}/.test(text) ? exact : undefined); // `exact` is slow
+const reviveBigInt = (_, value, { source } = {}) => (/^-?\d+$/.test(source) && !Number.isSafeInteger(value) ? BigInt(source) : value);
+const serializeBigInt = (_, value) => (typeof value === "bigint" ? JSON.rawJSON?.(value) ?? Number(value) : value);
+export const parse = (text) => JSON.parse(text, /[:,[]\s*-?\d{16}/.test(text) ? reviveBigInt : undefined); // `exact` is slow
 
 export const get = async (path, options) => parse(await (await send(path, options)).text());
 
 export const write = (method, path, body, type = "application/json") =>
-  get(path, { method, body: JSON.stringify(body, digits), headers: { "Content-Type": type } });
+  get(path, { method, body: JSON.stringify(body, serializeBigInt), headers: { "Content-Type": type } });
 
 /** A WebSocket to the API; browsers cannot set headers on it, so the key is one of the protocols. */
 export function socket(path, protocols = []) {
@@ -73,7 +73,7 @@ export function socket(path, protocols = []) {
   return new WebSocket(url, [...offered, `key.dashboard.skiff.${key()}`]);
 }
 
-/** The user as whom the apiserver knows us; null for an anonymous one. */
+/** Returns the authenticated user, or null if anonymous. */
 export async function whoAmI() {
   try {
     const review = { apiVersion: "authentication.k8s.io/v1", kind: "SelfSubjectReview" };
@@ -87,15 +87,15 @@ export async function whoAmI() {
 
 /** Raises ApiError for tokens that the apiserver does not know. */
 export async function logIn(token) {
-  const answer = await fetch(`${PREFIX}/ui/session`, {
+  const response = await fetch(`${PREFIX}/ui/session`, {
     method: "POST",
     headers: { "Content-Type": "application/json" },
     body: JSON.stringify({ token: token.trim() }),
   });
-  const body = await answer.json();
-  if (!answer.ok) throw new ApiError(answer.status, body.message);
+  const body = await response.json();
+  if (!response.ok) throw new ApiError(response.status, body.message);
   localStorage.setItem(KEY, body.key);
-  rights.clear();
+  permissions.clear();
   const user = await whoAmI();
   if (user) return user;
   await logOut();
@@ -109,15 +109,15 @@ export async function logOut() {
 
 export const hasSession = () => Boolean(key());
 
-/** Whether the user has a right. Answers are cached until the next login; failures are not. */
-const rights = new Map();
-export function may(verb, { group = "", resource, subresource = "", namespace = "", name = "" }) {
+/** Whether the user has a permission. Results are cached until the next login; failures are not. */
+const permissions = new Map();
+export function canI(verb, { group = "", resource, subresource = "", namespace = "", name = "" }) {
   const attributes = { verb, group, resource, subresource, namespace, name };
-  const asked = JSON.stringify(attributes);
-  if (!rights.has(asked)) {
+  const cacheKey = JSON.stringify(attributes);
+  if (!permissions.has(cacheKey)) {
     const review = { kind: "SelfSubjectAccessReview", spec: { resourceAttributes: attributes } };
-    const answer = write("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review);
-    rights.set(asked, answer.then((found) => found.status.allowed, () => (rights.delete(asked), false)));
+    const response = write("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review);
+    permissions.set(cacheKey, response.then((result) => result.status.allowed, () => (permissions.delete(cacheKey), false)));
   }
-  return rights.get(asked);
+  return permissions.get(cacheKey);
 }

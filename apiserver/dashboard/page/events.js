@@ -1,12 +1,12 @@
 import { Alert, Anchor, Badge, Card, Group, Stack, Switch, Table, Text, Title, useMemo, useState } from "./libraries/core.js";
 import { html } from "./html.js";
-import { byKind, placeOf } from "./kinds.js";
-import { Lost } from "./list.js";
+import { byKind, routeOf } from "./kinds.js";
+import { ConnectionAlert } from "./list.js";
 import { useNow, useObjects } from "./live.js";
 import { link } from "./route.js";
-import { age } from "./words.js";
+import { age } from "./format.js";
 
-const SHOWN = 300;
+const MAX_SHOWN = 300;
 export const timeOf = (event) =>
   event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp;
 const countOf = (event) => event.series?.count ?? event.count ?? 1;
@@ -16,7 +16,7 @@ export const newestFirst = (events) => [...events].sort((a, b) => (timeOf(a) < t
 export function Involved({ event, size }) {
   const { kind, apiVersion = "v1", namespace, name } = event.involvedObject;
   const known = byKind(apiVersion, kind);
-  return known ? html`<${Anchor} size=${size} href=${link(placeOf(known, namespace, name))}>${kind} ${name}<//>` : `${kind} ${name}`;
+  return known ? html`<${Anchor} size=${size} href=${link(routeOf(known, namespace, name))}>${kind} ${name}<//>` : `${kind} ${name}`;
 }
 
 /** `about` adds the object that each event is about. */
@@ -30,7 +30,7 @@ export function EventTable({ events, about = false }) {
           ${about && html`<${Table.Th} w="28%">Object<//>`}<${Table.Th}>Message<//>
         <//><//>
         <${Table.Tbody}>
-          ${events.slice(0, SHOWN).map((event) => html`
+          ${events.slice(0, MAX_SHOWN).map((event) => html`
             <${Table.Tr} key=${event.metadata.uid}>
               <${Table.Td} c="dimmed" title=${timeOf(event)}>${age(timeOf(event), now)}<//>
               <${Table.Td}><${Badge} tt="none" fw=${500} variant="light" color=${event.type === "Warning" ? "red" : "gray"}>${event.reason}<//><//>
@@ -47,14 +47,14 @@ export function EventsPage({ namespace }) {
   const list = useObjects(`/api/v1/${namespace ? `namespaces/${namespace}/` : ""}events`);
   const [onlyWarnings, setOnlyWarnings] = useState(false);
   const events = useMemo(
-    () => newestFirst(list.items.filter((one) => !onlyWarnings || one.type === "Warning")), [list.items, onlyWarnings]);
+    () => newestFirst(list.items.filter((item) => !onlyWarnings || item.type === "Warning")), [list.items, onlyWarnings]);
   return html`
     <${Stack} gap="sm">
       <${Group} justify="space-between"><${Title} order=${1} size="h3">Events<//>
         <${Switch} label="Warnings only" checked=${onlyWarnings} onChange=${(event) => setOnlyWarnings(event.currentTarget.checked)} /><//>
-      <${Lost} list=${list} />
+      <${ConnectionAlert} list=${list} />
       ${list.error && html`<${Alert} color="red" role="alert">${list.error.message}<//>`}
-      ${events.length > SHOWN && html`<${Text} size="sm" c="dimmed">The newest ${SHOWN} of ${events.length}.<//>`}
+      ${events.length > MAX_SHOWN && html`<${Text} size="sm" c="dimmed">The newest ${MAX_SHOWN} of ${events.length}.<//>`}
       <${Card} withBorder p=${0}>${events.length
         ? html`<${EventTable} events=${events} about />`
         : html`<${Text} c="dimmed" p="xl" ta="center">${list.loading ? "Loading…" : "Nothing has happened in the last hour."}<//>`}<//>

@@ -8,42 +8,42 @@ import { get } from "./api.js";
 import { CreatePage } from "./edit.js";
 import { EventsPage } from "./events.js";
 import { html } from "./html.js";
-import { LearnIcon, MENU, MapIcon, OtherIcon, OverviewIcon, WhoMayIcon, discover, kindOf, meant } from "./kinds.js";
+import { LearnIcon, MENU, MapIcon, OtherIcon, OverviewIcon, PermissionsIcon, discover, kindOf, resolveRoute } from "./kinds.js";
 import { LearnPage } from "./learn.js";
 import { ListPage, OtherKinds } from "./list.js";
 import { MapPage } from "./map.js";
 import { ObjectPage } from "./object.js";
 import { Overview } from "./overview.js";
-import { PastBar, PastButton } from "./past.js";
+import { HistoryBar, HistoryButton } from "./history.js";
 import { Search, openSearch } from "./search.js";
-import { WhoMay } from "./who-may.js";
+import { PermissionsPage } from "./permissions.js";
 import { change, go, link, useRoute } from "./route.js";
 
 /** For an unknown kind: it may be newer than the page, so we ask the cluster again before we say that it does not exist. */
 function Unknown({ parts, onKnown }) {
-  const [asked, setAsked] = useState(false);
-  useEffect(() => void discover().catch(() => {}).then(() => (meant(parts) ? onKnown() : setAsked(true))), []);
-  return asked ? html`<${Text}>This cluster has no such kind: ${parts.join("/")}.<//>` : null;
+  const [checked, setChecked] = useState(false);
+  useEffect(() => void discover().catch(() => {}).then(() => (resolveRoute(parts) ? onKnown() : setChecked(true))), []);
+  return checked ? html`<${Text}>This cluster has no such kind: ${parts.join("/")}.<//>` : null;
 }
 
 function Body({ parts, namespace, user }) {
-  const [, look] = useState(0);
+  const [, rerender] = useState(0);
   const [first = "overview"] = parts;
   if (first === "overview") return html`<${Overview} namespace=${namespace} user=${user} />`;
   if (first === "map") return html`<${MapPage} namespace=${namespace} />`;
   if (first === "learn") return html`<${LearnPage} />`;
   if (first === "create") return html`<${CreatePage} namespace=${namespace} />`;
-  if (first === "who-may") return html`<${WhoMay} namespace=${namespace} />`;
+  if (first === "who-may") return html`<${PermissionsPage} namespace=${namespace} />`;
   if (first === "more") return html`<${OtherKinds} />`;
   if (first === "events" && parts.length === 1) return html`<${EventsPage} namespace=${namespace} />`;
-  const place = meant(parts);
-  if (!place) return html`<${Unknown} key=${parts.join("/")} parts=${parts} onKnown=${() => look((times) => times + 1)} />`;
-  if (place.name) return html`<${ObjectPage} key=${parts.join("/")} ...${place} />`;
-  return html`<${ListPage} key=${place.kind.id} kind=${place.kind} namespace=${namespace} />`;
+  const target = resolveRoute(parts);
+  if (!target) return html`<${Unknown} key=${parts.join("/")} parts=${parts} onKnown=${() => rerender((times) => times + 1)} />`;
+  if (target.name) return html`<${ObjectPage} key=${parts.join("/")} ...${target} />`;
+  return html`<${ListPage} key=${target.kind.id} kind=${target.kind} namespace=${namespace} />`;
 }
 
-function Item({ words, parts, icon: Icon, active, onClick }) {
-  return html`<${NavLink} className="menu" component="a" href=${link(parts)} label=${words} active=${active} py=${6}
+function Item({ label, parts, icon: Icon, active, onClick }) {
+  return html`<${NavLink} className="menu" component="a" href=${link(parts)} label=${label} active=${active} py=${6}
     aria-current=${active ? "page" : undefined} leftSection=${html`<${Icon} size=${17} stroke=${1.6} />`} onClick=${onClick} />`;
 }
 
@@ -51,29 +51,29 @@ function Navigation({ parts, onChosen }) {
   const here = parts.join("/") || "overview";
   const is = (id) => here === id || here.startsWith(`${id}/`);
   return html`
-    <${Item} words="Overview" parts=${["overview"]} icon=${OverviewIcon} active=${here === "overview"} onClick=${onChosen} />
-    <${Item} words="Map" parts=${["map"]} icon=${MapIcon} active=${is("map")} onClick=${onChosen} />
-    <${Item} words="Learn" parts=${["learn"]} icon=${LearnIcon} active=${is("learn")} onClick=${onChosen} />
+    <${Item} label="Overview" parts=${["overview"]} icon=${OverviewIcon} active=${here === "overview"} onClick=${onChosen} />
+    <${Item} label="Map" parts=${["map"]} icon=${MapIcon} active=${is("map")} onClick=${onChosen} />
+    <${Item} label="Learn" parts=${["learn"]} icon=${LearnIcon} active=${is("learn")} onClick=${onChosen} />
     ${MENU.map(([heading, items]) => html`
       <div key=${heading} role="group" aria-label=${heading}>
         <${Text} className="heading" size="xs" c="dimmed" fw=${600} mt="sm" mb=${2} px="sm">${heading}<//>
-        ${items.filter(([, id]) => kindOf(id)).map(([words, id, icon]) => html`
-          <${Item} key=${id} words=${words} parts=${id.split("/")} icon=${icon} active=${is(id)} onClick=${onChosen} />`)}
-        ${heading === "Access" && html`<${Item} words="Who may" parts=${["who-may"]} icon=${WhoMayIcon} active=${is("who-may")} onClick=${onChosen} />`}
+        ${items.filter(([, id]) => kindOf(id)).map(([label, id, icon]) => html`
+          <${Item} key=${id} label=${label} parts=${id.split("/")} icon=${icon} active=${is(id)} onClick=${onChosen} />`)}
+        ${heading === "Access" && html`<${Item} label="Permissions" parts=${["who-may"]} icon=${PermissionsIcon} active=${is("who-may")} onClick=${onChosen} />`}
       </div>`)}
-    <${Item} words="More kinds" parts=${["more"]} icon=${OtherIcon} active=${is("more")} onClick=${onChosen} />
+    <${Item} label="More kinds" parts=${["more"]} icon=${OtherIcon} active=${is("more")} onClick=${onChosen} />
   `;
 }
 
 function NamespaceChoice({ namespace }) {
   const [names, setNames] = useState([]);
-  const [may, setMay] = useState(true);
+  const [canList, setCanList] = useState(true);
   const load = () =>
-    get("/api/v1/namespaces").then((list) => setNames(list.items.map((one) => one.metadata.name)), () => setMay(false));
+    get("/api/v1/namespaces").then((list) => setNames(list.items.map((item) => item.metadata.name)), () => setCanList(false));
   useEffect(() => void load(), []);
   const data = [...new Set([...names, ...(namespace ? [namespace] : [])])].sort();
   const [typed, setTyped] = useState("");
-  if (!may && typed && !data.includes(typed)) data.push(typed); // a user who may not list namespaces can type the name of one
+  if (!canList && typed && !data.includes(typed)) data.push(typed); // a user who may not list namespaces can type the name of one
   return html`<${Select} aria-label="Namespace" placeholder="All namespaces" searchable clearable w=${200} size="sm"
     data=${data} value=${namespace || null} onDropdownOpen=${load} onSearchChange=${setTyped}
     onChange=${(value) => change({ namespace: value ?? "" })} nothingFoundMessage="No such namespace" />`;
@@ -99,7 +99,7 @@ export function Frame({ user, onLeave }) {
     document.title = `${parts.at(-1) ?? "overview"} · skiff`;
     if (shown.current === parts.join("/")) return;
     shown.current = parts.join("/");
-    main.current.focus({ preventScroll: true }); // keyboards go on in the new page, not behind the menu's link
+    main.current.focus({ preventScroll: true }); // move keyboard focus to the new page
   }, [parts]);
   return html`
     <${AppShell} header=${{ height: 56 }} navbar=${{ width: 220, breakpoint: "sm", collapsed: { mobile: !open } }} padding="md">
@@ -116,7 +116,7 @@ export function Frame({ user, onLeave }) {
             <${ActionIcon} variant="default" size="lg" hiddenFrom="md" aria-label="Search" onClick=${openSearch}><${IconSearch} size=${18} /><//>
             <${Tooltip} label="Create from YAML"><${ActionIcon} component="a" href=${link(["create"], { at: "" })} variant="default" size="lg"
               aria-label="Create from YAML"><${IconPlus} size=${18} /><//><//>
-            <${PastButton} />
+            <${HistoryButton} />
             <${Box} visibleFrom="xs"><${ColorChoice} /><//>
             <${Menu} position="bottom-end">
               <${Menu.Target}><${ActionIcon} variant="default" size="lg" aria-label="Account"><${IconUser} size=${18} /><//><//>
@@ -124,7 +124,7 @@ export function Frame({ user, onLeave }) {
                 <${Menu.Label}>${user.username}<//>
                 ${onLeave
                   ? html`<${Menu.Item} leftSection=${html`<${IconLogout} size=${16} />`} onClick=${onLeave}>Log out<//>`
-                  : html`<${Menu.Label}>known by the proxy or a certificate<//>`}
+                  : html`<${Menu.Label}>authenticated by a proxy or certificate<//>`}
               <//>
             <//>
           <//>
@@ -133,7 +133,7 @@ export function Frame({ user, onLeave }) {
       <${AppShell.Navbar} p="xs" aria-label="Kinds">
         <${ScrollArea} type="never"><${Navigation} parts=${parts} onChosen=${() => setOpen(false)} /><//>
       <//>
-      <${AppShell.Main} ref=${main} tabIndex=${-1}><${PastBar} /><${Body} parts=${parts} namespace=${namespace} user=${user} /><//>
+      <${AppShell.Main} ref=${main} tabIndex=${-1}><${HistoryBar} /><${Body} parts=${parts} namespace=${namespace} user=${user} /><//>
       <${Search} namespace=${namespace} go=${go} />
     <//>
   `;

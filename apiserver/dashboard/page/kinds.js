@@ -27,7 +27,7 @@ export const MENU = [
     ["Autoscalers", "autoscaling/horizontalpodautoscalers", IconAdjustments],
   ]],
   ["Storage", [
-    ["Claims", "persistentvolumeclaims", IconDatabase],
+    ["PVCs", "persistentvolumeclaims", IconDatabase],
     ["Volumes", "persistentvolumes", IconBox],
   ]],
   ["Cluster", [
@@ -36,13 +36,13 @@ export const MENU = [
     ["Events", "events", IconActivity],
   ]],
   ["Access", [
-    ["Accounts", "serviceaccounts", IconUser],
+    ["ServiceAccounts", "serviceaccounts", IconUser],
     ["Roles", "rbac.authorization.k8s.io/roles", IconShieldLock],
     ["Cluster roles", "rbac.authorization.k8s.io/clusterroles", IconLock],
     ["Bindings", "rbac.authorization.k8s.io/rolebindings", IconUsers],
   ]],
 ];
-export { IconLayoutDashboard as OverviewIcon, IconNetwork as MapIcon, IconTerminal2 as LearnIcon, IconPuzzle as OtherIcon, IconListDetails as WhoMayIcon };
+export { IconLayoutDashboard as OverviewIcon, IconNetwork as MapIcon, IconTerminal2 as LearnIcon, IconPuzzle as OtherIcon, IconListDetails as PermissionsIcon };
 
 const DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
 const kinds = new Map();
@@ -50,21 +50,21 @@ const kinds = new Map();
 /** Reads the kinds of the cluster from discovery. */
 export async function discover() {
   const options = { headers: { Accept: DISCOVERY } };
-  const found = await Promise.all([get("/api", options), get("/apis", options)]);
+  const result = await Promise.all([get("/api", options), get("/apis", options)]);
   kinds.clear();
-  for (const group of found.flatMap((one) => one.items ?? [])) {
+  for (const group of result.flatMap((item) => item.items ?? [])) {
     const name = group.metadata?.name ?? "";
     for (const { version, resources } of group.versions) {
-      for (const one of resources ?? []) {
-        const id = name ? `${name}/${one.resource}` : one.resource;
-        if (kinds.has(id) || !one.verbs?.includes("list")) continue; // the preferred version comes first; some have only subresources
+      for (const item of resources ?? []) {
+        const id = name ? `${name}/${item.resource}` : item.resource;
+        if (kinds.has(id) || !item.verbs?.includes("list")) continue; // the preferred version comes first; some have only subresources
         kinds.set(id, {
           id, group: name, version,
-          plural: one.resource,
-          kind: one.responseKind.kind,
-          namespaced: one.scope === "Namespaced",
-          subresources: (one.subresources ?? []).map((sub) => sub.subresource),
-          shortNames: one.shortNames ?? [],
+          plural: item.resource,
+          kind: item.responseKind.kind,
+          namespaced: item.scope === "Namespaced",
+          subresources: (item.subresources ?? []).map((sub) => sub.subresource),
+          shortNames: item.shortNames ?? [],
         });
       }
     }
@@ -82,7 +82,7 @@ export const kindOf = (id) => kinds.get(id);
 export const allKinds = () => [...kinds.values()];
 export const byKind = (apiVersion, kind) => {
   const group = apiVersion.includes("/") ? apiVersion.split("/")[0] : "";
-  return allKinds().find((one) => one.kind === kind && one.group === group);
+  return allKinds().find((item) => item.kind === kind && item.group === group);
 };
 
 /** The API's path of a list or, with a name, of an object. */
@@ -93,10 +93,10 @@ export function pathOf(kind, namespace = "", name = "") {
 }
 
 /** The parts of the page's address for an object. */
-export const placeOf = (kind, namespace, name) => [...kind.id.split("/"), ...(kind.namespaced ? [namespace] : []), name];
+export const routeOf = (kind, namespace, name) => [...kind.id.split("/"), ...(kind.namespaced ? [namespace] : []), name];
 
 /** The object or list that an address means: {kind, namespace, name}; null if the cluster has no such kind. */
-export function meant(parts) {
+export function resolveRoute(parts) {
   const grouped = kinds.get(parts.slice(0, 2).join("/"));
   const kind = parts[0]?.includes(".") || (grouped && !kinds.has(parts[0])) ? grouped : kinds.get(parts[0]);
   if (!kind) return null;

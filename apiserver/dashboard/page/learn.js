@@ -9,13 +9,13 @@ import { Command } from "./summary.js";
 import { Terminal } from "./terminal.js";
 
 /** The little Markdown that lessons have: paragraphs, commands and `words`. */
-const Words = ({ text }) => text.split(/^```\w*\n([^]*?)\n```$/m).map((part, index) => index % 2
+const Markdown = ({ text }) => text.split(/^```\w*\n([^]*?)\n```$/m).map((part, index) => index % 2
   ? html`<${Command} key=${index} text=${part} />`
-  : part.trim() && part.trim().split(/\n\n+/).map((one, place) => html`<${Text} key=${`${index} ${place}`} size="sm">${one.split(/`([^`]+)`/).map((word, at) =>
+  : part.trim() && part.trim().split(/\n\n+/).map((item, position) => html`<${Text} key=${`${index} ${position}`} size="sm">${item.split(/`([^`]+)`/).map((word, at) =>
     at % 2 ? html`<${Code} key=${at}>${word}<//>` : word)}<//>`));
 
 /** What `learn check` has printed; other commands print what the page shows anyway, unless they fail. */
-function Said({ state: { said, failed } }) {
+function CheckResult({ state: { said, failed } }) {
   const goals = said.split("\n").filter((line) => /^[✓✗]/.test(line));
   return html`
     ${failed && !goals.length && html`<${Alert} color="red" role="alert">${said}<//>`}
@@ -24,31 +24,31 @@ function Said({ state: { said, failed } }) {
       <${Text} size="sm">${line.slice(2).replace("Not yet: ", "").replaceAll("`", "")}<//><//>`)}<//>`}`;
 }
 
-function Lesson({ state, busy, ask }) {
+function Lesson({ state, busy, sendCommand }) {
   const { lesson, hints, left, said, next } = state;
   const isDone = said.includes("\nDone!");
   const [solved, setSolved] = useState(false);
-  const act = (words, variant) => ({ loading: busy === words, disabled: Boolean(busy), onClick: () => ask(words), variant, px: variant === "subtle" ? "xs" : "md" });
+  const act = (words, variant) => ({ loading: busy === words, disabled: Boolean(busy), onClick: () => sendCommand(words), variant, px: variant === "subtle" ? "xs" : "md" });
   return html`<${Card} withBorder><${Stack} gap="sm">
     <${Title} order=${2} size="h4">${lesson.title}<//>
-    <${Words} text=${lesson.task} />
-    <${Text} size="sm" fw=${600}>Look first<//><${Words} text=${lesson.Look} />
-    <${Said} state=${state} />
+    <${Markdown} text=${lesson.task} />
+    <${Text} size="sm" fw=${600}>Look first<//><${Markdown} text=${lesson.Look} />
+    <${CheckResult} state=${state} />
     <${Group} gap="xs">
       ${isDone && next ? html`<${Button} ...${act("start", "filled")}>Next lesson<//>` : html`<${Button} ...${act("check", "filled")}>Check<//>`}
       ${!isDone && left > 0 && html`<${Button} ...${act("hint", "default")}>${hints.length ? "Next hint" : "Hint"}<//>`}
       ${!solved && (isDone || !left) && html`<${Button} variant="default" onClick=${() => setSolved(true)}>Solution<//>`}
       <${Button} ...${act("reset", "subtle")}>Reset<//><${Button} ...${act("quit", "subtle")}>Quit<//>
     <//>
-    ${hints.map((hint, index) => html`<${Alert} key=${index} color="blue" p="xs"><${Stack} gap="xs"><${Words} text=${hint} /><//><//>`)}
-    ${solved && html`<${Text} size="sm" fw=${600}>A solution, and why it is one<//><${Words} text=${lesson.Solution} />`}
+    ${hints.map((hint, index) => html`<${Alert} key=${index} color="blue" p="xs"><${Stack} gap="xs"><${Markdown} text=${hint} /><//><//>`)}
+    ${solved && html`<${Text} size="sm" fw=${600}>A solution, and why it is one<//><${Markdown} text=${lesson.Solution} />`}
   <//><//>`;
 }
 
-function Chapters({ state, busy, ask }) {
+function Chapters({ state, busy, sendCommand }) {
   return html`<div className="kinds">${state.chapters.map(([title, lessons]) => html`<${Card} key=${title} withBorder mb="md" p="sm">
     <${Text} fw=${600} mb="xs">${title}<//>
-    ${lessons.map(([name, words, done]) => html`<${UnstyledButton} key=${name} className="lesson" aria-current=${name === state.lesson?.name ? "true" : undefined} disabled=${Boolean(busy)} onClick=${() => ask(`start ${name}`)}>
+    ${lessons.map(([name, words, done]) => html`<${UnstyledButton} key=${name} className="lesson" aria-current=${name === state.lesson?.name ? "true" : undefined} disabled=${Boolean(busy)} onClick=${() => sendCommand(`start ${name}`)}>
       <span className="done">${busy === `start ${name}` ? html`<${Loader} size=${14} />` : done ? html`<${IconCheck} size=${16} aria-label="Done" />`
         : name === state.next ? html`<${IconChevronRight} size=${16} aria-label="Next" />` : ""}</span>${words}<//>`)}<//>`)}</div>`;
 }
@@ -59,30 +59,30 @@ export function LearnPage() {
   const [lost, setLost] = useState(false);
   const connection = useRef(null);
   useEffect(() => {
-    const made = (connection.current = socket("/learn/talk"));
-    made.onopen = () => made.send("");
-    made.onmessage = ({ data }) => {
-      const found = JSON.parse(data);
+    const webSocket = (connection.current = socket("/learn/talk"));
+    webSocket.onopen = () => webSocket.send("");
+    webSocket.onmessage = ({ data }) => {
+      const result = JSON.parse(data);
       setBusy("");
-      setState((old) => (found.hints?.length > old?.hints?.length ? { ...found, said: old.said } : found)); // a hint leaves the goals there
+      setState((old) => (result.hints?.length > old?.hints?.length ? { ...result, said: old.said } : result)); // a hint leaves the goals there
     };
-    made.onclose = () => setLost(true);
-    return () => ((made.onclose = null), made.close());
+    webSocket.onclose = () => setLost(true);
+    return () => ((webSocket.onclose = null), webSocket.close());
   }, []);
-  const ask = (words) => (setBusy(words), connection.current.send(words));
+  const sendCommand = (words) => (setBusy(words), connection.current.send(words));
   const all = state?.chapters.flatMap(([, lessons]) => lessons) ?? [];
-  const done = all.filter((one) => one[2]).length;
+  const done = all.filter((item) => item[2]).length;
   if (lost) return html`<${Stack} maw=${640}><${Title} order=${1} size="h3">Learn<//>
-    <${Text}>Sixty exercises check themselves, in this cluster and with your own tools. So they begin on your machine. Type there, and open the address that it prints:<//>
+    <${Text}>The sixty exercises use the tools on your machine. Run this command there, and open the URL that it prints:<//>
     <${Command} text="skiffctl learn page" /><//>`;
   if (!state) return html`<${Loader} />`;
   return html`<${Stack}>
     <${Group}><${Title} order=${1} size="h3">Learn<//><${Text} size="sm" c="dimmed">${done} of ${all.length} done<//>
       <${Progress} value=${(100 * done) / all.length} w=${160} aria-label="Lessons done" /><//>
     ${state.lesson
-      ? html`<${Grid}><${Grid.Col} span=${{ base: 12, lg: 5 }}><${Lesson} key=${state.lesson.name} state=${state} busy=${busy} ask=${ask} /><//>
+      ? html`<${Grid}><${Grid.Col} span=${{ base: 12, lg: 5 }}><${Lesson} key=${state.lesson.name} state=${state} busy=${busy} sendCommand=${sendCommand} /><//>
         <${Grid.Col} span=${{ base: 12, lg: 7 }}><${Terminal} path="/learn/shell" height="max(360px, calc(100vh - 220px))" /><//><//>`
-      : html`<${Said} state=${state} />`}
-    <${Chapters} state=${state} busy=${busy} ask=${ask} />
+      : html`<${CheckResult} state=${state} />`}
+    <${Chapters} state=${state} busy=${busy} sendCommand=${sendCommand} />
   <//>`;
 }

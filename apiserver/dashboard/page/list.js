@@ -3,13 +3,13 @@ import {
   Alert, Anchor, Badge, Card, Component, Group, IconChevronDown, IconChevronUp, IconSearch, Loader, Stack, Text,
   TextInput, Title, VisuallyHidden, useEffect, useMediaQuery, useMemo, useRef, useState, useVirtualizer,
 } from "./libraries/core.js";
-import { Many } from "./actions.js";
+import { BulkActions } from "./actions.js";
 import { html } from "./html.js";
 import { keyOf, useNow, useTable } from "./live.js";
-import { allKinds, discover, pathOf, placeOf, pluralOf } from "./kinds.js";
+import { allKinds, discover, pathOf, routeOf, pluralOf } from "./kinds.js";
 import { go, link, useRoute } from "./route.js";
 import { useUsage } from "./usage.js";
-import { age, bytes, cores, tone } from "./words.js";
+import { age, bytes, cores, stateColor } from "./format.js";
 
 const ROW = 40;
 const LONGEST = 44; // the widest column, in characters
@@ -30,20 +30,20 @@ function columnsOf(definitions, rows, { withNamespace, narrow, now, usage }) {
       ? { name: "Age", priority, isTime: true, of: (row) => age(row.object.metadata.creationTimestamp, now) }
       : { name, priority, of: (row) => String(row.cells[index] ?? "") });
   if (withNamespace) all.splice(1, 0, { name: "Namespace", priority: 0, of: (row) => row.object.metadata.namespace });
-  for (const [name, key, words] of usage?.size ? [["CPU", "cpu", cores], ["Memory", "memory", bytes]] : []) {
+  for (const [name, key, terms] of usage?.size ? [["CPU", "cpu", cores], ["Memory", "memory", bytes]] : []) {
     const value = ({ object: { metadata } }) => usage.get(`${metadata.namespace ?? ""}/${metadata.name}`)?.[key] ?? -1;
-    all.splice(all.findIndex((one) => one.isTime), 0, { name, priority: 0, value, of: (row) => (value(row) < 0 ? "" : words(value(row))) });
+    all.splice(all.findIndex((item) => item.isTime), 0, { name, priority: 0, value, of: (row) => (value(row) < 0 ? "" : terms(value(row))) });
   }
   for (const column of all) column.width = widthOf(column, rows);
   if (narrow) {
-    const state = all.find((one) => /^(Status|Ready|Phase|Reason)$/.test(one.name));
-    return all.filter((one) => one === state || one.name === "Name" || one.name === "Age");
+    const state = all.find((item) => /^(Status|Ready|Phase|Reason)$/.test(item.name));
+    return all.filter((item) => item === state || item.name === "Name" || item.name === "Age");
   }
-  let room = (innerWidth - MENU) / CHARACTER - all.reduce((sum, one) => sum + (one.priority ? 0 : one.width), 0);
-  return all.filter((one) => {
-    if (one.priority === 0) return true;
-    const fits = one.width <= room && rows.some((row) => !["<none>", ""].includes(one.of(row)));
-    if (fits) room -= one.width;
+  let freeWidth = (innerWidth - MENU) / CHARACTER - all.reduce((sum, item) => sum + (item.priority ? 0 : item.width), 0);
+  return all.filter((item) => {
+    if (item.priority === 0) return true;
+    const fits = item.width <= freeWidth && rows.some((row) => !["<none>", ""].includes(item.of(row)));
+    if (fits) freeWidth -= item.width;
     return fits;
   });
 }
@@ -59,11 +59,11 @@ function sorted(rows, column, down) {
 const Cell = ({ column, row, href }) => {
   const text = column.of(row);
   if (column.name === "Name") return html`<a href=${href} title=${text}>${text}</a>`;
-  const colour = /status|phase|reason|type|condition/i.test(column.name) && tone(text);
+  const colour = /status|phase|reason|type|condition/i.test(column.name) && stateColor(text);
   return colour ? html`<${Badge} color=${colour} variant="light" tt="none" fw=${500}>${text}<//>` : html`<span title=${text}>${text}</span>`;
 };
 
-const place = (kind, row) => placeOf(kind, row.object.metadata.namespace, row.object.metadata.name);
+const rowRoute = (kind, row) => routeOf(kind, row.object.metadata.namespace, row.object.metadata.name);
 
 /** While the user scrolls, only the rows that become visible are rendered. */
 class Row extends Component {
@@ -73,17 +73,17 @@ class Row extends Component {
 
   render() {
     const { kind, row, columns, index, isChosen, isPicked, onPick } = this.props;
-    const there = place(kind, row);
+    const route = rowRoute(kind, row);
     return html`<tr data-row aria-rowindex=${index + 2} aria-selected=${isChosen}
-      onClick=${(event) => event.target.closest("a, input") || getSelection().toString() || go(there)}>
+      onClick=${(event) => event.target.closest("a, input") || getSelection().toString() || go(route)}>
       ${onPick && html`<td><input type="checkbox" aria-label=${`Select ${row.object.metadata.name}`} checked=${isPicked} onChange=${() => onPick([row], !isPicked)} /></td>`}
-      ${columns.map((one) => html`<td key=${one.name}><${Cell} column=${one} row=${row} href=${link(there)} /></td>`)}</tr>`;
+      ${columns.map((column) => html`<td key=${column.name}><${Cell} column=${column} row=${row} href=${link(route)} /></td>`)}</tr>`;
   }
 }
 
 /** `rows` and `definitions` as in the server's Table. Arrow keys choose a row, Enter opens it. With `onPick(rows, isPicked)`, rows
  *  can be selected; `picked` has the keys of those that are. */
-export function LongTable({ kind, rows, definitions, withNamespace, height, label, picked, onPick }) {
+export function VirtualTable({ kind, rows, definitions, withNamespace, height, label, picked, onPick }) {
   const frame = useRef(null);
   const now = useNow();
   const narrow = useMediaQuery("(max-width: 48em)");
@@ -94,9 +94,9 @@ export function LongTable({ kind, rows, definitions, withNamespace, height, labe
   const onPickHere = narrow ? undefined : onPick;
   const columns = useMemo(
     () => columnsOf(definitions, rows, { withNamespace: withNamespace && !narrow, narrow, now, usage }), [definitions, withNamespace, narrow, now, usage, rows.length]);
-  const column = columns.find((one) => one.name === sort.name);
+  const column = columns.find((column) => column.name === sort.name);
   const items = useMemo(() => sorted(rows, column, sort.down), [rows, column, sort.down]);
-  const total = columns.reduce((sum, one) => sum + one.width, 0);
+  const total = columns.reduce((sum, column) => sum + column.width, 0);
   const virtual = useVirtualizer({ count: items.length, getScrollElement: () => frame.current, estimateSize: () => ROW, overscan: 12 });
   const seen = virtual.getVirtualItems();
   const before = seen[0]?.start ?? 0;
@@ -108,19 +108,19 @@ export function LongTable({ kind, rows, definitions, withNamespace, height, labe
       event.preventDefault();
       setChosen(next);
       virtual.scrollToIndex(next);
-    } else if (event.key === "Enter" && event.target === frame.current && items[chosen]) go(place(kind, items[chosen]));
+    } else if (event.key === "Enter" && event.target === frame.current && items[chosen]) go(rowRoute(kind, items[chosen]));
   };
   return html`
     <div className="long" ref=${frame} tabIndex=${0} onKeyDown=${onKeyDown} role="region" aria-label=${label}
       style=${{ maxHeight: height, minHeight: 80 }}>
       <${VisuallyHidden} aria-live="polite">${items[chosen]?.object.metadata.name}<//>
       <table aria-rowcount=${items.length + 1} style=${{ minWidth: narrow ? undefined : total * CHARACTER }}>
-        <colgroup>${onPickHere && html`<col style=${{ width: 40 }} />`}${columns.map((one) => html`<col key=${one.name} style=${{ width: `${(100 * one.width) / total}%` }} />`)}</colgroup>
+        <colgroup>${onPickHere && html`<col style=${{ width: 40 }} />`}${columns.map((column) => html`<col key=${column.name} style=${{ width: `${(100 * column.width) / total}%` }} />`)}</colgroup>
         <thead><tr>${onPickHere && html`<th><input type="checkbox" aria-label="Select all" checked=${rows.every((row) => picked.has(keyOf(row)))}
-            onChange=${(event) => onPick(rows, event.currentTarget.checked)} /></th>`}${columns.map((one) => html`
-          <th key=${one.name} scope="col" aria-sort=${one.name !== sort.name ? "none" : sort.down ? "descending" : "ascending"}>
-            <button onClick=${() => setSort({ name: one.name, down: sort.name === one.name && !sort.down })}>
-              ${one.name} ${one.name === sort.name && html`<${sort.down ? IconChevronDown : IconChevronUp} size=${12} />`}
+            onChange=${(event) => onPick(rows, event.currentTarget.checked)} /></th>`}${columns.map((column) => html`
+          <th key=${column.name} scope="col" aria-sort=${column.name !== sort.name ? "none" : sort.down ? "descending" : "ascending"}>
+            <button onClick=${() => setSort({ name: column.name, down: sort.name === column.name && !sort.down })}>
+              ${column.name} ${column.name === sort.name && html`<${sort.down ? IconChevronDown : IconChevronUp} size=${12} />`}
             </button></th>`)}</tr></thead>
         <tbody>
           ${before > 0 && html`<tr aria-hidden="true"><td colSpan=${columns.length} style=${{ height: before, padding: 0, border: 0 }}></td></tr>`}
@@ -136,13 +136,13 @@ export function LongTable({ kind, rows, definitions, withNamespace, height, labe
   `;
 }
 
-export const Lost = ({ list }) =>
-  list.connected ? null : html`<${Alert} color="yellow" role="status">The connection to the apiserver is lost. This page goes on by itself when it is back.<//>`;
+export const ConnectionAlert = ({ list }) =>
+  list.connected ? null : html`<${Alert} color="yellow" role="status">The connection to the apiserver is lost. This page reconnects automatically.<//>`;
 
-const matches = (row, words) => {
+const matches = (row, terms) => {
   const { name, namespace, labels = {} } = row.object.metadata;
   const text = [name, namespace, ...row.cells, ...Object.entries(labels).map((pair) => pair.join("="))].join(" ").toLowerCase();
-  return words.every((word) => text.includes(word));
+  return terms.every((word) => text.includes(word));
 };
 
 export function ListPage({ kind, namespace }) {
@@ -155,23 +155,23 @@ export function ListPage({ kind, namespace }) {
     return isPicked ? new Set([...old, ...changed]) : new Set([...old].filter((key) => !changed.includes(key)));
   });
   const chosen = list.items.filter((row) => picked.has(keyOf(row)));
-  const words = filter.toLowerCase().split(/\s+/).filter(Boolean);
-  const rows = useMemo(() => (words.length ? list.items.filter((row) => matches(row, words)) : list.items), [list.items, filter]);
+  const terms = filter.toLowerCase().split(/\s+/).filter(Boolean);
+  const rows = useMemo(() => (terms.length ? list.items.filter((row) => matches(row, terms)) : list.items), [list.items, filter]);
   return html`
     <${Stack} gap="sm">
       <${Group} justify="space-between">
         <${Group} gap="sm"><${Title} order=${1} size="h3">${pluralOf(kind)}<//>
           ${list.loading ? html`<${Loader} size="xs" />` : html`<${Badge} variant="default" aria-live="polite">${
-            words.length ? `${rows.length} of ${list.items.length}` : list.items.length}<//>`}
-          ${chosen.length > 0 && html`<${Many} kind=${kind} objects=${chosen.map((row) => row.object)} onDone=${() => setPicked(new Set())} />`}<//>
+            terms.length ? `${rows.length} of ${list.items.length}` : list.items.length}<//>`}
+          ${chosen.length > 0 && html`<${BulkActions} kind=${kind} objects=${chosen.map((row) => row.object)} onDone=${() => setPicked(new Set())} />`}<//>
         <${TextInput} aria-label="Filter" placeholder="Filter by name, label, state…" w=${280} value=${filter}
           leftSection=${html`<${IconSearch} size=${16} />`} onChange=${(event) => setFilter(event.currentTarget.value)} />
       <//>
-      <${Lost} list=${list} />
+      <${ConnectionAlert} list=${list} />
       ${list.error && html`<${Alert} color="red" role="alert">${list.error.message}<//>`}
       ${!list.loading && !list.error && !rows.length && html`<${Text} c="dimmed" py="xl" ta="center">
-        ${words.length ? "Nothing matches the filter." : `There are no objects of this kind${namespace && kind.namespaced ? ` in ${namespace}` : ""}.`}<//>`}
-      ${rows.length > 0 && html`<${Card} withBorder p=${0}><${LongTable} kind=${kind} rows=${rows} definitions=${list.columns}
+        ${terms.length ? "Nothing matches the filter." : `There are no objects of this kind${namespace && kind.namespaced ? ` in ${namespace}` : ""}.`}<//>`}
+      ${rows.length > 0 && html`<${Card} withBorder p=${0}><${VirtualTable} kind=${kind} rows=${rows} definitions=${list.columns}
         withNamespace=${kind.namespaced && !namespace} height="calc(100vh - 150px)" label=${pluralOf(kind)}
         picked=${picked} onPick=${isPast ? undefined : onPick} /><//>`}
     <//>
@@ -180,8 +180,8 @@ export function ListPage({ kind, namespace }) {
 
 /** Every kind of the cluster, custom ones included. */
 export function OtherKinds() {
-  const [, look] = useState(false);
-  useEffect(() => void discover().then(() => look(true), () => {}), []); // some may be newer than the page
+  const [, rerender] = useState(false);
+  useEffect(() => void discover().then(() => rerender(true), () => {}), []); // some may be newer than the page
   const groups = Map.groupBy(allKinds(), (kind) => kind.group || "core");
   return html`
     <${Stack}>

@@ -4,7 +4,7 @@ import { ApiError, TABLE, get, parse, pause, send, socket } from "./api.js";
 import { useRoute } from "./route.js";
 
 const PAGE = 500; // the first rows are shown while the rest is on its way
-const GATHER_MS = 150; // changes are shown together
+const BATCH_MS = 150; // changes are shown together
 const HIDDEN_MS = 20_000;
 const FIRST_WAIT_MS = 250, LAST_WAIT_MS = 10_000; // between two lists
 const withQuery = (path, more) => path + (path.includes("?") ? "&" : "?") + new URLSearchParams(more);
@@ -60,7 +60,7 @@ class LiveList {
     this.gathering ??= setTimeout(() => {
       this.gathering = null;
       this.publish({ items: [...this.rows.values()] });
-    }, GATHER_MS);
+    }, BATCH_MS);
   }
 
   async follow(signal) {
@@ -70,13 +70,13 @@ class LiveList {
         let version = await this.list(signal);
         if (this.at) return;
         const listed = Date.now();
-        // The next list tells why a watch has failed. Who may list but not watch goes on with lists alone.
+        // The next list tells why a watch has failed. Without watch permission, this polls.
         while (version && !signal.aborted) version = await this.watch(version, signal).catch(() => null);
         if (Date.now() - listed > LAST_WAIT_MS) wait = FIRST_WAIT_MS;
       } catch (error) {
         if (signal.aborted) return;
         if (this.at && error.status === 410)
-          error.message = "The store no longer has this revision. Choose a later time, or go back to now.";
+          error.message = "The datastore no longer has this revision. Choose a later time, or go back to now.";
         if (error instanceof ApiError && error.status >= 400 && error.status < 500 && (this.at || ![408, 410, 429].includes(error.status))) {
           this.rows.clear();
           this.publish({ items: [], error, loading: false, connected: true });
@@ -90,7 +90,7 @@ class LiveList {
   }
 
   async list(signal) {
-    const found = new Map();
+    const result = new Map();
     let more = "", version;
     do {
       const query = { limit: PAGE, ...(more ? { continue: more } : this.at && { resourceVersion: this.at, resourceVersionMatch: "Exact" }), ...(this.asTable && { includeObject: "Metadata" }) };
@@ -98,12 +98,12 @@ class LiveList {
       version = page.metadata.resourceVersion;
       more = page.metadata.continue;
       const head = this.asTable ? {} : { apiVersion: page.apiVersion, kind: page.kind.replace(/List$/, "") }; // items lack them
-      for (const item of (this.asTable ? page.rows : page.items) ?? []) found.set(keyOf(item), { ...head, ...item });
+      for (const item of (this.asTable ? page.rows : page.items) ?? []) result.set(keyOf(item), { ...head, ...item });
       if (page.columnDefinitions) this.state.columns = page.columnDefinitions;
-      if (more && this.state.loading) this.publish({ items: [...found.values()], connected: true });
+      if (more && this.state.loading) this.publish({ items: [...result.values()], connected: true });
     } while (more);
-    this.rows = found;
-    this.publish({ items: [...found.values()], loading: false, error: null, connected: true });
+    this.rows = result;
+    this.publish({ items: [...result.values()], loading: false, error: null, connected: true });
     return version;
   }
 
@@ -131,7 +131,7 @@ class LiveList {
 /** Tells objects, or rows of a table, apart. Some kinds, such as metrics, have no uid. */
 export const keyOf = ({ object, metadata = object.metadata }) => metadata.uid ?? `${metadata.namespace}/${metadata.name}`;
 
-/** The lines of an answer as they arrive. Browsers allow six such connections at a time, so each page uses at most one. */
+/** The lines of a response as they arrive. Browsers allow six such connections at a time, so each page uses at most one. */
 async function* streamed(path, signal) {
   const reader = (await send(path, { signal, headers: { Accept: TABLE } })).body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
@@ -150,9 +150,9 @@ async function* messages(path, signal) {
   const connection = socket(path);
   const waiting = [];
   let wake, closed = null;
-  const tell = () => wake?.();
-  connection.onmessage = (event) => (waiting.push(event.data), tell());
-  connection.onclose = (event) => ((closed = event), tell());
+  const notify = () => wake?.();
+  connection.onmessage = (event) => (waiting.push(event.data), notify());
+  connection.onclose = (event) => ((closed = event), notify());
   signal.addEventListener("abort", () => connection.close());
   try {
     for (;;) {
@@ -181,25 +181,25 @@ export const useObjects = (path) => useList(path, false);
 /** The same as rows of the server's table, which need much less data for long lists. */
 export const useTable = (path) => useList(path, true);
 
-/** Calls `ask(signal)` now and every `ms` while the page is visible. Returns the newest answer. */
-export function usePolled(ask, ms, about) {
-  const [answer, setAnswer] = useState(null);
+/** Calls `fetchData(signal)` now and every `ms` while the page is visible. Returns the latest response. */
+export function usePolled(fetchData, ms, dependencies) {
+  const [response, setResponse] = useState(null);
   useEffect(() => {
-    const work = new AbortController();
+    const controller = new AbortController();
     (async () => {
-      while (!work.signal.aborted) {
-        if (!document.hidden) await ask(work.signal).then(setAnswer, () => {});
+      while (!controller.signal.aborted) {
+        if (!document.hidden) await fetchData(controller.signal).then(setResponse, () => {});
         await pause(ms);
       }
     })();
-    return () => work.abort();
-  }, about);
-  return answer;
+    return () => controller.abort();
+  }, dependencies);
+  return response;
 }
 
 /** The present time, updated every ten seconds, so that displayed ages grow. */
 let now = Date.now();
 const clocks = new Set();
-setInterval(() => ((now = Date.now()), document.hidden || clocks.forEach((tell) => tell())), 10_000);
-const hear = (tell) => (clocks.add(tell), () => clocks.delete(tell));
-export const useNow = () => useSyncExternalStore(hear, () => now);
+setInterval(() => ((now = Date.now()), document.hidden || clocks.forEach((notify) => notify())), 10_000);
+const subscribeToClock = (notify) => (clocks.add(notify), () => clocks.delete(notify));
+export const useNow = () => useSyncExternalStore(subscribeToClock, () => now);

@@ -22,7 +22,7 @@ export function Login({ notice, onEnter }) {
         <form onSubmit=${submit}>
           <${Stack}>
             <${Group} gap="sm"><img src="icon.svg" width="36" height="36" alt="" /><${Title} order=${1} size="h2">skiff<//><//>
-            <${Text} c="dimmed" size="sm">Log in with a bearer token. You see and do what its account may, nothing more.<//>
+            <${Text} c="dimmed" size="sm">Log in with a bearer token. Its RBAC permissions apply.<//>
             ${problem && html`<${Alert} color="red" role="alert">${problem}<//>`}
             <${PasswordInput} label="Token" autoFocus required autoComplete="off" value=${token}
               onChange=${(event) => setToken(event.currentTarget.value)} />

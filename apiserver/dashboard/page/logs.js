@@ -8,34 +8,34 @@ import { html } from "./html.js";
 import { kindOf, pathOf } from "./kinds.js";
 import { useObjects, usePolled } from "./live.js";
 
-const KEPT = 5000; // lines
-const LOOK_MS = 1000;
+const MAX_LINES = 5000; // lines
+const POLL_MS = 1000;
 const COLOURS = /\x1b\[[0-9;?]*[A-Za-z]/g;
 
-/** The newest lines of all `pods` as {id, time, text, pod}, in their order. Browsers allow few open answers at a time, so we ask each second. */
+/** The newest lines of all `pods` as {id, time, text, pod}, in their order. Browsers allow few open connections, so this polls each second. */
 function useLogs(pods, container, previous) {
-  const about = [pods.map((pod) => pod.metadata.uid).join(), container, previous];
-  const known = useMemo(() => ({ lines: [], last: new Map(), next: 0 }), about);
+  const dependencies = [pods.map((pod) => pod.metadata.uid).join(), container, previous];
+  const buffer = useMemo(() => ({ lines: [], last: new Map(), next: 0 }), dependencies);
   const error = usePolled(async (signal) => {
-    const found = await Promise.allSettled(pods.map(async ({ metadata: { namespace, name } }) => {
-      const since = known.last.get(name);
-      const query = new URLSearchParams({ container, previous, timestamps: true, tailLines: Math.ceil(KEPT / pods.length), ...(since && { sinceTime: since }) });
+    const result = await Promise.allSettled(pods.map(async ({ metadata: { namespace, name } }) => {
+      const since = buffer.last.get(name);
+      const query = new URLSearchParams({ container, previous, timestamps: true, tailLines: Math.ceil(MAX_LINES / pods.length), ...(since && { sinceTime: since }) });
       const text = await (await send(`/api/v1/namespaces/${namespace}/pods/${name}/log?${query}`, { signal, headers: { Accept: "*/*" } })).text();
       const lines = text.split("\n").filter(Boolean).map((line) => [line.slice(0, line.indexOf(" ")), line.slice(line.indexOf(" ") + 1)]);
       const fresh = lines.filter(([time]) => !since || time > since);
-      if (fresh.length) known.last.set(name, fresh.at(-1)[0]);
-      return fresh.map(([time, line]) => ({ id: known.next++, time, text: line.replace(COLOURS, ""), pod: name }));
+      if (fresh.length) buffer.last.set(name, fresh.at(-1)[0]);
+      return fresh.map(([time, line]) => ({ id: buffer.next++, time, text: line.replace(COLOURS, ""), pod: name }));
     }));
-    const fresh = found.flatMap((one) => one.value ?? []).sort((a, b) => (a.time < b.time ? -1 : 1));
-    if (fresh.length) known.lines = [...known.lines, ...fresh].slice(-KEPT);
-    return { message: found.every((one) => one.reason) ? found[0]?.reason.message : "" };
-  }, LOOK_MS, about);
-  return { lines: known.lines, error: error?.message };
+    const fresh = result.flatMap((item) => item.value ?? []).sort((a, b) => (a.time < b.time ? -1 : 1));
+    if (fresh.length) buffer.lines = [...buffer.lines, ...fresh].slice(-MAX_LINES);
+    return { message: result.every((item) => item.reason) ? result[0]?.reason.message : "" };
+  }, POLL_MS, dependencies);
+  return { lines: buffer.lines, error: error?.message };
 }
 
-const marked = (text, word) => {
-  const at = word ? text.toLowerCase().indexOf(word) : -1;
-  return at < 0 ? text : html`${text.slice(0, at)}<mark>${text.slice(at, at + word.length)}</mark>${text.slice(at + word.length)}`;
+const marked = (text, searchTerm) => {
+  const at = searchTerm ? text.toLowerCase().indexOf(searchTerm) : -1;
+  return at < 0 ? text : html`${text.slice(0, at)}<mark>${text.slice(at, at + searchTerm.length)}</mark>${text.slice(at + searchTerm.length)}`;
 };
 
 function save(pod, container, lines) {
@@ -48,29 +48,29 @@ function save(pod, container, lines) {
 }
 
 /** `labels` select the pods of a workload. */
-export function LogsOfAll({ namespace, labels }) {
+export function WorkloadLogs({ namespace, labels }) {
   const pods = useObjects(`${pathOf(kindOf("pods"), namespace)}?labelSelector=${encodeURIComponent(labels)}`).items;
   return pods.length ? html`<${Logs} pods=${pods} />` : html`<${Text} size="sm" c="dimmed">There are no pods.<//>`;
 }
 
 export function Logs({ pods }) {
   const [pod] = pods;
-  const names = [...pod.spec.containers, ...(pod.spec.initContainers ?? [])].map((one) => one.name);
+  const names = [...pod.spec.containers, ...(pod.spec.initContainers ?? [])].map((item) => item.name);
   const [container, setContainer] = useState(names[0]);
   const [previous, setPrevious] = useState(false);
   const [times, setTimes] = useState(false);
   const [wrapped, setWrapped] = useState(false);
   const [filter, setFilter] = useState("");
   const { lines, error } = useLogs(pods, container, previous);
-  const word = filter.toLowerCase();
-  const shown = useMemo(() => (word ? lines.filter((line) => line.text.toLowerCase().includes(word)) : lines), [lines, lines.length, word]);
+  const searchTerm = filter.toLowerCase();
+  const shown = useMemo(() => (searchTerm ? lines.filter((line) => line.text.toLowerCase().includes(searchTerm)) : lines), [lines, lines.length, searchTerm]);
   const frame = useRef(null);
   const atEnd = useRef(true);
   useEffect(() => {
     if (atEnd.current && frame.current) frame.current.scrollTop = frame.current.scrollHeight;
   });
   const onScroll = ({ currentTarget: { scrollTop, clientHeight, scrollHeight } }) => (atEnd.current = scrollTop + clientHeight > scrollHeight - 30);
-  const restarted = pods.some((one) => one.status.containerStatuses?.some((status) => status.name === container && status.restartCount > 0));
+  const restarted = pods.some((pod) => pod.status.containerStatuses?.some((status) => status.name === container && status.restartCount > 0));
   return html`
     <${Stack} gap="sm">
       <${Group} gap="md">
@@ -86,9 +86,9 @@ export function Logs({ pods }) {
       ${error && html`<${Alert} color="red" role="alert">${error}<//>`}
       <div className=${`logs${wrapped ? " wrapped" : ""}`} ref=${frame} onScroll=${onScroll} tabIndex=${0} role="log" aria-label="Logs"
         style=${{ height: "calc(100vh - 330px)", minHeight: 240 }}>
-        ${shown.map((line) => html`<div key=${line.id}>${times && html`<span className="time">${line.time.slice(0, 23)} </span>`}${pods.length > 1 && html`<span className="time">${line.pod.split("-").at(-1)} </span>`}${marked(line.text, word)}</div>`)}
+        ${shown.map((line) => html`<div key=${line.id}>${times && html`<span className="time">${line.time.slice(0, 23)} </span>`}${pods.length > 1 && html`<span className="time">${line.pod.split("-").at(-1)} </span>`}${marked(line.text, searchTerm)}</div>`)}
       </div>
-      <${Text} size="xs" c="dimmed" aria-live="polite">${word ? `${shown.length} of ` : ""}${lines.length} lines${pods.length > 1 ? ` of ${pods.length} pods` : ""}<//>
+      <${Text} size="xs" c="dimmed" aria-live="polite">${searchTerm ? `${shown.length} of ` : ""}${lines.length} lines${pods.length > 1 ? ` of ${pods.length} pods` : ""}<//>
     <//>
   `;
 }

@@ -8,7 +8,7 @@ import { discover } from "./kinds.js";
 import { Login } from "./login.js";
 import { Frame } from "./frame.js";
 
-// Libraries add styles while they work. The policy (`front.py`) accepts only those that carry the page's nonce.
+// Libraries add styles while they work. The policy (CSP) accepts only those that carry the page's nonce.
 const { nonce } = document.querySelector("script[nonce]");
 const create = document.createElement.bind(document);
 document.createElement = (name, options) => {
@@ -29,16 +29,16 @@ const theme = createTheme({
 function Page() {
   const [user, setUser] = useState(undefined);
   const [notice, setNotice] = useState("");
-  const enter = async (found) => {
+  const enter = async (userInfo) => {
     await discover();
-    setUser(found);
+    setUser(userInfo);
   };
-  const leave = (words) => (setNotice(words), setUser(null));
+  const leave = (message) => (setNotice(message), setUser(null));
   useEffect(() => {
     whenLoggedOut(leave);
     const kinds = hasSession() ? discover().catch(() => {}) : null; // with a session the user is almost always known
     whoAmI()
-      .then(async (found) => (found && !kinds ? enter(found) : (await kinds, setUser(found))))
+      .then(async (userInfo) => (userInfo && !kinds ? enter(userInfo) : (await kinds, setUser(userInfo))))
       .catch((error) => leave(error.message));
   }, []);
   if (user === undefined) return html`<${Center} h="100vh"><${Loader} aria-label="Loading" /><//>`;

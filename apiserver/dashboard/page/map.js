@@ -1,26 +1,26 @@
-// The map: the services as they are, and what flows between them as it happens.
+// The map: the components and their live requests.
 import {
   Alert, Badge, Card, Code, Group, SegmentedControl, SimpleGrid, Stack, Switch, Table, Text, Title, UnstyledButton, useEffect,
   useMediaQuery, useMemo, useRef, useState,
 } from "./libraries/core.js";
 import { html } from "./html.js";
-import { controllerOf, deed, serviceOf } from "./services.js";
+import { controllerOf, describeRequest, componentOf } from "./components.js";
 import { useTraffic } from "./traffic.js";
-import { NewestWay } from "./way.js";
+import { NewestPodTimeline } from "./timeline.js";
 
 const NODES = 12;
 const FLIGHT_MS = 650;
 const API = {
   id: "apiserver", title: "apiserver", file: "apiserver/server.py", label: "apiserver",
-  words: "Everybody talks to it, and nobody to each other. It checks who asks and what is asked, writes to the store, and tells all who watch.",
+  description: "All components communicate through it. It authenticates, authorizes and validates requests, writes to the datastore and notifies watchers.",
 };
 const STORE = {
-  id: "store", title: "store", file: "etcd_raft/member/proposals.py", label: "store",
-  words: "Keeps every object, safe on disk. Reads are answered from the apiserver's memory, so only writes come here.",
+  id: "store", title: "datastore", file: "etcd_raft/member/proposals.py", label: "datastore",
+  description: "Persists every object. Reads are served from the apiserver's cache, so only writes come here.",
 };
 
 /** Draws lines between the cards, and lets dots fly along them. */
-class Wires {
+class MapEdges {
   constructor(frame, svg) {
     this.frame = frame;
     this.svg = svg;
@@ -29,15 +29,15 @@ class Wires {
   }
 
   centre(id) {
-    const found = this.frame.querySelector(`[data-wire="${CSS.escape(id)}"]`);
-    if (!found) return null;
-    const [all, one] = [this.frame.getBoundingClientRect(), found.getBoundingClientRect()];
-    return [one.left - all.left + one.width / 2, one.top - all.top + one.height / 2];
+    const entry = this.frame.querySelector(`[data-wire="${CSS.escape(id)}"]`);
+    if (!entry) return null;
+    const [all, item] = [this.frame.getBoundingClientRect(), entry.getBoundingClientRect()];
+    return [item.left - all.left + item.width / 2, item.top - all.top + item.height / 2];
   }
 
   draw() {
     const to = this.centre("apiserver");
-    this.svg.querySelectorAll("line").forEach((one) => one.remove());
+    this.svg.querySelectorAll("line").forEach((item) => item.remove());
     for (const card of this.frame.querySelectorAll("[data-wire]")) {
       const from = this.centre(card.dataset.wire);
       if (card.dataset.wire === "apiserver" || !to) continue;
@@ -63,129 +63,129 @@ class Wires {
   }
 }
 
-function Service({ service, chosen, onChoose, lit, children, wire = true }) {
+function ComponentCard({ service, chosen, onChoose, lit, children, wire = true }) {
   return html`<${UnstyledButton} className="service" data-wire=${wire ? service.id : undefined} data-lit=${lit || undefined}
     aria-pressed=${chosen === service.id} onClick=${() => onChoose(service.id)}>
     <${Text} fw=${600} size="sm">${service.title}<//>${children}<//>`;
 }
 
 const sum = (watches) => watches.reduce((total, [, , , count]) => total + count, 0);
-const Watching = ({ watches }) => html`<${Text} size="xs" c="dimmed">${watches.length ? `${sum(watches)} ${sum(watches) === 1 ? "watch" : "watches"}` : "asks now and then"}<//>`;
+const Watching = ({ watches }) => html`<${Text} size="xs" c="dimmed">${watches.length ? `${sum(watches)} ${sum(watches) === 1 ? "watch" : "watches"}` : "no watches"}<//>`;
 
 function NodeCard({ node, services, chosen, onChoose, lit }) {
   return html`<div className="service node" data-wire=${node}>
     <${Text} fw=${600} size="sm" className="clip">${node}<//>
-    <${Group} gap=${4} mt=${4}>${services.map((one) => html`<${UnstyledButton} key=${one.id} className="part" data-lit=${lit[one.id] || undefined}
-      aria-label=${one.label} aria-pressed=${chosen === one.id} onClick=${() => onChoose(one.id)}>${one.title}<//>`)}<//></div>`;
+    <${Group} gap=${4} mt=${4}>${services.map((service) => html`<${UnstyledButton} key=${service.id} className="part" data-lit=${lit[service.id] || undefined}
+      aria-label=${service.label} aria-pressed=${chosen === service.id} onClick=${() => onChoose(service.id)}>${service.title}<//>`)}<//></div>`;
 }
 
 function About({ service, watches, parts }) {
   const kinds = [...new Set(watches.map(([, , about]) => about.split(".")[0]))].sort();
   return html`<${Card} withBorder aria-live="polite"><${Stack} gap="xs">
     <${Text} fw=${600}>${service.node ? service.label : service.title}<//>
-    <${Text} size="sm">${service.words}<//>
+    <${Text} size="sm">${service.description}<//>
     ${kinds.length > 0 && html`<${Group} gap=${4}><${Text} size="sm" c="dimmed">Watches<//>
-      ${kinds.map((one) => html`<${Badge} key=${one} tt="none" fw=${500} variant="light" color="gray">${one}<//>`)}<//>`}
+      ${kinds.map((kind) => html`<${Badge} key=${kind} tt="none" fw=${500} variant="light" color="gray">${kind}<//>`)}<//>`}
     ${parts.length > 0 && html`<${Table} verticalSpacing=${4}><${Table.Tbody}>${parts.map((name) => html`<${Table.Tr} key=${name}>
       <${Table.Td} pl=${0}>${name}<//><${Table.Td} pr=${0} c="dimmed">${controllerOf(name)[0]}<//><//>`)}<//><//>`}
-    ${service.file && html`<${Text} size="sm" c="dimmed">Begin to read in <${Code}>${service.file}<//><//>`}
+    ${service.file && html`<${Text} size="sm" c="dimmed">Source: <${Code}>${service.file}<//><//>`}
   <//><//>`;
 }
 
 const clock = (time) => new Date(time * 1000).toLocaleTimeString([], { hour12: false }) + `.${String(Math.floor((time % 1) * 1000)).padStart(3, "0")}`;
 
-function listed(names) {
-  const kubelets = names.filter((one) => one.startsWith("kubelet on"));
-  const others = names.filter((one) => !kubelets.includes(one));
+function formatNames(names) {
+  const kubelets = names.filter((name) => name.startsWith("kubelet on"));
+  const others = names.filter((name) => !kubelets.includes(name));
   return [...others, ...(kubelets.length > 2 ? [`${kubelets.length} kubelets`] : kubelets)].join(", ");
 }
 
 function Lines({ lines }) {
   if (!lines.length)
     return html`<${Text} size="sm" c="dimmed">Nothing yet. Create, scale or delete something, and watch who reacts.<//>`;
-  return html`<${Table} verticalSpacing=${5}><${Table.Tbody}>${lines.slice(0, 14).map((one) => html`<${Table.Tr} key=${one.number}>
-    <${Table.Td} pl=${0} w=${100} c="dimmed" className="mono" valign="top">${clock(one.time)}<//>
-    <${Table.Td} pr=${0}><span className=${`mark ${one.kind}`}></span><b>${one.service.label}</b> ${deed(one.verb, one.about)}
-      ${one.kind === "refused" && html` <${Text} span size="sm" c="red">(refused: ${one.status})<//>`}
-      ${one.heard.length > 0 && html`<${Text} size="xs" c="dimmed">${listed(one.heard)} ${one.heard.length === 1 ? "is" : "are"} told<//>`}<//><//>`)}<//><//>`;
+  return html`<${Table} verticalSpacing=${5}><${Table.Tbody}>${lines.slice(0, 14).map((item) => html`<${Table.Tr} key=${item.number}>
+    <${Table.Td} pl=${0} w=${100} c="dimmed" className="mono" valign="top">${clock(item.time)}<//>
+    <${Table.Td} pr=${0}><span className=${`mark ${item.kind}`}></span><b>${item.service.label}</b> ${describeRequest(item.verb, item.about)}
+      ${item.kind === "refused" && html` <${Text} span size="sm" c="red">(rejected: ${item.status})<//>`}
+      ${item.heard.length > 0 && html`<${Text} size="xs" c="dimmed">${formatNames(item.heard)} ${item.heard.length === 1 ? "is" : "are"} notified<//>`}<//><//>`)}<//><//>`;
 }
 
 /** Services by id, each with its `watches` and `parts`. A service that was seen once stays. */
-function useServices(report, lines) {
+function useComponents(report, lines) {
   const known = useRef(new Map());
   return useMemo(() => {
-    const found = known.current;
-    for (const one of found.values()) one.watches = [];
+    const entry = known.current;
+    for (const item of entry.values()) item.watches = [];
     const put = (service) => {
-      if (!found.has(service.id)) found.set(service.id, { ...service, watches: [], parts: [] });
-      const one = found.get(service.id);
-      if (service.part && !one.parts.includes(service.part)) one.parts = [...one.parts, service.part].sort();
-      return one;
+      if (!entry.has(service.id)) entry.set(service.id, { ...service, watches: [], parts: [] });
+      const item = entry.get(service.id);
+      if (service.part && !item.parts.includes(service.part)) item.parts = [...item.parts, service.part].sort();
+      return item;
     };
-    for (const watch of report?.watches ?? []) put(serviceOf(watch[0], watch[1])).watches.push(watch);
+    for (const watch of report?.watches ?? []) put(componentOf(watch[0], watch[1])).watches.push(watch);
     for (const line of lines) put(line.service);
-    return [...found.values()];
+    return [...entry.values()];
   }, [report, lines]);
 }
 
-const Legend = () => html`<${Group} gap="md">${[["read", "reads"], ["write", "writes"], ["event", "news for who watches"], ["refused", "refused"]].map(([kind, words]) => html`
-  <${Text} key=${kind} size="xs" c="dimmed"><span className=${`mark ${kind}`}></span>${words}<//>`)}<//>`;
+const Legend = () => html`<${Group} gap="md">${[["read", "reads"], ["write", "writes"], ["event", "watch events"], ["refused", "rejected"]].map(([kind, description]) => html`
+  <${Text} key=${kind} size="xs" c="dimmed"><span className=${`mark ${kind}`}></span>${description}<//>`)}<//>`;
 
 export function MapPage({ namespace }) {
   const [speed, setSpeed] = useState("live");
   const [routine, setRoutine] = useState(false);
   const [chosen, setChosen] = useState("apiserver");
   const [lit, setLit] = useState({});
-  const [frame, svg, wires] = [useRef(null), useRef(null), useRef(null)];
+  const [frame, svg, edges] = [useRef(null), useRef(null), useRef(null)];
   const onNote = ({ service, kind }) => {
     const at = service.place === "nodes" ? service.node : service.id;
-    if (kind === "event") wires.current?.fly("apiserver", at, kind);
-    else wires.current?.fly(at, "apiserver", kind);
-    if (kind === "write") wires.current?.fly("apiserver", "store", kind, FLIGHT_MS);
+    if (kind === "event") edges.current?.fly("apiserver", at, kind);
+    else edges.current?.fly(at, "apiserver", kind);
+    if (kind === "write") edges.current?.fly("apiserver", "store", kind, FLIGHT_MS);
     const names = [service.id, service.part].filter(Boolean);
-    setLit((now) => ({ ...now, ...Object.fromEntries(names.map((one) => [one, Date.now()])) }));
+    setLit((now) => ({ ...now, ...Object.fromEntries(names.map((name) => [name, Date.now()])) }));
     setTimeout(() => setLit((now) => Object.fromEntries(Object.entries(now).filter(([, time]) => Date.now() - time < 850))), 900);
   };
   const { report, lines, error } = useTraffic({ live: 1, slow: 0.1, off: 0 }[speed], routine, onNote);
-  const services = useServices(report, lines);
-  const nodes = Map.groupBy(services.filter((one) => one.place === "nodes"), (one) => one.node);
-  const at = (place) => services.filter((one) => one.place === place);
+  const services = useComponents(report, lines);
+  const nodes = Map.groupBy(services.filter((service) => service.place === "nodes"), (item) => item.node);
+  const at = (place) => services.filter((service) => service.place === place);
   const isNarrow = useMediaQuery("(max-width: 48em)");
   useEffect(() => {
     if (!frame.current) return undefined;
-    wires.current = new Wires(frame.current, svg.current);
-    return () => wires.current.end();
+    edges.current = new MapEdges(frame.current, svg.current);
+    return () => edges.current.end();
   }, [Boolean(report)]);
-  useEffect(() => wires.current?.draw(), [services.length, isNarrow]);
+  useEffect(() => edges.current?.draw(), [services.length, isNarrow]);
   if (error?.status === 403)
-    return html`<${Stack}><${Title} order=${1} size="h3">Map<//><${Alert} color="yellow" role="alert" title="Not for your account">
-      The map shows the requests of all users. ${error.message}<//><${NewestWay} namespace=${namespace} /><//>`;
-  const one = [API, STORE, ...services].find((found) => found.id === chosen) ?? API;
+    return html`<${Stack}><${Title} order=${1} size="h3">Map<//><${Alert} color="yellow" role="alert" title="Permission denied">
+      The map shows the requests of all users. ${error.message}<//><${NewestPodTimeline} namespace=${namespace} /><//>`;
+  const item = [API, STORE, ...services].find((entry) => entry.id === chosen) ?? API;
   const choice = { chosen, onChoose: setChosen };
   return html`<${Stack}>
     <${Group} justify="space-between"><${Title} order=${1} size="h3">Map<//>
-      <${Group} gap="md"><${Switch} label="Routine, too" title="Leases, health, rights, and the requests of this page" size="sm" checked=${routine}
+      <${Group} gap="md"><${Switch} label="Background traffic" title="Leases, health checks, access reviews, and the requests of this page" size="sm" checked=${routine}
         onChange=${(event) => setRoutine(event.currentTarget.checked)} />
         <${SegmentedControl} size="xs" aria-label="Speed" value=${speed} onChange=${setSpeed}
           data=${[{ value: "live", label: "Live" }, { value: "slow", label: "Ten times slower" }, { value: "off", label: "Stop" }]} /><//><//>
     <${Card} withBorder p="lg"><div className="map" ref=${frame}>
       <svg ref=${svg} aria-hidden="true"></svg>
-      <div className="tools"><${Text} size="xs" c="dimmed">You and your tools<//>${at("tools").map((found) => html`
-        <${Service} key=${found.id} service=${found} ...${choice} lit=${lit[found.id]}><${Watching} watches=${found.watches} /><//>`)}</div>
+      <div className="tools"><${Text} size="xs" c="dimmed">You and your tools<//>${at("tools").map((entry) => html`
+        <${ComponentCard} key=${entry.id} service=${entry} ...${choice} lit=${lit[entry.id]}><${Watching} watches=${entry.watches} /><//>`)}</div>
       <div className="centre">
-        <${Service} service=${STORE} ...${choice}><${Text} size="xs" c="dimmed">every object, on disk<//><//>
-        <${Service} service=${API} ...${choice}><${Text} size="xs" c="dimmed">${report ? `${sum(report.watches)} open watches` : "…"}<//><//></div>
-      <div className="control"><${Text} size="xs" c="dimmed">Control plane<//>${at("control").map((found) => html`
-        <${Service} key=${found.id} service=${found} ...${choice} lit=${lit[found.id]}><${Watching} watches=${found.watches} />
-          ${found.parts.length > 0 && html`<div className="parts">${found.parts.map((name) => html`<span key=${name} className="part" data-lit=${lit[name] || undefined}>${name.replace(/-controller$/, "")}</span>`)}</div>`}<//>`)}</div>
-      <div className="nodes">${[...nodes].slice(0, NODES).map(([node, found]) => html`
-        <${NodeCard} key=${node} node=${node} services=${found} ...${choice} lit=${lit} />`)}
+        <${ComponentCard} service=${STORE} ...${choice}><${Text} size="xs" c="dimmed">every object, on disk<//><//>
+        <${ComponentCard} service=${API} ...${choice}><${Text} size="xs" c="dimmed">${report ? `${sum(report.watches)} open watches` : "…"}<//><//></div>
+      <div className="control"><${Text} size="xs" c="dimmed">Control plane<//>${at("control").map((entry) => html`
+        <${ComponentCard} key=${entry.id} service=${entry} ...${choice} lit=${lit[entry.id]}><${Watching} watches=${entry.watches} />
+          ${entry.parts.length > 0 && html`<div className="parts">${entry.parts.map((name) => html`<span key=${name} className="part" data-lit=${lit[name] || undefined}>${name.replace(/-controller$/, "")}</span>`)}</div>`}<//>`)}</div>
+      <div className="nodes">${[...nodes].slice(0, NODES).map(([node, entry]) => html`
+        <${NodeCard} key=${node} node=${node} services=${entry} ...${choice} lit=${lit} />`)}
         ${nodes.size > NODES && html`<${Text} size="sm" c="dimmed">and ${nodes.size - NODES + (report?.others ?? 0)} more nodes<//>`}</div>
     </div><${Legend} /><//>
     <${SimpleGrid} cols=${{ base: 1, lg: 2 }} style=${{ alignItems: "start" }}>
       <${Card} withBorder><${Text} fw=${600} mb="xs">What happens<//><${Lines} lines=${lines} /><//>
-      <${About} service=${one} watches=${one.watches ?? []} parts=${one.parts ?? []} />
+      <${About} service=${item} watches=${item.watches ?? []} parts=${item.parts ?? []} />
     <//>
-    <${NewestWay} namespace=${namespace} />
+    <${NewestPodTimeline} namespace=${namespace} />
   <//>`;
 }

@@ -7,28 +7,28 @@ import { YamlTab } from "./edit.js";
 import { html } from "./html.js";
 import { EventTable, newestFirst } from "./events.js";
 import { pathOf, pluralOf } from "./kinds.js";
-import { Logs, LogsOfAll } from "./logs.js";
-import { Lost } from "./list.js";
+import { Logs, WorkloadLogs } from "./logs.js";
+import { ConnectionAlert } from "./list.js";
 import { useNow, useObjects } from "./live.js";
 import { link, replace, useRoute } from "./route.js";
 import { selectorOf, stateOf } from "./states.js";
 import { Summary } from "./summary.js";
 import { Shell } from "./terminal.js";
-import { Way } from "./way.js";
-import { age, tone } from "./words.js";
+import { PodTimeline } from "./timeline.js";
+import { age, stateColor } from "./format.js";
 
 function Events({ object, namespace }) {
-  const about = encodeURIComponent(`involvedObject.uid=${object.metadata.uid}`);
+  const fieldSelector = encodeURIComponent(`involvedObject.uid=${object.metadata.uid}`);
   // Events about objects without a namespace are in the namespace `default`.
-  const list = useObjects(`/api/v1/namespaces/${namespace || "default"}/events?fieldSelector=${about}`);
+  const list = useObjects(`/api/v1/namespaces/${namespace || "default"}/events?fieldSelector=${fieldSelector}`);
   const events = useMemo(() => newestFirst(list.items), [list.items]);
   if (list.error) return html`<${Alert} color="red">${list.error.message}<//>`;
   if (!events.length) return html`<${Text} c="dimmed" py="lg">${list.loading ? "Loading…" : "No events in the last hour."}<//>`;
   return html`<${EventTable} events=${events} />`;
 }
 
-/** An object that a tab cannot show costs that tab, not the page. */
-class Guard extends Component {
+/** Confines a rendering error to its tab. */
+class ErrorBoundary extends Component {
   state = { error: null };
   static getDerivedStateFromError = (error) => ({ error });
 
@@ -47,8 +47,8 @@ export function ObjectPage({ kind, namespace, name }) {
   if (list.error) return html`<${Alert} color="red" role="alert">${list.error.message}<//>`;
   if (!object)
     return list.loading
-      ? html`<${Lost} list=${list} /><${Center} h=${200}><${Loader} /><//>`
-      : html`<${Alert} color="yellow" title="Not there">There is no ${kind.kind} ${name}${namespace && ` in ${namespace}`}. It may have been deleted.<//>`;
+      ? html`<${ConnectionAlert} list=${list} /><${Center} h=${200}><${Loader} /><//>`
+      : html`<${Alert} color="yellow" title="Not found">There is no ${kind.kind} ${name}${namespace && ` in ${namespace}`}. It may have been deleted.<//>`;
   const state = stateOf(kind, object);
   const selector = selectorOf(object);
   const tabs = [
@@ -57,8 +57,8 @@ export function ObjectPage({ kind, namespace, name }) {
       ["logs", "Logs", () => html`<${Logs} pods=${[object]} />`],
       ["terminal", "Terminal", () => html`<${Shell} pod=${object} />`],
     ] : []),
-    ...(selector && !query.at ? [["logs", "Logs", () => html`<${LogsOfAll} namespace=${namespace} labels=${selector} />`]] : []),
-    ...(kind.id === "pods" ? [["way", "Way", () => html`<${Way} pod=${object} />`]] : []),
+    ...(selector && !query.at ? [["logs", "Logs", () => html`<${WorkloadLogs} namespace=${namespace} labels=${selector} />`]] : []),
+    ...(kind.id === "pods" ? [["way", "Timeline", () => html`<${PodTimeline} pod=${object} />`]] : []),
     ["events", "Events", () => html`<${Events} object=${object} namespace=${namespace} />`],
     ["yaml", "YAML", () => html`<${YamlTab} kind=${kind} object=${object} />`],
   ];
@@ -72,14 +72,14 @@ export function ObjectPage({ kind, namespace, name }) {
         <//>
         <${Group} gap="sm" mt=${4}>
           <${Title} order=${1} size="h3" style=${{ overflowWrap: "anywhere" }}>${name}<//>
-          ${state && html`<${Badge} tt="none" size="lg" fw=${500} variant="light" color=${tone(state) || "gray"}>${state}<//>`}
+          ${state && html`<${Badge} tt="none" size="lg" fw=${500} variant="light" color=${stateColor(state) || "gray"}>${state}<//>`}
           <${Text} size="sm" c="dimmed" title=${object.metadata.creationTimestamp}>${age(object.metadata.creationTimestamp, now)} old<//>
         <//>
       </div><${Actions} kind=${kind} object=${object} /><//>
-      <${Lost} list=${list} />
+      <${ConnectionAlert} list=${list} />
       <${Tabs} value=${tab[0]} onChange=${(value) => replace({ tab: value })} keepMounted=${false}>
-        <${Tabs.List}>${tabs.map(([id, words]) => html`<${Tabs.Tab} key=${id} value=${id}>${words}<//>`)}<//>
-        <${Tabs.Panel} value=${tab[0]} pt="md"><${Guard} key=${tab[0]}>${tab[2]()}<//><//>
+        <${Tabs.List}>${tabs.map(([id, label]) => html`<${Tabs.Tab} key=${id} value=${id}>${label}<//>`)}<//>
+        <${Tabs.Panel} value=${tab[0]} pt="md"><${ErrorBoundary} key=${tab[0]}>${tab[2]()}<//><//>
       <//>
     <//>
   `;

@@ -4,24 +4,24 @@ import {
 } from "./libraries/core.js";
 import { html } from "./html.js";
 import { Involved, newestFirst, timeOf } from "./events.js";
-import { kindOf, placeOf } from "./kinds.js";
-import { Lost } from "./list.js";
+import { kindOf, routeOf } from "./kinds.js";
+import { ConnectionAlert } from "./list.js";
 import { useNow, useObjects, useTable } from "./live.js";
 import { link, useRoute } from "./route.js";
 import { Usage } from "./usage.js";
 import { Why } from "./why.js";
-import { age, quantity, tone } from "./words.js";
+import { age, quantity, stateColor } from "./format.js";
 
 const WORKLOADS = [
-  ["apps/deployments", (one) => [one.status?.readyReplicas ?? 0, one.spec.replicas ?? 1]],
-  ["apps/statefulsets", (one) => [one.status?.readyReplicas ?? 0, one.spec.replicas ?? 1]],
-  ["apps/daemonsets", (one) => [one.status?.numberReady ?? 0, one.status?.desiredNumberScheduled ?? 0]],
+  ["apps/deployments", (item) => [item.status?.readyReplicas ?? 0, item.spec.replicas ?? 1]],
+  ["apps/statefulsets", (item) => [item.status?.readyReplicas ?? 0, item.spec.replicas ?? 1]],
+  ["apps/daemonsets", (item) => [item.status?.numberReady ?? 0, item.status?.desiredNumberScheduled ?? 0]],
 ];
 const COLOURS = { teal: "teal.6", blue: "blue.5", yellow: "yellow.5", red: "red.6", gray: "gray.5" };
 
-const isReady = (node) => node.status?.conditions?.some((one) => one.type === "Ready" && one.status === "True");
+const isReady = (node) => node.status?.conditions?.some((condition) => condition.type === "Ready" && condition.status === "True");
 
-function Figure({ title, value, of, parts, href }) {
+function StatCard({ title, value, of, parts, href }) {
   const total = parts.reduce((sum, [, count]) => sum + count, 0);
   const sections = parts.filter(([, count]) => count).map(([colour, count]) => ({ value: (100 * count) / total, color: COLOURS[colour] }));
   return html`
@@ -44,10 +44,10 @@ function Attention({ rows, lists }) {
       <${Text} size="sm">Everything that should run is running.<//><//>`;
   return html`<${Table} verticalSpacing=${6}><${Table.Tbody}>${rows.slice(0, 8).map(({ kind, object, namespace, name, state }) => html`
     <${Table.Tr} key=${kind.id + namespace + name}>
-      <${Table.Td} pl=${0}><${Anchor} size="sm" href=${link(placeOf(kind, namespace, name))}>${name}<//>
+      <${Table.Td} pl=${0}><${Anchor} size="sm" href=${link(routeOf(kind, namespace, name))}>${name}<//>
         <${Text} size="xs" c="dimmed">${kind.kind}${namespace && ` in ${namespace}`}<//>
         ${object && html`<${Why} kind=${kind} object=${object} />`}<//>
-      <${Table.Td} ta="right" pr=${0}><${Badge} tt="none" fw=${500} variant="light" color=${tone(state) || "yellow"}>${state}<//><//>
+      <${Table.Td} ta="right" pr=${0}><${Badge} tt="none" fw=${500} variant="light" color=${stateColor(state) || "yellow"}>${state}<//><//>
     <//>`)}<//><//>
     ${rows.length > 8 && html`<${Text} size="xs" c="dimmed">and ${rows.length - 8} more<//>`}`;
 }
@@ -64,16 +64,16 @@ function Latest({ events }) {
 }
 
 /** Objects with problems, the most serious kinds first. */
-function troubles(nodes, workloads, pods, state) {
+function findProblems(nodes, workloads, pods, state) {
   const rows = nodes.filter((node) => !isReady(node)).map((node) => ({ kind: kindOf("nodes"), namespace: "", name: node.metadata.name, state: "NotReady" }));
   for (const { id, object, ready, wanted } of workloads)
     if (ready < wanted) rows.push({ kind: kindOf(id), object, ...object.metadata, state: `${ready} of ${wanted} ready` });
-  for (const row of pods) if (["red", "yellow"].includes(tone(state(row)))) rows.push({ kind: kindOf("pods"), object: row.object, ...row.object.metadata, state: state(row) });
+  for (const row of pods) if (["red", "yellow"].includes(stateColor(state(row)))) rows.push({ kind: kindOf("pods"), object: row.object, ...row.object.metadata, state: state(row) });
   return rows;
 }
 
-/** Who may see one namespace only is led there: an account most likely to its own. */
-function Refused({ error, namespace, user }) {
+/** Asks a user without cluster-wide access to select a namespace. */
+function ForbiddenAlert({ error, namespace, user }) {
   if (namespace || error.status !== 403) return html`<${Alert} color="red" role="alert">${error.message}<//>`;
   const [, own] = /^system:serviceaccount:([^:]+):/.exec(user.username) ?? [];
   return html`<${Alert} color="yellow" role="alert" title="Choose a namespace">
@@ -91,34 +91,34 @@ export function Overview({ namespace, user }) {
   const nodes = useObjects(namespace ? null : "/api/v1/nodes");
   const lists = WORKLOADS.map(([id]) => useObjects(at(id)));
   const events = useObjects(at("events"));
-  const status = pods.columns.findIndex((one) => one.name === "Status");
+  const status = pods.columns.findIndex((column) => column.name === "Status");
   const state = (row) => String(row.cells[status]);
   const workloads = WORKLOADS.flatMap(([id, count], index) => lists[index].items.map((object) => {
     const [ready, wanted] = count(object);
     return { id, object, ready, wanted };
   }));
   const counts = { teal: 0, blue: 0, yellow: 0, red: 0, gray: 0 };
-  for (const row of pods.items) counts[tone(state(row)) || "gray"]++;
-  const complete = workloads.filter((one) => one.ready >= one.wanted).length;
+  for (const row of pods.items) counts[stateColor(state(row)) || "gray"]++;
+  const complete = workloads.filter((workload) => workload.ready >= workload.wanted).length;
   const recent = useMemo(() => newestFirst(events.items).slice(0, 8), [events.items]);
   const allocatable = (resource) => nodes.items.reduce((sum, node) => sum + quantity(node.status?.allocatable?.[resource]), 0);
   const up = nodes.items.filter(isReady).length;
   return html`
     <${Stack}>
       <${Title} order=${1} size="h3">${namespace ? `Namespace ${namespace}` : "Overview"}<//>
-      <${Lost} list=${pods} />
-      ${pods.error && html`<${Refused} error=${pods.error} namespace=${namespace} user=${user} />`}
+      <${ConnectionAlert} list=${pods} />
+      ${pods.error && html`<${ForbiddenAlert} error=${pods.error} namespace=${namespace} user=${user} />`}
       <${SimpleGrid} cols=${{ base: 1, xs: 2, lg: 3 }}>
-        ${nodes.items.length > 0 && html`<${Figure} title="Nodes ready" value=${up} of=${nodes.items.length}
+        ${nodes.items.length > 0 && html`<${StatCard} title="Nodes ready" value=${up} of=${nodes.items.length}
           parts=${[["teal", up], ["red", nodes.items.length - up]]} href=${link(["nodes"])} />`}
-        <${Figure} title="Pods running" value=${counts.teal} of=${pods.items.length} parts=${Object.entries(counts)} href=${link(["pods"])} />
-        <${Figure} title="Workloads complete" value=${complete} of=${workloads.length}
+        <${StatCard} title="Pods running" value=${counts.teal} of=${pods.items.length} parts=${Object.entries(counts)} href=${link(["pods"])} />
+        <${StatCard} title="Workloads complete" value=${complete} of=${workloads.length}
           parts=${[["teal", complete], ["yellow", workloads.length - complete]]} href=${link(["apps", "deployments"])} />
       <//>
       ${nodes.items.length > 0 && !isPast && html`<${Usage} path="nodes" total=${["cpu", "memory"].map(allocatable)} />`}
       <${SimpleGrid} cols=${{ base: 1, lg: 2 }}>
         <${Card} withBorder><${Text} fw=${600} mb="xs">Needs attention<//>
-          <${Attention} rows=${troubles(nodes.items, workloads, pods.items, state)} lists=${[pods, ...lists]} /><//>
+          <${Attention} rows=${findProblems(nodes.items, workloads, pods.items, state)} lists=${[pods, ...lists]} /><//>
         <${Card} withBorder><${Group} justify="space-between" mb="xs"><${Text} fw=${600}>Latest events<//>
           <${Anchor} size="sm" href=${link(["events"])}>All<//><//>
           ${recent.length ? html`<${Latest} events=${recent} />` : html`<${Text} size="sm" c="dimmed">${events.error ? "These could not be read." : events.loading ? "Loading…" : "None in the last hour."}<//>`}<//>

@@ -12,21 +12,21 @@ function podState(pod) {
   return phase;
 }
 
-const counted = (ready, wanted) => (ready >= wanted ? "Ready" : `Progressing: ${ready} of ${wanted}`);
+const counted = (ready, desired) => (ready >= desired ? "Ready" : `Progressing: ${ready} of ${desired}`);
 
-/** Custom kinds may have anything under this name. */
-export const conditionsOf = ({ status }) => (Array.isArray(status?.conditions) ? status.conditions.filter((one) => one?.type) : []);
+/** Custom resources may have anything under this name. */
+export const conditionsOf = ({ status }) => (Array.isArray(status?.conditions) ? status.conditions.filter((condition) => condition?.type) : []);
 
 const term = ({ key, operator, values }) => ({ Exists: key, DoesNotExist: `!${key}` })[operator] ?? `${key} ${String(operator).toLowerCase()} (${values})`;
 
 /** Which pods belong to a workload, as the API takes it. */
 export function selectorOf({ spec }) {
-  const expressions = [spec?.selector?.matchExpressions].flat().filter((one) => one?.key);
+  const expressions = [spec?.selector?.matchExpressions].flat().filter((item) => item?.key);
   return [...Object.entries(spec?.selector?.matchLabels ?? {}).map((pair) => pair.join("=")), ...expressions.map(term)].join();
 }
 
 export function stateOf(kind, object) {
-  const [spec, status] = [object.spec ?? {}, object.status ?? {}]; // custom kinds may have null
+  const [spec, status] = [object.spec ?? {}, object.status ?? {}]; // custom resources may have null
   const conditions = conditionsOf(object);
   if (kind.id === "pods") return podState(object);
   if (object.metadata.deletionTimestamp) return "Terminating";
@@ -34,8 +34,8 @@ export function stateOf(kind, object) {
   if (kind.group === "apps" && "replicas" in spec) return counted(status.readyReplicas ?? 0, spec.replicas);
   if (kind.id === "batch/cronjobs") return spec.suspend ? "Suspended" : "Active";
   if (typeof status.phase === "string") return status.phase;
-  const condition = conditions.find((one) => ["Ready", "Complete", "Failed", "Available"].includes(one.type) && one.status === "True");
+  const condition = conditions.find((condition) => ["Ready", "Complete", "Failed", "Available"].includes(condition.type) && condition.status === "True");
   if (condition) return condition.type;
-  if (conditions.some((one) => one.type === "Ready")) return "NotReady";
+  if (conditions.some((condition) => condition.type === "Ready")) return "NotReady";
   return "";
 }

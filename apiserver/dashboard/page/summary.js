@@ -3,17 +3,17 @@ import {
   ActionIcon, Anchor, Badge, Button, Card, Code, CopyButton, Group, IconCheck, IconCopy, IconEye, IconEyeOff, Pill, SimpleGrid,
   Stack, Table, Text, useState,
 } from "./libraries/core.js";
-import { ROLLED, attempt, rollBack, useRights } from "./actions.js";
+import { ROLLOUT_KINDS, runWithNotification, rollBack, usePermissions } from "./actions.js";
 import { get } from "./api.js";
 import { html } from "./html.js";
-import { byKind, kindOf, pathOf, placeOf } from "./kinds.js";
-import { LongTable } from "./list.js";
+import { byKind, kindOf, pathOf, routeOf } from "./kinds.js";
+import { VirtualTable } from "./list.js";
 import { useNow, useObjects, usePolled, useTable } from "./live.js";
 import { link, useRoute } from "./route.js";
 import { conditionsOf, selectorOf } from "./states.js";
 import { Usage } from "./usage.js";
 import { Why } from "./why.js";
-import { age, tone } from "./words.js";
+import { age, stateColor } from "./format.js";
 
 export const Panel = ({ title, children }) => html`<${Card} withBorder><${Text} fw=${600} mb="xs">${title}<//>${children}<//>`;
 
@@ -25,9 +25,9 @@ export const Command = ({ text }) => html`<${CopyButton} value=${text}>${({ copi
 const Forward = ({ what, namespace, ports }) => ports.length > 0 && html`<${Text} size="sm" mt="sm" mb=${4}>To reach it from your machine:<//>
   <${Command} text=${`kubectl port-forward -n ${namespace} ${what} ${ports.map((port) => `${port < 1024 ? port + 8000 : port}:${port}`).join(" ")}`} />`;
 
-const portsOf = (ports, key) => ports.filter((one) => (one.protocol ?? "TCP") === "TCP").map((one) => one[key]);
+const portsOf = (ports, key) => ports.filter((port) => (port.protocol ?? "TCP") === "TCP").map((item) => item[key]);
 
-/** Custom kinds may have an object where we know a word: React would give up the whole page. */
+/** Custom resources may have an object where a string is expected, which would crash the whole page. */
 const isShown = (value) => ![undefined, null, ""].includes(value) && (typeof value !== "object" || Array.isArray(value) || "$$typeof" in value);
 
 /** `facts` are [name, value]; those without a value are left out. */
@@ -41,7 +41,7 @@ export const Facts = ({ facts }) => html`
 const Labels = ({ of }) => html`<${Group} gap=${4}>${Object.entries(of ?? {}).map(([name, value]) => html`
   <${Pill} key=${name} title=${`${name}=${value}`} maw=${420}>${name}${value && `=${value}`}<//>`)}<//>`;
 
-const To = ({ kind, namespace, name }) => html`<${Anchor} size="sm" href=${link(placeOf(kind, namespace, name))}>${name}<//>`;
+const ObjectLink = ({ kind, namespace, name }) => html`<${Anchor} size="sm" href=${link(routeOf(kind, namespace, name))}>${name}<//>`;
 
 function About({ object }) {
   const [metadata, spec, status] = [object.metadata, object.spec ?? {}, object.status ?? {}];
@@ -51,19 +51,19 @@ function About({ object }) {
   return html`<${Panel} title="About"><${Facts} facts=${[
     ["Namespace", metadata.namespace],
     ["Created", new Date(metadata.creationTimestamp).toLocaleString()],
-    ["Belongs to", owner && html`${owner.kind} ${ownerKind ? html`<${To} kind=${ownerKind} namespace=${metadata.namespace} name=${owner.name} />` : owner.name}`],
-    ["Node", spec.nodeName && html`<${To} kind=${kindOf("nodes")} name=${spec.nodeName} />`],
-    ["Addresses", (status.podIPs?.map((one) => one.ip) ?? spec.clusterIPs ?? status.addresses?.map((one) => one.address))?.join(", ")],
-    ["From outside", status.loadBalancer?.ingress?.map((one) => one.ip ?? one.hostname).join(", ")],
+    ["Owner", owner && html`${owner.kind} ${ownerKind ? html`<${ObjectLink} kind=${ownerKind} namespace=${metadata.namespace} name=${owner.name} />` : owner.name}`],
+    ["Node", spec.nodeName && html`<${ObjectLink} kind=${kindOf("nodes")} name=${spec.nodeName} />`],
+    ["Addresses", (status.podIPs?.map((item) => item.ip) ?? spec.clusterIPs ?? status.addresses?.map((item) => item.address))?.join(", ")],
+    ["External address", status.loadBalancer?.ingress?.map((item) => item.ip ?? item.hostname).join(", ")],
     ["Type", typeof (spec.type ?? object.type) === "string" ? spec.type ?? object.type : ""],
     ["Size", status.capacity?.storage ?? spec.capacity?.storage ?? spec.resources?.requests?.storage],
     ["Class", spec.storageClassName],
     ["Access", spec.accessModes?.join(", ")],
-    ["Volume", spec.volumeName && html`<${To} kind=${kindOf("persistentvolumes")} name=${spec.volumeName} />`],
-    ["Claim", spec.claimRef && html`<${To} kind=${kindOf("persistentvolumeclaims")} namespace=${spec.claimRef.namespace} name=${spec.claimRef.name} />`],
-    ["Gives the role", object.roleRef && html`<${To} kind=${byKind("rbac.authorization.k8s.io/v1", object.roleRef.kind)} namespace=${metadata.namespace} name=${object.roleRef.name} />`],
-    ["To", object.roleRef && ((object.subjects ?? []).map((one) => `${one.kind} ${one.namespace ? `${one.namespace}/` : ""}${one.name}`).join(", ") || "nobody")],
-    ["Account", spec.serviceAccountName],
+    ["Volume", spec.volumeName && html`<${ObjectLink} kind=${kindOf("persistentvolumes")} name=${spec.volumeName} />`],
+    ["Claim", spec.claimRef && html`<${ObjectLink} kind=${kindOf("persistentvolumeclaims")} namespace=${spec.claimRef.namespace} name=${spec.claimRef.name} />`],
+    ["Role", object.roleRef && html`<${ObjectLink} kind=${byKind("rbac.authorization.k8s.io/v1", object.roleRef.kind)} namespace=${metadata.namespace} name=${object.roleRef.name} />`],
+    ["Subjects", object.roleRef && ((object.subjects ?? []).map((item) => `${item.kind} ${item.namespace ? `${item.namespace}/` : ""}${item.name}`).join(", ") || "nobody")],
+    ["ServiceAccount", spec.serviceAccountName],
     ["Schedule", spec.schedule],
     ["Strategy", spec.strategy?.type ?? spec.updateStrategy?.type],
     ["Selector", selector && html`<${Labels} of=${selector} />`],
@@ -75,32 +75,32 @@ function About({ object }) {
 
 function Conditions({ conditions }) {
   const now = useNow();
-  return html`<${Panel} title="Conditions"><${Table} verticalSpacing=${5}><${Table.Tbody}>${conditions.map((one) => {
-    const isGood = (one.status === "True") !== /Pressure|Unavailable|Failure|Failed/.test(one.type);
-    return html`<${Table.Tr} key=${one.type}>
-      <${Table.Td} pl=${0} valign="top"><${Badge} tt="none" fw=${500} miw="max-content" variant="light" color=${isGood ? "teal" : "yellow"}>${one.type}: ${one.status}<//><//>
-      <${Table.Td} style=${{ overflowWrap: "anywhere" }}>${one.message || one.reason}<//>
-      <${Table.Td} pr=${0} ta="right" c="dimmed">${age(one.lastTransitionTime, now)}<//><//>`;
+  return html`<${Panel} title="Conditions"><${Table} verticalSpacing=${5}><${Table.Tbody}>${conditions.map((condition) => {
+    const isGood = (condition.status === "True") !== /Pressure|Unavailable|Failure|Failed/.test(condition.type);
+    return html`<${Table.Tr} key=${condition.type}>
+      <${Table.Td} pl=${0} valign="top"><${Badge} tt="none" fw=${500} miw="max-content" variant="light" color=${isGood ? "teal" : "yellow"}>${condition.type}: ${condition.status}<//><//>
+      <${Table.Td} style=${{ overflowWrap: "anywhere" }}>${condition.message || condition.reason}<//>
+      <${Table.Td} pr=${0} ta="right" c="dimmed">${age(condition.lastTransitionTime, now)}<//><//>`;
   })}<//><//><//>`;
 }
 
 function Containers({ pod }) {
   const now = useNow();
-  const known = new Map([...(pod.status.initContainerStatuses ?? []), ...(pod.status.containerStatuses ?? [])].map((one) => [one.name, one]));
+  const known = new Map([...(pod.status.initContainerStatuses ?? []), ...(pod.status.containerStatuses ?? [])].map((item) => [item.name, item]));
   return html`<${Panel} title="Containers"><${Table.ScrollContainer} minWidth=${560}><${Table} verticalSpacing=${7}>
-    <${Table.Thead}><${Table.Tr}>${["Name", "State", "Image", "Restarts", "Ports"].map((one) => html`<${Table.Th} key=${one}>${one}<//>`)}<//><//>
-    <${Table.Tbody}>${[...(pod.spec.initContainers ?? []).map((one) => ({ ...one, first: true })), ...pod.spec.containers].map((one) => {
-      const status = known.get(one.name);
+    <${Table.Thead}><${Table.Tr}>${["Name", "State", "Image", "Restarts", "Ports"].map((item) => html`<${Table.Th} key=${item}>${item}<//>`)}<//><//>
+    <${Table.Tbody}>${[...(pod.spec.initContainers ?? []).map((item) => ({ ...item, first: true })), ...pod.spec.containers].map((item) => {
+      const status = known.get(item.name);
       const [phase, detail = {}] = Object.entries(status?.state ?? { waiting: {} })[0];
-      const word = phase === "running" ? (status.ready || one.first ? "Running" : "Running, not ready") : detail.reason ?? phase;
+      const word = phase === "running" ? (status.ready || item.first ? "Running" : "Running, not ready") : detail.reason ?? phase;
       const why = detail.message ?? (phase === "running" ? `since ${age(detail.startedAt, now)}` : detail.exitCode !== undefined ? `exit code ${detail.exitCode}` : "");
-      return html`<${Table.Tr} key=${one.name}>
-        <${Table.Td}>${one.name}${one.first && html` <${Text} span size="xs" c="dimmed">runs first<//>`}<//>
-        <${Table.Td}><${Badge} tt="none" fw=${500} variant="light" color=${tone(word) || "yellow"}>${word}<//> <${Text} span size="xs" c="dimmed">${why}<//><//>
-        <${Table.Td}><${Code}>${one.image}<//><//><${Table.Td}>${status?.restartCount ?? 0}<//>
-        <${Table.Td}>${(one.ports ?? []).map((port) => `${port.containerPort}/${port.protocol ?? "TCP"}`).join(", ")}<//><//>`;
+      return html`<${Table.Tr} key=${item.name}>
+        <${Table.Td}>${item.name}${item.first && html` <${Text} span size="xs" c="dimmed">init container<//>`}<//>
+        <${Table.Td}><${Badge} tt="none" fw=${500} variant="light" color=${stateColor(word) || "yellow"}>${word}<//> <${Text} span size="xs" c="dimmed">${why}<//><//>
+        <${Table.Td}><${Code}>${item.image}<//><//><${Table.Td}>${status?.restartCount ?? 0}<//>
+        <${Table.Td}>${(item.ports ?? []).map((port) => `${port.containerPort}/${port.protocol ?? "TCP"}`).join(", ")}<//><//>`;
     })}<//><//><//>
-    <${Forward} what=${`pod/${pod.metadata.name}`} namespace=${pod.metadata.namespace} ports=${portsOf(pod.spec.containers.flatMap((one) => one.ports ?? []), "containerPort")} /><//>`;
+    <${Forward} what=${`pod/${pod.metadata.name}`} namespace=${pod.metadata.namespace} ports=${portsOf(pod.spec.containers.flatMap((container) => container.ports ?? []), "containerPort")} /><//>`;
 }
 
 const Rules = ({ rules }) => html`<${Panel} title="Allows"><${Table.ScrollContainer} minWidth=${480}><${Table}><${Table.Tbody}>
@@ -115,85 +115,85 @@ function Owned({ id = "pods", title = "Pods", namespace, query = "", test = () =
   const list = useTable(`${pathOf(kindOf(id), namespace)}?${query}`);
   const rows = list.items.filter((row) => test(row.object));
   return html`<${Panel} title=${`${title} (${rows.length})`}>${rows.length > 0 && html`
-    <${LongTable} kind=${kindOf(id)} rows=${rows} definitions=${list.columns} withNamespace=${!namespace} height=${420} label=${title} />`}<//>`;
+    <${VirtualTable} kind=${kindOf(id)} rows=${rows} definitions=${list.columns} withNamespace=${!namespace} height=${420} label=${title} />`}<//>`;
 }
 
-const isOf = (uid) => (one) => one.metadata.ownerReferences?.some((owner) => owner.uid === uid);
+const isOwnedBy = (uid) => (item) => item.metadata.ownerReferences?.some((owner) => owner.uid === uid);
 
 function History({ object, kind }) {
   const now = useNow();
   const isDeployment = kind.id === "apps/deployments";
   const from = kindOf(isDeployment ? "apps/replicasets" : "apps/controllerrevisions");
   const list = useObjects(pathOf(from, object.metadata.namespace));
-  const revision = (one) => (isDeployment ? Number(one.metadata.annotations?.["deployment.kubernetes.io/revision"]) : one.revision);
-  const template = (one) => (isDeployment ? one.spec.template : one.data?.spec?.template);
-  const rights = useRights(kind, object, { patch: ["patch", ""] });
-  const back = (one) => attempt(`${object.metadata.name} goes back to revision ${revision(one)}.`, () => rollBack(kind, object, one));
-  const all = list.items.filter(isOf(object.metadata.uid)).sort((a, b) => revision(b) - revision(a));
-  return html`<${Panel} title="Roll-outs"><${Table} verticalSpacing=${6}><${Table.Tbody}>${all.map((one, index) => html`
-    <${Table.Tr} key=${one.metadata.uid}>
-      <${Table.Td} pl=${0} w=${90}>${index ? `Revision ${revision(one)}` : html`<b>Revision ${revision(one)}</b>`}<//>
-      <${Table.Td}>${(template(one)?.spec?.containers ?? []).map((container) => html`<${Code} key=${container.name}>${container.image}<//> `)}
-        <${Text} size="xs" c="dimmed">${one.metadata.annotations?.["kubernetes.io/change-cause"]}<//><//>
-      ${isDeployment && html`<${Table.Td}>${one.status?.readyReplicas ?? 0} of ${one.spec.replicas} pods<//>`}
-      <${Table.Td} c="dimmed">${age(one.metadata.creationTimestamp, now)}<//>
-      <${Table.Td} pr=${0} ta="right">${index > 0 && rights.patch && html`
-        <${Button} size="compact-sm" variant="default" onClick=${() => back(one)}>Roll back<//>`}<//><//>`)}<//><//><//>`;
+  const revision = (item) => (isDeployment ? Number(item.metadata.annotations?.["deployment.kubernetes.io/revision"]) : item.revision);
+  const template = (item) => (isDeployment ? item.spec.template : item.data?.spec?.template);
+  const permissions = usePermissions(kind, object, { patch: ["patch", ""] });
+  const back = (item) => runWithNotification(`${object.metadata.name} goes back to revision ${revision(item)}.`, () => rollBack(kind, object, item));
+  const all = list.items.filter(isOwnedBy(object.metadata.uid)).sort((a, b) => revision(b) - revision(a));
+  return html`<${Panel} title="Rollouts"><${Table} verticalSpacing=${6}><${Table.Tbody}>${all.map((item, index) => html`
+    <${Table.Tr} key=${item.metadata.uid}>
+      <${Table.Td} pl=${0} w=${90}>${index ? `Revision ${revision(item)}` : html`<b>Revision ${revision(item)}</b>`}<//>
+      <${Table.Td}>${(template(item)?.spec?.containers ?? []).map((container) => html`<${Code} key=${container.name}>${container.image}<//> `)}
+        <${Text} size="xs" c="dimmed">${item.metadata.annotations?.["kubernetes.io/change-cause"]}<//><//>
+      ${isDeployment && html`<${Table.Td}>${item.status?.readyReplicas ?? 0} of ${item.spec.replicas} pods<//>`}
+      <${Table.Td} c="dimmed">${age(item.metadata.creationTimestamp, now)}<//>
+      <${Table.Td} pr=${0} ta="right">${index > 0 && permissions.patch && html`
+        <${Button} size="compact-sm" variant="default" onClick=${() => back(item)}>Roll back<//>`}<//><//>`)}<//><//><//>`;
 }
 
 function Endpoints({ service }) {
   const label = encodeURIComponent(`kubernetes.io/service-name=${service.metadata.name}`);
   const { namespace } = service.metadata;
   const list = useObjects(`/apis/discovery.k8s.io/v1/namespaces/${namespace}/endpointslices?labelSelector=${label}`);
-  const rows = list.items.flatMap((slice) => (slice.endpoints ?? []).map((one) => ({ ...one, ports: slice.ports ?? [] })));
+  const rows = list.items.flatMap((slice) => (slice.endpoints ?? []).map((item) => ({ ...item, ports: slice.ports ?? [] })));
   return html`
     <${Panel} title="Ports"><${Table}><${Table.Tbody}>${(service.spec.ports ?? []).map((port) => html`<${Table.Tr} key=${port.port + port.protocol}>
-      <${Table.Td} pl=${0}>${port.name || "port"}<//><${Table.Td}>${port.port}/${port.protocol} → ${port.targetPort}${port.nodePort && `, on every node ${port.nodePort}`}<//><//>`)}<//><//>
+      <${Table.Td} pl=${0}>${port.name || "port"}<//><${Table.Td}>${port.port}/${port.protocol} → ${port.targetPort}${port.nodePort && `, node port ${port.nodePort}`}<//><//>`)}<//><//>
       <${Forward} what=${`service/${service.metadata.name}`} namespace=${namespace} ports=${portsOf(service.spec.ports ?? [], "port")} /><//>
-    <${Panel} title=${`Endpoints (${rows.length})`}><${Table}><${Table.Tbody}>${rows.map((one) => html`<${Table.Tr} key=${one.addresses[0]}>
-      <${Table.Td} pl=${0}><${Badge} variant="light" tt="none" fw=${500} color=${one.conditions?.ready === false ? "yellow" : "teal"}>${one.conditions?.ready === false ? "not ready" : "ready"}<//><//>
-      <${Table.Td}>${one.addresses.join(", ")} : ${one.ports.map((port) => port.port).join(", ")}<//>
-      <${Table.Td}>${one.targetRef?.kind === "Pod" && html`<${To} kind=${kindOf("pods")} namespace=${namespace} name=${one.targetRef.name} />`}<//><//>`)}<//><//>
-      ${!rows.length && !list.loading && html`<${Text} size="sm" c="dimmed">No pod answers for this Service: compare its selector with the pods' labels.<//>`}<//>`;
+    <${Panel} title=${`Endpoints (${rows.length})`}><${Table}><${Table.Tbody}>${rows.map((row) => html`<${Table.Tr} key=${row.addresses[0]}>
+      <${Table.Td} pl=${0}><${Badge} variant="light" tt="none" fw=${500} color=${row.conditions?.ready === false ? "yellow" : "teal"}>${row.conditions?.ready === false ? "not ready" : "ready"}<//><//>
+      <${Table.Td}>${row.addresses.join(", ")} : ${row.ports.map((port) => port.port).join(", ")}<//>
+      <${Table.Td}>${row.targetRef?.kind === "Pod" && html`<${ObjectLink} kind=${kindOf("pods")} namespace=${namespace} name=${row.targetRef.name} />`}<//><//>`)}<//><//>
+      ${!rows.length && !list.loading && html`<${Text} size="sm" c="dimmed">This Service has no endpoints: compare its selector with the pods' labels.<//>`}<//>`;
 }
 
-/** When a certificate of a Secret ends: the second UTCTime of its DER form. */
-function endOf(secret) {
+/** Returns the expiry of a Secret's certificate: the second UTCTime of its DER form. */
+function certificateExpiry(secret) {
   const der = atob(/-----BEGIN CERTIFICATE-----([^-]+)/.exec(atob(secret.data["tls.crt"]))[1]);
   const [, [, text]] = [...der.matchAll(/\x17\x0d(\d{12})Z/g)];
   return new Date(`20${text.replace(/(..)(..)(..)(..)(..)(..)/, "$1-$2-$3T$4:$5:$6Z")}`);
 }
 
 function Certificate({ namespace, name, hosts }) {
-  const said = usePolled((signal) => get(pathOf(kindOf("secrets"), namespace, name), { signal }).then((secret) => {
-    const end = endOf(secret);
-    return end < Date.now() ? `has expired: ${end.toLocaleString()}` : `good until ${end.toLocaleDateString()}`;
+  const message = usePolled((signal) => get(pathOf(kindOf("secrets"), namespace, name), { signal }).then((secret) => {
+    const end = certificateExpiry(secret);
+    return end < Date.now() ? `has expired: ${end.toLocaleString()}` : `valid until ${end.toLocaleDateString()}`;
   }).catch((error) => (error.status === 404 ? "is missing" : error.status ? "" : "has no certificate")), 60_000, [namespace, name]);
-  return html`<${Text} size="sm">${hosts.join(", ")}: <${To} kind=${kindOf("secrets")} namespace=${namespace} name=${name} />
-    ${said && html` <${Text} span size="sm" c=${said.startsWith("good") ? "dimmed" : "red"}>${said}<//>`}<//>`;
+  return html`<${Text} size="sm">${hosts.join(", ")}: <${ObjectLink} kind=${kindOf("secrets")} namespace=${namespace} name=${name} />
+    ${message && html` <${Text} span size="sm" c=${message.startsWith("valid") ? "dimmed" : "red"}>${message}<//>`}<//>`;
 }
 
 function Routes({ ingress }) {
   const { namespace } = ingress.metadata;
   const { rules = [], tls = [], defaultBackend } = ingress.spec;
   const services = useObjects(pathOf(kindOf("services"), namespace));
-  const paths = [...rules.flatMap(({ host, http }) => (http?.paths ?? []).map((one) => [host ?? "any host", one.path ?? "/", one.backend])),
+  const paths = [...rules.flatMap(({ host, http }) => (http?.paths ?? []).map((item) => [host ?? "any host", item.path ?? "/", item.backend])),
     ...(defaultBackend ? [["anything else", "", defaultBackend]] : [])];
-  const lacking = ({ name, port }) => {
-    const found = services.items.find((one) => one.metadata.name === name);
+  const backendProblem = ({ name, port }) => {
+    const result = services.items.find((item) => item.metadata.name === name);
     if (services.loading || services.error) return "";
-    return !found ? "is missing" : found.spec.ports?.some((one) => (port?.number ? one.port === port.number : one.name === port?.name)) ? "" : "has no such port";
+    return !result ? "is missing" : result.spec.ports?.some((item) => (port?.number ? item.port === port.number : item.name === port?.name)) ? "" : "has no such port";
   };
   return html`<${Panel} title="Routes"><${Table}><${Table.Tbody}>${paths.map(([host, path, { service, resource }], index) => html`<${Table.Tr} key=${index}>
       <${Table.Td} pl=${0}>${host}<//><${Table.Td}>${path}<//>
-      <${Table.Td}>${service ? html`<${To} kind=${kindOf("services")} namespace=${namespace} name=${service.name} /> : ${service.port?.number ?? service.port?.name}
-        <${Text} span size="sm" c="red"> ${lacking(service)}<//>` : `${resource?.kind} ${resource?.name}`}<//><//>`)}<//><//><//>
-    ${tls.length > 0 && html`<${Panel} title="Certificates">${tls.map((one, index) => html`<${Certificate} key=${index} namespace=${namespace} name=${one.secretName} hosts=${one.hosts ?? ["all hosts"]} />`)}<//>`}`;
+      <${Table.Td}>${service ? html`<${ObjectLink} kind=${kindOf("services")} namespace=${namespace} name=${service.name} /> : ${service.port?.number ?? service.port?.name}
+        <${Text} span size="sm" c="red"> ${backendProblem(service)}<//>` : `${resource?.kind} ${resource?.name}`}<//><//>`)}<//><//><//>
+    ${tls.length > 0 && html`<${Panel} title="Certificates">${tls.map((item, index) => html`<${Certificate} key=${index} namespace=${namespace} name=${item.secretName} hosts=${item.hosts ?? ["all hosts"]} />`)}<//>`}`;
 }
 
 const decode = (text) => {
   try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(text), (one) => one.charCodeAt(0)));
+    return new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(text), (item) => item.charCodeAt(0)));
   } catch {
     return `(binary, ${atob(text).length} bytes)`;
   }
@@ -216,27 +216,27 @@ function Data({ data, secret }) {
 const OWN_PARTS = ["pods", "services", "nodes", "secrets", "configmaps", "batch/cronjobs", "networking.k8s.io/ingresses"];
 
 /** Parts of the summary that only some kinds have. */
-function Special({ kind, object }) {
+function KindDetails({ kind, object }) {
   const isPast = Boolean(useRoute().query.at);
   const { metadata } = object;
   const selector = selectorOf(object);
   const chosen = selector && `labelSelector=${encodeURIComponent(selector)}`;
   if (kind.id === "pods") return html`<${Containers} pod=${object} />${!isPast && html`<${Usage} path=${`namespaces/${metadata.namespace}/pods/${metadata.name}`} />`}`;
-  if (kind.id === "batch/cronjobs") return html`<${Owned} id="batch/jobs" title="Jobs" namespace=${metadata.namespace} test=${isOf(metadata.uid)} />`;
+  if (kind.id === "batch/cronjobs") return html`<${Owned} id="batch/jobs" title="Jobs" namespace=${metadata.namespace} test=${isOwnedBy(metadata.uid)} />`;
   if (object.rules) return html`<${Rules} rules=${object.rules} />`;
   if (kind.id === "services") return html`<${Endpoints} service=${object} />`;
   if (kind.id === "networking.k8s.io/ingresses") return html`<${Routes} ingress=${object} />`;
   if (kind.id === "nodes") return html`<${Owned} query=${`fieldSelector=${encodeURIComponent(`spec.nodeName=${metadata.name}`)}`} title="Pods on this node" />`;
   if (kind.id === "secrets" || kind.id === "configmaps") return html`<${Data} data=${object.data ?? {}} secret=${kind.id === "secrets"} />`;
-  return html`${chosen && html`<${Owned} query=${chosen} namespace=${metadata.namespace} />`}${ROLLED.includes(kind.id) && html`<${History} object=${object} kind=${kind} />`}`;
+  return html`${chosen && html`<${Owned} query=${chosen} namespace=${metadata.namespace} />`}${ROLLOUT_KINDS.includes(kind.id) && html`<${History} object=${object} kind=${kind} />`}`;
 }
 
 /** Any value, with the names of its fields. */
-const Fields = ({ of }) => (Array.isArray(of) && of.every((one) => typeof one !== "object") ? of.join(", ") : typeof of !== "object" || !of ? String(of) : !Object.keys(of).length ? "{}"
+const Fields = ({ of }) => (Array.isArray(of) && of.every((item) => typeof item !== "object") ? of.join(", ") : typeof of !== "object" || !of ? String(of) : !Object.keys(of).length ? "{}"
   : html`<dl className=${Array.isArray(of) ? "fields items" : "fields"}>${Object.entries(of).map(([name, value]) => html`<div key=${name}><dt>${Array.isArray(of) ? "•" : name}</dt><dd><${Fields} of=${value} /></dd></div>`)}</dl>`);
 
 /** What the rest of the summary leaves out; Secrets keep theirs. */
-function Rest({ object, isOpen }) {
+function AllFields({ object, isOpen }) {
   const { apiVersion, kind, metadata, data, stringData, binaryData, rules, roleRef, subjects, status, ...rest } = object;
   const { conditions, ...state } = status ?? {};
   const { "kubectl.kubernetes.io/last-applied-configuration": _, ...annotations } = metadata.annotations ?? {};
@@ -249,11 +249,11 @@ export function Summary({ kind, object }) {
   const conditions = conditionsOf(object);
   return html`<${Stack}>
     <${Why} kind=${kind} object=${object} />
-    <${Special} kind=${kind} object=${object} />
+    <${KindDetails} kind=${kind} object=${object} />
     <${SimpleGrid} cols=${{ base: 1, lg: conditions.length ? 2 : 1 }}>
       <${About} object=${object} />
       ${conditions.length > 0 && html`<${Conditions} conditions=${conditions} />`}
     <//>
-    <${Rest} object=${object} isOpen=${!selectorOf(object) && !OWN_PARTS.includes(kind.id)} />
+    <${AllFields} object=${object} isOpen=${!selectorOf(object) && !OWN_PARTS.includes(kind.id)} />
   <//>`;
 }

@@ -15,29 +15,29 @@ const framed = (channel, data) => {
 };
 
 /** Joins a terminal on the page to a shell; calls `onEnd(sentence)` once. Returns how to end it. */
-function join(place, { Terminal, FitAddon }, path, onEnd) {
+function connectTerminal(element, { Terminal, FitAddon }, path, onEnd) {
   const terminal = new Terminal({ cursorBlink: true, screenReaderMode: true, fontSize: 13, fontFamily: "ui-monospace, Menlo, 'DejaVu Sans Mono', monospace", theme: { background: "#11161d" } });
   const fit = new FitAddon();
   terminal.loadAddon(fit);
   terminal.attachCustomKeyEventHandler((event) => !(event.key === "Tab" && event.shiftKey)); // or the keyboard could not leave
-  terminal.open(place);
+  terminal.open(element);
   fit.fit();
   const connection = socket(path, ["v5.channel.k8s.io", "v4.channel.k8s.io"]);
   connection.binaryType = "arraybuffer";
   const send = (channel, data) => connection.readyState === WebSocket.OPEN && connection.send(framed(channel, data));
-  const tellSize = () => send(RESIZE, JSON.stringify({ Width: terminal.cols, Height: terminal.rows }));
-  let said = "";
-  connection.onopen = () => (tellSize(), terminal.focus());
+  const sendSize = () => send(RESIZE, JSON.stringify({ Width: terminal.cols, Height: terminal.rows }));
+  let message = "";
+  connection.onopen = () => (sendSize(), terminal.focus());
   connection.onmessage = ({ data }) => {
     const bytes = new Uint8Array(data);
     if (bytes[0] === STDOUT || bytes[0] === STDERR) terminal.write(bytes.subarray(1));
-    if (bytes[0] === ERROR) said = JSON.parse(new TextDecoder().decode(bytes.subarray(1))).message ?? "";
+    if (bytes[0] === ERROR) message = JSON.parse(new TextDecoder().decode(bytes.subarray(1))).message ?? "";
   };
-  connection.onclose = ({ code }) => onEnd(said || (code === 1006 ? "There is no connection to the container: has it a shell, and may you use it?" : "The shell has ended."));
+  connection.onclose = ({ code }) => onEnd(message || (code === 1006 ? "Cannot connect to the container. It needs a shell, and you need permission for pods/exec." : "The shell has exited."));
   terminal.onData((text) => send(STDIN, text));
-  terminal.onResize(tellSize);
+  terminal.onResize(sendSize);
   const watcher = new ResizeObserver(() => fit.fit());
-  watcher.observe(place);
+  watcher.observe(element);
   return () => {
     watcher.disconnect();
     connection.onclose = null;
@@ -50,28 +50,28 @@ function join(place, { Terminal, FitAddon }, path, onEnd) {
 export function Terminal({ path, height, children }) {
   const [round, setRound] = useState(0);
   const [ended, setEnded] = useState("");
-  const place = useRef(null);
+  const element = useRef(null);
   useEffect(() => {
-    let leave = () => {}, gone = false;
+    let leave = () => {}, cancelled = false;
     setEnded("");
     addStyle("terminal");
     import("./libraries/terminal.js").then((library) => {
-      if (!gone) leave = join(place.current, library, path, setEnded);
+      if (!cancelled) leave = connectTerminal(element.current, library, path, setEnded);
     });
-    return () => ((gone = true), leave());
+    return () => ((cancelled = true), leave());
   }, [path, round]);
   return html`
     <${Stack} gap="sm">
       <${Group}>${children}<${Text} size="sm" c="dimmed">Shift+Tab leaves the terminal.<//><//>
       ${ended && html`<${Alert} color="gray" role="status"><${Group} justify="space-between"><span>${ended}</span>
         <${Button} size="xs" variant="default" leftSection=${html`<${IconRefresh} size=${14} />`} onClick=${() => setRound(round + 1)}>Connect again<//><//><//>`}
-      <div className="shell"><div ref=${place} style=${{ height, minHeight: 240 }}></div></div>
+      <div className="shell"><div ref=${element} style=${{ height, minHeight: 240 }}></div></div>
     <//>
   `;
 }
 
 export function Shell({ pod }) {
-  const names = pod.spec.containers.map((one) => one.name);
+  const names = pod.spec.containers.map((container) => container.name);
   const [container, setContainer] = useState(names[0]);
   const query = new URLSearchParams({ container, stdin: true, stdout: true, tty: true });
   for (const word of ["sh", "-c", SHELL]) query.append("command", word);

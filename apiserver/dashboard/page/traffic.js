@@ -1,8 +1,8 @@
-// The requests to the apiserver, from its own notes, replayed a moment later in the same order and rhythm.
+// The requests to the apiserver, from /debug/traffic, replayed with their original timing.
 import { useEffect, useMemo, useRef, useState } from "./libraries/core.js";
 import { get } from "./api.js";
 import { usePolled } from "./live.js";
-import { serviceOf } from "./services.js";
+import { componentOf } from "./components.js";
 
 const POLL_MS = 1000;
 const TICK_MS = 40;
@@ -13,26 +13,26 @@ const READS = ["get", "list", "watch", "post"];
 const HEARTBEAT = /leases|^nodes\/status$|^\/|subjectaccessreviews|selfsubjectreviews|tokenreviews/;
 
 /** {number, time, service, verb, about, status, ms, kind}; `kind` is read, write, refused or event. */
-function noteOf([number, time, user, program, verb, about, status, ms]) {
+function parseRecord([number, time, user, userAgent, verb, about, status, ms]) {
   const kind = verb === "event" ? "event" : status >= 400 ? "refused" : READS.includes(verb) ? "read" : "write";
-  const begun = time - (verb === "event" ? 0 : ms / 1000); // so that a write comes before the events that it causes
-  return { number, time: begun, service: serviceOf(user, program), verb, about, status, ms, kind };
+  const startTime = time - (verb === "event" ? 0 : ms / 1000); // so that a write comes before the events that it causes
+  return { number, time: startTime, service: componentOf(user, userAgent), verb, about, status, ms, kind };
 }
 
-/** Whether a request is routine: leases, health, rights, and what this page itself reads. */
-const isRoutine = (note) => HEARTBEAT.test(note.about) || (note.kind !== "write" && note.service.title === "this dashboard");
+/** Whether a request is routine: leases, health checks, access reviews, and what this page itself reads. */
+const isRoutine = (record) => HEARTBEAT.test(record.about) || (record.kind !== "write" && record.service.title === "this dashboard");
 const base = (about) => about.replace(/\/(status|binding|scale|eviction)$/, "");
 
 /** Plays notes with `onNote`; `speed` 1 is live, 0.1 shows a burst ten times slower, 0 stops. */
 class Player {
   queue = [];
 
-  add(notes) {
+  add(records) {
     if (!this.speed) return;
-    if (this.speed === 1 || this.queue.length < QUEUE) this.queue.push(...notes);
+    if (this.speed === 1 || this.queue.length < QUEUE) this.queue.push(...records);
     if (!this.queue.length) return;
     this.at ??= this.queue[0].time;
-    if (this.speed === 1 && notes.length) this.at = Math.max(this.at, notes.at(-1).time - BEHIND_SECONDS);
+    if (this.speed === 1 && records.length) this.at = Math.max(this.at, records.at(-1).time - BEHIND_SECONDS);
     this.timer ??= setInterval(() => this.tick(), TICK_MS);
   }
 
@@ -56,21 +56,21 @@ export function useTraffic(speed, routine, onNote) {
   const [error, setError] = useState(null);
   const [lines, setLines] = useState([]);
   player.speed = speed;
-  player.onNote = (note) => {
-    if (!routine && isRoutine(note)) return;
-    onNote(note);
-    setLines((known) => (note.kind === "event" ? heard(known, note) : [{ ...note, heard: [] }, ...known].slice(0, LINES)));
+  player.onNote = (record) => {
+    if (!routine && isRoutine(record)) return;
+    onNote(record);
+    setLines((known) => (record.kind === "event" ? addWatcher(known, record) : [{ ...record, heard: [] }, ...known].slice(0, LINES)));
   };
   useEffect(() => () => player.stop(), []);
   useEffect(() => void (speed || player.stop()), [speed]);
   const report = usePolled(async (signal) => {
     try {
-      const found = await get(`/debug/traffic?after=${after.current ?? 0}`, { signal });
+      const result = await get(`/debug/traffic?after=${after.current ?? 0}`, { signal });
       const first = after.current === null;
-      after.current = found.number;
-      player.add(first ? [] : found.notes.map(noteOf).sort((a, b) => a.time - b.time));
+      after.current = result.number;
+      player.add(first ? [] : result.notes.map(parseRecord).sort((a, b) => a.time - b.time));
       setError(null);
-      return found;
+      return result;
     } catch (problem) {
       if (!signal.aborted) setError(problem);
       throw problem;
@@ -79,8 +79,8 @@ export function useTraffic(speed, routine, onNote) {
   return { report, lines, error };
 }
 
-function heard(lines, event) {
-  const index = lines.findIndex((one) => one.kind === "write" && base(one.about) === event.about && Math.abs(one.time - event.time) < 1);
+function addWatcher(lines, event) {
+  const index = lines.findIndex((line) => line.kind === "write" && base(line.about) === event.about && Math.abs(line.time - event.time) < 1);
   if (index < 0 || lines[index].heard.includes(event.service.label)) return lines;
   return lines.with(index, { ...lines[index], heard: [...lines[index].heard, event.service.label] });
 }

@@ -5,35 +5,35 @@ import { html } from "./html.js";
 import { useNow, usePolled } from "./live.js";
 import { BYTES, CORES, TimePlot } from "./plot.js";
 import { useRoute } from "./route.js";
-import { age, bytes, cores, quantity } from "./words.js";
+import { age, bytes, cores, quantity } from "./format.js";
 
-const LOOK_MS = 10_000;
-const OLD_SECONDS = 60; // usual figures are younger
-const known = new Map(); // by path: [time, CPU, memory] for as long as the page is open
+const POLL_MS = 10_000;
+const OLD_SECONDS = 60; // older samples are shown with their age
+const samplesByPath = new Map(); // by path: [time, CPU, memory] for as long as the page is open
 
 /** By `namespace/name`: {cpu in cores, memory in bytes, time}. `path` is `nodes`, `pods`, or `namespaces/NAME/pods/NAME`. Raises ApiError. */
 async function usageOf(path, signal) {
-  const found = await get(`/apis/metrics.k8s.io/v1beta1/${path}`, { signal });
-  return new Map((found.items ?? [found]).map(({ metadata, timestamp, usage, containers = [{ usage }] }) => {
-    const sum = (name) => containers.reduce((total, one) => total + quantity(one.usage[name]), 0);
+  const result = await get(`/apis/metrics.k8s.io/v1beta1/${path}`, { signal });
+  return new Map((result.items ?? [result]).map(({ metadata, timestamp, usage, containers = [{ usage }] }) => {
+    const sum = (name) => containers.reduce((total, container) => total + quantity(container.usage[name]), 0);
     return [`${metadata.namespace ?? ""}/${metadata.name}`, { cpu: sum("cpu"), memory: sum("memory"), time: Date.parse(timestamp) }];
   }));
 }
 
-/** The newest answer; null without a path, in the past, and for those who may not know. */
+/** The latest response; null without a path, in the past, or without permission. */
 export function useUsage(path) {
   const isPast = Boolean(useRoute().query.at);
-  return usePolled(async (signal) => (path && !isPast ? usageOf(path, signal) : null), LOOK_MS, [path, isPast]);
+  return usePolled(async (signal) => (path && !isPast ? usageOf(path, signal) : null), POLL_MS, [path, isPast]);
 }
 
 /** What all at `path` use over time; `total` is [cores, bytes] that there are. Hidden without both. */
 export function Usage({ path, total }) {
   const now = useNow();
-  const found = [...(useUsage(path)?.values() ?? [])];
-  const points = known.get(path) ?? known.set(path, []).get(path);
-  const sum = (name) => found.reduce((all, one) => all + one[name], 0);
-  const time = Math.max(...found.map((one) => one.time)) / 1000;
-  if (found.length && time !== points.at(-1)?.[0]) points.push([time, sum("cpu"), sum("memory")]);
+  const result = [...(useUsage(path)?.values() ?? [])];
+  const points = samplesByPath.get(path) ?? samplesByPath.set(path, []).get(path);
+  const sum = (name) => result.reduce((all, item) => all + item[name], 0);
+  const time = Math.max(...result.map((item) => item.time)) / 1000;
+  if (result.length && time !== points.at(-1)?.[0]) points.push([time, sum("cpu"), sum("memory")]);
   const last = points.at(-1);
   if (!last && !total) return null;
   return html`<${SimpleGrid} cols=${{ base: 1, md: 2 }}>${[["CPU", "blue", cores, " cores", CORES], ["Memory", "grape", bytes, "", BYTES]].map(([title, colour, format, unit, steps], index) => html`
@@ -42,7 +42,7 @@ export function Usage({ path, total }) {
         <${Text} size="sm" c="dimmed">${[last && format(last[index + 1]), total && format(total[index])].filter(Boolean).join(" of ")}${unit}${last && now / 1000 - last[0] > OLD_SECONDS && `, ${age(last[0] * 1000, now)} ago`}<//><//>
       ${total && html`<${Progress} value=${last ? (100 * last[index + 1]) / total[index] : 0} color=${colour} size="sm" mb="sm" aria-label=${`${title} in use`} />`}
       ${last
-        ? html`<${TimePlot} label=${`${title} over time`} colour=${colour} format=${format} steps=${steps} points=${points.slice(-720).map((one) => [one[0], one[index + 1]])} />`
-        : html`<${Text} size="sm" c="dimmed" h=${130}>The nodes have no figures yet, or not for your account.<//>`}
+        ? html`<${TimePlot} label=${`${title} over time`} colour=${colour} format=${format} steps=${steps} points=${points.slice(-720).map((item) => [item[0], item[index + 1]])} />`
+        : html`<${Text} size="sm" c="dimmed" h=${130}>No metrics yet, or no permission to read them.<//>`}
     <//>`)}<//>`;
 }

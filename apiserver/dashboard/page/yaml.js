@@ -13,35 +13,35 @@ export function useEditor() {
 const OCTAL = { tag: "tag:yaml.org,2002:int", default: true, test: /^[-+]?0[0-7]+$/, resolve: (text) => parseInt(text, 8) };
 export const READING = { merge: true, intAsBigInt: true, customTags: (tags) => [OCTAL, ...tags] };
 // The library loses spaces in a text that has nothing else, and in a quoted text that it spreads over several lines.
-const BLANK = { tag: "tag:yaml.org,2002:str", default: true, identify: (one) => typeof one === "string" && !one.trim(), stringify: ({ value }) => JSON.stringify(value) };
+const BLANK = { tag: "tag:yaml.org,2002:str", default: true, identify: (item) => typeof item === "string" && !item.trim(), stringify: ({ value }) => JSON.stringify(value) };
 export const WRITING = { lineWidth: 0, compat: "yaml-1.1", doubleQuotedMinMultiLineLength: Infinity, customTags: (tags) => [BLANK, ...tags] };
 
 /** Dark and light, from the library's colours. */
-function look({ EditorView, HighlightStyle, syntaxHighlighting, tags }, dark) {
+function editorTheme({ EditorView, HighlightStyle, syntaxHighlighting, tags }, dark) {
   const colour = (name) => `var(--mantine-color-${name}-${dark ? 4 : 8})`;
   const theme = EditorView.theme({
     "&": { backgroundColor: "var(--mantine-color-body)", color: "var(--mantine-color-text)" },
     ".cm-gutters": { backgroundColor: "var(--mantine-color-default-hover)", color: "var(--mantine-color-dimmed)", border: "none" },
     ".cm-activeLine, .cm-activeLineGutter": { backgroundColor: "var(--mantine-color-default-hover)" },
   }, { dark });
-  const words = HighlightStyle.define([
+  const highlighting = HighlightStyle.define([
     { tag: [tags.definition(tags.propertyName), tags.propertyName], color: colour("blue") },
     { tag: [tags.string, tags.content], color: colour("teal") },
     { tag: [tags.number, tags.bool, tags.null, tags.keyword], color: colour("orange") },
     { tag: tags.comment, color: "var(--mantine-color-dimmed)" },
   ]);
-  return [theme, syntaxHighlighting(words)];
+  return [theme, syntaxHighlighting(highlighting)];
 }
 
 /** `text` is the initial text; `onChange` is called for every edit. With `before`, differences from that text are marked. */
 export function Editor({ library, text, before, onChange, height = "calc(100vh - 290px)" }) {
-  const place = useRef(null);
+  const element = useRef(null);
   const dark = useComputedColorScheme("light") === "dark";
   const latest = useRef(text);
   useEffect(() => {
     const { EditorState, EditorView, basicSetup, keymap, indentWithTab, unifiedMergeView, yaml } = library;
     const extensions = [
-      basicSetup, yaml(), look(library, dark), keymap.of([indentWithTab]),
+      basicSetup, yaml(), editorTheme(library, dark), keymap.of([indentWithTab]),
       EditorView.contentAttributes.of({ "aria-label": "YAML" }),
       EditorView.theme({ "&": { height }, ".cm-scroller": { overflow: "auto" } }),
       EditorView.updateListener.of((update) => {
@@ -50,10 +50,10 @@ export function Editor({ library, text, before, onChange, height = "calc(100vh -
       ...(onChange ? [] : [EditorState.readOnly.of(true)]),
       ...(before === undefined ? [] : [unifiedMergeView({ original: before, mergeControls: false, collapseUnchanged: { margin: 3 } })]),
     ];
-    const view = new EditorView({ doc: latest.current, extensions, parent: place.current });
+    const view = new EditorView({ doc: latest.current, extensions, parent: element.current });
     return () => view.destroy();
   }, [dark, before]);
-  return html`<div className="editor" ref=${place}></div>`;
+  return html`<div className="editor" ref=${element}></div>`;
 }
 
 const MASK = "••••••••";
@@ -62,7 +62,7 @@ const masked = (data, names = Object.keys(data)) =>
   Object.fromEntries(Object.entries(data).map(([name, value]) => [name, names.includes(name) ? MASK : value]));
 
 /** The object without fields that only the server needs; Secrets are masked. */
-export function plain(kind, object, { fields = false, secrets = false } = {}) {
+export function displayObject(kind, object, { fields = false, secrets = false } = {}) {
   const { managedFields, generation, ...metadata } = object.metadata;
   const shown = { apiVersion: kind.group ? `${kind.group}/${kind.version}` : kind.version, kind: kind.kind, ...object, metadata };
   if (fields) shown.metadata = object.metadata;
@@ -79,7 +79,7 @@ export function YamlView({ kind, object, children }) {
   const [fields, setFields] = useState(false);
   const [secrets, setSecrets] = useState(false);
   if (!library) return html`<${Loader} size="sm" />`;
-  const text = library.stringify(plain(kind, object, { fields, secrets }), WRITING);
+  const text = library.stringify(displayObject(kind, object, { fields, secrets }), WRITING);
   return html`
     <${Stack} gap="sm">
       <${Group}>

@@ -15,7 +15,7 @@ RUN set -e; missing=""; \
     fi
 
 # build/node has skiff's wheel. Libraries that are in build/wheels are used as they are; without them pip asks its index.
-# Compiled files name no times, so that the same sources give the same image.
+# Bytecode has no timestamps, so that the image is reproducible.
 COPY requirements/runtime.txt build/node build/wheel[s] /tmp/wheels/
 RUN set -e; cd /tmp/wheels; python3 -m venv /opt/skiff; \
     offline=""; [ "$(ls *.whl | wc -l)" -eq 1 ] || offline="--no-index --find-links=."; \

@@ -1,4 +1,4 @@
-# The first objects of a cluster, in parts; `addons.py` adds labels and replaces what begins with a dollar.
+# A cluster's bootstrap objects, by section. `manifests.py` loads them and substitutes $variables.
 # Without a selector: controller_manager adds the nodes' DNS servers. `kubectl cluster-info` shows this Service.
 dns:
 - apiVersion: v1
@@ -185,7 +185,7 @@ nodes:
   roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: 'skiff:get-nodes'}
   subjects:
   - {kind: Group, name: 'system:bootstrappers:skiff:default-node-token', apiGroup: rbac.authorization.k8s.io}
-# The apiserver may use kubelets (logs, exec, port-forward, statistics), but has no rights in the API by this.
+# Lets the apiserver call kubelets (logs, exec, port-forward, stats). It grants no other API permissions.
 - apiVersion: rbac.authorization.k8s.io/v1
   kind: ClusterRoleBinding
   metadata: {name: 'skiff:apiserver-to-kubelets'}
@@ -207,7 +207,7 @@ nodes:
   roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: 'skiff:certificate-approver'}
   subjects:
   - {kind: ServiceAccount, name: certificate-controller, namespace: kube-system}
-# What a node reads before it has joined: the authority anonymously, the settings with its token.
+# Read by joining nodes: the CA anonymously, and the settings with the join token.
 - apiVersion: rbac.authorization.k8s.io/v1
   kind: Role
   metadata: {name: 'kubeadm:bootstrap-signer-clusterinfo', namespace: kube-public}
@@ -237,7 +237,7 @@ nodes:
   subjects:
   - {kind: Group, name: 'system:bootstrappers:skiff:default-node-token', apiGroup: rbac.authorization.k8s.io}
   - {kind: Group, name: 'system:nodes', apiGroup: rbac.authorization.k8s.io}
-# For the recipe with everlasting tokens, see `skiff up --classic-tokens`.
+# For long-lived tokens; see `skiff up --classic-tokens`.
 classic:
 # A documented addition to upstream's roles: the usual curl example reads `/` and the API with this account.
 - apiVersion: rbac.authorization.k8s.io/v1
@@ -258,7 +258,7 @@ classic:
   roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view}
   subjects:
   - {kind: ServiceAccount, name: default, namespace: kube-system}
-# The controller_manager may ask kubelets for their metrics; who may view, edit or administer may read them.
+# The controller manager scrapes kubelets. The view, edit and admin roles can read the metrics.
 metrics:
 # Each apiserver asks the controller_manager of its own host, whose port listens on loopback alone.
 - apiVersion: v1

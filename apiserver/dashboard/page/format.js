@@ -32,7 +32,7 @@ const GOOD = /^(Running|Ready|Active|Bound|Succeeded|Completed?|Available|True|H
 const BUSY = /^(Pending|ContainerCreating|PodInitializing|Terminating|Init:\d|NotReady|Released|Progressing|Suspended|SchedulingDisabled)/;
 
 /** The colour for a state; "" if the word is not a state. */
-export function tone(word) {
+export function stateColor(word) {
   if (GOOD.test(word)) return /^(Succeeded|Complete)/.test(word) ? "blue" : "teal";
   if (word.startsWith("Ready,")) return "yellow";
   if (BUSY.test(word)) return "yellow";

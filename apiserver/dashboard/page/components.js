@@ -1,4 +1,4 @@
-// Maps the apiserver's clients (user and program) to the services of a cluster, with the source file of each.
+// Maps the apiserver's clients (user and user agent) to the components of a cluster, with the source file of each.
 
 const CONTROLLERS = {
   "deployment-controller": ["keeps a ReplicaSet for each version of a Deployment", "controller_manager/deployment/rollout.py"],
@@ -13,51 +13,51 @@ const CONTROLLERS = {
   "generic-garbage-collector": ["deletes what belonged to deleted objects", "controller_manager/garbage_collector/controller.py"],
   "namespace-controller": ["empties namespaces that are being deleted", "controller_manager/namespace/controller.py"],
   "horizontal-pod-autoscaler": ["changes the number of pods with their load", "controller_manager/horizontalpodautoscaler/controller.py"],
-  "persistent-volume-binder": ["finds a volume for each claim", "controller_manager/volumes/claims.py"],
+  "persistent-volume-binder": ["finds a volume for each PVC", "controller_manager/volumes/claims.py"],
 };
 const MANAGER = {
   id: "controllers", place: "control", title: "controller manager", file: "controller_manager/catalog.py",
-  words: "Some forty loops. Each watches some kinds of objects, and writes when they are not as they should be.",
+  description: "Runs the controllers. Each watches objects and reconciles actual with desired state.",
 };
 const SCHEDULER = {
   id: "scheduler", place: "control", title: "scheduler", file: "scheduler/framework/cycle.py",
-  words: "Takes each new pod, chooses a node for it, and writes the node's name into the pod.",
+  description: "Takes each new pod, chooses a node for it, and writes the node's name into the pod.",
 };
 const AGENTS = {
-  "kube-proxy": ["proxy", "kube_proxy/rules/ruleset.py", "Turns Services into rules of the kernel, which send packets to the pods."],
-  "skiff-cluster-dns": ["DNS", "cluster_dns/zone.py", "Answers pods that ask for the address of a Service by its name."],
+  "kube-proxy": ["proxy", "kube_proxy/rules/ruleset.py", "Programs the nftables rules that route Service traffic to pods."],
+  "skiff-cluster-dns": ["DNS", "cluster_dns/zone.py", "Resolves Service names for pods."],
 };
-const KUBELET = ["kubelet", "kubelet/sync/plan.py", "Watches the pods of its node, starts and stops their containers, and reports how they are."];
+const KUBELET = ["kubelet", "kubelet/sync/plan.py", "Watches the pods of its node, starts and stops their containers, and reports their status."];
 
-const onNode = (node, [title, file, words]) =>
-  ({ id: `${title} ${node}`, place: "nodes", node, title, file, words, label: `${title} on ${node}` });
+const onNode = (node, [title, file, description]) =>
+  ({ id: `${title} ${node}`, place: "nodes", node, title, file, description, label: `${title} on ${node}` });
 
 /** `place` is tools, control or nodes; `label` is the service's name within a sentence. */
-export function serviceOf(user, program) {
+export function componentOf(user, userAgent) {
   const [, account] = /^system:serviceaccount:kube-system:(.+)$/.exec(user) ?? [];
   if (user === "system:kube-scheduler") return { ...SCHEDULER, label: "scheduler" };
   if (user === "system:kube-controller-manager") return { ...MANAGER, label: "controller manager" };
-  if (account && program.endsWith("kube-controller-manager")) return { ...MANAGER, label: account, part: account };
-  if (user === "system:simcluster") return onNode("played nodes", ["players", "simcluster/fake_nodes.py", "Play all nodes: pods run and are ready, without containers."]);
+  if (account && userAgent.endsWith("kube-controller-manager")) return { ...MANAGER, label: account, part: account };
+  if (user === "system:simcluster") return onNode("simulated nodes", ["fake kubelet", "simcluster/fake_nodes.py", "Simulates all nodes: pods run and are ready, without containers."]);
   if (user.startsWith("system:node:")) return onNode(user.slice(12), KUBELET);
-  if (user.startsWith("system:node-agent:")) return onNode(user.slice(18), AGENTS[program] ?? [program, "", ""]);
-  const title = /^Mozilla/.test(program) ? "this dashboard" : program || "a program";
-  return { id: `${title} ${user}`, place: "tools", title, label: title, user, file: "", words: `Acts as ${user}.` };
+  if (user.startsWith("system:node-agent:")) return onNode(user.slice(18), AGENTS[userAgent] ?? [userAgent, "", ""]);
+  const title = /^Mozilla/.test(userAgent) ? "this dashboard" : userAgent || "a program";
+  return { id: `${title} ${user}`, place: "tools", title, label: title, user, file: "", description: `Acts as ${user}.` };
 }
 
 export const controllerOf = (name) => CONTROLLERS[name] ?? ["", "controller_manager/catalog.py"];
 
 const VERBS = {
   get: "reads", list: "lists", watch: "starts to watch", create: "creates", update: "updates", patch: "changes",
-  delete: "deletes", deletecollection: "deletes all", post: "asks", put: "writes",
+  delete: "deletes", deletecollection: "deletes all", post: "posts to", put: "writes",
 };
 const SUBRESOURCES = {
-  "pods/binding": "gives a pod its node", "pods/status": "reports how a pod is", "nodes/status": "reports how the node is",
+  "pods/binding": "binds a pod to a node", "pods/status": "updates pod status", "nodes/status": "updates node status",
   "serviceaccounts/token": "gets a token for a pod", "pods/exec": "runs a command in a pod", "pods/log": "reads logs",
 };
 
-/** A request in words: "creates pods", "gives a pod its node". */
-export function deed(verb, about) {
+/** A request in words: "creates pods", "binds a pod to a node". */
+export function describeRequest(verb, about) {
   const known = !["get", "list", "watch"].includes(verb) || /exec|log/.test(about) ? SUBRESOURCES[about] : null;
   if (known) return known;
   const [resource, part] = about.startsWith("/") ? [about] : about.split("/");

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from component_base.processes import child_pids
 from skiff.testing.cluster import Cluster
-from skiff.testing.host import Host
+from skiff.testing.fork_server import ForkServer
 from tests.integration.simcluster.go_envtest import Environment
 from tools.bench import comparison
 from tools.bench.cluster import proportional_memory
@@ -49,9 +49,9 @@ def main() -> None:
 def _ours(directory: Path) -> tuple[list[Start], list[float]]:
     """How long clusters take to start without a running process, and the MB that each cluster uses."""
     starts, clusters, start_time, used = [], [], time.perf_counter(), 0.0
-    with closing(Host()) as host:
+    with closing(ForkServer()) as server:
         for _ in range(CLUSTERS):
-            cluster = Cluster(host.connect(), directory)
+            cluster = Cluster(server.connect(), directory)
             clusters.append(cluster)
             assert cluster.get("namespace/default") is not None
             wall, total = time.perf_counter() - start_time, sum(map(_cpu, _descendants(os.getpid())))

@@ -219,7 +219,7 @@ def test_nats(trial: Trial) -> None:
     client = python(trial.directory / "client", "nats-py")
     (client / "client.py").write_text(JETSTREAM)
     trial.image("docker.io/library/nats-client:latest", client, lines=[*PYTHON, 'CMD ["sleep", "infinity"]'])
-    trial.changed.append("no reloader and no box of tools, whose programs could not be had")
+    trial.changed.append("no reloader and no nats-box, whose binaries were unavailable")
     three = ("--set=config.cluster.enabled=true", "--set=config.jetstream.enabled=true")
     trial.helm("install", "nats", str(chart), *three, "--set=reloader.enabled=false", "--set=natsBox.enabled=false")
     place = ("-n", trial.namespace)

@@ -47,7 +47,7 @@ def test_prometheus(trial: Trial) -> None:
     trial.apply((examples / "rbac-setup.yml").read_text().replace("namespace: default", f"namespace: {place[1]}"))
     configuration = yaml.safe_load((examples / "prometheus-kubernetes.yml").read_text())
     configuration["global"] = {"scrape_interval": "5s"}
-    trial.changed.append("`keep_dropped_targets`, which is newer than this version; the file with the nodes' authority")
+    trial.changed.append("`keep_dropped_targets`, which is newer than this version; the file with the kubelet CA")
     for job in configuration["scrape_configs"]:
         if job["kubernetes_sd_configs"] == [{"role": "node"}]:
             job["tls_config"]["ca_file"] = "/etc/config/ca.crt"

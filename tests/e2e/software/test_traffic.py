@@ -143,7 +143,7 @@ def test_vault(trial: Trial) -> None:
     """
     number = trial.kubectl.cluster.run(trial.sources / "vault/bin/vault", "version").stdout.split()[1]
     trial.program = f"Vault {number.strip('v,')}"
-    trial.changed.append("no injector, whose program could not be had")
+    trial.changed.append("no injector, whose binary was unavailable")
     entry = trial.directory / "entry"
     (entry / "usr/local/bin").mkdir(parents=True)
     (entry / "usr/local/bin/docker-entrypoint.sh").write_text('#!/bin/sh\nexec "$@"\n')

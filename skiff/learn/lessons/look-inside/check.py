@@ -1,3 +1,3 @@
 pod = require("pod/calm")
 goal(pod["spec"].get("ephemeralContainers"), "The pod `calm` has got one more container.")
-goal(pod["status"]["containerStatuses"][0]["restartCount"] == 0, "Nobody has restarted its program.")
+goal(pod["status"]["containerStatuses"][0]["restartCount"] == 0, "Its container was not restarted.")

@@ -1,5 +1,5 @@
 web = require("deployment/web")
 probe = web["spec"]["template"]["spec"]["containers"][0].get("readinessProbe")
 goal(probe, "The pods of `web` have a readiness probe.")
-goal(probe["httpGet"]["path"] == "/", "It asks for the page `/`.")
+goal(probe["httpGet"]["path"] == "/", "It requests the path `/`.")
 goal(web["status"].get("updatedReplicas") == web["status"].get("readyReplicas") == 2, "Both pods have passed it.")

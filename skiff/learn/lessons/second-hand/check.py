@@ -1,1 +1,1 @@
-goal(require("persistentvolumeclaim/archive")["status"]["phase"] == "Bound", "The claim `archive` has got the volume.")
+goal(require("persistentvolumeclaim/archive")["status"]["phase"] == "Bound", "The PVC `archive` has got the volume.")

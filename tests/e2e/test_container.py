@@ -81,7 +81,7 @@ def test_one_container_is_a_cluster(container: str) -> None:
         loaded = run("docker", "exec", "-i", NAMES[0], "skiff", "image", "load", "-", stdin=saved.stdout)
     assert "skiff-try-image" in loaded
 
-    run("docker", "run", "-d", "--name", NAMES[1], *privilege_flags(), IMAGE, "joins")
+    run("docker", "run", "-d", "--name", NAMES[1], *privilege_flags(), IMAGE, "join")
     run("docker", "exec", NAMES[1], *run("docker", "exec", NAMES[0], "skiff", "token", "create").split())
     assert run(*kubectl, "get", "nodes").count(" Ready ") == 2
 

@@ -66,9 +66,9 @@ def service(name: str, address: str, topology: Installation, addresses: dict[str
     if name in stores:
         members = ",".join(f"{store}=https://{ip}:2380" for store, ip in stores.items())
         environment = {"STORE_ADDRESS": address, "STORE_MEMBERS": members, "STORE_PROGRAM": topology.etcd_binary}
-        return common | {"command": ["store"], "environment": environment}
+        return common | {"command": ["etcd"], "environment": environment}
     if name not in ("control-plane", "cp-1"):
-        return common | {"command": ["joins"]}  # compose.sh runs `skiff join` on all other nodes.
+        return common | {"command": ["join"]}  # compose.sh runs `skiff join` on all other nodes.
     flags = ["--apiserver-name", name]
     if stores:
         urls = ",".join(f"https://{ip}:2379" for ip in stores.values())

@@ -221,8 +221,8 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     volumes_dir: str = ""  # where `standard` volumes are; empty: `Layout.default_volumes`
     #: A switch that is requested but not yet published. The current backend is in ConfigMap skiff-settings.
     network_backend: str = ""
-    node_external_ip: str = ""
-    behind_nat: bool = False
+    node_external_ip: str = ""  # public address of a node behind 1:1 NAT
+    behind_nat: bool = False  # whether this worker accepts no inbound connections
     pod_mtu: int = 0  # 0: detected
 
     @property

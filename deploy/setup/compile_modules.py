@@ -4,7 +4,7 @@ It takes a C compiler, Python's headers and some minutes. `component_base/compil
 `deploy/release/packages.sh` gives the argument `wheel`, and names compilers for other processors in the environment.
 
 What mypyc cannot translate stands in modules of its own, which are not listed: asynchronous generators (`streaming`,
-`parts`), msgspec's structs with options (`record`, `ports`). What it translates wrongly is refused (`check`).
+`parts`), msgspec's structs with options (`record`, `ports`). What it translates wrongly is rejected (`check`).
 """
 
 import ast

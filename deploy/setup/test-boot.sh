@@ -38,17 +38,17 @@ remove() {
       sleep 0.1 # the last processes are still ending
     done
   done
-  for folder in "$machine"/groups/*/; do
-    kind=$(basename "$folder")
+  for directory in "$machine"/groups/*/; do
+    kind=$(basename "$directory")
     # The kernel drops a cgroup hierarchy only if it is unmounted after its cgroups are gone. With extra hierarchies,
     # containerd would find no usage of containers.
     for _ in {1..600}; do # seconds on a busy machine
-      umount "$folder" 2>/dev/null || break
+      umount "$directory" 2>/dev/null || break
       [[ $(awk -v kind="$kind" '$1 == kind { print $2 }' /proc/cgroups) != 0 ]] || break
       sleep 0.1
-      mount -t cgroup -o "$kind" cgroup "$folder"
+      mount -t cgroup -o "$kind" cgroup "$directory"
     done
-    umount "$folder" 2>/dev/null || true
+    umount "$directory" 2>/dev/null || true
   done
   rm -rf --one-file-system "$machine"
 }

@@ -1,10 +1,10 @@
 # Accepted differences with their reasons. Each names fields, or in `status` one message by its first words; there are no
 # wildcards. `object.` stands for an object in any form in which it is read: alone, in lists, tables and events.
-# upstream: only if its answer is this, or a sentence that begins with it; ours, theirs: only if the answer contains these
+# upstream: only if its response is this, or a sentence that begins with it; ours, theirs: only if the response contains these
 # words; kind: only for it; sent: only if this expression is found in the request or scenario; parts: the servers now keep
 # different objects, so that all else that differs in this case follows from it.
 # emulated: only while our apiserver emulates one of these releases; '' stands for no emulation.
-- reason: no program reads how a body that cannot be decoded is refused; here the text names the field
+- reason: clients do not parse decoding errors; ours name the field
   where:
   - fields: [body.message]
     theirs: 'json: cannot unmarshal '
@@ -62,7 +62,7 @@
     theirs: unknown conversion
   - fields: ['body.details.causes[].message']
     theirs: 'the object provided is unrecognized '
-- reason: unknown fields are told before duplicates
+- reason: unknown fields are reported before duplicates
   where:
   - fields: [body.message]
     upstream: 'strict decoding error: '
@@ -72,18 +72,18 @@
 - reason: columns are described in our own words
   where:
   - fields: ['body.columnDefinitions[].description', 'body[].object.columnDefinitions[].description']
-- reason: an empty list is a list
+- reason: an empty list is returned as a list
   where:
   - fields: [body.items, body.rows]
     upstream: 'null'
-- reason: a list that holds all that was selected names no next page
+- reason: a complete list has no continue token
   where:
   - fields: [body.metadata.continue]
     upstream: <continue>
 - reason: clients look for a field among the causes, whose order upstream leaves to chance where it reads maps
   where:
   - fields: ['body.details.causes, order']
-- reason: a cause is told once
+- reason: duplicate causes are reported once
   where:
   - fields: ['body.details.causes, repeated']
 - reason: an object is quoted as its client wrote it, not as upstream's internal type
@@ -98,7 +98,7 @@
     upstream: 'Duplicate value: {"'
   - fields: ['body.details.causes[].message']
     upstream: 'Unsupported value: {"'
-- reason: changes are told field by field
+- reason: changes are reported field by field
   where:
   - fields: ['body.details.causes[].message']
     upstream: 'Forbidden: pod updates may not change'
@@ -125,7 +125,7 @@
     kind: HorizontalPodAutoscaler
   - fields: ['object.metadata.managedFields[].fieldsV1.f:metadata.f:annotations.f:autoscaling.alpha.kubernetes.io/current-metrics']
     ours: <absent>
-- reason: 'who writes the same sources again does not take them over: a divisor that is left out is 0'
+- reason: rewriting the same sources does not take ownership, since an omitted divisor is 0
   where:
   - fields: ['object.metadata.managedFields, items']
     ours: f:sources
@@ -135,7 +135,7 @@
   - fields: ['body[].object.columnDefinitions']
     ours: None
     kind: APIService
-- reason: items that are no schema are none
+- reason: items that are not a schema count as absent
   where:
   - fields: ['body.details.causes[].reason']
     upstream: FieldValueInvalid
@@ -175,7 +175,7 @@
   - fields: ['body.details.causes[].message']
     upstream: conflict with "compare"
     ours: conflict with "kube-apiserver"
-- reason: the zero time is none
+- reason: the zero time counts as unset
   where:
   - fields: [status]
     upstream: '422 '
@@ -207,7 +207,7 @@
     theirs: 'Time'', ''message'': ''Invalid value: null: '
   - fields: ['body.details.causes, items']
     theirs: 'Timestamp'', ''message'': ''Invalid value: "": needs to be'
-- reason: a generated name that is none is told for each field that has it
+- reason: an invalid generated name is reported for each field that has it
   where:
   - fields: ['body.details.causes, items']
     ours: '<generated>": a valid label must be'
@@ -238,22 +238,22 @@
     ours: '.lifecycle: Forbidden: may not be set for init containers'
   - fields: ['body.details.causes, items']
     ours: '.lifecycle.stopSignal'', '
-- reason: who owns what is known, whatever a template holds
+- reason: field ownership is tracked regardless of a template's content
   where:
   - fields: [object.metadata.managedFields]
     upstream: <absent>
     ours: f:managedF
-- reason: which of the claims' volumes comes first is chance upstream
+- reason: upstream's order of PVC volumes is nondeterministic
   where:
   - fields: ['body.details.causes, items']
     ours: '.persistentVolumeClaim.claimName'', ''message'': ''Required value'''
     theirs: '.persistentVolumeClaim.claimName'', ''message'': ''Required value'''
     kind: StatefulSet
-- reason: a pod's class follows from its spec, whatever its author says
+- reason: a pod's QoS class is derived from its spec, whatever the client sends
   where:
   - fields: [object.status.qosClass]
     parts: true
-- reason: who changes nothing makes no event
+- reason: a no-op write causes no event
   where:
   - fields: ['body, items']
     kind: PersistentVolumeClaim
@@ -309,7 +309,7 @@
   where:
   - fields: ['body.details.causes[].message']
     ours: <nil>
-- reason: a definition whose conditions somebody takes away is judged again, and goes on to be served
+- reason: a CRD whose conditions are removed is reconciled again and stays served
   where:
   - fields: ['object.status.conditions, items']
     upstream: '[]'
@@ -318,12 +318,12 @@
   where:
   - fields: ['body.items, order', 'body.rows, order']
     ours: etcd-0
-- reason: what a parser makes of the rest after a first mistake helps nobody
+- reason: parser errors after the first are not useful
   where:
   - fields: ['body.details.causes[].message']
     ours: 'Syntax error: '
     theirs: 'Syntax error: '
-- reason: unknown fields are told in the order in which they were sent
+- reason: unknown fields are reported in request order
   where:
   - fields: ['headers.warning, order']
     ours: unknown f
@@ -335,7 +335,7 @@
   where:
   - fields: ['body.details.causes, items']
     theirs: metadata.uID
-- reason: which of the two is named first is chance
+- reason: the order of the two is nondeterministic
   where:
   - fields: ['conditions, items']
     kind: shared-pods-a
@@ -365,7 +365,7 @@
   - fields: ['Event.messages[]', 'Pod.status.conditions[].message', 'Pod[].status.conditions[].message']
     ours: Preemption is not helpful
     theirs: '. not found'
-- reason: every change of endpoints tells its moment, that of a selector too
+- reason: every endpoints change records its trigger time, including a selector change
   where:
   - fields: [EndpointSlice.metadata.annotations]
     upstream: <absent>
@@ -378,7 +378,7 @@
   - fields: [EndpointSlice.endpoints]
     ours: None
     theirs: "'ready': False"
-- reason: names for something outside have no policy for traffic inside; upstream's answers hide it, but its watches do not
+- reason: ExternalName Services have no internal traffic policy; upstream hides it in responses, but not in watches
   where:
   - fields: [Service.spec.internalTrafficPolicy]
     upstream: Cluster
@@ -386,7 +386,7 @@
 - reason: upstream sorts the ports of endpoints by a hash
   where:
   - fields: ['EndpointSlice.ports, order', 'EndpointSlice[].ports, order', 'Endpoints.subsets[].ports, order']
-- reason: a budget counts anew when a pod leaves its selector, too
+- reason: a PodDisruptionBudget is also recomputed when a pod leaves its selector
   where:
   - fields: [PodDisruptionBudget.status.currentHealthy]
   - fields: [PodDisruptionBudget.status.disruptionsAllowed, PodDisruptionBudget.status.expectedPods]
@@ -400,7 +400,7 @@
   - fields: [Event]
     upstream: <absent>
     ours: No matching pods found
-- reason: a claim is looked at when its class appears, where upstream waits until it looks at all of them
+- reason: a PVC is reconciled when its class appears, where upstream waits for a resync
   where:
   - fields: [Event]
     upstream: <absent>
@@ -410,7 +410,7 @@
   - fields: [Event]
     theirs: found no controllers for pod
     ours: <absent>
-- reason: in how many writes addresses come and go is a matter of moments
+- reason: the number of writes in which addresses change depends on timing
   where:
   - fields: [EndpointSlice.metadata.generation]
 - reason: the condition that was written last comes last, and ours are written less often
@@ -424,7 +424,7 @@
   where:
   - fields: ['conditions[]', 'events[]']
     ours: 'unable to get metric absent on Service'
-- reason: a revision that is none is refused, also where none counts
+- reason: an invalid resourceVersion is rejected even where it would be ignored
   where:
   - fields: [status]
     upstream: '200'
@@ -445,11 +445,11 @@
     upstream: LYmCf+UMVdg=
   - fields: ['body.resources[].storageVersionHash']
     upstream: 90V5FRZZ3Zg=
-- reason: definitions are stored in v1, too
+- reason: CRDs are stored in v1, too
   where:
   - fields: ['body.resources[].storageVersionHash']
     upstream: jfWCUB31mvA=
-- reason: servers do not send requests on to each other, so that none tells its address
+- reason: apiservers do not proxy to their peers, so they advertise no peer address
   where:
   - fields: ['body.items[].metadata.annotations']
     ours: <absent>
@@ -464,12 +464,12 @@
     ours: <absent>
     sent: 'apply-patch.*"deletionGracePeriodSeconds"'
     parts: true
-- reason: of several values that cannot be decoded, the first is told; upstream tells a bad amount before a wrong type
+- reason: the first undecodable value is reported; upstream reports a bad quantity before a wrong type
   where:
   - fields: [body.message, 'body.details.causes[].message']
     ours: 'json: cannot unmarshal '
     theirs: quantities must match the regular expression
-- reason: a 500 means that the server has failed, and here the client has
+- reason: this is a client error, not a 500
   where:
   - fields: [status]
     upstream: '500 unknown patch type: '
@@ -536,11 +536,11 @@
   - fields: ['body.items, items', 'body.rows, items']
     theirs: The default ServiceCIDR [] does not match
     kind: documents
-- reason: amounts beyond 1e300 fit into no number that a program computes with
+- reason: quantities beyond 1e300 are too large to compute with
   where:
   - fields: [status]
     ours: 'unable to parse quantity''s suffix: the maximum exponent is 300'
-- reason: a number that its field cannot hold is refused, where upstream stores another number
+- reason: an out-of-range number is rejected, where upstream stores a different one
   where:
   - fields: [status]
     upstream: '20'
@@ -548,12 +548,12 @@
   - fields: [status]
     upstream: '422 '
     ours: 'json: cannot unmarshal number '
-- reason: a value that its field cannot hold is told before any conflict
+- reason: an out-of-range value is reported before any conflict
   where:
   - fields: [status]
     upstream: 409 Apply failed
     ours: '400 failed to convert new object '
-- reason: 'what was sent empty is told as it is stored: absent'
+- reason: an empty value is returned as it is stored, which is absent
   where:
   - fields: ['body.details.causes[].message']
     upstream: 'Invalid value: ""'
@@ -570,12 +570,12 @@
   - fields: ['body.details.causes[].message']
     upstream: 'Invalid value: []'
     ours: 'Invalid value: null'
-- reason: a dry run is refused where the same request in earnest is
+- reason: a dry run is rejected whenever the real request would be
   where:
   - fields: [status]
     upstream: '20'
     ours: provided port is not in the valid range
-- reason: a dry run judges the ports that were sent, and none that it has guessed itself
+- reason: a dry run validates only the ports that were sent
   where:
   - fields: ['body.details.causes, items']
     theirs: '''field'': ''spec.healthCheckNodePort'', ''message'': ''Invalid value: 65537'
@@ -605,7 +605,7 @@
   where:
   - fields: [object.metadata.selfLink]
     ours: <absent>
-- reason: of several mistakes all are named, where upstream often stops at the first; both refuse the object
+- reason: all errors are reported, where upstream often stops at the first; both reject the object
   where:
   - fields: ['body.details.causes, items']
     upstream: '[]'
@@ -620,7 +620,7 @@
   - fields: [status]
     ours: '20'
     theirs: '"<beyond 64 bits>": must be an integer'
-- reason: no program reads these sentences; they say the same
+- reason: these messages are equivalent, and clients do not parse them
   where:
   - fields: ['body.details.causes[].message']
     theirs: a valid C identifier must start with
@@ -640,7 +640,7 @@
     theirs: "only divisor's values"
   - fields: ['headers.warning[]']
     theirs: hostIP set without hostPort
-- reason: no program reads why an object is another one than the client meant
+- reason: clients do not parse the message about a mismatched object
   where:
   - fields: [body.message]
     ours: 'Precondition failed: '
@@ -649,7 +649,7 @@
   - fields: [body.metadata.resourceVersion]
     ours: <absent>
     sent: 'dryRun=All'
-- reason: no program reads why a node may not do something
+- reason: clients do not parse why a node was denied
   where:
   - fields: [object.status.reason, body.status.reason]
     kind: SubjectAccessReview
@@ -658,7 +658,7 @@
   where:
   - fields: [object.metadata.annotations.autoscaling.alpha.kubernetes.io/behavior]
     kind: HorizontalPodAutoscaler
-- reason: etcd 3.4 does not tell its progress, which upstream needs for the first events of a watch
+- reason: etcd 3.4 lacks the progress notifications that upstream needs for a watch's initial events
   where:
   - fields: ['body, items', body]
     theirs: required storage feature RequestWatchProgress is disabled
@@ -740,7 +740,7 @@
   - fields: [status]  # a binding is checked before its pod's name is used
     upstream: '400 Name parameter '
     ours: '422 Binding '
-- reason: 'an eviction that a broken budget refuses names its cause since 1.37 (138003)'
+- reason: 'an eviction that a broken budget denies names its cause since 1.37 (138003)'
   where:
   - fields: [body.details.causes]
     upstream: <absent>
@@ -774,7 +774,7 @@
   - fields: [status]
     upstream: '404 namespaces '
     ours: '200'
-- reason: 'steps and ends of ranges that cannot be counted are refused since 1.37 (139698, 140666)'
+- reason: 'steps and ends of ranges that cannot be counted are rejected since 1.37 (139698, 140666)'
   where:
   - fields: ['body.details.causes, items']
     ours: requestPolicy.validRange
@@ -817,7 +817,7 @@
   - fields: ['conditions, items']
     upstream: '[]'
     ours: ScaledToZero=False NotScaledToZero
-- reason: the controller that migrates stored objects is on by default since 1.37, with its rights (KEP-4192)
+- reason: the controller that migrates stored objects is on by default since 1.37, with its permissions (KEP-4192)
   where:
   - fields: [object.status.allowed, object.status.reason]
     kind: SubjectAccessReview

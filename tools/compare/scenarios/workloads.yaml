@@ -1,4 +1,4 @@
-# Scenarios that are played in each run, by their names. PLACE is the namespace.
+# Scenarios that are executed in each run, by their names. PLACE is the namespace.
 rollout:
 - create: &web
     apiVersion: apps/v1

@@ -12,7 +12,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
 from component_base import certificate_chains
 from component_base.clock import SystemClock
-from component_base.linux import create_memfd
+from component_base.tls_contexts import system_context
 
 #: OpenSSL's certificate verification error codes.
 EXPIRED, UNKNOWN, PURPOSE, HOSTNAME = 10, 20, 26, 62
@@ -39,17 +39,9 @@ def client_context(ca_bundle: bytes | str | None) -> ssl.SSLContext:
     Raises ValueError if the bundle contains no certificate.
     """
     if not ca_bundle:
-        return ssl.create_default_context()
+        return system_context()
     pem = ca_bundle.encode() if isinstance(ca_bundle, str) else ca_bundle
     return VerifyingContext(x509.load_pem_x509_certificates(pem))
-
-
-def insecure_context() -> ssl.SSLContext:
-    """Returns a client context that skips certificate verification."""
-    tls_context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    tls_context.check_hostname = False
-    tls_context.verify_mode = ssl.CERT_NONE
-    return tls_context
 
 
 class _VerifyingSSLObject(ssl.SSLObject):
@@ -144,9 +136,3 @@ def _matches_hostname(certificate: x509.Certificate, name: str) -> bool:
     first, _, rest = host.partition(".")
     accepted = {host, f"*.{rest}"} if first and rest else {host}
     return bool(host) and any(dns_name.lower() in accepted for dns_name in names.get_values_for_type(x509.DNSName))
-
-
-def load_key_pair(context: ssl.SSLContext, pem: bytes) -> None:
-    """Loads a PEM certificate and key into the context without writing them to disk. Raises SSLError."""
-    with open(create_memfd(pem), "rb") as file:
-        context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")

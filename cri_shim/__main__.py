@@ -12,6 +12,7 @@ from component_base.http2.server import GrpcServer
 from component_base.rpc import RpcError, RpcService
 from component_base.task_groups import background_tasks
 from cri_shim.image_service import ImageService
+from cri_shim.images.registry_hosts import HOSTS_DIRECTORY
 from cri_shim.orphan_cleanup import remove_leftovers
 from cri_shim.runtime_service import RuntimeService
 from cri_shim.sandboxes import host_ports
@@ -38,8 +39,9 @@ def parse_flags(arguments: list[str] | None = None) -> Values:
     flags.boolean("systemd-cgroup", False, "use the systemd cgroup driver; the kubelet needs cgroupDriver systemd")
     flags.string("streaming-address", "127.0.0.1", "address of the server for exec, attach and port-forward")
     flags.port("streaming-port", 0, "port of the streaming server; 0 picks a free port")
-    flags.strings("insecure-registries", [], "registries accessed over plain HTTP (loopback always is)")
+    flags.strings("insecure-registries", [], "registries accessed over plain HTTP (loopback may always be)")
     flags.mapping("registry-mirrors", {}, "mirror URLs by registry, e.g. docker.io=https://mirror.local")
+    flags.string("registry-hosts-dir", str(HOSTS_DIRECTORY), "directory with REGISTRY/hosts.toml, as for containerd")
     flags.string("kubeconfig", "", "kubeconfig for pulling locally loaded images from other nodes")
     flags.string("kubelet-certificate-authority", "", "CA bundle for verifying the kubelets of other nodes")
     flags.string("hostname-override", "", "name of this node, which is skipped when pulling from other nodes")

@@ -2,6 +2,8 @@
 
 import json
 
+from cri_shim.images.registry_hosts import HOSTS_DIRECTORY
+
 CRI_PLUGIN = "io.containerd.grpc.v1.cri"
 
 
@@ -13,6 +15,7 @@ def containerd_config(
     *,
     cni_bin_dir: str = "/usr/lib/cni",
     cni_conf_dir: str = "/etc/cni/net.d",
+    registry_hosts_dir: str = str(HOSTS_DIRECTORY),
 ) -> str:
     """Returns containerd's config.toml.
 
@@ -44,4 +47,6 @@ disabled_plugins = {json.dumps(disabled)}
     bin_dir = {json.dumps(cni_bin_dir)}
     conf_dir = {json.dumps(cni_conf_dir)}
     ip_pref = "cni"
+  [plugins."{CRI_PLUGIN}".registry]
+    config_path = {json.dumps(registry_hosts_dir)}
 """

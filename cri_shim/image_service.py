@@ -55,6 +55,9 @@ class ImageService:
             response.image.CopyFrom(to_cri_image(image))
             if request.verbose:
                 response.info["info"] = json.dumps({"chainID": image.chain_id, "imageSpec": dict(image.config)})
+        describe_pull = self._backend.pull_progress
+        if request.verbose and describe_pull is not None and (progress := describe_pull(request.image.image)):
+            response.info["pullProgress"] = json.dumps(progress)
         return response
 
     async def pull_image(self, request: cri.PullImageRequest, _: CallContext) -> cri.PullImageResponse:
@@ -93,6 +96,8 @@ class ImageService:
     async def _find_loaded(self, name: str) -> ImageInfo | None:
         """Returns the newest image built or loaded under this name, here or on a node that shares its images."""
         image, reference = await self._images.find(name), parse_reference(name)
+        if image is not None and f"{reference.name}@{reference.digest}" in image.loaded_at:
+            return image
         if image is not None and not image.is_loaded_as(reference):
             return None
         if self._backend.shared_images is None or reference.digest or (image is not None and image.pinned):

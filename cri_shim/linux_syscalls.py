@@ -23,6 +23,7 @@ from component_base.mounting import MS_BIND, check_call, mount, unmount
 CLONE_NEWNET = 0x40000000
 #: By their names in /proc/PID/ns.
 NAMESPACES = {"net": CLONE_NEWNET, "ipc": 0x08000000, "uts": 0x04000000, "user": 0x10000000}
+CLONE_FS = 0x200
 SIOCGIFFLAGS, SIOCSIFFLAGS, IFF_UP = 0x8913, 0x8914, 1
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -36,6 +37,12 @@ async def in_fresh_thread(work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(thread, work)
     finally:
         thread.shutdown(wait=False)
+
+
+def chdir_thread(directory: str) -> None:
+    """Changes the working directory of the calling thread only; see `in_fresh_thread`."""
+    check_call(_libc.unshare(CLONE_FS), "unshare the working directory")
+    os.chdir(directory)
 
 
 async def create_namespaces(

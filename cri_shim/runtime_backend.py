@@ -46,6 +46,8 @@ class RuntimeBackend:
     events: EventMonitor
     #: None with Docker, whose images are not shared between nodes.
     shared_images: SharedImages | None = None
+    #: Describes the running pull of an image; "" if there is none.
+    pull_progress: Callable[[str], str] | None = None
 
 
 async def retry_while_unavailable(call: Callable[[], Awaitable[T]], clock: Clock, timeout: float) -> T:

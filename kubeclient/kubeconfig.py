@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from apimachinery import Obj
-from component_base import server_trust
+from component_base import server_trust, tls_contexts
 from component_base.hosts import join_host_port
 from component_base.lazy import lazy_import
 
@@ -143,14 +143,14 @@ class KubeConfig:
     def ssl_context(self, *protocols: str) -> ssl.SSLContext:
         """A new TLS context, which offers `protocols`. Raises KubeConfigError if certificate and key do not match."""
         try:
-            context = server_trust.insecure_context() if self.insecure else server_trust.client_context(self.ca)
+            context = tls_contexts.insecure_context() if self.insecure else server_trust.client_context(self.ca)
         except ValueError as error:
             raise KubeConfigError(f"the certificate authority of {self.server} is not PEM: {error}") from error
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.set_alpn_protocols(protocols)
         if self.client_certificate is not None and self.client_key is not None:
             try:
-                server_trust.load_key_pair(context, self.client_key + b"\n" + self.client_certificate)
+                tls_contexts.load_key_pair(context, self.client_key + b"\n" + self.client_certificate)
             except ssl.SSLError as error:
                 raise KubeConfigError(f"the client certificate and its key do not match: {error.reason}") from error
         return context

@@ -1,6 +1,6 @@
 """Entry points for the `skiff` CLI: the names of the kubelet's host network resources, and stopping all pods."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from component_base.clock import Clock
@@ -25,3 +25,11 @@ async def stop_all_pods(
     from kubelet import stop_all  # lazy: most commands need only the names above
 
     return await stop_all.run(endpoint, kubeconfig, node, max_grace, clock, report_progress)
+
+
+def docker_logins(image: str, root: Path, environ: Mapping[str, str]) -> list[tuple[str, str, str, str]]:
+    """Returns (username, password, identity token, registry token) of each login; see `docker_login.lookup`."""
+    from kubelet.images import docker_login
+
+    logins = docker_login.lookup(image, root, environ)
+    return [(login.username, login.password, login.identity_token, login.registry_token) for login in logins]

@@ -17,7 +17,7 @@ from apiserver.proxy.target import DIAL_TIMEOUT_SECONDS, ProxyTarget, TlsClients
 from apiserver.request.exchange import TEXT, HttpExchange
 from apiserver.request.request_info import uri_of
 from apiserver.webhooks.service_resolver import Address, ServiceResolver, describe_dial_error
-from component_base import server_trust
+from component_base import server_trust, tls_contexts
 from component_base.lazy_httpx import httpx
 from component_base.size_limits import read_response
 from serving.byte_streams import BackendStream, dial
@@ -183,7 +183,7 @@ class BackendTransport(TlsClients):
     async def _context_and_client(self, backend: AggregatedServer) -> tuple[ssl.SSLContext, httpx.AsyncClient]:
         def context() -> ssl.SSLContext:
             ssl_context = (
-                server_trust.client_context(backend.ca_bundle) if backend.verify else server_trust.insecure_context()
+                server_trust.client_context(backend.ca_bundle) if backend.verify else tls_contexts.insecure_context()
             )
             if self._key_pair:
                 ssl_context.load_cert_chain(*self._key_pair)

@@ -14,7 +14,7 @@ from apimachinery.integers import parse_int64, parse_unsigned
 from apiserver import proxy_address_check
 from apiserver.interfaces import Objects
 from apiserver.webhooks.service_resolver import Address, describe_dial_error, port_name
-from component_base import server_trust
+from component_base import server_trust, tls_contexts
 from component_base.lazy_httpx import httpx
 from component_base.rng import Rng
 from kinds.podspec.validation import CONTAINER_FIELDS
@@ -241,12 +241,12 @@ class Transport(TlsClients):
 
     def _context(self, is_kubelet: bool, verify: bool) -> ssl.SSLContext:
         if not is_kubelet:
-            return server_trust.insecure_context()  # pods: nobody can verify their certificates, as upstream
+            return tls_contexts.insecure_context()  # pods: nobody can verify their certificates, as upstream
         should_verify = self._ca_file and verify
         context = (
             server_trust.client_context(Path(self._ca_file).read_bytes())
             if should_verify
-            else server_trust.insecure_context()
+            else tls_contexts.insecure_context()
         )
         if self._certificate:
             context.load_cert_chain(self._certificate, self._key)

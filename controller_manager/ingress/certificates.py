@@ -13,7 +13,7 @@ from cryptography.x509.oid import NameOID
 
 from apimachinery.names import dns1123_subdomain
 from component_base.private_keys import can_sign, load_key
-from component_base.server_trust import load_key_pair
+from component_base.tls_contexts import load_key_pair
 from controller_manager.views import Secret
 from kubeclient.plan import min_delay
 

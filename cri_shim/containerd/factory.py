@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
@@ -19,6 +20,7 @@ from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_catalog import ImageCatalog
 from cri_shim.images.image_load import ImageLoader
 from cri_shim.images.image_pull import ImagePuller
+from cri_shim.images.registry_hosts import RegistryHosts
 from cri_shim.images.shared_images import SharedImages
 from cri_shim.runtime_backend import RESTART_SECONDS, RuntimeBackend, retry_while_unavailable
 from cri_shim.settings import ShimSettings, detect_traits
@@ -65,7 +67,8 @@ async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> 
     architecture = GO_ARCHITECTURES.get(shim.traits.architecture, shim.traits.architecture)
     content = ContentStore(containerd, shim.clock, shim.rng)
     loader = ImageLoader(content, architecture)
-    puller = ImagePuller(content, architecture, values["insecure-registries"], values["registry-mirrors"])
+    hosts = RegistryHosts(values["registry-mirrors"], values["insecure-registries"], Path(values["registry-hosts-dir"]))
+    puller = ImagePuller(content, architecture, hosts)
     images = ContainerdImages(containerd, content, architecture, puller)
     containers = ContainerdContainers(shim, containerd, records, images)
 
@@ -83,4 +86,5 @@ async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> 
         cgroups=cgroups,
         events=ContainerdEvents(shim, containerd, containers, cgroups),
         shared_images=SharedImages(images, content, puller, values),
+        pull_progress=puller.progress,
     )

@@ -8,9 +8,10 @@ import os
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 
 from component_base import mounting
-from cri_shim import records
+from cri_shim import linux_syscalls, records
 from cri_shim.containerd_client import Containerd
 from cri_shim.core import ShimContext
 from cri_shim.images.image_catalog import ImageCatalog
@@ -46,7 +47,7 @@ async def mount_images(
             raise ValueError(f"the image {mount.image.image} of the volume at {mount.container_path} is not found")
         layers = await containerd.view_snapshot(view_key(container_id, index), image.chain_id, LABELS)
         target = os.path.join(_mount_directory(shim, container_id), str(index))
-        await asyncio.to_thread(_mount, layers, target)
+        await linux_syscalls.in_fresh_thread(partial(_mount, layers, target))
         host_paths[mount.container_path] = await asyncio.to_thread(_resolve_sub_path, target, mount.image_sub_path)
     return host_paths
 
@@ -62,6 +63,8 @@ async def release_images(
 
 
 def _mount(layers: Sequence[pb.Mount], target: str) -> None:
+    """Mounts a snapshot view. Needs a thread of its own, whose working directory it changes."""
+    target = os.path.abspath(target)
     os.makedirs(target, exist_ok=True)
     (layer,) = layers
     options = [option for option in layer.options if option not in ("ro", "rbind", "bind")]
@@ -71,7 +74,23 @@ def _mount(layers: Sequence[pb.Mount], target: str) -> None:
         mounting.mount(layer.source, target, "none", flags)
         mounting.mount("none", target, "none", flags | mounting.MS_REMOUNT | mounting.MS_RDONLY)
     else:
-        mounting.mount(layer.source, target, layer.type, mounting.MS_RDONLY, ",".join(options))
+        mounting.mount(layer.source, target, layer.type, mounting.MS_RDONLY, _shorten_options(options))
+
+
+def _shorten_options(options: Sequence[str]) -> str:
+    """Joins overlay options, with layers relative to a new working directory: mount(2) reads only one page."""
+    shortened = []
+    for option in options:
+        if option.startswith("lowerdir="):
+            layers = option.removeprefix("lowerdir=").split(":")
+            parent = os.path.commonpath(layers)
+            linux_syscalls.chdir_thread(parent)
+            option = "lowerdir=" + ":".join(os.path.relpath(layer, parent) for layer in layers)
+        shortened.append(option)
+    text = ",".join(shortened)
+    if len(text) >= os.sysconf("SC_PAGE_SIZE"):
+        raise ValueError("the image has too many layers to be mounted as a volume")
+    return text
 
 
 def _resolve_sub_path(root: str, sub_path: str) -> str:

@@ -65,7 +65,11 @@ def sysctl_files(sysctls: Mapping[str, str], kinds: tuple[str, ...]) -> dict[str
     """
     files = {}
     for name, value in sysctls.items():
-        dotted = name.replace("/", ".")
+        # As in sysctl.d(5), the first separator decides: net.ipv4.conf.eth0/1.x is net/ipv4/conf/eth0.1/x.
+        swapped = name.translate(str.maketrans("./", "/."))
+        dotted, path = (swapped, name) if "/" in name.partition(".")[0] else (name, swapped)
+        if {"", ".", ".."} & set(path.split("/")):
+            raise ValueError(f"sysctl {name!r} has an invalid name")
         is_namespaced = (
             ("net" in kinds and dotted.startswith("net."))
             or ("ipc" in kinds and (dotted in _IPC_SYSCTLS or dotted.startswith("fs.mqueue.")))
@@ -73,7 +77,7 @@ def sysctl_files(sysctls: Mapping[str, str], kinds: tuple[str, ...]) -> dict[str
         )
         if not is_namespaced:
             raise ValueError(f"sysctl {name!r} is not in a separate kernel namespace")
-        files[dotted.replace(".", "/")] = value
+        files[path] = value
     return files
 
 

@@ -65,7 +65,7 @@ def resolve(layers: Sequence[str], path: str) -> str | None:
 
 
 def copy_directory(layers: Sequence[str], path: str, target: str) -> None:
-    """Copies a directory from image layers into the empty `target`, with owners and modes but without devices.
+    """Copies a directory from image layers into the empty `target`, with owners, modes and hard links, but no devices.
 
     Does nothing if `path` does not exist.
     """
@@ -75,6 +75,7 @@ def copy_directory(layers: Sequence[str], path: str, target: str) -> None:
         return
     _copy_metadata(host_path, target)
     pending = [(start.rstrip("/"), target)]
+    copies: dict[tuple[int, int], str] = {}
     while pending:
         directory, target_dir = pending.pop()
         usable_layers = [layer for layer in layers if _parents_are_directories(layer, f"{directory}/x")]
@@ -84,7 +85,11 @@ def copy_directory(layers: Sequence[str], path: str, target: str) -> None:
             destination = os.path.join(target_dir, name)
             if source is None:
                 continue
-            mode = os.lstat(source).st_mode
+            info = os.lstat(source)
+            mode = info.st_mode
+            if first_copy := copies.get((info.st_dev, info.st_ino)):
+                os.link(first_copy, destination, follow_symlinks=False)
+                continue
             if stat.S_ISLNK(mode):
                 os.symlink(os.readlink(source), destination)
             elif stat.S_ISDIR(mode):
@@ -92,6 +97,10 @@ def copy_directory(layers: Sequence[str], path: str, target: str) -> None:
                 pending.append((f"{directory}/{name}", destination))
             elif stat.S_ISREG(mode):
                 shutil.copyfile(source, destination)
+                if info.st_nlink > 1:
+                    copies[info.st_dev, info.st_ino] = destination
+            elif stat.S_ISFIFO(mode):
+                os.mkfifo(destination)
             else:
                 continue
             _copy_metadata(source, destination)

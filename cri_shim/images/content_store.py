@@ -10,9 +10,9 @@ and before a name refers to new blobs, as containerd's own `image_pull_with_sync
 import asyncio
 import json
 import logging
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +28,7 @@ from component_base.tasks import to_thread_shielded
 from cri_shim.containerd_client import LEASES, Containerd, service
 from cri_shim.images.image_build import blob_path, digest_of
 from cri_shim.images.image_documents import ImageConfig, ImageManifest, parse
+from cri_shim.images.registry_types import Manifest
 from cri_shim.images.repair import is_intact, parent_directory, repair_layer, replace_blob, top_directory
 from cri_shim.stdio.log_file import timestamp
 from skiff_pb.containerd import containerd_pb2 as pb
@@ -39,7 +40,7 @@ IMAGES = service("Images")
 DIFF = service("Diff")
 LEASE_SECONDS = 24 * 3600
 MAX_DOCUMENT = 16 << 20
-CHUNK = 512 << 10
+CHUNK = 1 << 20
 GC_CONTENT = "containerd.io/gc.ref.content"
 
 
@@ -170,12 +171,23 @@ class ContentStore:
                     position += len(piece)
             yield pb.WriteContentRequest(action=pb.COMMIT, ref=ref, offset=position, total=size, expected=digest)
 
+        source_errors: list[Exception] = []
+
+        async def requests_until_error() -> AsyncIterator[Message]:
+            try:
+                async for request in requests():
+                    yield request
+            except Exception as error:  # noqa: BLE001 - raised below; a cancelled call would lose the bytes in flight
+                source_errors.append(error)
+
         try:
-            async for _ in self._containerd.stream(CONTENT, "Write", requests(), lease):
+            async for _ in self._containerd.stream(CONTENT, "Write", requests_until_error(), lease):
                 pass
         except RpcError as error:
-            if error.code != Code.ALREADY_EXISTS:
+            if error.code != Code.ALREADY_EXISTS and not source_errors:
                 raise
+        if source_errors:
+            raise source_errors[0]
 
     async def write_bytes(self, data: bytes, lease: str) -> str:
         digest = digest_of(data)
@@ -197,23 +209,37 @@ class ContentStore:
     async def label_children(self, digest: str, children: Sequence[str]) -> None:
         await self.label(digest, {f"{GC_CONTENT}.{index}": child for index, child in enumerate(children)})
 
-    async def unpack(self, manifest: bytes, lease: str) -> str:
-        """Writes a manifest whose blobs are present, and unpacks its layers into snapshots.
+    async def write_manifest(self, manifest: bytes, lease: str) -> None:
+        """Writes an image manifest, with labels that keep its blobs. Raises ValueError if it is malformed."""
+        parsed = parse(manifest, ImageManifest, "the manifest")
+        children = dict.fromkeys(blob.digest for blob in (parsed.config, *parsed.layers))
+        await self.label_children(await self.write_bytes(manifest, lease), list(children))
 
+    async def write_indexes(self, chain: Sequence[Manifest], lease: str) -> None:
+        """Writes the indexes of a `manifest_chain`, each with a label that keeps the next document."""
+        for index, child in pairwise(chain):
+            await self.label_children(await self.write_bytes(index.body, lease), [child.digest])
+
+    async def unpack(
+        self, manifest: bytes, lease: str, wait_for_layer: Callable[[int], Awaitable[None]] | None = None
+    ) -> str:
+        """Writes a manifest whose config is present, and unpacks its layers into snapshots.
+
+        Layers must be present, too, at the latest when `wait_for_layer` returns for their index.
         Returns the config's digest, which is the image ID; a label on the config protects all snapshots. Raises
         ValueError for a malformed manifest or config; the content is then collected with the lease.
         """
-        parse(manifest, ImageManifest, "the manifest")
+        await self.write_manifest(manifest, lease)
         document = json.loads(manifest)
         config_digest = str(document["config"]["digest"])
         layers = document["layers"]
-        digest = await self.write_bytes(manifest, lease)
-        await self.label_children(digest, [config_digest, *dict.fromkeys(layer["digest"] for layer in layers)])
         diff_ids = parse(await self.read(config_digest), ImageConfig, "the image config").rootfs.diff_ids or []
         if len(diff_ids) != len(layers):
             raise RpcError(Code.INVALID_ARGUMENT, f"image has {len(layers)} layers but {len(diff_ids)} diff ids")
         chain = chain_ids(diff_ids)
         for index, (name, layer) in enumerate(zip(chain, layers, strict=True)):
+            if wait_for_layer is not None:
+                await wait_for_layer(index)
             await self._add_to_lease(f"snapshots/{self._containerd.snapshotter}", name, lease)
             if self._repair or not await self._containerd.has_snapshot(name):
                 await self._apply_layer(name, chain[index - 1] if index else "", layer, diff_ids[index], lease)

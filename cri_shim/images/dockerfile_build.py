@@ -24,6 +24,7 @@ from component_base.durability import synced_cache
 from component_base.safe_paths import disk_usage
 from cri_shim.images.image_refs import DEFAULT_DOMAIN, parse_reference
 from cri_shim.images.image_store import ImageStore
+from cri_shim.images.registry_hosts import DOCKER_HUB, Endpoint, RegistryHosts
 
 #: On a disk that is fuller than this, the build cache is discarded; the kubelet deletes images from 85 % on.
 MAX_DISK_USAGE = 0.8
@@ -141,7 +142,8 @@ class Builder:
             (layout / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": [descriptor]}))
             # buildah derives an image name from the path, so the path must be valid as a name.
             self._buildah("tag", self._buildah("pull", "--quiet", "oci:layout", cwd=work_dir), base)
-        (work_dir / "registries.conf").write_text(registries_conf(self.mirrors))
+        hosts = RegistryHosts(self.mirrors)
+        (work_dir / "registries.conf").write_text(registries_conf(hosts))
         # On the host's network: a bridge with rules of its own would stay on the node.
         base_flags = ("--layers", "--force-rm", "--format=docker", "--network=host")
         self._buildah("build", *base_flags, f"--registries-conf={work_dir}/registries.conf", f"--tag={name}", *flags)
@@ -167,11 +169,25 @@ def referenced_images(dockerfile: str, build_args: Mapping[str, str]) -> set[str
     }
 
 
-def registries_conf(mirrors: Mapping[str, str]) -> str:
+def registries_conf(hosts: RegistryHosts) -> str:
     """Renders containers-registries.conf(5) with the node's mirrors, and docker.io for short names."""
     lines = [f'unqualified-search-registries = ["{DEFAULT_DOMAIN}"]']
-    for registry, url in mirrors.items():
-        parts = urlsplit(url)
-        lines += ["[[registry]]", f'prefix = "{registry}"', f'location = "{parts.netloc}{parts.path.rstrip("/")}"']
-        lines.append(f"insecure = {str(parts.scheme == 'http').lower()}")
+    for registry in dict.fromkeys([DEFAULT_DOMAIN, *hosts.registries()]):
+        # The format cannot express an API root that does not begin with /v2.
+        endpoints = [each for each in hosts.endpoints(registry) if f"{urlsplit(each.url).path}/".startswith("/v2/")]
+        if not endpoints:
+            continue
+        *mirrors, server = endpoints
+        lines += ["[[registry]]", f"prefix = {json.dumps(registry)}", *_location(server)]
+        for mirror in mirrors:
+            lines += ["[[registry.mirror]]", *_location(mirror)]
+            if "resolve" not in mirror.capabilities:
+                lines.append('pull-from-mirror = "digest-only"')
     return "\n".join(lines)
+
+
+def _location(endpoint: Endpoint) -> list[str]:
+    url = urlsplit(endpoint.url)
+    host = DEFAULT_DOMAIN if endpoint.host == DOCKER_HUB else endpoint.host
+    insecure = url.scheme == "http" or endpoint.skip_verify or endpoint.is_local
+    return [f"location = {json.dumps(host + url.path.removeprefix('/v2'))}", f"insecure = {json.dumps(insecure)}"]

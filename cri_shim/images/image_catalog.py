@@ -4,19 +4,22 @@ An image's id is the digest of its config. Three kinds of names point to its man
 them: `repo:tag`, `repo@digest`, and the config digest itself.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from component_base.rpc import Code, RpcError
 from cri_shim.images.content_store import ContentStore, chain_ids
+from cri_shim.images.image_documents import ImageIndex, parse
 from cri_shim.images.image_refs import Reference, parse_reference
-from cri_shim.images.registry_types import INDEX_TYPES, MANIFEST_TYPES
+from cri_shim.images.registry_types import INDEX_TYPES, MANIFEST_TYPES, Manifest
 
 MANAGED_LABELS = {"io.cri-containerd.image": "managed"}
 PINNED_LABEL = "io.cri-containerd.pinned"
 #: When an image was built or loaded under this name, as `time.time()`; a copy has the time of its origin.
 LOADED_LABEL = "skiff.dev/loaded"
+MAX_INDEX_DEPTH = 8
+_ARCHITECTURE_ALIASES = {"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64", "armhf": "arm", "i386": "386"}
 
 
 @dataclass(slots=True)
@@ -31,7 +34,7 @@ class ImageInfo:
     digests: list[str] = field(default_factory=list)
     names: list[str] = field(default_factory=list)
     pinned: bool = False
-    #: When each tag was built or loaded on a node; 0 if unknown.
+    #: When each tag or digest name was built or loaded on a node; 0 if unknown.
     loaded_at: dict[str, float] = field(default_factory=dict)
 
     @property
@@ -60,17 +63,36 @@ class ImageInfo:
 
 
 def choose_platform(index: Mapping[str, Any], architecture: str) -> Mapping[str, Any]:
-    """Returns the first linux entry for the architecture; of several variants the one without a name, or the lowest."""
+    """Returns the first linux entry for the architecture; of several variants the one without a name, or the lowest.
+
+    An entry without a platform is the last choice, and artifacts are the last of those. Raises ValueError.
+    """
     if "layers" in index or "config" in index:  # a scanner and this node could see different images under one digest
         raise ValueError("the image's document is both a manifest and an index")
     candidates = []
     for entry in index.get("manifests", []):
         platform = entry.get("platform") or {}
-        if not platform or (platform.get("os") == "linux" and platform.get("architecture") == architecture):
-            candidates.append((platform.get("variant", ""), entry))
+        name = str(platform.get("architecture")).lower()
+        matches = str(platform.get("os")).lower() == "linux" and _ARCHITECTURE_ALIASES.get(name, name) == architecture
+        if matches or not platform:
+            rank = not platform, bool(entry.get("artifactType")), str(platform.get("variant") or "")
+            candidates.append((rank, entry))
     if not candidates:
         raise ValueError(f"the image has no variant for linux/{architecture}")
     return min(candidates, key=lambda candidate: candidate[0])[1]
+
+
+async def manifest_chain(digest: str, read: Callable[[str], Awaitable[Manifest]], architecture: str) -> list[Manifest]:
+    """Returns the indexes that lead from `digest` to this architecture's manifest, then that. Raises ValueError."""
+    chain = []
+    for _ in range(MAX_INDEX_DEPTH):
+        chain.append(manifest := await read(digest))
+        document = manifest.document()
+        if manifest.media_type not in INDEX_TYPES and "manifests" not in document:
+            return chain
+        parse(manifest.body, ImageIndex, "the image index")
+        digest = choose_platform(document, architecture)["digest"]
+    raise ValueError("the image's indexes are nested too deeply")
 
 
 def find_image(images: Sequence[ImageInfo], text: str) -> ImageInfo | None:
@@ -111,7 +133,10 @@ class ImageCatalog:
             info = images.setdefault(resolved[0], ImageInfo(*resolved))
             info.names.append(record.name)
             info.pinned = info.pinned or record.labels.get(PINNED_LABEL) == "pinned"
-            if "@" in record.name:
+            if "@" in record.name and LOADED_LABEL in record.labels and PINNED_LABEL not in record.labels:
+                # The digest from an archive is only an alias: a repo digest would mark the image as pulled.
+                info.loaded_at[record.name] = float(record.labels[LOADED_LABEL])
+            elif "@" in record.name:
                 info.digests.append(record.name)
             elif not record.name.startswith("sha256:"):
                 info.tags.append(record.name)
@@ -140,11 +165,13 @@ class ImageCatalog:
 
     async def _manifest(self, media_type: str, digest: str) -> tuple[str, dict[str, Any]]:
         """Returns (digest, manifest) for this machine's architecture, resolving an index if needed."""
-        document = await self._content.read_json(digest)
-        if media_type in INDEX_TYPES or "manifests" in document:
+        for _ in range(MAX_INDEX_DEPTH):
+            document = await self._content.read_json(digest)
+            if media_type not in INDEX_TYPES and "manifests" not in document:
+                return digest, document
             entry = choose_platform(document, self._architecture)
-            return entry["digest"], await self._content.read_json(entry["digest"])
-        return digest, document
+            media_type, digest = entry.get("mediaType", ""), entry["digest"]
+        raise ValueError("the image's indexes are nested too deeply")
 
     async def _resolve(self, media_type: str, digest: str) -> tuple[str, Mapping[str, Any], str, int]:
         if digest in self._resolved:

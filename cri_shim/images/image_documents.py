@@ -19,19 +19,33 @@ MAX_USER_LENGTH = 8192
 MAX_BLOB_BYTES = 1 << 50
 
 
-class LayerDescriptor(Struct):
-    digest: str
+#: Digests become parts of URLs and file names.
+Digest = Annotated[str, Meta(pattern=r"\A[a-z0-9]+:[a-zA-Z0-9=_-]+\Z", max_length=200)]
+
+
+class BlobDescriptor(Struct):
+    digest: Digest
     size: Annotated[int, Meta(ge=0, le=MAX_BLOB_BYTES)]
+    #: Where to download a layer that the registry does not distribute.
+    urls: list[str] | None = None
 
 
-class ConfigDescriptor(Struct):
-    digest: str
+class ConfigDescriptor(BlobDescriptor):
     size: Annotated[int, Meta(ge=0, le=MAX_DOCUMENT_BYTES)]
+
+
+class IndexEntry(Struct):
+    digest: Digest
+    platform: dict[str, Any] | None = None
+
+
+class ImageIndex(Struct):
+    manifests: list[IndexEntry]
 
 
 class ImageManifest(Struct):
     config: ConfigDescriptor
-    layers: Annotated[list[LayerDescriptor], Meta(max_length=MAX_LAYERS)]
+    layers: Annotated[list[BlobDescriptor], Meta(max_length=MAX_LAYERS)]
 
 
 class ExecutionParameters(Struct):

@@ -2,21 +2,34 @@
 
 import hashlib
 import json
+import os
+import shutil
+import subprocess
 import tarfile
+import tempfile
 import zlib
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from itertools import product
 from pathlib import Path
-from typing import Any, BinaryIO, cast
+from typing import IO, Any, BinaryIO, cast
 
 from component_base.size_limits import TooLarge, decompress
 from cri_shim.images.content_store import ContentStore
-from cri_shim.images.image_build import LAYER_TYPE, MANIFEST_TYPE, BuiltImage, blob_path, digest_of, encode_manifest
-from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, PINNED_LABEL, choose_platform
-from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES
+from cri_shim.images.image_build import (
+    CONFIG_TYPE,
+    LAYER_TYPE,
+    MANIFEST_TYPE,
+    BuiltImage,
+    blob_path,
+    digest_of,
+    encode_manifest,
+)
+from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, PINNED_LABEL, choose_platform, manifest_chain
+from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, ImageManifest, parse
 from cri_shim.images.image_refs import parse_reference, resolve_archive_name
-from cri_shim.images.registry_types import INDEX_TYPES
+from cri_shim.images.registry_types import Manifest
 
 #: The exceptions that reading a corrupt archive can raise.
 CORRUPT_ARCHIVE_ERRORS = (
@@ -31,6 +44,10 @@ CORRUPT_ARCHIVE_ERRORS = (
 )
 
 CHUNK = 1 << 20
+ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
+#: pzstd begins its files with a skippable frame.
+ZSTD_SKIPPABLE_MAGIC = b"\x50\x2a\x4d\x18"
+CONFIG_TYPES = (CONFIG_TYPE, "application/vnd.docker.container.image.v1+json")
 
 
 class ArchiveError(Exception):
@@ -82,14 +99,31 @@ def open_archive(path: str) -> Iterator[ImageFiles]:
     if Path(path).is_dir():
         yield DirectoryFiles(Path(path))
         return
-    try:
-        archive = tarfile.open(path, "r:*")  # noqa: SIM115 - closed with the block below
-    except OSError as error:
-        raise ArchiveError(f"{path} cannot be read: {error.strerror}") from error
-    except tarfile.TarError as error:
-        raise ArchiveError(f"{path} is not a tar file: save images with `docker save -o FILE NAME`") from error
-    with archive:
-        yield TarFiles(archive)
+    with ExitStack() as stack:
+        try:
+            file: IO[bytes] = stack.enter_context(open(path, "rb"))
+            if file.read(4) in (ZSTD_MAGIC, ZSTD_SKIPPABLE_MAGIC):
+                # Members are not read in order. /tmp is often in memory.
+                file = stack.enter_context(tempfile.TemporaryFile(dir=os.environ.get("TMPDIR") or "/var/tmp"))
+                _decompress_zstd(path, file)
+            file.seek(0)
+            files = TarFiles(stack.enter_context(tarfile.open(fileobj=file, mode="r:*")))
+        except OSError as error:
+            raise ArchiveError(f"{path} cannot be read: {error.strerror or error}") from error
+        except (tarfile.TarError, EOFError, zlib.error) as error:
+            hint = "save images with `docker save -o FILE NAME`"
+            raise ArchiveError(f"{path} is not a tar file, or is truncated: {hint}") from error
+        yield files
+
+
+def _decompress_zstd(path: str, target: IO[bytes]) -> None:
+    if shutil.which("zstd") is None:
+        raise ArchiveError(f"{path} is compressed with zstd: install that package, as with `apt install zstd`")
+    with open(path, "rb") as source:
+        command = ["zstd", "--decompress", "--stdout", "--long=30"]
+        result = subprocess.run(command, stdin=source, stdout=target, stderr=subprocess.PIPE, check=False)
+    if result.returncode:
+        raise ArchiveError(f"cannot decompress {path}: {result.stderr.decode(errors='replace').strip()}")
 
 
 def read_chunks(files: ImageFiles, name: str) -> Iterator[bytes]:
@@ -168,6 +202,7 @@ class ImageLoader:
         # Create names last: until then the images are invisible, and after a failure they are collected with the lease.
         for image, manifest, digest in zip(images, manifests, digests, strict=True):
             await self._set_names(manifest, [*image.names, digest], lease)
+        await self._set_digest_names(files, list(zip(images, manifests, strict=True)), lease)
         return [
             display_name
             for image, digest in zip(images, digests, strict=True)
@@ -183,16 +218,41 @@ class ImageLoader:
 
     async def _store_layout(self, files: ImageFiles, entry: Mapping[str, Any], lease: str) -> bytes:
         """Stores the config and layers of an OCI layout image, and returns its manifest."""
-        manifest = read_document(files, blob_path(entry["digest"]))
+        manifest = (await self._manifest_chain(files, entry))[-1].body
         document = json.loads(manifest)
-        if entry.get("mediaType") in INDEX_TYPES or "manifests" in document:
-            manifest = read_document(files, blob_path(choose_platform(document, self._architecture)["digest"]))
-            document = json.loads(manifest)
         for blob in [document["config"], *document["layers"]]:
             stored = await self._store_file(files, blob_path(blob["digest"]), lease)
             if stored["digest"] != blob["digest"]:
                 raise ArchiveError(f"{blob['digest']} does not match its digest: the archive is corrupt")
         return manifest
+
+    async def _manifest_chain(self, files: ImageFiles, entry: Mapping[str, Any]) -> list[Manifest]:
+        async def read(digest: str) -> Manifest:
+            return Manifest.of(read_document(files, blob_path(digest)))
+
+        return await manifest_chain(entry["digest"], read, self._architecture)
+
+    async def _set_digest_names(
+        self, files: ImageFiles, loaded: Sequence[tuple[ArchiveImage, bytes]], lease: str
+    ) -> None:
+        """Lets pods refer to loaded images by the digests that they have in the archive's OCI index."""
+        chains = []
+        # A `docker save` archive need not have an index, and an index may list artifacts and other platforms.
+        with suppress(ArchiveError, *CORRUPT_ARCHIVE_ERRORS):
+            for entry in json.loads(read_document(files, "index.json"))["manifests"]:
+                with suppress(ArchiveError, *CORRUPT_ARCHIVE_ERRORS):
+                    chain = await self._manifest_chain(files, entry)
+                    chains.append((chain, _blob_digests(chain[-1].body)))
+        existing = {record.name for record in await self._content.names()}
+        labels = {**MANAGED_LABELS, LOADED_LABEL: str(self._content.clock.now())}
+        for (image, manifest), (chain, blobs) in product(loaded, chains):
+            if _blob_digests(manifest) != blobs:
+                continue
+            await self._content.write_manifest(chain[-1].body, lease)
+            await self._content.write_indexes(chain, lease)
+            for name, top in product(image.names, chain):
+                if (alias := f"{parse_reference(name).name}@{top.digest}") not in existing:
+                    await self._content.set_name(alias, top.media_type, top.digest, len(top.body), labels, lease)
 
     async def _set_names(self, manifest: bytes, names: Sequence[str], lease: str) -> None:
         media_type = json.loads(manifest).get("mediaType") or MANIFEST_TYPE
@@ -220,12 +280,37 @@ class ImageLoader:
 
         if not await self._content.lease_if_present(digest, lease):
             await self._content.write(f"load-{digest}", content(), digest=digest, size=size, lease=lease)
-        suffix = "+gzip" if head[:2] == b"\x1f\x8b" else "+zstd" if head == b"\x28\xb5\x2f\xfd" else ""
+        suffix = "+gzip" if head[:2] == b"\x1f\x8b" else "+zstd" if head == ZSTD_MAGIC else ""
         return {"mediaType": LAYER_TYPE + suffix, "digest": digest, "size": size}
+
+
+def _blob_digests(manifest: bytes) -> list[str]:
+    parsed = parse(manifest, ImageManifest, "the manifest")
+    return [blob.digest for blob in (parsed.config, *parsed.layers)]
+
+
+def _is_artifact(files: ImageFiles, entry: Mapping[str, Any]) -> bool:
+    """Returns whether an index entry is an SBOM, a signature or the like, or a list of those."""
+    if not files.has(blob_path(entry["digest"])):
+        return _has_artifact_type(entry)
+    document = json.loads(read_document(files, blob_path(entry["digest"])))
+    if "manifests" in document:
+        return all(map(_has_artifact_type, document["manifests"]))
+    return (
+        _has_artifact_type(document)
+        or document["config"].get("mediaType", CONFIG_TYPE) not in CONFIG_TYPES
+        or any(layer.get("mediaType", "").endswith("json") for layer in document["layers"])
+    )
+
+
+def _has_artifact_type(document: Mapping[str, Any]) -> bool:
+    return (document.get("artifactType") or CONFIG_TYPE) not in CONFIG_TYPES
 
 
 def _layout_images(files: ImageFiles, path: str, requested_name: str, architecture: str) -> list[ArchiveImage]:
     entries = json.loads(read_document(files, "index.json")).get("manifests", [])
+    if entries and not (entries := [entry for entry in entries if not _is_artifact(files, entry)]):
+        raise ArchiveError(f"{path} contains only OCI artifacts, and no container image")
     by_name: dict[str, list[Mapping[str, Any]]] = {}
     for entry in entries:
         # A full name, only a tag, or nothing.

@@ -1,44 +1,68 @@
-"""Pulls images. An interrupted layer continues where it stopped, and pulls of the same image share the work."""
+"""Pulls images. Layers are unpacked while later ones download, and an interrupted download resumes."""
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
-from typing import Protocol
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager, suppress
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Protocol, TypeVar
 
 from component_base.locks import KeyedLocks
 from component_base.rpc import Code, RpcError
 from component_base.task_groups import background_tasks
 from cri_shim.images.content_store import ContentStore
-from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, choose_platform
-from cri_shim.images.image_documents import ImageManifest, parse
+from cri_shim.images.image_build import digest_of
+from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, manifest_chain
+from cri_shim.images.image_documents import BlobDescriptor, ImageManifest, parse
 from cri_shim.images.image_refs import Reference, parse_reference
-from cri_shim.images.registry_types import INDEX_TYPES, Credentials, Manifest, RegistryError
+from cri_shim.images.registry_hosts import RegistryHosts
+from cri_shim.images.registry_types import Credentials, Manifest, RegistryError
 
 logger = logging.getLogger(__name__)
+T = TypeVar("T")
 
 PARALLEL_LAYERS = 3
-ATTEMPTS = 4
+#: The delays in seconds after consecutive attempts that made no progress.
+RETRY_DELAYS = (0.5, 1.0, 2.0)
+#: A longer Retry-After is left to the kubelet's back-off.
+MAX_RETRY_AFTER_SECONDS = 30.0
+MAX_ATTEMPTS_PER_BLOB = 200
 
 
 class ImageSource(Protocol):
-    """A registry's repository, or an image on another node. Both raise RegistryError."""
+    """An image in a registry, or on another node. All methods raise RegistryError."""
 
-    async def manifest(self, tag_or_digest: str) -> Manifest: ...
+    async def resolve(self) -> str: ...
 
-    def blob(self, digest: str, offset: int = 0) -> AbstractAsyncContextManager[AsyncIterator[bytes]]: ...
+    async def manifest(self, digest: str) -> Manifest: ...
+
+    def blob(self, blob: BlobDescriptor, offset: int = 0) -> AbstractAsyncContextManager[AsyncIterator[bytes]]: ...
+
+
+@dataclass(slots=True)
+class PullProgress:
+    total_bytes: int = 0
+    #: The bytes on this node, by blob digest.
+    received: dict[str, int] = field(default_factory=dict)
+    layers: int = 0
+    unpacked: int = 0
+
+    def __str__(self) -> str:
+        if not self.total_bytes:
+            return "waiting for the manifest"
+        megabytes = f"{sum(self.received.values()) / 1e6:.1f} of {self.total_bytes / 1e6:.1f} MB"
+        return f"{megabytes} downloaded, {self.unpacked} of {self.layers} layers unpacked"
 
 
 class ImagePuller:
-    def __init__(
-        self, content: ContentStore, architecture: str, insecure: Sequence[str], mirrors: Mapping[str, str]
-    ) -> None:
+    def __init__(self, content: ContentStore, architecture: str, hosts: RegistryHosts) -> None:
         self._content = content
         self.architecture = architecture
-        self._insecure = insecure
-        self._mirrors = mirrors
+        self._hosts = hosts
         #: One lock for each image, and for each blob.
         self._locks = KeyedLocks()
+        self._progress: dict[Reference, PullProgress] = {}
 
     async def pull(self, text: str, credentials: Credentials | None = None) -> str:
         """Pulls an image and returns its ID (config digest). Raises ValueError, RegistryError or RpcError."""
@@ -46,72 +70,137 @@ class ImagePuller:
         from cri_shim.images.registry_client import RegistryClient
 
         reference = parse_reference(text)
-        async with self._locks.for_key(str(reference)):
-            client = RegistryClient(reference, credentials, self._insecure, self._mirrors)
+        async with self._locks.for_key(reference):
+            client = RegistryClient(reference, credentials, self._hosts.endpoints(reference.domain))
             try:
-                async with self._content.lease() as lease:
-                    return await self._pull(client, reference, lease)
+                return await self._pull(client, reference, {})
             finally:
                 await client.close()
 
     async def copy(self, source: ImageSource, reference: Reference, loaded_at: float) -> None:
         """Copies an image from another node, keeping its `loaded_at` time. Raises RegistryError or RpcError."""
-        async with self._locks.for_key(str(reference)), self._content.lease() as lease:
-            await self._pull(source, reference, lease, {LOADED_LABEL: str(loaded_at)})
+        async with self._locks.for_key(reference):
+            await self._pull(source, reference, {LOADED_LABEL: str(loaded_at)})
 
-    async def _pull(
-        self, client: ImageSource, reference: Reference, lease: str, load_labels: Mapping[str, str] = {}
-    ) -> str:
-        manifest = top = await client.manifest(reference.tag_or_digest)
-        index = top.document()
-        if top.media_type in INDEX_TYPES or "manifests" in index:
-            manifest = await client.manifest(choose_platform(index, self.architecture)["digest"])
-        document = manifest.document()
-        if "config" not in document or "layers" not in document:
-            raise RegistryError(f"{reference}: manifests of type {manifest.media_type} are not supported")
-        limit = asyncio.Semaphore(PARALLEL_LAYERS)
-        parsed = parse(manifest.body, ImageManifest, "the manifest")
-        blobs = {parsed.config.digest: parsed.config.size} | {layer.digest: layer.size for layer in parsed.layers}
-        async with background_tasks() as start:
-            downloads = [start(self._fetch_blob(client, digest, size, lease, limit)) for digest, size in blobs.items()]
-            await asyncio.wait(downloads)
-        config_digest = await self._content.unpack(manifest.body, lease)
-        if top is not manifest:
-            await self._content.write_bytes(top.body, lease)
-            await self._content.label_children(top.digest, [manifest.digest])
-        # Only images from a registry get a repo digest.
-        names = [config_digest] if load_labels else [f"{reference.name}@{top.digest}", config_digest]
-        if reference.tag and not reference.digest:
-            names.insert(0, reference.tagged)
-        for name in names:
-            await self._content.set_name(
-                name, top.media_type, top.digest, len(top.body), {**MANAGED_LABELS, **load_labels}, lease
-            )
+    def progress(self, text: str) -> str:
+        """Describes the running pull of an image; "" if there is none."""
+        try:
+            return str(self._progress.get(parse_reference(text), ""))
+        except ValueError:
+            return ""
+
+    async def _pull(self, source: ImageSource, reference: Reference, load_labels: Mapping[str, str]) -> str:
+        progress = self._progress[reference] = PullProgress()
+        try:
+            async with self._content.lease() as lease:
+                chain = await self._fetch_manifests(source, reference, lease)
+                config_digest = await self._fetch_and_unpack(source, chain[-1], lease, progress)
+                await self._content.write_indexes(chain, lease)
+                top = chain[0]
+                # Only images from a registry get a repo digest.
+                names = [config_digest] if load_labels else [f"{reference.name}@{top.digest}", config_digest]
+                if reference.tag and not reference.digest:
+                    names.insert(0, reference.tagged)
+                labels = {**MANAGED_LABELS, **load_labels}
+                for name in names:
+                    await self._content.set_name(name, top.media_type, top.digest, len(top.body), labels, lease)
+        finally:
+            del self._progress[reference]
         logger.info("pulled %s as %s", reference, config_digest)
         return config_digest
 
-    async def _fetch_blob(
-        self, client: ImageSource, digest: str, size: int, lease: str, limit: asyncio.Semaphore
-    ) -> None:
-        # containerd allows only one writer per blob, and images often share their largest layers.
-        async with limit, self._locks.for_key(digest):
-            if await self._content.lease_if_present(digest, lease):
+    async def _fetch_manifests(self, source: ImageSource, reference: Reference, lease: str) -> list[Manifest]:
+        top_digest = await self._retry(source.resolve)
+        # Stored manifests are reused only within their repository. Digests appear in Node and pod status, and any
+        # registry could otherwise claim a private image of this node by returning its digest.
+        is_known = any(image.name == f"{reference.name}@{top_digest}" for image in await self._content.names())
+
+        async def read(digest: str) -> Manifest:
+            if is_known and await self._content.lease_if_present(digest, lease):
+                with suppress(RpcError):
+                    if digest_of(body := await self._content.read(digest)) == digest:
+                        return Manifest.of(body)
+            return await self._retry(lambda: source.manifest(digest))
+
+        return await manifest_chain(top_digest, read, self.architecture)
+
+    async def _retry(self, request: Callable[[], Awaitable[T]]) -> T:
+        for delay in RETRY_DELAYS:
+            try:
+                return await request()
+            except RegistryError as error:
+                if error.retry_after is None or error.retry_after > MAX_RETRY_AFTER_SECONDS:
+                    raise
+                await self._content.clock.sleep(max(delay, error.retry_after))
+        return await request()
+
+    async def _fetch_and_unpack(
+        self, source: ImageSource, manifest: Manifest, lease: str, progress: PullProgress
+    ) -> str:
+        if not manifest.document().keys() >= {"config", "layers"}:
+            raise RegistryError("the manifest is neither an OCI image nor a Docker image of schema 2")
+        parsed = parse(manifest.body, ImageManifest, "the manifest")
+        blobs = {blob.digest: blob for blob in (parsed.config, *parsed.layers)}
+        progress.total_bytes = sum(blob.size for blob in blobs.values())
+        progress.layers = len(parsed.layers)
+        limit = asyncio.Semaphore(PARALLEL_LAYERS)
+        stored = {digest: asyncio.Event() for digest in blobs}
+
+        async def fetch(blob: BlobDescriptor) -> None:
+            # containerd allows only one writer per blob, and images often share their largest layers.
+            async with limit, self._locks.for_key(blob.digest):
+                if not await self._content.lease_if_present(blob.digest, lease):
+                    await self._download(source, blob, lease, progress)
+            progress.received[blob.digest] = blob.size
+            stored[blob.digest].set()
+
+        async def wait_for_layer(index: int) -> None:
+            progress.unpacked = index
+            await stored[parsed.layers[index].digest].wait()
+
+        async with background_tasks() as start:
+            for blob in blobs.values():
+                start(fetch(blob))
+            await stored[parsed.config.digest].wait()
+            return await self._content.unpack(manifest.body, lease, wait_for_layer)
+
+    async def _download(self, source: ImageSource, blob: BlobDescriptor, lease: str, progress: PullProgress) -> None:
+        digest = blob.digest
+        ref = f"layer-{digest}"
+
+        async def counted(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+            async for chunk in chunks:
+                progress.received[digest] += len(chunk)
+                yield chunk
+
+        delays = iter(RETRY_DELAYS)
+        furthest = 0
+        for attempt in count(1):
+            try:
+                offset = await self._content.offset(ref)
+                if offset >= blob.size:  # registries reject an empty range
+                    await self._content.abort(ref)
+                    offset = 0
+                if offset > furthest:
+                    furthest = offset
+                    delays = iter(RETRY_DELAYS)
+                progress.received[digest] = offset
+                async with source.blob(blob, offset) as chunks:
+                    await self._content.write(
+                        ref, counted(chunks), digest=digest, size=blob.size, lease=lease, offset=offset
+                    )
                 return
-            ref = f"layer-{digest}"
-            for attempt in range(ATTEMPTS):
-                try:
-                    offset = await self._content.offset(ref)
-                    async with client.blob(digest, offset) as chunks:
-                        await self._content.write(ref, chunks, digest=digest, size=size, lease=lease, offset=offset)
-                    return
-                except (RegistryError, RpcError) as error:
-                    if isinstance(error, RegistryError) and (error.not_found or error.denied):
+            except (RegistryError, RpcError) as error:
+                retry_after = 0.0
+                if isinstance(error, RegistryError):
+                    if error.retry_after is None and (error.not_found or error.denied):
                         raise
-                    if isinstance(error, RpcError) and error.code in (Code.FAILED_PRECONDITION, Code.INVALID_ARGUMENT):
-                        # The bytes were wrong, so do not continue from them.
-                        await self._content.abort(ref)
-                        message = f"blob {digest} does not match its digest or size: {error.message}"
-                        raise RegistryError(message) from error
-                    if attempt == ATTEMPTS - 1:
-                        raise
-                    await self._content.clock.sleep(0.5 * 2**attempt)
+                    retry_after = error.retry_after or 0.0
+                elif error.code in (Code.FAILED_PRECONDITION, Code.INVALID_ARGUMENT):
+                    # The bytes were wrong, so do not continue from them.
+                    await self._content.abort(ref)
+                    raise RegistryError(f"blob {digest} does not match its digest or size: {error.message}") from error
+                delay = next(delays, None)
+                if delay is None or attempt == MAX_ATTEMPTS_PER_BLOB or retry_after > MAX_RETRY_AFTER_SECONDS:
+                    raise
+                await self._content.clock.sleep(max(delay, retry_after))

@@ -15,6 +15,7 @@ from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_catalog import ImageCatalog
 from cri_shim.images.image_load import ImageLoader
 from cri_shim.images.image_pull import ImagePuller
+from cri_shim.images.registry_hosts import RegistryHosts
 from cri_shim.settings import NAMESPACE
 
 
@@ -28,7 +29,9 @@ class ImageStore:
         self._catalog = ImageCatalog(content, self.architecture)
         loader = ImageLoader(content, self.architecture)
         self.load, self.load_built, self.all = loader.load_archive, loader.load_built, self._catalog.list
-        self.pull = ImagePuller(content, self.architecture, insecure=(), mirrors=mirrors or {}).pull
+        puller = ImagePuller(content, self.architecture, RegistryHosts(mirrors or {}))
+        self.pull = puller.pull
+        self.pull_progress = puller.progress
 
     async def descriptor(self, name: str) -> dict[str, Any] | None:
         """Returns the OCI descriptor of an image's manifest; None if the image is not on this node."""

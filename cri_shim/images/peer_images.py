@@ -18,7 +18,7 @@ from apimachinery import Obj
 from component_base.rpc import RpcError
 from component_base.size_limits import read_limited
 from cri_shim.images.image_build import digest_of
-from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES
+from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, BlobDescriptor
 from cri_shim.images.image_pull import ImagePuller
 from cri_shim.images.image_refs import Reference
 from cri_shim.images.registry_types import Manifest, RegistryError
@@ -42,15 +42,19 @@ class PeerImage:
     path: str
     descriptor: Obj
 
-    async def manifest(self, tag_or_digest: str) -> Manifest:
-        async with self.blob(digest := self.descriptor["digest"]) as chunks:
+    async def resolve(self) -> str:
+        return str(self.descriptor["digest"])
+
+    async def manifest(self, digest: str) -> Manifest:
+        async with self.blob(BlobDescriptor(digest, MAX_DOCUMENT_BYTES)) as chunks:
             body = await read_limited(chunks, MAX_DOCUMENT_BYTES)
         if digest_of(body) != digest:
             raise RegistryError(f"{self.kubelet.config.server} returned a manifest that does not match {digest}")
         return Manifest(self.descriptor["mediaType"], digest, body)
 
     @asynccontextmanager
-    async def blob(self, digest: str, offset: int = 0) -> AsyncIterator[AsyncIterator[bytes]]:
+    async def blob(self, blob: BlobDescriptor, offset: int = 0) -> AsyncIterator[AsyncIterator[bytes]]:
+        digest = blob.digest
         try:
             yield self.kubelet.stream(self.path, {"digest": digest, "offset": str(offset)}, 10 * TIMEOUT_SECONDS)
         except failures() as error:

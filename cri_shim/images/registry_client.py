@@ -1,156 +1,172 @@
-"""A client of the OCI distribution API: manifests and blobs, with basic and bearer authentication.
+"""A client of the OCI distribution API that reads manifests and blobs from the first endpoint that has them."""
 
-Plain http is only used for loopback addresses and for registries configured as insecure. Credentials go only to the
-registry they were given for and to the token service it names, and are never logged.
-"""
-
-import base64
-import ipaddress
+import logging
 import re
-import socket
-import ssl
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
-from urllib.parse import urlsplit
+import zlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from typing import TypeVar
 
 import httpx
 
-from component_base.proxied_http import EnvironmentProxyTransport
-from component_base.size_limits import STREAMED, TooLarge, limited_client
 from cri_shim.images.image_build import digest_of
-from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, parse
+from cri_shim.images.image_documents import BlobDescriptor
 from cri_shim.images.image_refs import Reference
+from cri_shim.images.registry_hosts import Endpoint
+from cri_shim.images.registry_session import RegistrySession
 from cri_shim.images.registry_types import MANIFEST_TYPES, Credentials, Manifest, RegistryError
 
-DOCKER_HUB = "registry-1.docker.io"
-_CHALLENGE = re.compile(r'([A-Za-z]+)="([^"]*)"')
+logger = logging.getLogger(__name__)
+T = TypeVar("T")
+
+CHUNK_BYTES = 512 << 10
+MAX_LAYER_URLS = 3
+_ACCEPT = {"Accept": ", ".join(MANIFEST_TYPES)}
+_SHA256 = re.compile("sha256:[0-9a-f]{64}")
 
 
 class RegistryClient:
-    """A registry client for one repository and one set of credentials. Fetches the bearer token on first use."""
+    """A client for one image and one set of credentials. All methods raise RegistryError."""
 
-    def __init__(
-        self, reference: Reference, credentials: Credentials | None, insecure: Sequence[str], mirrors: Mapping[str, str]
-    ) -> None:
+    def __init__(self, reference: Reference, credentials: Credentials | None, endpoints: Sequence[Endpoint]) -> None:
         self._reference = reference
-        self._credentials = credentials or Credentials()
-        mirror = mirrors.get(reference.domain, "").rstrip("/")
-        self._base_url = mirror or _base_url(reference.domain, insecure)
-        self._authorization = f"Bearer {self._credentials.registry_token}" if self._credentials.registry_token else ""
-        self._http = limited_client(
-            MAX_DOCUMENT_BYTES,
-            timeout=httpx.Timeout(30.0, read=120.0),
-            follow_redirects=True,
-            transport=EnvironmentProxyTransport(),
-        )
+        self._sessions = [RegistrySession(each, reference, credentials or Credentials()) for each in endpoints]
+        #: The manifest that `resolve` had to download.
+        self._resolved: Manifest | None = None
 
     async def close(self) -> None:
-        await self._http.aclose()
+        for session in self._sessions:
+            await session.close()
 
-    async def manifest(self, tag_or_digest: str) -> Manifest:
-        path = f"/v2/{self._reference.repository}/manifests/{tag_or_digest}"
-        async with self._get(path, {"Accept": ", ".join(MANIFEST_TYPES)}) as response:
-            self._raise_for_status(response, tag_or_digest)
-            body = response.content
-            media_type = response.headers.get("content-type", "").partition(";")[0].strip()
-        digest = digest_of(body)
-        if tag_or_digest.startswith("sha256:") and digest != tag_or_digest:
-            raise RegistryError(f"the manifest of {self._reference} has digest {digest}, not {tag_or_digest}")
-        manifest = Manifest(media_type, digest, body)
-        return Manifest(manifest.document().get("mediaType") or media_type, digest, manifest.body)
+    async def resolve(self) -> str:
+        """Returns the image's digest, which also proves access to it. Uses HEAD, which Docker Hub does not count."""
+        target = self._reference.tag_or_digest
+
+        async def resolve_at(session: RegistrySession) -> str:
+            async with session.request("HEAD", session.url(f"manifests/{target}"), _ACCEPT) as response:
+                digest: str = response.headers.get("docker-content-digest", "")
+            if response.status_code == 200 and _SHA256.fullmatch(digest) and self._reference.digest in ("", digest):
+                return digest
+            # Some registries support only GET, and only its response explains an error.
+            self._resolved = await _get_manifest(session, target)
+            return self._resolved.digest
+
+        return await self._first_success("pull" if self._reference.digest else "resolve", resolve_at)
+
+    async def manifest(self, digest: str) -> Manifest:
+        """Returns a manifest or an index, verified against its digest."""
+        if self._resolved is not None and self._resolved.digest == digest:
+            return self._resolved
+        return await self._first_success("pull", lambda session: _get_manifest(session, digest))
 
     @asynccontextmanager
-    async def blob(self, digest: str, offset: int = 0) -> AsyncIterator[AsyncIterator[bytes]]:
-        """Streams a blob from `offset`, even if the registry ignores range requests."""
-        headers = {"Range": f"bytes={offset}-"} if offset else {}
-        async with self._get(f"/v2/{self._reference.repository}/blobs/{digest}", headers, streamed=True) as response:
-            self._raise_for_status(response, digest)
-            skip = 0 if response.status_code == 206 else offset
-            yield _skip_bytes(response.aiter_raw(1 << 20), skip)
+    async def blob(self, blob: BlobDescriptor, offset: int = 0) -> AsyncIterator[AsyncIterator[bytes]]:
+        """Streams a blob from `offset`, even if the server ignores ranges. The caller verifies size and digest."""
+        headers = {"Accept-Encoding": "identity"} | ({"Range": f"bytes={offset}-"} if offset else {})
+        async with AsyncExitStack() as stack:
 
-    @asynccontextmanager
-    async def _get(
-        self, path: str, headers: Mapping[str, str], streamed: bool = False
-    ) -> AsyncIterator[httpx.Response]:
-        url = self._base_url + path
-        extensions = {STREAMED: streamed}
-        for attempt in range(2):
-            request_headers = dict(headers)
-            if self._authorization:
-                request_headers["Authorization"] = self._authorization
+            async def open_at(session: RegistrySession, url: str = "") -> tuple[RegistrySession, httpx.Response]:
+                request = session.request("GET", url or session.url(f"blobs/{blob.digest}"), headers, streamed=True)
+                return session, await stack.enter_async_context(request)
+
+            async def open_anywhere() -> tuple[RegistrySession, httpx.Response]:
+                try:
+                    return await self._first_success("pull", open_at)
+                except RegistryError as error:
+                    errors = [error]
+                for url in (blob.urls or [])[:MAX_LAYER_URLS]:
+                    try:
+                        return await open_at(self._sessions[-1], url)
+                    except RegistryError as error:
+                        errors.append(error)
+                raise _combine(errors)
+
+            session, response = await open_anywhere()
             try:
-                async with self._http.stream("GET", url, headers=request_headers, extensions=extensions) as response:
-                    challenge = response.headers.get("www-authenticate", "")
-                    if response.status_code == 401 and attempt == 0 and challenge:
-                        self._authorization = await self._authorize(challenge)
-                        if self._authorization:
-                            continue
-                    yield response
-                    return
-            except (httpx.HTTPError, TooLarge) as error:
-                raise RegistryError(
-                    f"registry {self._base_url} cannot be read: {self._describe_error(error)}"
-                ) from error
+                yield _blob_chunks(response, blob.size, offset)
+            except httpx.HTTPError:
+                self._demote(session)
+                raise
 
-    def _describe_error(self, error: BaseException) -> str:
-        """Describes an error, with a hint if its cause is a plain HTTP registry or a DNS failure."""
-        cause: BaseException | None = error
-        while cause is not None:
-            if isinstance(cause, ssl.SSLError) and cause.reason == "WRONG_VERSION_NUMBER":
-                mirror_flag = f"{self._reference.domain}=http://{self._base_url.removeprefix('https://')}"
-                return f"it responds without TLS; to allow plain HTTP: skiff up --registry-mirror {mirror_flag}"
-            if isinstance(cause, socket.gaierror):
-                return f"DNS lookup failed on this node ({cause.strerror}); see /etc/resolv.conf"
-            cause = cause.__cause__ or cause.__context__
-        return str(error) or type(error).__name__
+    async def _first_success(self, capability: str, request: Callable[[RegistrySession], Awaitable[T]]) -> T:
+        errors: list[RegistryError] = []
+        for session in [each for each in self._sessions if capability in each.endpoint.capabilities]:
+            if errors:
+                logger.info("trying %s for %s after: %s", session.endpoint.host, self._reference, errors[-1])
+            try:
+                return await request(session)
+            except RegistryError as error:
+                errors.append(error)
+                self._demote(session)
+        if not errors:
+            raise RegistryError(f'no host in the hosts.toml of {self._reference.domain} has capability "{capability}"')
+        raise _combine(errors)
 
-    async def _authorize(self, challenge: str) -> str:
-        scheme = challenge.partition(" ")[0].lower()
-        credentials = self._credentials
-        if scheme == "basic":
-            if not credentials.username:
-                return ""
-            pair = f"{credentials.username}:{credentials.password}".encode()
-            return f"Basic {base64.b64encode(pair).decode()}"
-        fields = dict(_CHALLENGE.findall(challenge))
-        realm = fields.get("realm", "")
-        if scheme != "bearer" or urlsplit(realm).scheme not in ("http", "https"):
-            raise RegistryError(f"registry {self._base_url} requires an unknown authentication scheme", denied=True)
-        parameters = {name: fields[name] for name in ("service", "scope") if name in fields}
-        parameters.setdefault("scope", f"repository:{self._reference.repository}:pull")
-        if credentials.identity_token:
-            form = parameters | {"grant_type": "refresh_token", "refresh_token": credentials.identity_token}
-            response = await self._http.post(realm, data=form | {"client_id": "skiff"})
-        else:
-            login = (credentials.username, credentials.password) if credentials.username else None
-            response = await self._http.get(realm, params=parameters, auth=login)
-        if (code := response.status_code) != 200:
-            raise RegistryError(f"the token service {realm} returned {code}", denied=code < 500 and code != 429)
-        document = parse(response.content, dict, f"the response of the token service {realm}")
-        return f"Bearer {document.get('token') or document.get('access_token') or ''}"
-
-    def _raise_for_status(self, response: httpx.Response, tag_or_digest: str) -> None:
-        if response.status_code in (200, 206):
-            return
-        if response.status_code == 404:
-            raise RegistryError(f"{self._reference}: not found", not_found=True)
-        if response.status_code in (401, 403):
-            raise RegistryError(f"{self._reference}: pull access denied ({response.status_code})", denied=True)
-        raise RegistryError(f"{self._reference}: the registry returned {response.status_code} for {tag_or_digest}")
+    def _demote(self, session: RegistrySession) -> None:
+        """Tries an endpoint last from now on, so that a dead mirror delays a pull only once."""
+        self._sessions.remove(session)
+        self._sessions.append(session)
 
 
-async def _skip_bytes(chunks: AsyncIterator[bytes], skip: int) -> AsyncIterator[bytes]:
-    async for chunk in chunks:
-        if rest := chunk[skip:]:
-            yield rest
-        skip = max(0, skip - len(chunk))
+def _combine(errors: Sequence[RegistryError]) -> RegistryError:
+    """Joins the errors of all endpoints. The last one that got a response decides the kind of error."""
+    responses = [error for error in errors if error.not_found or error.denied or error.retry_after is not None]
+    decisive = (responses or errors)[-1]
+    delays = [error.retry_after for error in errors if error.retry_after is not None]
+    return RegistryError(
+        "; ".join(dict.fromkeys(map(str, errors))),
+        not_found=decisive.not_found,
+        denied=decisive.denied,
+        retry_after=min(delays, default=None),
+    )
 
 
-def _base_url(domain: str, insecure: Sequence[str]) -> str:
-    host = DOCKER_HUB if domain == "docker.io" else domain
-    name = urlsplit(f"http://{host}").hostname or ""
+async def _get_manifest(session: RegistrySession, tag_or_digest: str) -> Manifest:
+    host = session.endpoint.host
+    async with session.request("GET", session.url(f"manifests/{tag_or_digest}"), _ACCEPT) as response:
+        body = response.content
+    if body.lstrip().startswith(b"<"):
+        raise RegistryError(f"{host} returned a web page instead of a manifest; check the address and any HTTP proxy")
+    if tag_or_digest.startswith("sha256:") and digest_of(body) != tag_or_digest:
+        raise RegistryError(f"the manifest from {host} has digest {digest_of(body)}, not {tag_or_digest}")
     try:
-        is_loopback = name == "localhost" or ipaddress.ip_address(name).is_loopback
-    except ValueError:
-        is_loopback = False
-    return f"{'http' if domain in insecure or is_loopback else 'https'}://{host}"
+        return Manifest.of(body)
+    except ValueError as error:
+        raise RegistryError(f"{host}: {error}") from error
+
+
+async def _blob_chunks(response: httpx.Response, size: int, offset: int) -> AsyncIterator[bytes]:
+    """Yields a blob's bytes from `offset` in large chunks, including all that arrived before an error."""
+    start = offset if response.status_code == 206 else 0
+    skip = offset - start
+    chunks = response.aiter_raw()
+    # Object stores may label a gzipped layer itself with this encoding; its length then is the blob's.
+    is_encoded = response.headers.get("content-encoding", "").lower() in ("gzip", "x-gzip", "deflate")
+    if is_encoded and response.headers.get("content-length") != str(size - start):
+        chunks = _inflate(chunks)
+    buffer = bytearray()
+    try:
+        async for chunk in chunks:
+            buffer += chunk[skip:]
+            skip = max(0, skip - len(chunk))
+            if len(buffer) >= CHUNK_BYTES:
+                yield bytes(buffer)
+                buffer.clear()
+    except httpx.TransportError:
+        yield bytes(buffer)
+        raise
+    yield bytes(buffer)
+
+
+async def _inflate(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    """Decompresses gzip or zlib in bounded pieces, which httpx does not."""
+    decompressor = zlib.decompressobj(zlib.MAX_WBITS | 32)
+    try:
+        async for chunk in chunks:
+            while not decompressor.eof and (plain := decompressor.decompress(chunk, CHUNK_BYTES)):
+                yield plain
+                chunk = decompressor.unconsumed_tail
+            if decompressor.eof:
+                return
+    except zlib.error as error:
+        raise httpx.DecodingError(str(error)) from error

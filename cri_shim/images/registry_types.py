@@ -5,6 +5,7 @@ import binascii
 from dataclasses import dataclass
 from typing import Any
 
+from cri_shim.images.image_build import INDEX_TYPE, MANIFEST_TYPE, digest_of
 from cri_shim.images.image_documents import parse
 
 MANIFEST_TYPES = (
@@ -17,12 +18,18 @@ INDEX_TYPES = (MANIFEST_TYPES[0], MANIFEST_TYPES[2])
 
 
 class RegistryError(Exception):
-    """The registry request failed or was denied; `not_found` and `denied` mark the two common cases."""
+    """The registry request failed or was denied; `not_found` and `denied` mark the two common cases.
 
-    def __init__(self, message: str, *, not_found: bool = False, denied: bool = False) -> None:
+    `retry_after` is set for transient errors: the seconds that the registry asked to wait, or 0.
+    """
+
+    def __init__(
+        self, message: str, *, not_found: bool = False, denied: bool = False, retry_after: float | None = None
+    ) -> None:
         super().__init__(message)
         self.not_found = not_found
         self.denied = denied
+        self.retry_after = retry_after
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,8 +55,12 @@ class Manifest:
     digest: str
     body: bytes
 
+    @classmethod
+    def of(cls, body: bytes) -> "Manifest":
+        """Wraps a manifest or an index. Only OCI's may omit their media type. Raises ValueError."""
+        document = parse(body, dict, "the manifest")
+        default_type = INDEX_TYPE if "manifests" in document else MANIFEST_TYPE
+        return cls(str(document.get("mediaType") or default_type), digest_of(body), body)
+
     def document(self) -> dict[str, Any]:
-        loaded = parse(self.body, object, "the manifest")
-        if not isinstance(loaded, dict):
-            raise RegistryError("the registry's manifest is not a JSON object")
-        return loaded
+        return parse(self.body, dict, "the manifest")

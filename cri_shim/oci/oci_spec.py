@@ -214,7 +214,10 @@ def _process_spec(inputs: ContainerInputs, caps: dict[str, list[str]], traits: H
 def process_args(config: cri.ContainerConfig, image: Mapping[str, Any]) -> list[str]:
     if config.command:
         return [*config.command, *config.args]
-    return [*(image.get("Entrypoint") or ()), *(config.args or image.get("Cmd") or ())]
+    entrypoint = image.get("Entrypoint") or []
+    if entrypoint == [""]:  # clears the entrypoint of a base image
+        entrypoint = []
+    return [*entrypoint, *(config.args or image.get("Cmd") or ())]
 
 
 def merge_environment(config: cri.ContainerConfig, image: Mapping[str, Any], hostname: str) -> list[str]:

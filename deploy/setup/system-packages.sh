@@ -8,7 +8,7 @@ set -euo pipefail
 wanted=${1:-all}
 declare -A package_of=(
   [containerd]=containerd [runc]=runc [nft]=nftables [iptables]=iptables [ip]=iproute2
-  [busybox]=busybox-static [mount]=mount [nsenter]=util-linux [haproxy]=haproxy [wg]=wireguard-tools
+  [busybox]=busybox-static [mount]=mount [nsenter]=util-linux [haproxy]=haproxy [zstd]=zstd [wg]=wireguard-tools
 )
 # For nodes behind NAT, if the kernel has no WireGuard.
 if [[ ! -d /sys/module/wireguard ]] && ! modprobe -nq wireguard 2>/dev/null; then package_of[wireguard-go]=wireguard-go; fi

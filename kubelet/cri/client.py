@@ -171,6 +171,11 @@ class CriClient:
         request = cri.PullImageRequest(image=cri.ImageSpec(image=image), auth=auth, sandbox_config=sandbox)
         return str((await self._call("PullImage", request, timeout=PULL_TIMEOUT)).image_ref)
 
+    async def pull_progress(self, image: str) -> str:
+        """Describes a running pull. CRI has no call for this, so other runtimes than our shim yield ""."""
+        request = cri.ImageRequest(image=cri.ImageSpec(image=image), verbose=True)
+        return str((await self._call("ImageStatus", request)).info.get("pullProgress", "")).strip('"')
+
     async def list_images(self) -> list[cri.Image]:
         return list((await self._call("ListImages", cri.ListImagesRequest())).images)
 

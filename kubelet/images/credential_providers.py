@@ -25,12 +25,13 @@ from kubelet.images.credentials import (
     Credential,
     CredentialSource,
     DockerAuthEntry,
-    DockerConfig,
     RegistryAuths,
     match_registry_auths,
     matches_image,
+    parse_docker_config,
     split_registry,
 )
+from kubelet.images.docker_login import config_files
 from kubelet.images.pull_records import ServiceAccountRef, repository
 from kubelet.pod import Pod
 from kubelet.volumes.projected_credentials import request_token
@@ -149,7 +150,7 @@ class NodeCredentials:
         """`root` is the kubelet's root directory; a `config.json` there takes precedence over that of `docker
         login`.
         """
-        self._files = [directory / "config.json" for directory in (root, Path.home() / ".docker", Path("/.docker"))]
+        self._files = config_files(root)
         self._providers = providers
         self._api = api
         self._clock = clock
@@ -174,7 +175,7 @@ class NodeCredentials:
     def _read_docker_config(self) -> RegistryAuths:
         for file in self._files:
             try:
-                auths = msgspec.json.decode(file.read_bytes(), type=DockerConfig).auths or {}
+                auths = parse_docker_config(file.read_bytes()).auths or {}
                 # `docker login` leaves empty entries if a credential helper keeps the passwords.
                 return {
                     server: auth_entry
@@ -233,7 +234,7 @@ class NodeCredentials:
         auths = response.auth or {}
         if token is not None and token_attributes is not None and token_attributes.cacheType == "Token":
             return auths, account  # each pull uses a new token, so a cache entry would never be hit
-        if any(auth_entry is not None and auth_entry.password == token for auth_entry in auths.values()):
+        if token and any(auth_entry is not None and auth_entry.password == token for auth_entry in auths.values()):
             raise ValueError("plugin returned the ServiceAccount token as password, which needs cacheType: Token")
         duration = provider.defaultCacheDuration if response.cacheDuration is None else response.cacheDuration
         cache_key = {"Image": image, "Registry": registry, "Global": ""}[response.cacheKeyType]

@@ -1,7 +1,6 @@
 """Finds the credentials for an image's registry among those of imagePullSecrets and of the node. Pure."""
 
 import base64
-import binascii
 import contextlib
 import fnmatch
 import hashlib
@@ -9,6 +8,7 @@ import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from operator import itemgetter
+from typing import Any
 
 import msgspec
 from msgspec import structs
@@ -40,6 +40,27 @@ class DockerConfig(msgspec.Struct, frozen=True):
     """A `config.json`, as `docker login` writes it."""
 
     auths: dict[str, DockerAuthEntry | None] | None = None
+    credsstore: str | None = None
+    credhelpers: dict[str, str] | None = None
+
+
+def parse_docker_config(data: bytes) -> DockerConfig:
+    """Decodes a `config.json`, whose field names may have any case, as in Go. Raises ValueError."""
+    fields = _lower_keys(msgspec.json.decode(data, type=dict[str, Any]))
+    return msgspec.convert(fields | {"auths": _parse_auths(fields.get("auths") or {})}, DockerConfig)
+
+
+def _parse_auths(auths: object) -> RegistryAuths:
+    entries = msgspec.convert(auths, dict[str, dict[str, Any] | None])
+    return {
+        server: msgspec.convert(_lower_keys(entry), DockerAuthEntry)
+        for server, entry in entries.items()
+        if entry is not None
+    }
+
+
+def _lower_keys(fields: Mapping[str, Any]) -> dict[str, Any]:
+    return {name.lower(): value for name, value in fields.items()}
 
 
 #: Where credentials come from; None means node-level credentials, valid for all pods.
@@ -125,11 +146,11 @@ def _credential_hash(auth: cri.AuthConfig, auth_entry: DockerAuthEntry) -> str:
 
 def _parse_pull_secret(secret: FetchedSecret) -> RegistryAuths:
     """Returns the registry credentials in a pull Secret; empty if its content does not match its type."""
-    with contextlib.suppress(ValueError):
+    with contextlib.suppress(ValueError, RecursionError):
         if secret.kind == DOCKER_CONFIG:
-            return msgspec.json.decode(secret.data.get(".dockerconfigjson", b"{}"), type=DockerConfig).auths or {}
+            return parse_docker_config(secret.data.get(".dockerconfigjson", b"{}")).auths or {}
         if secret.kind == DOCKER_CFG:
-            return msgspec.json.decode(secret.data.get(".dockercfg", b"{}"), type=dict[str, DockerAuthEntry | None])
+            return _parse_auths(msgspec.json.decode(secret.data.get(".dockercfg", b"{}")))
     return {}
 
 
@@ -140,11 +161,9 @@ def _to_auth_config(auth_entry: DockerAuthEntry) -> cri.AuthConfig:
     """
     username = auth_entry.username
     password = auth_entry.password
-    if auth_entry.auth and not username:
-        try:
-            username, _, password = base64.b64decode(auth_entry.auth + "==").decode().partition(":")
-        except (binascii.Error, UnicodeDecodeError):
-            username = password = ""
+    if auth_entry.auth:  # it wins, as in pkg/credentialprovider/config.go
+        with contextlib.suppress(ValueError):
+            username, password = base64.b64decode(auth_entry.auth + "==").decode().split(":", 1)
     return cri.AuthConfig(
         username=username,
         password=password,

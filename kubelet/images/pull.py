@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from component_base.clock import Clock
 from component_base.durations import format_duration
 from component_base.rpc import Code
+from component_base.task_groups import background_tasks
 from kubelet import metrics
 from kubelet.backoff import Backoff
 from kubelet.config_object_cache import FetchedSecret
@@ -23,6 +24,8 @@ SandboxConfig = cri.PodSandboxConfig | None
 #: Images with such names were made on the node, for all pods. No registry has them, so a pull only finds the local
 #: image. It is not recorded, or the image would count as pulled with somebody's credentials under its other names.
 LOCAL_IMAGE_PREFIX = "skiff.local/"
+#: The interval between progress events doubles within these bounds, since a pod's events are rate-limited.
+MIN_PROGRESS_SECONDS, MAX_PROGRESS_SECONDS = 15.0, 600.0
 
 
 class LaunchError(Exception):
@@ -126,7 +129,9 @@ class ImagePuller:
         async with self._semaphore:
             started_at = self._clock.monotonic()
             try:
-                image_status = await self._pull_and_record(container.image, image, credentials, sandbox)
+                async with background_tasks() as start_task:
+                    start_task(self._report_progress(pod, container, image))
+                    image_status = await self._pull_and_record(container.image, image, credentials, sandbox)
             except (CriError, OSError) as failure:
                 now = self._clock.now()
                 self._backoff.next(key, now, now)
@@ -152,6 +157,18 @@ class ImagePuller:
         )
         self._events.event(reference, NORMAL, "Pulled", event_message)
         return image_status
+
+    async def _report_progress(self, pod: Pod, container: Container, image: str) -> None:
+        elapsed = 0.0
+        while True:
+            interval = min(max(elapsed, MIN_PROGRESS_SECONDS), MAX_PROGRESS_SECONDS)
+            await self._clock.sleep(interval)
+            elapsed += interval
+            message = f'Still pulling image "{container.image}" after {format_duration(elapsed)}'
+            with contextlib.suppress(CriError):
+                if progress := await self._runtime.pull_progress(image):
+                    message += f": {progress}"
+            self._events.event(pod_reference(pod, container), NORMAL, "PullProgress", message)
 
     async def _pull_and_record(
         self, name: str, image: str, credentials: Sequence[Credential], sandbox: SandboxConfig

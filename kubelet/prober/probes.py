@@ -15,7 +15,7 @@ import h11
 
 from apimachinery import RELEASE
 from apimachinery.fields import quote
-from component_base import server_trust
+from component_base import tls_contexts
 from component_base.hosts import join_host_port
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import Code, RpcError
@@ -29,7 +29,7 @@ HEAD_LIMIT = 64 * 1024
 MAX_REQUESTS = 10
 REDIRECTS = (301, 302, 303, 307, 308)
 #: Containers' certificates are usually self-signed.
-_INSECURE_TLS = server_trust.insecure_context()
+_INSECURE_TLS = tls_contexts.insecure_context()
 
 
 @dataclass(frozen=True, slots=True)

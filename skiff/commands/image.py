@@ -1,11 +1,12 @@
 """`skiff image`: adds images to the node's containerd without a registry."""
 
 import asyncio
+import os
 import shutil
 import sys
 import tempfile
 from collections.abc import Callable, Coroutine, Mapping
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass
 from functools import wraps
 from pathlib import Path
@@ -13,16 +14,21 @@ from typing import Any
 
 import click
 
-from component_base.rpc import RpcError
+from component_base.rpc import Code, RpcError
+from component_base.task_groups import background_tasks
 from cri_shim.images.built_in import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
 from cri_shim.images.dockerfile_build import Builder, BuildError
 from cri_shim.images.image_load import ArchiveError
+from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.image_store import ImageStore, open_images
-from cri_shim.images.registry_types import RegistryError
-from skiff.cluster.config import settings
+from cri_shim.images.registry_types import Credentials, RegistryError
+from kubelet.entry import docker_logins
+from skiff.cluster.config import pull_environment, settings
 from skiff.cluster.config.settings import Layout
 from skiff.commands.conventions import STATE_DIR, fail
 from skiff.ctl.printing.columns import print_table
+
+PROGRESS_SECONDS = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,9 +53,14 @@ def with_image_store(handler: Callable[..., Coroutine[Any, Any, None]]) -> Calla
         if node is not None and node.container_runtime == "docker":
             fail("this node uses Docker's images: use `docker build`, `docker load` and `docker images`")
         mirrors = node.registry_mirrors if node is not None else {}
+        saved = pull_environment.load(layout)
+        overridden = pull_environment.select(os.environ)
+        os.environ.update({name: value for name, value in saved.items() if value and name not in overridden})
         try:
             asyncio.run(handler(ImageStoreOpener(layout, mirrors), **options))
         except RpcError as error:
+            if error.code not in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED):
+                fail(error.message)
             fail(f"containerd does not respond ({error.message}); check `skiff status`")
         except (ArchiveError, BuildError, NoBusyboxError, RegistryError, OSError, ValueError) as error:
             fail(str(error))
@@ -133,10 +144,29 @@ async def build(
 @click.argument("names", nargs=-1, required=True)
 @with_image_store
 async def pull(opened: ImageStoreOpener, names: tuple[str, ...]) -> None:
-    """Pull images as the kubelet does, with the mirrors of `skiff up --registry-mirror`, and print their ids."""
+    """Pull images with this node's mirrors and proxy and the credentials of `docker login`, and print their IDs."""
     async with opened() as images:
         for name in names:
-            click.echo(await images.pull(name))
+            logins = docker_logins(str(parse_reference(name)), opened.layout.kubelet, os.environ)
+            async with background_tasks() as start:
+                start(_print_progress(images, name))
+                click.echo(await _pull_with_any(images, name, [Credentials(*login) for login in logins]))
+
+
+async def _pull_with_any(images: ImageStore, name: str, logins: list[Credentials]) -> str:
+    for login in logins[:-1]:
+        with suppress(RegistryError):
+            return await images.pull(name, login)
+    return await images.pull(name, logins[-1] if logins else None)
+
+
+async def _print_progress(images: ImageStore, name: str) -> None:
+    printed = ""
+    while True:
+        await asyncio.sleep(PROGRESS_SECONDS)
+        if (progress := images.pull_progress(name)) not in ("", printed):
+            click.echo(f"{name}: {progress}", err=True)
+            printed = progress
 
 
 @image.command("rm", short_help="Remove images from this node.")

@@ -6,6 +6,7 @@ import click
 
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.host import preflight, systemd
+from skiff.cluster.phases import startup
 from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, fail
 
@@ -24,6 +25,7 @@ def install(state_dir: Path) -> None:
         fail(f"there is no cluster in {layout.state} to start; run `skiff up` or `skiff join` first")
     try:
         systemd.install(layout)
+        startup.save_pull_environment(layout, click.echo)
         if systemd.is_booted() and launch.supervisor_pid(layout):
             systemd.start(wait=True)  # adopts the running components without a restart
     except OSError as error:

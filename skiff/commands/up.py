@@ -51,7 +51,7 @@ REGISTRY_MIRROR = click.option(
     multiple=True,
     metavar="HOST=URL",
     callback=_parse_mirrors,
-    help="Pull this node's images of registry HOST from URL instead; may be repeated. `HOST=` removes the mirror.",
+    help="Try URL before registry HOST when this node pulls images; may be repeated. `HOST=` removes the mirror.",
 )
 EXTRA_CONFIG = click.option(
     "--extra-config",

@@ -29,8 +29,10 @@ from component_base.rpc import RpcError
 from component_base.subprocesses import run_subprocess
 from controller_manager.horizontalpodautoscaler.metrics_client import MetricsClient
 from controller_manager.resource_metrics.scraper import KubeletConnections
+from cri_shim.images.image_documents import BlobDescriptor
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.registry_client import RegistryClient
+from cri_shim.images.registry_hosts import Endpoint
 from cri_shim.images.registry_types import RegistryError
 from kubeclient import exec_credentials
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
@@ -79,7 +81,7 @@ async def serving(*responses: bytes) -> AsyncIterator[str]:
 @asynccontextmanager
 async def registry(*responses: bytes) -> AsyncIterator[RegistryClient]:
     async with serving(*responses) as url:
-        client = RegistryClient(parse_reference("app:1"), None, (), {"docker.io": url})
+        client = RegistryClient(parse_reference("app:1"), None, [Endpoint(f"{url}/v2")])
         try:
             yield client
         finally:
@@ -109,8 +111,18 @@ async def test_registry_documents(first: tuple[bytes, ...]) -> None:
 async def test_registry_redirects_are_bounded_and_layers_are_not() -> None:
     async with registry(response(spaces(), GZIP, "Location: /x", status=307), response(bytes(5 * MIB))) as client:
         with little_memory():
-            async with client.blob("sha256:1") as chunks:
+            async with client.blob(BlobDescriptor("sha256:1", 5 * MIB)) as chunks:
                 assert sum([len(chunk) async for chunk in chunks]) == 5 * MIB
+
+
+async def test_compressed_blobs_and_their_errors_are_bounded() -> None:
+    blob = BlobDescriptor("sha256:1", 1)
+    async with registry(response(spaces(), GZIP), response(spaces(), GZIP, status=500)) as client:
+        with little_memory():
+            async with client.blob(blob) as chunks:
+                assert (await anext(chunks)).isspace()
+            with pytest.raises(RegistryError, match="500"):
+                await client.blob(blob).__aenter__()
 
 
 async def test_registry_documents_are_decompressed_once_and_have_few_values() -> None:
@@ -119,7 +131,7 @@ async def test_registry_documents_are_decompressed_once_and_have_few_values() ->
     async with registry(response(gzip.compress(b"{}"), GZIP), nested, crowded) as client:
         assert (await client.manifest("1")).body == b"{}"
         for message in ("is malformed", "100000 values"):
-            with pytest.raises(ValueError, match=message):
+            with pytest.raises(RegistryError, match=message):
                 await client.manifest("1")
 
 

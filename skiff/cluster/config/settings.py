@@ -54,6 +54,9 @@ class Layout:
         self.containerd_root = state / "containerd"
         self.containerd_state = run / "containerd"
         self.containerd_config = state / "containerd.toml"
+        #: The merged registry configuration for containerd's CRI plugin, and the saved proxy variables.
+        self.registry_hosts = state / "registry-hosts"
+        self.pull_environment = state / "pull-environment.json"
         self.containerd_socket = run / "containerd.sock"
         self.cri_socket = run / "cri.sock"
         self.etcd_socket = run / "etcd.sock"
@@ -113,6 +116,8 @@ class Layout:
         others = (
             self.cni_configuration,
             self.shim,
+            self.registry_hosts,
+            self.pull_environment,
             self.builds,
             self.code_cache,
             self.restore_staging,
@@ -336,8 +341,6 @@ def validate(settings: ClusterSettings) -> ClusterSettings:
     check_mirrors(settings.registry_mirrors)
     if settings.registry_mirrors and settings.container_runtime == "docker":
         raise SettingsError('--registry-mirror: Docker has "registry-mirrors" in /etc/docker/daemon.json instead')
-    if settings.registry_mirrors and settings.container_runtime != "shim":
-        raise SettingsError("--registry-mirror: containerd's own plugin reads its hosts.toml instead; see its docs")
     if errors := dns1123_subdomain(settings.node_name):
         raise SettingsError(f"--node-name: {settings.node_name!r}: {errors[0]}")
     return settings

@@ -3,7 +3,9 @@
 import contextlib
 import shutil
 
+from component_base.pki import write_file
 from cri_shim.entry import containerd_config
+from cri_shim.images.registry_hosts import RegistryHosts
 from skiff.cluster.config import plan
 from skiff.cluster.config.settings import DEFAULT_STATE, MAX_RUN_PATH, ClusterSettings, Layout, SettingsError
 
@@ -40,6 +42,11 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
             link.symlink_to(f"{layout.logs.name}/{link.name}")
     if shutil.disk_usage(layout.state).free < MIN_FREE_BYTES:
         raise SettingsError(f"the disk of {layout.state} is full, so no component could start; free some space there")
+    hosts = RegistryHosts(settings.registry_mirrors if settings.container_runtime == "containerd" else {})
+    try:
+        hosts_directory = hosts.export(layout.registry_hosts)
+    except (OSError, ValueError) as error:
+        raise SettingsError(f"--registry-mirror: {error}") from error
     text = containerd_config(
         root=str(layout.containerd_root),
         state=str(layout.containerd_state),
@@ -47,8 +54,9 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
         cri_plugin=settings.container_runtime == "containerd",
         cni_bin_dir=str(plan.cni_directory()),
         cni_conf_dir=str(layout.cni_configuration),
+        registry_hosts_dir=str(hosts_directory),
     )
-    layout.containerd_config.write_text(text)
+    write_file(layout.containerd_config, text.encode(), 0o644)  # only if it differs: a change restarts containerd
 
 
 def has_leftovers(layout: Layout) -> bool:

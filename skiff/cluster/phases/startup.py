@@ -1,6 +1,7 @@
 """The phases that start a node, for `skiff up`, `skiff join` and the unit; the lists are at the end of this file."""
 
 import asyncio
+import os
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -10,7 +11,7 @@ from component_base.hosts import is_local_ip
 from component_base.pki import write_private
 from component_base.processes import terminate_pid
 from skiff.cluster import workflow
-from skiff.cluster.config import node_state, profiles, settings
+from skiff.cluster.config import node_state, profiles, pull_environment, settings
 from skiff.cluster.config.plan import processes
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import directories, fallback_address, network, node_ip, record, removal, storage, systemd
@@ -100,6 +101,12 @@ async def _check_membership(context: StartContext) -> None:
         await identity.check_external_etcd(context.node, context.layout, context.clock)
     elif context.node.role == "control-plane":
         await identity.check_member(context.node, context.layout)
+
+
+def save_pull_environment(layout: Layout, report: Reporter) -> None:
+    """Saves the caller's proxy variables, unless it inherited them from the supervisor, which may have old ones."""
+    if not launch.is_supervised(layout) and (names := pull_environment.save(layout, os.environ)):
+        report(f"saved {', '.join(names)} for image pulls")
 
 
 async def ensure_supervisor(context: StartContext) -> None:
@@ -257,6 +264,7 @@ PREPARE: list[Phase[StartContext]] = [
 
 UP: list[Phase[StartContext]] = [
     *PREPARE,
+    Phase("pull-environment", lambda context: save_pull_environment(context.layout, context.report)),
     Phase("supervisor", ensure_supervisor),
     Phase("components", _await_components),
     Phase("identity", lambda context: identity.record(context.node, context.layout)),

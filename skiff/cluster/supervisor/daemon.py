@@ -25,7 +25,7 @@ from component_base.clock import Clock, SystemClock
 from component_base.flags import FlagSet
 from component_base.processes import describe_exit, terminate_pid, wait_for_pid
 from component_base.tasks import restart_on_failure, spawn
-from skiff.cluster.config import plan, settings
+from skiff.cluster.config import plan, pull_environment, settings
 from skiff.cluster.config.plan import Process
 from skiff.cluster.config.settings import DEFAULT_STATE, Layout
 from skiff.cluster.host import shared_mounts, storage, systemd
@@ -201,6 +201,8 @@ class Supervisor:
         command, variables, uid = await self._sandboxes.prepare(process)
         # Otherwise containerd would send systemd READY=1 on the supervisor's behalf.
         environment = {name: value for name, value in os.environ.items() if name != systemd.NOTIFY_SOCKET} | variables
+        if process.name in pull_environment.COMPONENTS:
+            environment = pull_environment.apply(pull_environment.load(self._layout), environment)
         with path.open("ab") as output:
             child = await asyncio.create_subprocess_exec(
                 *command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, env=environment, cwd="/"

@@ -16,6 +16,7 @@ from typing import NoReturn
 from component_base.clock import Clock
 from component_base.logs import escape_control_chars
 from component_base.processes import child_pids, terminate_pid
+from skiff.cluster.config import pull_environment
 from skiff.cluster.config.plan import Process
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import preflight, systemd
@@ -122,6 +123,10 @@ def stale_components(layout: Layout) -> list[status.ProcessStatus]:
 
     def is_stale(process: status.ProcessStatus) -> bool:
         files = [Path(found["file"]) for found in map(_READ_ONCE.fullmatch, process.argv) if found]
+        if process.name == "containerd" and process.pid:
+            files.append(layout.containerd_config)
+        if pull_environment.is_outdated(layout, process.name, process.pid):
+            return True
         return process.state == "backoff" or any(
             file_size(file) and file.stat().st_mtime > process.since for file in files
         )

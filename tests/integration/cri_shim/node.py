@@ -45,6 +45,7 @@ class Node:
         self.shim: subprocess.Popen[bytes] | None = None
         self._channel: Http2Channel | None = None
         self.pods = 0
+        self.registry_hosts = directory / "certs.d"
         #: containerd's folders of running containers.
         self.tasks = directory / "run" / "io.containerd.runtime.v2.task" / "k8s.io"
 
@@ -77,6 +78,7 @@ class Node:
             str(self.containerd_socket),
             self.own_plugin,
             cni_conf_dir=str(conf),
+            registry_hosts_dir=str(self.registry_hosts),
         )
         (self.directory / "containerd.toml").write_text(text)
         other = self.directory / "other-runc"
@@ -110,6 +112,7 @@ class Node:
             f"--cni-conf-dir={self.directory / 'cni'}",
             f"--cni-bin-dir=/usr/lib/cni,{self.directory / 'bin'}",
             f"--runtime-handlers=other={self.directory / 'other-runc'}",
+            f"--registry-hosts-dir={self.registry_hosts}",
             "--v=4",
         ]
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import uvloop
 
-from component_base import server_trust
+from component_base import tls_contexts
 from component_base.pki import CertificateAuthority, Usage
 from serving.http_server import HttpServer, HttpsServer, simple_app
 from tests.waiting import until
@@ -38,7 +38,7 @@ def test_clients_that_have_given_up_cost_no_handshake(run: Callable[..., None], 
             greeted.append(server_name)
 
     async def story() -> None:
-        server, tls = Counting(APP, "127.0.0.1", 0, *files), server_trust.insecure_context()
+        server, tls = Counting(APP, "127.0.0.1", 0, *files), tls_contexts.insecure_context()
         await server.start()
         for _ in range(20):  # the server gets no turn meanwhile
             with pytest.raises(TimeoutError):

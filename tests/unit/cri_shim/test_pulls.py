@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -12,7 +12,10 @@ import pytest
 
 from cri_shim.images.image_build import digest_of
 from cri_shim.images.image_pull import ImagePuller
+from cri_shim.images.image_refs import Reference
+from cri_shim.images.registry_hosts import RegistryHosts
 from cri_shim.images.registry_types import Manifest
+from skiff_pb.containerd import containerd_pb2 as pb
 from tests.unit.kubelet.turns import settled
 
 LAYER = {"digest": "sha256:shared", "size": 1}
@@ -28,20 +31,29 @@ class Registry:
         self.at_work: set[str] = set()
         self.go_on = asyncio.Semaphore(0)
         self.stored: set[str] = set()
+        self.manifests: dict[str, bytes] = {}
+        self.manifest_downloads = 0
+        self.images: list[pb.Image] = []
 
-    def __call__(self, reference: object, *options: object) -> Registry:
+    def __call__(self, reference: Reference, *options: object) -> Registry:
+        self.tag = reference.tag
         self.pulls += 1
         return self
 
     async def close(self) -> None:
         self.pulls -= 1
 
-    async def manifest(self, tag_or_digest: str) -> Manifest:
-        body = json.dumps({"config": {"digest": f"sha256:{tag_or_digest}", "size": 1}, "layers": [LAYER]}).encode()
-        return Manifest("application/vnd.oci.image.manifest.v1+json", digest_of(body), body)
+    async def resolve(self) -> str:
+        body = json.dumps({"config": {"digest": f"sha256:{self.tag}", "size": 1}, "layers": [LAYER]}).encode()
+        self.manifests[digest_of(body)] = body
+        return digest_of(body)
+
+    async def manifest(self, digest: str) -> Manifest:
+        self.manifest_downloads += 1
+        return Manifest.of(self.manifests[digest])
 
     @asynccontextmanager
-    async def blob(self, digest: str, offset: int) -> AsyncIterator[AsyncIterator[bytes]]:
+    async def blob(self, blob: object, offset: int) -> AsyncIterator[AsyncIterator[bytes]]:
         async def chunks() -> AsyncIterator[bytes]:
             yield b"x"
 
@@ -67,10 +79,21 @@ class Registry:
         self.at_work.remove(digest)
         self.stored.add(digest)
 
-    async def _done(self, *arguments: object) -> None:
-        return
+    async def read(self, digest: str) -> bytes:
+        return self.manifests[digest]
 
-    write_bytes = label_children = unpack = set_name = _done
+    async def unpack(self, manifest: bytes, lease: str, wait_for_layer: Callable[[int], Awaitable[None]]) -> None:
+        await wait_for_layer(0)
+        self.stored.add(digest_of(manifest))
+
+    async def names(self) -> list[pb.Image]:
+        return self.images
+
+    async def set_name(self, name: str, *arguments: object) -> None:
+        self.images.append(pb.Image(name=name))
+
+    async def write_indexes(self, *arguments: object) -> None:
+        return
 
 
 @pytest.fixture
@@ -82,7 +105,7 @@ def registry(monkeypatch: pytest.MonkeyPatch) -> Registry:
 
 
 def puller(registry: Registry) -> ImagePuller:
-    return ImagePuller(registry, "amd64", (), {})  # type: ignore[arg-type]
+    return ImagePuller(registry, "amd64", RegistryHosts())  # type: ignore[arg-type]
 
 
 async def test_one_image_is_pulled_once_at_a_time(registry: Registry) -> None:
@@ -111,3 +134,10 @@ async def test_a_layer_of_two_images_is_fetched_once(registry: Registry) -> None
         registry.go_on.release()
     await asyncio.gather(*pulls)
     assert registry.written.count("sha256:shared") == 1
+
+
+async def test_a_stored_manifest_is_reused_only_within_its_repository(registry: Registry) -> None:
+    registry.go_on = asyncio.Semaphore(2)
+    for name, downloads in (("a.example/app:1", 1), ("a.example/app:1", 1), ("b.example/app:1", 2)):
+        await puller(registry).pull(name)
+        assert registry.manifest_downloads == downloads

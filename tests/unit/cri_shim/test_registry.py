@@ -7,13 +7,16 @@ import base64
 import json
 import re
 from collections.abc import AsyncIterator, Callable
+from pathlib import Path
 
 import httpx
 import pytest
 
 from cri_shim.images.image_build import digest_of
+from cri_shim.images.image_documents import BlobDescriptor
 from cri_shim.images.image_refs import parse_reference
 from cri_shim.images.registry_client import RegistryClient
+from cri_shim.images.registry_hosts import Endpoint, RegistryHosts
 from cri_shim.images.registry_types import Credentials, RegistryError
 
 Answer = tuple[int, dict[str, str], bytes]
@@ -57,7 +60,9 @@ async def server() -> AsyncIterator[SmallServer]:
 
 
 def client_of(server: SmallServer, credentials: Credentials | None = None) -> RegistryClient:
-    return RegistryClient(parse_reference(f"{server.address}/team/app:1"), credentials, (), {})
+    return RegistryClient(
+        parse_reference(f"{server.address}/team/app:1"), credentials, [Endpoint(f"http://{server.address}/v2")]
+    )
 
 
 async def test_a_token_is_fetched_once_and_used(server: SmallServer) -> None:
@@ -105,7 +110,7 @@ async def test_blob_download_resumes(server: SmallServer, heeds_ranges: bool) ->
 
     server.handler = handler
     client = client_of(server)
-    async with client.blob(digest_of(blob), 1000) as chunks:
+    async with client.blob(BlobDescriptor(digest_of(blob), len(blob)), 1000) as chunks:
         received = b"".join([chunk async for chunk in chunks])
     assert received == blob[1000:]
     await client.close()
@@ -132,7 +137,7 @@ async def test_credentials_are_not_carried_to_another_host(server: SmallServer) 
 
     server.handler = handler
     client = client_of(server, Credentials("me", "secret"))
-    async with client.blob(digest_of(b"blob")) as chunks:
+    async with client.blob(BlobDescriptor(digest_of(b"blob"), 4)) as chunks:
         assert b"".join([chunk async for chunk in chunks]) == b"blob"
     assert "authorization" not in other.requests[0][1]
     await client.close()
@@ -147,7 +152,7 @@ async def test_no_proxy_cidr_bypasses_proxy(server: SmallServer, monkeypatch: py
     monkeypatch.setattr(httpx, "AsyncHTTPTransport", transport)
     monkeypatch.setenv("HTTP_PROXY", f"http://{server.address}")
     monkeypatch.setenv("NO_PROXY", "10.0.0.0/8")
-    client = RegistryClient(parse_reference("10.1.2.3/team/app:1"), None, insecure=["10.1.2.3"], mirrors={})
+    client = RegistryClient(parse_reference("10.1.2.3/team/app:1"), None, [Endpoint("http://10.1.2.3/v2")])
     assert (await client.manifest("1")).body == MANIFEST
     await client.close()
 
@@ -168,7 +173,7 @@ async def test_a_registry_without_tls_or_without_an_address() -> None:
     listening = await asyncio.start_server(refuse, "127.0.0.1", 0)
     name = f"127.0.0.1:{listening.sockets[0].getsockname()[1]}"
     for place, advice in ((name, f"skiff up --registry-mirror docker.io=http://{name}"), ("x.invalid", "DNS lookup")):
-        client = RegistryClient(parse_reference("app:1"), None, (), mirrors={"docker.io": f"https://{place}/"})
+        client = RegistryClient(parse_reference("app:1"), None, [Endpoint(f"https://{place}/v2")])
         with pytest.raises(RegistryError, match=re.escape(advice)):
             await client.manifest("1")
         await client.close()
@@ -185,3 +190,63 @@ async def test_a_token_service_that_is_busy_denies_nothing(server: SmallServer, 
         await client.manifest("1")
     await client.close()
     assert failed.value.denied == denied
+
+
+async def test_a_redirect_target_gets_only_its_own_anonymous_token(server: SmallServer) -> None:
+    other = server.address.replace("127.0.0.1", "localhost")
+
+    def handler(path: str, headers: dict[str, str]) -> Answer:
+        if headers["host"] != other:
+            return 307, {"Location": f"http://{other}{path}"}, b""
+        if path.startswith("/token"):
+            return 200, {}, b'{"token": "anonymous"}'
+        if "authorization" not in headers:
+            return 401, {"WWW-Authenticate": f'Negotiate, Bearer realm="http://{other}/token", Basic realm="x"'}, b""
+        return 500, {}, b"a private page"
+
+    server.handler = handler
+    endpoint = Endpoint(f"http://{server.address}/v2", headers={"Authorization": "Basic configured"})
+    client = RegistryClient(parse_reference("app:1"), Credentials("me", "secret"), [endpoint])
+    with pytest.raises(RegistryError, match=r"\(500\)$"):
+        await client.manifest("1")
+    await client.close()
+    assert [headers.get("authorization") for _, headers in server.requests[1:]] == [None, None, "Bearer anonymous"]
+
+
+@pytest.mark.parametrize(
+    ("code", "body", "message"),
+    [
+        (429, b'{"errors": [{"code": "TOOMANYREQUESTS", "message": "quota\\nused"}]}', "(429): quota used"),
+        (403, b"<html><title>Blocked</title></html>", "(403): Blocked"),
+        (200, b"<html></html>", "a web page"),
+    ],
+)
+async def test_errors_name_each_endpoint_and_its_reason(
+    server: SmallServer, code: int, body: bytes, message: str
+) -> None:
+    server.handler = lambda path, headers: (code, {}, body)
+    endpoints = [Endpoint("http://127.0.0.1:1/v2"), Endpoint(f"http://{server.address}/v2")]
+    client = RegistryClient(parse_reference("app:1"), None, endpoints)
+    with pytest.raises(RegistryError, match=f"127.0.0.1:1 .*{server.address}.*{re.escape(message)}"):
+        await client.resolve()
+    await client.close()
+    assert server.requests[0][0] == "/v2/library/app/manifests/1?ns=docker.io"
+
+
+def test_flags_and_files_are_merged_for_containerd(tmp_path: Path) -> None:
+    for registry in ("docker.io", "quay.io"):
+        (tmp_path / "etc" / registry).mkdir(parents=True)
+        (tmp_path / "etc" / registry / "hosts.toml").write_text('[host."b"]\nca = "ca.crt"\nheader = {x = ["1"]}')
+    hosts = RegistryHosts({"docker.io": "http://a", "r:5000": "http://r:5000"}, directory=tmp_path / "etc")
+    merged = RegistryHosts(directory=hosts.export(tmp_path / "merged"))
+    for view in (hosts, merged):
+        assert {name: [each.url for each in view.endpoints(name)] for name in view.registries()} == {
+            "docker.io": ["http://a/v2", "https://b/v2", "https://registry-1.docker.io/v2"],
+            "quay.io": ["https://b/v2", "https://quay.io/v2"],
+            "r:5000": ["http://r:5000/v2"],
+        }
+        mirror = view.endpoints("docker.io")[1]
+        assert (mirror.ca_files, mirror.headers) == ([f"{tmp_path}/etc/docker.io/ca.crt"], {"x": "1"})
+    (tmp_path / "etc/quay.io/hosts.toml").write_text('skip_verify = "yes"')
+    with pytest.raises(ValueError, match=r"quay.io/hosts.toml.*skip_verify"):
+        hosts.endpoints("quay.io")

@@ -20,7 +20,7 @@ from cri_shim.cgroups import CgroupReader, expand_slice
 from cri_shim.cni import Attachment, CniError, load_network_list, parse_network_list, plugin_input, pod_ips
 from cri_shim.containerd_config import containerd_config
 from cri_shim.containers.inputs import image_volumes
-from cri_shim.containers.rootfs import layer_directories, read_file
+from cri_shim.containers.rootfs import copy_directory, layer_directories, read_file
 from cri_shim.containers.users import resolve_user
 from cri_shim.image_service import ImageService, to_cri_image
 from cri_shim.images.built_in import pause_binary
@@ -29,6 +29,7 @@ from cri_shim.images.image_build import FileEntry as File
 from cri_shim.images.image_build import build_image, digest_of, layer_tar, oci_archive
 from cri_shim.images.image_catalog import ImageInfo, choose_platform
 from cri_shim.images.image_refs import parse_reference
+from cri_shim.images.registry_hosts import RegistryHosts
 from cri_shim.images.registry_types import RegistryError
 from cri_shim.oci.oci_resources import HostTraits
 from cri_shim.records import ContainerRecord, RecordFiles, SandboxRecord
@@ -463,14 +464,26 @@ def test_the_images_that_a_dockerfile_needs() -> None:
     assert referenced_images(text, {"GO": "1.27"}) == expected
 
 
-def test_builds_use_the_nodes_mirrors() -> None:
+def test_builds_use_the_nodes_mirrors(tmp_path: Path) -> None:
     given = {"docker.io": "http://mirror.example:5000/hub/", "quay.io": "https://q.example"}
-    written = tomllib.loads(registries_conf(given))
+    written = tomllib.loads(registries_conf(RegistryHosts(given, directory=tmp_path)))
     assert written["unqualified-search-registries"] == ["docker.io"]
-    assert written["registry"] == [
-        {"prefix": "docker.io", "location": "mirror.example:5000/hub", "insecure": True},
-        {"prefix": "quay.io", "location": "q.example", "insecure": False},
+    assert [(entry["prefix"], entry["location"], entry["mirror"]) for entry in written["registry"]] == [
+        ("docker.io", "docker.io", [{"location": "mirror.example:5000/hub", "insecure": True}]),
+        ("quay.io", "quay.io", [{"location": "q.example", "insecure": False}]),
     ]
+
+
+def test_a_volume_keeps_hard_links_and_fifos(tmp_path: Path) -> None:
+    (source := tmp_path / "layer/data").mkdir(parents=True)
+    (target := tmp_path / "volume").mkdir()
+    (source / "a").touch()
+    (source / "b").hardlink_to(source / "a")
+    os.mkfifo(source / "pipe")
+    copy_directory([str(source.parent)], "/data", str(target))
+    assert (target / "a").samefile(target / "b")
+    assert not (target / "a").samefile(source / "a")
+    assert (target / "pipe").is_fifo()
 
 
 def test_containerds_configuration() -> None:

@@ -475,3 +475,16 @@ def test_a_half_written_file_does_not_hide_the_devices_of_other_drivers(tmp_path
     (tmp_path / "good.yaml").write_text("kind: x.dev/gpu\ndevices: [{name: x0, containerEdits: {env: [A=1]}}]")
     (tmp_path / "half.yaml").write_text("kind: y.dev/gpu\ndevices: [{name: ")
     assert cdi_edits(["x.dev/gpu=x0"], [tmp_path])[-1]["env"] == ["A=1"]
+
+
+def test_sysctls_of_an_interface_with_a_dot() -> None:
+    path = "net/ipv4/conf/eth0.1/rp_filter"
+    for name in (path, "net.ipv4.conf.eth0/1.rp_filter"):
+        assert sysctl_files({name: "1"}, ("net",)) == {path: "1"}
+    for name in ("net/../x", "net.//.x"):
+        with pytest.raises(ValueError, match="invalid name"):
+            sysctl_files({name: "1"}, ("net",))
+
+
+def test_an_empty_entrypoint_is_none() -> None:
+    assert process_args(cri.ContainerConfig(), {"Entrypoint": [""], "Cmd": ["sh"]}) == ["sh"]

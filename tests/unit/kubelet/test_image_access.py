@@ -34,7 +34,7 @@ from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import RecordedEvents
 from tests.unit.kubelet.fake_runtime import FakeRuntime
 from tests.unit.kubelet.pods import make_pod
-from tests.unit.kubelet.turns import without_threads
+from tests.unit.kubelet.turns import settled, without_threads
 
 PRIVATE = "registry.example.com/team/app:1"
 PUBLIC = "registry.example.com/public:1"
@@ -228,3 +228,16 @@ def test_names_without_tag_and_digest() -> None:
     digest = "@sha256:" + "0" * 64
     names = ("busybox", "busybox:1.36", f"busybox{digest}", f"h:5000/a/b:1{digest}", "h:5000/a")
     assert [repository(name) for name in names] == ["busybox", "busybox", "busybox", "h:5000/a/b", "h:5000/a"]
+
+
+async def test_a_long_pull_reports_progress_at_growing_intervals(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(node.runtime, "pull", lambda *_: node.clock.sleep(70))
+    pull = asyncio.create_task(node.start(image=PUBLIC))
+    for _ in range(10):
+        await settled()
+        node.clock.advance(15)
+    await pull
+    assert [event[2] for event in node.events.seen if event[1] == "PullProgress"] == [
+        f'Still pulling image "{PUBLIC}" after {elapsed}: 1.0 of 2.0 MB downloaded'
+        for elapsed in ("15s", "30s", "1m0s")
+    ]

@@ -14,7 +14,7 @@ import uvloop
 
 from apiserver.proxy.forward import upgrade
 from apiserver.proxy.target import ProxyTarget, Transport
-from component_base import server_trust
+from component_base import tls_contexts
 from component_base.pki import CertificateAuthority, Usage
 from serving.byte_streams import BackendStream, ClientStream, dial
 from serving.http_proxy import Header, proxy_request
@@ -123,7 +123,7 @@ def test_a_slow_client_that_pings_gets_every_byte_over_tls(tmp_path: Path, monke
 
         digest = hashlib.sha256()
         async with asyncio.timeout(SECONDS), https(kubelet, tmp_path) as backend, https(apiserver, tmp_path) as port:
-            with closing(await dial("127.0.0.1", port, server_trust.insecure_context())) as client:
+            with closing(await dial("127.0.0.1", port, tls_contexts.insecure_context())) as client:
                 await client.write(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
                 while chunk := await client.read():
                     digest.update(chunk)

@@ -50,10 +50,6 @@ def layout() -> Iterator[Layout]:
         ({"service_cidr": "fd00:1::/112", "pod_cidr": "fd00:2::/120"}, "cannot be split into /128"),
         ({"registry_mirrors": {"docker.io": "mirror"}}, "--registry-mirror: 'docker.io=mirror' must look like"),
         ({"registry_mirrors": {"docker.io": ""}}, "--registry-mirror: 'docker.io' must look like"),
-        (
-            {"registry_mirrors": {"docker.io": "http://m"}, "container_runtime": "containerd"},
-            "--registry-mirror: containerd's own plugin",
-        ),
     ],
 )
 def test_invalid_settings_name_the_flag(change: dict[str, Any], sentence: str) -> None:

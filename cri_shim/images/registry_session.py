@@ -1,0 +1,226 @@
+"""HTTP requests to one registry endpoint: TLS, redirects, and basic and bearer authentication.
+
+Credentials go only to the endpoint and to the token service that it names, and are never logged. Any other host, such
+as the target of a redirect, gets at most an anonymous token that was issued for its own challenge.
+"""
+
+import asyncio
+import base64
+import socket
+import ssl
+from collections.abc import AsyncIterator, Mapping
+from contextlib import aclosing, asynccontextmanager, suppress
+
+import httpx
+
+from component_base.proxied_http import EnvironmentProxyTransport
+from component_base.size_limits import STREAMED, TooLarge, limited_client, read_response
+from component_base.tls_contexts import insecure_context, system_context
+from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, parse
+from cri_shim.images.image_refs import Reference
+from cri_shim.images.registry_hosts import HOSTS_DIRECTORY, Endpoint, api_host, is_loopback
+from cri_shim.images.registry_responses import error_reason, parse_challenges
+from cri_shim.images.registry_types import Credentials, RegistryError
+
+#: The limit for redirects and authentication challenges of one request, together.
+MAX_HOPS = 20
+MAX_ERROR_BYTES = 64 << 10
+READ_TIMEOUT_SECONDS = 120.0
+TRANSIENT_STATUSES = (408, 429, 500, 502, 503, 504)
+
+Origin = tuple[str, str, int | None]
+
+
+def _origin(url: httpx.URL) -> Origin:
+    return url.scheme, url.host, url.port
+
+
+class RegistrySession:
+    """The connections and tokens of one pull at one endpoint."""
+
+    def __init__(self, endpoint: Endpoint, reference: Reference, credentials: Credentials) -> None:
+        self.endpoint = endpoint
+        self._reference = reference
+        self._credentials = credentials
+        try:
+            self._root = httpx.URL(endpoint.url)
+        except httpx.InvalidURL as error:
+            raise ValueError(f"invalid registry address {endpoint.host}") from error
+        self._authorizations: dict[Origin, str] = {}
+        #: Keyed by whether they verify certificates.
+        self._clients: dict[bool, httpx.AsyncClient] = {}
+
+    async def close(self) -> None:
+        for client in self._clients.values():
+            await client.aclose()
+
+    def url(self, path: str) -> str:
+        """Returns the URL of a path below the repository. `ns` tells a mirror which registry is meant."""
+        domain = self._reference.domain
+        query = "" if self.endpoint.host == api_host(domain) else f"?{httpx.QueryParams(ns=domain)}"
+        return f"{str(self._root).rstrip('/')}/{self._reference.repository}/{path}{query}"
+
+    @asynccontextmanager
+    async def request(
+        self, method: str, url: str, headers: Mapping[str, str], streamed: bool = False
+    ) -> AsyncIterator[httpx.Response]:
+        """Yields the final response, which for HEAD may have an error status.
+
+        Raises RegistryError, also if reading a `streamed` body fails inside the block.
+        """
+        try:
+            async with aclosing(await self._follow(method, httpx.URL(url), headers, streamed)) as response:
+                if method != "HEAD" and response.status_code not in (200, 206):
+                    body = b""
+                    with suppress(httpx.HTTPError, TooLarge):
+                        body = (await read_response(response, MAX_ERROR_BYTES) if streamed else response).content
+                    raise self._status_error(response, body)
+                yield response
+        except (httpx.HTTPError, httpx.InvalidURL, ssl.SSLError, TooLarge) as error:
+            interrupted = isinstance(error, httpx.ReadError | httpx.RemoteProtocolError)
+            message = f"registry {self.endpoint.host} cannot be read: {self._describe_error(error)}"
+            raise RegistryError(message, retry_after=0 if interrupted else None) from error
+
+    async def _follow(self, method: str, url: httpx.URL, headers: Mapping[str, str], streamed: bool) -> httpx.Response:
+        challenged: set[Origin] = set()
+        for _ in range(MAX_HOPS):
+            client = await self._client(url)
+            request = client.build_request(method, url, headers=headers, extensions={STREAMED: streamed})
+            request.headers.update(self._private_headers(url))
+            try:
+                response = await client.send(request, stream=True)
+            except httpx.ConnectError as error:
+                if not (self.endpoint.is_local and url.netloc == self._root.netloc and _is_plain_http(error)):
+                    raise
+                self._root = self._root.copy_with(scheme="http")
+                url = url.copy_with(scheme="http")
+                continue
+            challenges = parse_challenges(response.headers.get_list("www-authenticate"))
+            credentials = self._credentials if self._is_endpoint(url) else Credentials()
+            can_log_in = "bearer" in challenges or ("basic" in challenges and credentials.username)
+            if response.next_request is not None:
+                await response.aclose()
+                url = response.next_request.url
+            elif response.status_code == 401 and can_log_in and _origin(url) not in challenged:
+                await response.aclose()
+                challenged.add(_origin(url))
+                self._authorizations[_origin(url)] = await self._authorize(challenges, credentials)
+            else:
+                return response
+        raise httpx.TooManyRedirects("too many redirects")
+
+    def _is_endpoint(self, url: httpx.URL) -> bool:
+        return url.netloc == self._root.netloc and url.scheme in (self._root.scheme, "https")
+
+    def _private_headers(self, url: httpx.URL) -> httpx.Headers:
+        headers = httpx.Headers()
+        if self._is_endpoint(url):
+            headers.update(self.endpoint.headers)
+            if self._credentials.registry_token:
+                headers["Authorization"] = f"Bearer {self._credentials.registry_token}"
+        if authorization := self._authorizations.get(_origin(url)):
+            headers["Authorization"] = authorization
+        return headers
+
+    async def _client(self, url: httpx.URL) -> httpx.AsyncClient:
+        verify = not (self.endpoint.skip_verify or (self.endpoint.is_local and is_loopback(url.host)))
+        if verify not in self._clients:
+            transport = EnvironmentProxyTransport(await asyncio.to_thread(self._tls_context, verify))
+            timeout = httpx.Timeout(READ_TIMEOUT_SECONDS, connect=self.endpoint.dial_timeout)
+            self._clients.setdefault(verify, limited_client(MAX_DOCUMENT_BYTES, timeout=timeout, transport=transport))
+        return self._clients[verify]
+
+    def _tls_context(self, verify: bool) -> ssl.SSLContext:
+        context = system_context() if verify else insecure_context()
+        file = ""
+        try:
+            for file in self.endpoint.ca_files:
+                context.load_verify_locations(file)
+            for file, key_file in self.endpoint.client_certificates:
+                context.load_cert_chain(file, key_file, password="")
+        except OSError as error:
+            raise RegistryError(f"cannot load {file} for registry {self.endpoint.host}: {error}") from error
+        return context
+
+    async def _authorize(self, challenges: Mapping[str, Mapping[str, str]], credentials: Credentials) -> str:
+        """Returns the Authorization header for a Bearer challenge, or else for a Basic one."""
+        if "bearer" not in challenges:
+            return f"Basic {base64.b64encode(f'{credentials.username}:{credentials.password}'.encode()).decode()}"
+        response = await self._request_token(challenges["bearer"], credentials)
+        service = f"the token service {response.url.host}"
+        if (code := response.status_code) != 200:
+            reason = error_reason(response.content, allow_text=False)
+            message = f"{service} returned {code}: {reason or httpx.codes.get_reason_phrase(code)}"
+            raise RegistryError(message, denied=code < 500 and code != 429, retry_after=_retry_after(response))
+        try:
+            document = parse(response.content, dict, f"the response of {service}")
+        except ValueError as error:
+            raise RegistryError(str(error)) from error
+        token = document.get("token") or document.get("access_token")
+        # httpx would quote an invalid header value in its error.
+        if not (isinstance(token, str) and token.strip() and token.isascii() and token.isprintable()):
+            raise RegistryError(f"{service} returned no valid token", denied=True)
+        return f"Bearer {token.strip()}"
+
+    async def _request_token(self, challenge: Mapping[str, str], credentials: Credentials) -> httpx.Response:
+        realm = httpx.URL(challenge.get("realm", ""))
+        if realm.scheme not in ("http", "https"):
+            raise RegistryError(f"registry {self.endpoint.host} names no valid token service", denied=True)
+        client = await self._client(realm)
+        project = self._root.path.partition("/v2/")[2]
+        repository = f"{project}/{self._reference.repository}".lstrip("/")
+        scope = challenge.get("scope") or f"repository:{repository}:pull"
+        service = {"service": challenge["service"]} if "service" in challenge else {}
+        if credentials.identity_token:
+            # Redirects are not followed: they would take the form to another host.
+            form = {"grant_type": "refresh_token", "refresh_token": credentials.identity_token, "client_id": "skiff"}
+            return await client.post(realm, data={**form, **service, "scope": scope})
+        url = realm.copy_merge_params({**service, "scope": scope.split()})
+        login = (credentials.username, credentials.password) if credentials.username else None
+        # A mirror's own password is configured as a header. httpx drops this one on redirects to other hosts.
+        configured = httpx.Headers(self.endpoint.headers).get("authorization")
+        headers = {"Authorization": configured} if configured and credentials is self._credentials else {}
+        return await client.get(url, auth=login, headers=headers, follow_redirects=True)
+
+    def _status_error(self, response: httpx.Response, body: bytes) -> RegistryError:
+        code = response.status_code
+        denied = code in (401, 403)
+        summary = "pull access denied" if denied else httpx.codes.get_reason_phrase(code).lower() or "error"
+        # The message reaches a pod's events, so a redirect must not reveal the pages of other servers.
+        reason = error_reason(body, allow_text=self._is_endpoint(response.url))
+        message = f"{response.url.netloc.decode()}: {summary} ({code})" + (f": {reason}" if reason else "")
+        return RegistryError(message, not_found=code == 404, denied=denied, retry_after=_retry_after(response))
+
+    def _describe_error(self, error: BaseException) -> str:
+        """Describes a transport error, with a hint for the common causes."""
+        domain = self._reference.domain
+        if _is_plain_http(error):
+            flag = f"--registry-mirror {domain}=http://{self.endpoint.host}"
+            return f"it responds without TLS; to allow plain HTTP: skiff up {flag}"
+        for cause in _causes(error):
+            if isinstance(cause, ssl.SSLCertVerificationError):
+                hint = f"a private CA belongs in the host's trust store, or in {HOSTS_DIRECTORY / domain}"
+                return f"certificate verify failed: {cause.verify_message}; {hint}"
+            if isinstance(cause, socket.gaierror):
+                return f"DNS lookup failed on this node ({cause.strerror}); see /etc/resolv.conf"
+        if isinstance(error, httpx.LocalProtocolError):
+            return "a configured header or token has invalid characters"
+        if isinstance(error, httpx.ProxyError):
+            return f"the HTTP proxy returned {error}"
+        return str(error) or type(error).__name__
+
+
+def _causes(error: BaseException | None) -> list[BaseException]:
+    return [] if error is None else [error, *_causes(error.__cause__ or error.__context__)]
+
+
+def _is_plain_http(error: BaseException) -> bool:
+    reasons = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")  # the second since OpenSSL 3.2
+    return any(isinstance(cause, ssl.SSLError) and cause.reason in reasons for cause in _causes(error))
+
+
+def _retry_after(response: httpx.Response) -> float | None:
+    if response.status_code not in TRANSIENT_STATUSES:
+        return None
+    seconds = response.headers.get("retry-after", "")
+    return float(seconds) if seconds.isdecimal() else 0.0

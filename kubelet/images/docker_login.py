@@ -1,0 +1,64 @@
+"""Finds the credentials of `docker login` for the command line, including those in credential helpers."""
+
+import os
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+
+import msgspec
+
+from kubelet.images.credentials import DockerConfig, match_registry_auths, parse_docker_config, split_registry
+from skiff_pb.cri import runtime_pb2 as cri
+
+HELPER_TIMEOUT_SECONDS = 60.0
+
+
+class _HelperResponse(msgspec.Struct):
+    Username: str
+    Secret: str
+
+
+def config_files(kubelet_root: Path) -> list[Path]:
+    """Returns the Docker config files of a node. The kubelet uses the first one that exists."""
+    return [directory / "config.json" for directory in (kubelet_root, Path.home() / ".docker", Path("/.docker"))]
+
+
+def lookup(image: str, kubelet_root: Path, environ: Mapping[str, str]) -> list[cri.AuthConfig]:
+    """Returns the credentials to try: from $DOCKER_CONFIG, the node's files, then those of the user behind sudo.
+
+    Blocks. Raises ValueError that names a file that cannot be read.
+    """
+    own_files = config_files(kubelet_root)
+    if directory := environ.get("DOCKER_CONFIG"):
+        own_files.insert(0, Path(directory, "config.json"))
+    user = environ.get("SUDO_USER")
+    user_files = [Path(os.path.expanduser(f"~{user}"), ".docker/config.json")] if user else []
+    found = []
+    for file in dict.fromkeys(own_files + user_files):
+        try:
+            config = parse_docker_config(file.read_bytes())
+        except FileNotFoundError:
+            continue
+        except (OSError, ValueError) as error:
+            raise ValueError(f"cannot read registry credentials from {file}: {error}") from error
+        found += [credential.auth for credential in match_registry_auths(image, [(config.auths or {}, None)])]
+        if file in own_files:  # another user's file must not select what root executes
+            found.append(_query_helper(config, split_registry(image)[0]))
+    return [auth for auth in found if auth.ByteSize()]
+
+
+def _query_helper(config: DockerConfig, registry: str) -> cri.AuthConfig:
+    """Runs `docker-credential-NAME get`. The result is empty if that fails, since the image may be public."""
+    server = "https://index.docker.io/v1/" if registry == "docker.io" else registry
+    helper = (config.credhelpers or {}).get(server) or config.credsstore
+    if not helper:
+        return cri.AuthConfig()
+    command = [f"docker-credential-{helper}", "get"]
+    try:
+        output = subprocess.check_output(command, input=server.encode(), timeout=HELPER_TIMEOUT_SECONDS)
+        response = msgspec.json.decode(output, type=_HelperResponse)
+    except (OSError, ValueError, subprocess.SubprocessError):
+        return cri.AuthConfig()
+    if response.Username == "<token>":
+        return cri.AuthConfig(identity_token=response.Secret)
+    return cri.AuthConfig(username=response.Username, password=response.Secret)

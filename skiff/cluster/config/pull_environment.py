@@ -1,0 +1,67 @@
+"""Saves the proxy and CA variables for image pulls, so that they still apply after a reboot.
+
+They have a private file instead of a place in the settings or the systemd unit, since a proxy URL may hold a password.
+"""
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+
+import msgspec
+
+from component_base.pki import write_private
+from skiff.cluster.config.settings import Layout, SettingsError
+
+PROXY_VARIABLES = ("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
+CA_VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR")
+#: The kubelet runs credential providers.
+COMPONENTS = ("containerd", "cri_shim", "kubelet")
+
+
+def select(environ: Mapping[str, str]) -> dict[str, str]:
+    """Returns the relevant variables that are set, even to "", with upper-case names and absolute paths."""
+    selected = {}
+    for name in PROXY_VARIABLES:
+        if name in environ or name.lower() in environ:
+            selected[name] = environ.get(name) or environ.get(name.lower(), "")
+    for name in CA_VARIABLES:
+        if name in environ:
+            selected[name] = os.pathsep.join(os.path.abspath(path) for path in environ[name].split(os.pathsep) if path)
+    return selected
+
+
+def load(layout: Layout) -> dict[str, str]:
+    """Returns the saved variables; "" marks a removed one. Raises SettingsError."""
+    try:
+        return select(msgspec.json.decode(layout.pull_environment.read_bytes(), type=dict[str, str]))
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError) as error:
+        raise SettingsError(f"cannot read {layout.pull_environment}: {error}; correct or delete it") from error
+
+
+def save(layout: Layout, environ: Mapping[str, str]) -> list[str]:
+    """Saves the variables that `environ` sets, and keeps the others. Returns the names of those that changed."""
+    saved = load(layout)
+    changes = {name: value for name, value in select(environ).items() if saved.get(name, "") != value}
+    if changes:
+        write_private(layout.pull_environment, msgspec.json.encode(saved | changes))
+    return sorted(changes)
+
+
+def apply(saved: Mapping[str, str], environ: Mapping[str, str]) -> dict[str, str]:
+    """Returns `environ` with the saved variables in place of its own."""
+    kept = {name: value for name, value in environ.items() if name.upper() not in saved}
+    return kept | {name: value for name, value in saved.items() if value}
+
+
+def is_outdated(layout: Layout, component: str, pid: int) -> bool:
+    """Returns whether a running component has other values than the saved ones."""
+    if component not in COMPONENTS:
+        return False
+    try:
+        entries = os.fsdecode(Path(f"/proc/{pid}/environ").read_bytes()).split("\0")
+    except OSError:
+        return False
+    running = select(dict(entry.partition("=")[::2] for entry in entries))
+    return any(running.get(name, "") != value for name, value in load(layout).items())

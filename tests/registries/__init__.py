@@ -1,0 +1,1 @@
+"""`make test-registries`: one table of registry behaviours, on our CRI shim and on containerd's CRI plugin."""

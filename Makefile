@@ -175,7 +175,7 @@ bench-create-times:  ## latency of a create by layer; UPSTREAM=directory
 bench-dashboard:     ## first paint and scrolling with 5000 pods (Chromium)
 bench-decisions:     ## CPU per scheduling decision
 bench-growth:        ## apiserver memory and latency as pods grow; ARGS=--pods=50000
-bench-node:          ## pod startup and deletion on a kubelet (root); UPSTREAM=directory
+bench-kubelet:       ## pod startup and deletion on a kubelet (root); UPSTREAM=directory
 bench-node-hour:     ## an idle hour of the node components (root)
 bench-testing:       ## startup of the pytest fixture and envtest; UPSTREAM=directory
 
@@ -184,6 +184,11 @@ bench-cores: .venv/.ready         ## throughput on 1 and 8 simulated cores (root
 
 bench-creates: compiled           ## create throughput for pods, ConfigMaps and Secrets (4 minutes); UPSTREAM=directory or WORKERS=2
 	$(PY) -m tools.bench creates $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(if $(WORKERS),--workers $(WORKERS))
+
+.PHONY: bench-node
+bench-node: .venv/.ready          ## client-go lists, skiffctl, image pulls and streams, compared with peers (root, 20 minutes); ONLY=parts, UPSTREAM=directory, LIST_PODS=, KUBECTL=, BASELINE=binaries
+	$(PY) -m tools.bench node $(if $(ONLY),--only $(ONLY)) $(if $(UPSTREAM),--upstream $(UPSTREAM)) \
+		$(if $(LIST_PODS),--list-pods $(LIST_PODS)) $(if $(KUBECTL),--kubectl $(KUBECTL)) $(if $(BASELINE),--baseline $(BASELINE))
 
 bench-pods: compiled              ## 15,000 pods: their creation, memory, lists, a restart of the apiserver, compared with upstream's (UPSTREAM=directory; 2 minutes)
 	$(PY) -m tools.bench pods $(if $(UPSTREAM),--upstream $(UPSTREAM))
@@ -254,6 +259,7 @@ test-streams: .venv/.ready        ## checksums of 300 MB through exec, attach, c
 .PHONY: test-registries
 test-registries: .venv/.ready     ## a table of registry behaviours on our shim and on the CRI plugin of the containerd in PATH (root, two minutes); ONLY=pattern
 	unshare --net --mount $(PYTEST) -q tests/registries $(if $(ONLY),-k '$(ONLY)')
+	$(if $(ONLY),,SKIFF_TEST_REGISTRIES=1 $(PYTEST) -q -o faulthandler_timeout=0 tests/e2e/test_registry_settings.py)
 
 .PHONY: test-credentials
 test-credentials: .venv/.ready    ## revocation and key rotation on three control-plane nodes and a worker (root, ten minutes)

@@ -86,8 +86,12 @@ class AuditedExchange(HttpExchange):
             self.record.record_response_object(data)
         await super().respond_json(status, data, extra)
 
+    @property
+    def audits_response_body(self) -> bool:
+        return self.record is not None and self.record.needs_response_body
+
     async def respond_chunks(self, status: int, pieces: Iterator[bytes], size: int | None = None) -> None:
-        if self.record is not None and self.record.needs_response_body:
+        if self.audits_response_body:
             await self.respond_json(status, b"".join(pieces))
         else:
             await super().respond_chunks(status, pieces, size)

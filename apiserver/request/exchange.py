@@ -92,6 +92,10 @@ class HttpExchange:
         """The annotations that admission and authorization add to the audit record."""
         return {}
 
+    @property
+    def audits_response_body(self) -> bool:
+        return False
+
     def audit_object(self, obj: dict[str, Any]) -> None:
         """Records the request's object for the audit log. Does nothing unless auditing overrides it."""
 

@@ -276,6 +276,14 @@ def negotiate(
 
 
 @cached_if_short(64)
+def prefers_protobuf(accept: str) -> bool:
+    """Whether the first choice of an Accept header is whole objects as protobuf, as for client-go's typed clients."""
+    return any(
+        media == PROTOBUF and quality > 0 and "as" not in extra for media, quality, extra in parse_accept(accept)[:1]
+    )
+
+
+@cached_if_short(64)
 def takes_gzip(encodings: str) -> bool:
     """Whether the text of an `Accept-Encoding` header allows gzip."""
     return any(name in ("gzip", "x-gzip") and quality > 0 for name, quality, _ in parse_accept(encodings))

@@ -35,6 +35,7 @@ from apiserver.storage.listing import Lister
 from apiserver.storage.reflector import Reflector
 from apiserver.storage.watch_cache import CacheEntry, IndexHint
 from apiserver.storage.watchers import Matches
+from apiserver.verbs.protobuf_cache import ProtobufCache
 from apiserver.verbs.render import Renderer
 from component_base.clock import Clock
 from component_base.rng import Rng
@@ -58,6 +59,7 @@ class HandlerContext:
     #: Control-plane components by name, and the function that asks for their health.
     components: dict[str, Callable[[], Awaitable[str]]] = field(default_factory=dict)
     min_request_timeout: float = 1800.0
+    protobuf_cache: ProtobufCache = field(default_factory=ProtobufCache)
 
     def renderer(self, exchange: HttpExchange, info: ResourceInfo) -> Renderer:
         """Returns the renderer for the negotiated format. Raises StatusError 400 or 406 if a Table cannot

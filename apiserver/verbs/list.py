@@ -6,7 +6,7 @@ from apimachinery import errors, protobuf
 from apimachinery.resources import ResourceInfo
 from apiserver.request.exchange import HttpExchange
 from apiserver.request.query_parameters import list_options
-from apiserver.request.request_info import JSON, PROTOBUF, YAML
+from apiserver.request.request_info import JSON, PROTOBUF, YAML, prefers_protobuf
 from apiserver.storage.listing import ListPage, ListQuery, parse_token
 from apiserver.verbs.handler_context import HandlerContext, compile_selectors
 
@@ -20,11 +20,20 @@ async def send_page(context: HandlerContext, exchange: HttpExchange, info: Resou
     if exchange.representation.transform == "PartialObjectMetadata":
         raise errors.StatusError(406, "NotAcceptable", "this is a list: ask for PartialObjectMetadataList")
     renderer = context.renderer(exchange, info)
-    if exchange.representation.media_type != PROTOBUF:
+    is_cacheable = (
+        prefers_protobuf(exchange.headers.get("accept", ""))
+        and not exchange.representation.transform
+        and not exchange.audits_response_body
+        and renderer.projection is None
+        and info.custom is None
+        and protobuf.supports_kind(info.group, info.version, info.kind)
+    )
+    is_repeated = is_cacheable and context.protobuf_cache.admit(info.api_version, page.entries)
+    if exchange.representation.media_type != PROTOBUF and not is_repeated:
         await exchange.respond_chunks(200, *renderer.list_parts(page))
         return
     try:
-        data = await renderer.protobuf_list(page)
+        data = await renderer.protobuf_list(page, context.protobuf_cache if is_cacheable else None)
     except protobuf.WireError as error:
         raise errors.not_acceptable((JSON, YAML)) from error
     await exchange.respond(200, data, PROTOBUF)

@@ -18,6 +18,7 @@ from apiserver.storage import encoding
 from apiserver.storage.encoding import IndexedFields
 from apiserver.storage.listing import ListPage
 from apiserver.storage.watch_cache import CacheEntry, Projection
+from apiserver.verbs.protobuf_cache import ProtobufCache
 from component_base.clock import Clock
 from component_base.time_slicing import next_time_slice
 from kinds import table
@@ -126,12 +127,20 @@ class Renderer:
         head = {"kind": self._info.list_kind, "apiVersion": self._info.api_version, "metadata": metadata}
         return head, b"items", None if self._as_cached else self._join_items
 
-    async def protobuf_list(self, page: ListPage) -> bytes:
-        """Encodes a list page as protobuf. Raises WireError for kinds that have no protobuf form."""
-        items: list[bytes] = []
+    async def protobuf_list(self, page: ListPage, cache: ProtobufCache | None = None) -> bytes:
+        """Encodes a list page as protobuf. Raises WireError for kinds that have no protobuf form.
+
+        The `cache` is only for whole objects, without a transform or projection.
+        """
         render = self._partial_json if self._representation.transform else self.plain_json
+        api_version = self._info.api_version
+
+        def encode(entry: CacheEntry) -> bytes:
+            return protobuf.encode_message(orjson.loads(render(entry)))
+
+        items: list[bytes] = []
         for batch in batches(page.entries):
-            items += [protobuf.encode_message(orjson.loads(render(entry))) for entry in batch]
+            items += [cache.message(api_version, entry, encode) if cache else encode(entry) for entry in batch]
             await next_time_slice()
         head, _, _ = self._list_form(page)
         return protobuf.encode_list(head["apiVersion"], head["kind"], head["metadata"], items)

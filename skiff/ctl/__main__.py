@@ -117,7 +117,9 @@ def is_mutating_command() -> bool:
 def main() -> None:
     gc.set_threshold(100_000)  # or else collections take half of the time that a long list needs
     wrap_std_streams(is_mutating_command)
-    sys.exit(run(sys.argv[1:]))
+    code = run(sys.argv[1:])
+    gc.freeze()  # spares the collections of all modules at exit
+    sys.exit(code)
 
 
 if __name__ == "__main__":

@@ -5,7 +5,6 @@ click supports none of these; `Command` and `CommandGroup` add them, and give ev
 """
 
 import asyncio
-import difflib
 import importlib
 import inspect
 from collections.abc import Callable, Mapping, Sequence
@@ -165,6 +164,8 @@ class CommandGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if self.get_command(ctx, args[0]) is None and not args[0].startswith("-"):
+            import difflib
+
             suggestions = difflib.get_close_matches(args[0], self.list_commands(ctx), n=3, cutoff=0.5)
             hint = "\n\nDid you mean this?\n" + "".join(f"\t{name}\n" for name in suggestions) if suggestions else ""
             raise click.UsageError(f'unknown command "{args[0]}" for "{ctx.command_path}"{hint}', ctx)

@@ -1,9 +1,9 @@
 """Formats errors exactly as kubectl does, so that scripts that match on them keep working."""
 
 import click
-import httpx
 
 from apimachinery.errors import StatusError
+from component_base.lazy_httpx import httpx
 from kubeclient.kubeconfig import KubeConfigError
 from kubeclient.rest_mapper import UnknownResourceError
 
@@ -102,7 +102,7 @@ def _format_invalid(error: StatusError) -> list[str]:
     return [f"{prefix}: ", *(f"* {cause}" for cause in causes)]
 
 
-def format_transport_error(error: httpx.TransportError) -> str:
+def format_transport_error(error: "httpx.TransportError") -> str:
     try:
         url = error.request.url
         address = f"{url.host}:{url.port or (443 if url.scheme == 'https' else 80)}"

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import click
-import httpx
 
+from component_base.lazy_httpx import httpx
 from skiff.ctl.failures import CommandError, ErrorCollector
 
 _SUFFIXES = (".json", ".yaml", ".yml")

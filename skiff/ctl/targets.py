@@ -8,11 +8,11 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 import click
-import httpx
 import msgspec
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
+from component_base.lazy_httpx import httpx
 from kubeclient.discovery import Resource
 from kubeclient.rest import JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH, error_from_response
 from kubeclient.rest_mapper import RESTMapper

@@ -32,6 +32,7 @@ ASKED_FOR = {
     "SKIFF_TEST_DOCKER": "test_docker.py",
     "SKIFF_TEST_CONTAINER": "test_container.py",
     "SKIFF_TEST_DASHBOARD": "test_dashboard.py",
+    "SKIFF_TEST_REGISTRIES": "test_registry_settings.py",
     "SKIFF_TEST_SOAK": "test_soak.py",
     "SKIFF_TEST_VM": "test_vm.py",
     "SKIFF_TEST_WHEEL": "test_wheel.py",

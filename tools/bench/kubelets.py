@@ -1,4 +1,4 @@
-"""The two node agents that `bench node` compares: our kubelet with its CRI shim, and upstream's kubelet."""
+"""The two node agents that `bench kubelet` compares: our kubelet with its CRI shim, and upstream's kubelet."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""Pods of `bench node`: how the API sees them, and when their liveness probes arrive.
+"""Pods of `bench kubelet`: how the API sees them, and when their liveness probes arrive.
 
 All probes ask a server in the benchmark's own process, so that it knows how late each one is.
 """

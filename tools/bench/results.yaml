@@ -61,7 +61,7 @@ idle:
     CPU after use, % of a core: [0.17, 3.83]
     Memory after start, MB: [142, 387]
     Memory after use, MB: [239, 857]
-node:
+kubelet:
   title: Kubelet (lower is better)
   commit: 2221d40f
   rows:

@@ -110,7 +110,7 @@ def remove_context(existing: dict[str, Any], name: str) -> dict[str, Any]:
 def read(path: Path) -> dict[str, Any] | None:
     """Returns the parsed kubeconfig, or None if it is missing or empty. Raises KubeConfigError if it is invalid."""
     try:
-        content = yaml.safe_load(path.read_text())
+        content = yaml.load(path.read_text(), getattr(yaml, "CSafeLoader", yaml.SafeLoader))
     except FileNotFoundError:
         return None
     except (OSError, yaml.YAMLError, UnicodeDecodeError) as error:

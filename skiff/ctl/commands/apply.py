@@ -23,8 +23,8 @@ from skiff.ctl import three_way_merge
 from skiff.ctl.commands.delete import delete_for_recreate
 from skiff.ctl.failures import AlreadyReportedError, CommandError
 from skiff.ctl.options import command, group
-from skiff.ctl.printing.documents import list_of, to_yaml, without_managed_fields
-from skiff.ctl.printing.formats import get_printer, print_result
+from skiff.ctl.printing.documents import to_yaml, without_managed_fields
+from skiff.ctl.printing.formats import get_printer, list_of, print_result
 from skiff.ctl.session import Session
 from skiff.ctl.targets import (
     ObjectTarget,

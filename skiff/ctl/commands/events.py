@@ -8,8 +8,7 @@ from skiff.ctl.describe.sections import event_age, last_seen
 from skiff.ctl.failures import CommandError
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import Columns
-from skiff.ctl.printing.documents import list_of
-from skiff.ctl.printing.formats import get_printer
+from skiff.ctl.printing.formats import get_printer, list_of
 from skiff.ctl.session import Session
 from skiff.ctl.targets import items_of, resolve, target_for_resource, watch_after_list
 

@@ -15,8 +15,7 @@ from skiff.ctl.failures import CommandError
 from skiff.ctl.object_history import exact_revision_params, revision_at, time_at
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import Columns
-from skiff.ctl.printing.documents import list_of
-from skiff.ctl.printing.formats import get_printer, name_of
+from skiff.ctl.printing.formats import get_printer, list_of, name_of
 from skiff.ctl.printing.server_table import TABLE, TablePrinter, sorter
 from skiff.ctl.session import Session
 from skiff.ctl.targets import ObjectTarget, items_of, list_pages, list_params, resolve_targets, watch_after_list

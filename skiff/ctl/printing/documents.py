@@ -72,7 +72,3 @@ def without_managed_fields(obj: dict[str, Any]) -> dict[str, Any]:
     if not isinstance(metadata, dict) or "managedFields" not in metadata:
         return obj
     return {**obj, "metadata": {key: value for key, value in metadata.items() if key != "managedFields"}}
-
-
-def list_of(objects: list[dict[str, Any]]) -> dict[str, Any]:
-    return {"apiVersion": "v1", "items": objects, "kind": "List", "metadata": {"resourceVersion": ""}}

@@ -19,11 +19,11 @@ DRY_RUN_SUFFIXES = {"none": "", "client": " (dry run)", "server": " (server dry 
 
 def get_printer(output: str) -> Printer | None:
     """Returns the printer for an -o value, or None for table and name formats. Raises CommandError."""
-    from skiff.ctl.printing import documents
-
     name, _, argument = output.partition("=")
     if name in ("", "wide", "name", "custom-columns", "custom-columns-file"):
         return None
+    from skiff.ctl.printing import documents
+
     context = click.get_current_context(silent=True)
     meta: dict[str, Any] = context.meta if context else {}
     if write := {"json": documents.to_json, "yaml": documents.to_yaml, "kyaml": documents.to_kyaml}.get(name):
@@ -75,3 +75,7 @@ def print_result(obj: dict[str, Any], operation: str, output: str = "", dry_run:
         click.echo(render(obj), nl=False)
     else:
         click.echo(f"{name_of(obj)} {operation}{DRY_RUN_SUFFIXES[dry_run]}")
+
+
+def list_of(objects: list[dict[str, Any]]) -> dict[str, Any]:
+    return {"apiVersion": "v1", "items": objects, "kind": "List", "metadata": {"resourceVersion": ""}}

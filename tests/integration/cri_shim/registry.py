@@ -12,6 +12,7 @@ from pathlib import Path
 
 import httpx
 
+from component_base.pki import CertificateAuthority, Usage
 from cri_shim.images.image_build import MANIFEST_TYPE, BuiltImage
 from tests.integration.ports import free_port
 
@@ -24,9 +25,12 @@ class Registry:
     address: str
     directory: Path
     auth: tuple[str, str] | None
+    scheme: str = "http"
 
     def client(self) -> httpx.AsyncClient:
-        return httpx.AsyncClient(base_url=f"http://{self.address}", auth=self.auth, trust_env=False)
+        return httpx.AsyncClient(
+            base_url=f"{self.scheme}://{self.address}", auth=self.auth, verify=False, timeout=120, trust_env=False
+        )
 
     async def push(self, image: BuiltImage, repository: str, tag: str) -> None:
         async with self.client() as client:
@@ -56,7 +60,7 @@ def _serve(directory: Path) -> subprocess.Popen[bytes]:
 
 
 @asynccontextmanager
-async def started_registry(*, password: bool = False, port: int = 0) -> AsyncIterator[Registry]:
+async def started_registry(*, password: bool = False, port: int = 0, tls: bool = False) -> AsyncIterator[Registry]:
     with tempfile.TemporaryDirectory(prefix="skreg") as name:
         directory = Path(name)
         address = f"127.0.0.1:{port or free_port()}"
@@ -64,6 +68,10 @@ async def started_registry(*, password: bool = False, port: int = 0) -> AsyncIte
             f"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: "
             f"{directory / 'data'}\nhttp:\n  addr: {address}\n"
         )
+        if tls:
+            pair = CertificateAuthority.create("test").issue("registry", ips=["127.0.0.1"], usages=Usage.SERVER)
+            pair.write(directory / "tls.crt", directory / "tls.key")
+            text += f"  tls:\n    certificate: {directory}/tls.crt\n    key: {directory}/tls.key\n"
         if password:
             (directory / "htpasswd").write_text(HTPASSWD)
             text += f"auth:\n  htpasswd:\n    realm: test\n    path: {directory / 'htpasswd'}\n"
@@ -71,7 +79,7 @@ async def started_registry(*, password: bool = False, port: int = 0) -> AsyncIte
         process = _serve(directory)
         try:
             await _answering(address)
-            yield Registry(address, directory, ("tester", "secret") if password else None)
+            yield Registry(address, directory, ("tester", "secret") if password else None, "https" if tls else "http")
         finally:
             process.terminate()
             await asyncio.to_thread(process.wait, 40)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 from collections.abc import MutableMapping
 from typing import Any
+from unittest.mock import Mock
 
 import orjson
 import pytest
@@ -13,12 +14,13 @@ from apimachinery import protobuf
 from apimachinery.resources import ResourceInfo
 from apiserver.catalog import Catalog
 from apiserver.request.exchange import HttpExchange, as_yaml
-from apiserver.request.request_info import JSON, PROTOBUF, YAML, Representation
+from apiserver.request.request_info import JSON, PLAIN, PROTOBUF, YAML, Representation
 from apiserver.storage import encoding
 from apiserver.storage.encoding import Indexer
 from apiserver.storage.listing import ListPage
 from apiserver.storage.watch_cache import CacheEntry
 from apiserver.verbs.list import send_page
+from apiserver.verbs.protobuf_cache import ProtobufCache
 from apiserver.verbs.render import STORED_BATCH_BYTES, Renderer
 from tests.manual_clock import ManualClock
 
@@ -81,6 +83,8 @@ class RecordedExchange:
 
 
 class _Core:
+    protobuf_cache = ProtobufCache()
+
     def renderer(self, exchange: HttpExchange, info: ResourceInfo) -> Renderer:
         return Renderer(info, exchange.representation, "", ManualClock())
 
@@ -137,3 +141,25 @@ async def test_head_returns_length_without_body() -> None:
     page, requested = page_of(MANY), RecordedExchange("HEAD")
     assert await requested.list(page) == b""
     assert int(requested.head[b"content-length"]) > STORED_BATCH_BYTES
+
+
+async def test_a_repeated_list_is_protobuf_and_only_changes_are_encoded(monkeypatch: pytest.MonkeyPatch) -> None:
+    accept = f"{protobuf.MEDIA_TYPE},application/json"
+    page = page_of(100)
+    monkeypatch.setattr(protobuf, "encode_message", encode := Mock(wraps=protobuf.encode_message))
+    assert orjson.loads(await RecordedExchange(accept=accept).list(page)) == plain_list(page)
+    assert encode.call_count == 0
+    before = await RecordedExchange(accept=accept).list(page)
+    page.entries[5] = page.entries[5].with_revision(777)
+    after = await RecordedExchange(accept=accept).list(page)
+    assert encode.call_count == 101
+    renderer = Renderer(info_of("", "v1", "ConfigMap"), PLAIN, "", ManualClock())
+    assert before != after == await renderer.protobuf_list(page)
+    assert (await RecordedExchange(accept=f"application/json,{protobuf.MEDIA_TYPE}").list(page)).startswith(b"{")
+
+
+def test_the_protobuf_cache_is_bounded() -> None:
+    cache = ProtobufCache(max_bytes=400_000)
+    first, second, too_large = (page_of(count).entries for count in (100, 100, 200))
+    lists = first, too_large, too_large, first, second, first
+    assert [cache.admit("v1", entries) for entries in lists] == [False, False, False, True, False, False]

@@ -146,3 +146,9 @@ def test_servers_cover_images_as_upstreams_do() -> None:
     assert [matches_image(server, image) for server in no] == [False] * len(no)
     assert matches_image("registry.example.com:5000/te", image)  # a path is a beginning, also within a word
     assert matches_image("https://index.docker.io/v1/", "busybox")
+
+
+async def test_an_entry_without_a_password_does_not_spoil_the_response(node: Node) -> None:
+    node.answer("Image", auth={"*.registry.example.com": {"password": "first"}, "other.example": {"username": "a"}})
+    node.configure()
+    assert await node.passwords() == ["first"]

@@ -11,7 +11,8 @@ from apimachinery.schema import yaml_body
 from kubeclient.discovery import Resource
 from skiff.ctl.failures import CommandError
 from skiff.ctl.printing.columns import Columns, align_tabs
-from skiff.ctl.printing.documents import list_of, to_json, to_kyaml, to_yaml, without_managed_fields
+from skiff.ctl.printing.documents import to_json, to_kyaml, to_yaml, without_managed_fields
+from skiff.ctl.printing.formats import list_of
 from skiff.ctl.printing.go_template import GoTemplate
 from skiff.ctl.printing.server_table import TablePrinter, sort_key
 from skiff.ctl.printing.template import CustomColumns, JSONPathTemplate

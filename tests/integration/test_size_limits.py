@@ -120,7 +120,7 @@ async def test_compressed_blobs_and_their_errors_are_bounded() -> None:
     async with registry(response(spaces(), GZIP), response(spaces(), GZIP, status=500)) as client:
         with little_memory():
             async with client.blob(blob) as chunks:
-                assert (await anext(chunks)).isspace()
+                assert (await anext(chunks)).startswith(b"{}  ")
             with pytest.raises(RegistryError, match="500"):
                 await client.blob(blob).__aenter__()
 

@@ -85,6 +85,7 @@ async def test_client_certificate(scene: Scene) -> None:
     await scene.pull(address)
 
 
+@pytest.mark.usefixtures("plugin_may_differ")
 async def test_loopback_with_and_without_tls(scene: Scene) -> None:
     await scene.pull(scene.registry.address)
     await scene.pull(scene.front(host="localhost", ca="private").address)
@@ -184,7 +185,7 @@ async def test_no_authorization_after_redirect_to(scene: Scene, host: str) -> No
 # Mirrors
 
 
-@pytest.mark.parametrize("fault", ["is down", "lacks manifests", "lacks blobs"])
+@pytest.mark.parametrize("fault", ["is down", "lacks app", "lacks blobs"])
 async def test_fallback_if_mirror(scene: Scene, fault: str) -> None:
     missing = fault.removeprefix("lacks ")
     mirror = scene.front(lambda request: Response(404) if missing in request.path else request.forward())

@@ -21,7 +21,6 @@ from apiserver.assembly import ServerComponents
 from apiserver.authn.options import client_ca_files
 from apiserver.workers import Worker
 from component_base import event_loop_metrics, logs
-from component_base.busy_polling import BusyPoller, has_cpu_to_spare
 from component_base.clock import SystemClock
 from component_base.flags import fail
 from component_base.hosts import join_host_port
@@ -63,7 +62,6 @@ async def serve(server_options: options.Options, worker: Worker, max_workers: in
         max_http2_streams=component_flags.max_http2_streams(values),
         sni_certificates=options.certificates_by_name(values["tls-sni-cert-key"]),
         hsts="; ".join(values["strict-transport-security-directives"]),
-        polling=BusyPoller(clock.monotonic) if has_cpu_to_spare() else None,
     )
     server.state.goaway_chance = values["goaway-chance"]
     background = [*components.start(), spawn(event_loop_metrics.monitor_loop_lag(clock), "watch the event loop")]

@@ -12,7 +12,6 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from component_base import metrics
-from component_base.busy_polling import BusyPoller, has_cpu_to_spare
 from component_base.clock import Clock
 from component_base.http2.server import GrpcServer
 from component_base.metrics_text import register_collector
@@ -92,7 +91,6 @@ class EtcdServer:
         is_client_allowed = settings.client_cert_policy.allows
         self._peer_server = GrpcServer([], is_peer_allowed=settings.peer_cert_policy.allows)
         self._client_server = GrpcServer([], limit, settings.client_keepalive, is_peer_allowed=is_client_allowed)
-        self._client_server.polling = BusyPoller(self.clock.monotonic) if has_cpu_to_spare() else None
         self._metrics_server = GrpcServer([], is_peer_allowed=is_client_allowed)
 
     async def bind(self) -> None:
@@ -202,7 +200,6 @@ class EtcdServer:
 
     def _start_thread(self, services: Sequence[RpcService]) -> None:
         if not self._peer_server.is_stopping:
-            self._client_server.polling = None  # busy polling would starve the peer thread of the GIL
             self._peer_thread.start(self._peer_server, services)
 
     async def watch_thread(self) -> None:

@@ -50,7 +50,6 @@ class RequestCycle(ABC):
         "_reserved_bytes",
         "_waiter",
         "body",
-        "cohort",
         "disconnected",
         "head_memory",
         "keep_alive",
@@ -80,8 +79,6 @@ class RequestCycle(ABC):
         self._head = b""
         self._has_input = False
         self._waiter: asyncio.Future[None] | None = None
-        #: The number of its cohort (`serving.cohorts`); 0 if it goes alone.
-        self.cohort = 0
         #: Estimated bytes of the parsed head; only known on unauthenticated connections.
         self.head_memory = 0
         #: The task in which `run` runs.
@@ -108,7 +105,7 @@ class RequestCycle(ABC):
             state.body_budget += self._reserved_bytes
             state.tasks.discard(task)
             if not self.response_started:
-                state.on_response_started(self)
+                state.on_response_started()
 
     def memory(self) -> int:
         """Estimates the bytes that head and unread body hold."""
@@ -219,7 +216,7 @@ class RequestCycle(ABC):
     def _mark_started(self) -> None:
         """Marks the response as started."""
         self.response_started = True
-        self._connection.state.on_response_started(self)
+        self._connection.state.on_response_started()
         if self._expects_continue and self.more_body:  # the client may or may not send the body now
             self.keep_alive = False
         self._expects_continue = False

@@ -200,7 +200,7 @@ class Http2Protocol(Http2Connection):
         self.on_message(stream)
         if not cycle.disconnected:
             self._running += 1
-            self.state.start(self, cycle, self.app, self._loop)
+            self.state.start(cycle, self.app, self._loop)
 
     def _on_trailers(self, stream_id: int, headers: Headers, end_stream: bool) -> None:
         """Ends the request and ignores the trailers, which a front proxy has not checked."""

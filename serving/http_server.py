@@ -19,7 +19,6 @@ from typing import Any
 import uvicorn
 from uvicorn.config import Config
 
-from component_base.busy_polling import BusyPoller
 from component_base.clock import Clock, SystemClock
 from component_base.listening.listener import Listener, listen
 from component_base.listening.tls import TlsConnection
@@ -107,7 +106,6 @@ class HttpServer:
         self.state.batcher.flush()
         for connection in list(self.state.connections):
             connection.shutdown()
-        self.state.cohorts.begin_all()
         if self.state.tasks:
             await asyncio.wait(list(self.state.tasks), timeout=grace)
         for connection in list(self.state.connections):
@@ -139,7 +137,6 @@ class HttpsServer(HttpServer):
         hsts: str = "",
         sni_certificates: Mapping[str, tuple[Path, Path]] = MappingProxyType({}),
         tls_options: TlsOptions = DEFAULT_TLS_OPTIONS,
-        polling: BusyPoller | None = None,
         max_http2_streams: int = 0,
     ) -> None:
         """With `client_ca_files`, clients may present a certificate, which one of these CAs must have signed.
@@ -154,7 +151,6 @@ class HttpsServer(HttpServer):
         """
         super().__init__(app, address, port, clock=clock)
         self._max_http2_streams = max_http2_streams
-        self.state.polling = polling
         self.state.is_trusted_client = self._is_trusted_client
         if hsts:
             self.state.extra_headers = ((b"strict-transport-security", hsts.encode()),)

@@ -28,11 +28,9 @@ from uvicorn.protocols.utils import get_local_addr, get_remote_addr, is_ssl
 from uvicorn.server import ServerState
 
 from component_base import certificate_chains
-from component_base.busy_polling import BusyPoller
 from component_base.clock import Clock
 from component_base.listening.guard import REQUEST_BYTES, Guard, guard_of
 from component_base.listening.heads import HEAD_SECONDS, MAX_FIELDS, HeadError, head_memory, too_many_fields
-from serving.cohorts import CohortScheduler
 from serving.cycle import App, Header, Http1Cycle, RequestCycle
 from serving.request_head_cache import RequestHead, RequestHeadCache, scope_memory
 from serving.response_batching import ResponseBatcher
@@ -70,8 +68,6 @@ class HttpServerState(ServerState):
         #: The remaining bytes for buffering request bodies, beyond the first 64 kB of each.
         self.body_budget = 32 * 1024 * 1024
         self.batcher = ResponseBatcher()
-        self.cohorts = CohortScheduler()
-        self.polling: BusyPoller | None = None
         #: The fraction of requests after which the client must reconnect, and its accumulator, which triggers at 1.
         self.goaway_chance = self.goaway_credit = 0.0
         #: The number of connections to shed to less busy processes on this port.
@@ -120,30 +116,21 @@ class HttpServerState(ServerState):
             self.surplus_connections -= 1
         return self.goaway_credit >= 1
 
-    def start(self, connection: object, cycle: RequestCycle, app: App, loop: asyncio.AbstractEventLoop) -> None:
-        """Runs a request, at once or with the next cohort."""
-        if self.polling is not None:
-            self.polling.on_request(connection, not self.batcher.in_flight)
+    def start(self, cycle: RequestCycle, app: App, loop: asyncio.AbstractEventLoop) -> None:
+        """Runs a request in a new task."""
         self.batcher.in_flight += 1
         if self.batcher.in_flight > self.peak_in_flight:
             self.peak_in_flight = self.batcher.in_flight
         guard: Guard | None = cycle.scope["extensions"]["skiff.guard"]
         if guard is not None and not guard.is_authenticated:  # the guard decides when it runs
             cycle.head_memory = scope_memory(cycle.scope)
-            self._spawn_handler(cycle, partial(cycle.run_guarded, guard, app), loop, 0)
-            return
-        self.cohorts.add(partial(self._spawn_handler, cycle, app, loop), self.batcher.in_flight, cycle.scope)
-
-    def _spawn_handler(self, cycle: RequestCycle, app: App, loop: asyncio.AbstractEventLoop, cohort: int) -> None:
-        cycle.cohort = cohort
+            app = partial(cycle.run_guarded, guard, app)
         cycle.task = loop.create_task(cycle.run(app))
         self.tasks.add(cycle.task)
 
-    def on_response_started(self, cycle: RequestCycle) -> None:
+    def on_response_started(self) -> None:
         """Records that a request's response has started, or that it ended without one."""
         self.batcher.in_flight -= 1
-        if cycle.cohort:
-            self.cohorts.on_response_started(cycle.cohort)
 
 
 def connection_scope(transport: asyncio.Transport) -> dict[str, Any]:
@@ -453,7 +440,7 @@ class Http1Protocol(HttpToolsProtocol):
 
     def _start(self, cycle: RequestCycle) -> None:
         self._running = cycle
-        self.state.start(self, cycle, self.app, self.loop)
+        self.state.start(cycle, self.app, self.loop)
 
     def on_body(self, body: bytes) -> None:
         self._head_bytes = 0

@@ -87,7 +87,6 @@ class ResponseRecorder:
         self._injector = injector
         self._request = request
         self._cycle = cycle
-        self.cohort: int = cycle.cohort
         self.buffer_body = cycle.buffer_body
         self._may_change = request.verb in WRITES and not is_dry_run
         self._revision = injector.revision()

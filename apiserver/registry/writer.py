@@ -36,7 +36,6 @@ from component_base.rpc import RpcError
 from kinds import validation, write_strategy
 from kinds.parts.fields import copy_field
 from kubeclient.etcd3 import KeyValue
-from serving.cohorts import NO_YIELD, LoopYield
 
 Change = Callable[[Obj], Awaitable[Obj | None]]
 #: Called after a write with whether it succeeded.
@@ -92,8 +91,6 @@ class WriteContext(Struct, eq=False):
     size: int = 0
     #: Seconds that the client waits for the response.
     timeout: float = inf
-    #: Awaited between steps, so that concurrent requests run each step together; see `serving.cohorts`.
-    yield_point: LoopYield = NO_YIELD
 
 
 class WriteResult(Struct, frozen=True, eq=False):
@@ -143,7 +140,6 @@ class Writer:
         requested_info, info, old_managed_fields = info, info.stable or info, obj["metadata"].get("managedFields")
 
         # Admission may change the object.
-        await write.yield_point
         request = admission_request(Operation.CREATE, requested_info, "", obj, None, write)
         if write.admit:
             await self.admission.mutate(request)
@@ -310,7 +306,6 @@ class Writer:
         new = await versions.run_with_conversion(
             info, partial(_default_and_convert, new, old, subresource, write), size
         )
-        await write.yield_point
         requested_info, info = info, info.stable or info
         old = info.convert(old, info.api_version)
         request = admission_request(Operation.UPDATE, requested_info, subresource, new, old, write)
@@ -475,7 +470,6 @@ async def _write_to_etcd(
     An object too large for etcd is retried without managedFields; only server-side apply needs them.
     """
     value, cache_value = encoded
-    await write.yield_point
     try:
         return await send(value=value), cache_value
     except RpcError as error:
@@ -500,7 +494,6 @@ async def _validate(
     info: ResourceInfo, name: str, validate: Callable[[], Sequence[FieldError]], write: WriteContext, size: int
 ) -> None:
     """Runs validation, in a thread for large objects. Raises StatusError 422; tolerated errors become warnings."""
-    await write.yield_point
     if field_errors := await offload(
         validate, size, _SELECTORS_OFFLOAD_BYTES if info.strategy.is_slow_to_validate else OFFLOAD_BYTES
     ):

@@ -15,7 +15,6 @@ from apiserver.interfaces import ANONYMOUS, Receive, Scope, Send, User
 from apiserver.request.request_info import JSON, PLAIN, PROTOBUF, YAML, Representation, RequestHead, takes_gzip
 from component_base.rng import uuid4
 from component_base.time_slicing import next_time_slice
-from serving.cohorts import NO_YIELD, YIELD_ONCE
 
 #: As upstream: compressing less than this costs more than it saves.
 COMPRESS_FROM_BYTES = 128 * 1024
@@ -68,8 +67,6 @@ class HttpExchange:
         self.on_begin: Callable[[], None] | None = None
         #: The connection itself, for code that sends often and checks `is_paused`; None for responses in another form.
         self.sink: Any = scope["extensions"].get("skiff.answer") if "extensions" in scope else None
-        #: Awaited between steps, so that concurrent requests run each step together; see `serving.cohorts`.
-        self.yield_point = YIELD_ONCE if self.sink is not None and self.sink.cohort else NO_YIELD
 
     def negotiate(self, watch: bool = False, tables: bool = True, is_collection: bool = False) -> Representation:
         """Negotiates the response format from the Accept header. Raises StatusError 406."""

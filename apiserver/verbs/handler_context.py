@@ -90,7 +90,6 @@ def write_context(exchange: HttpExchange) -> WriteContext:
         warnings=exchange.warnings,
         annotations=exchange.annotations,
         verb=exchange.target.verb,
-        yield_point=exchange.yield_point,
     )
     if not exchange.query:
         return write

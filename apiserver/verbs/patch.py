@@ -34,7 +34,6 @@ async def patch(context: HandlerContext, exchange: HttpExchange, info: ResourceI
         exchange.warnings.clear()
         raise errors.unsupported_patch_type() if info.custom is None else errors.unsupported_media_type(supported)
     write = write_context(exchange)
-    await write.yield_point
     if "force" in exchange.query and media != APPLY:
         field_error = fields.forbidden(fields.Path("force"), "may not be specified for non-apply patch")
         raise errors.invalid("meta.k8s.io", "PatchOptions", "", [field_error])
@@ -62,7 +61,6 @@ async def patch(context: HandlerContext, exchange: HttpExchange, info: ResourceI
         partial(require_permission, context, exchange, "create") if media == APPLY and not target.subresource else None
     )
     result = await context.writer.update(info, target.namespace, target.name, change, write, target.subresource, create)
-    await write.yield_point
     await exchange.respond_json(201 if result.created else 200, context.render(exchange, info, result.entry))
 
 

@@ -16,7 +16,6 @@ async def update(context: HandlerContext, exchange: HttpExchange, info: Resource
     exchange.negotiate()
     target = exchange.target
     write = write_context(exchange)
-    await write.yield_point
     body = await decode.read_object(exchange, info)
     decode.match_url_names(exchange, info, body, target.name)
     unused = [body]
@@ -36,5 +35,4 @@ async def update(context: HandlerContext, exchange: HttpExchange, info: Resource
     creates = info.strategy.allow_create_on_update and not target.subresource
     create = partial(require_permission, context, exchange, "create") if creates else None
     result = await context.writer.update(info, target.namespace, target.name, change, write, target.subresource, create)
-    await write.yield_point
     await exchange.respond_json(201 if result.created else 200, context.render(exchange, info, result.entry))

@@ -55,7 +55,6 @@ class ServerCall(Http2Stream):
         "encoding",
         "headers_sent",
         "is_direct",
-        "is_single_frame",
         "method",
         "on_request",
         "task",
@@ -71,7 +70,6 @@ class ServerCall(Http2Stream):
         self.encoding = ""
         self.headers_sent = False
         self.is_direct = False
-        self.is_single_frame = False  # whether it came in one frame
         self.on_request: Callable[[bytes], None] | None = None
         self.task: asyncio.Task[None] | None = None
         #: Set by code that waits for the end of a call without a task.

@@ -27,10 +27,8 @@ from component_base.http2.connection import (
     ENHANCE_YOUR_CALM,
     HEADERS,
     MAX_STREAM_ID,
-    MAX_UNARY_FRAME_BYTES,
     PREFACE,
     REFUSED_STREAM,
-    UNARY_FRAME,
     Http2Connection,
     encode_frame,
 )
@@ -142,11 +140,11 @@ class _ClientConnection(Http2Connection):
     def is_usable(self) -> bool:
         return not (self.is_closed or self.is_draining or self._next_id >= MAX_STREAM_ID)
 
-    def open(self, payload: bytes, kind: int = HEADERS) -> tuple[_Call, bytes]:
+    def open(self, header_block: bytes) -> tuple[_Call, bytes]:
         """Makes a new call, and the frame that begins it."""
         call = self.streams[self._next_id] = _Call(self._next_id, self.initial_window, self._loop.create_future())
         self._next_id += 2
-        return call, encode_frame(kind, END_HEADERS, call.id, payload)
+        return call, encode_frame(HEADERS, END_HEADERS, call.id, header_block)
 
     def start_deadline(self, call: _Call, timeout: float | None) -> Deadlines[_Call] | None:
         """Starts the call's timeout and returns the queue shared by all calls with the same timeout."""
@@ -198,12 +196,6 @@ class _ClientConnection(Http2Connection):
             del self.streams[stream_id]
         if (outcome := _status_from_headers(headers, end_stream)) is not None:
             self.end(call, *outcome)
-
-    def on_unary_frame(self, stream_id: int, response: bytes) -> None:
-        call: _Call | None = self.streams.pop(stream_id, None)
-        if call is not None:
-            call.messages.append(response)
-            call.finish(Code.OK, "")
 
     def on_message(self, call: _Call) -> None:
         if call.ended:
@@ -297,16 +289,9 @@ class Http2Channel:
         # call nor the previous one overlapped with another.
         is_only_call = connection.was_only_call and not connection.pending_unary
         connection.was_only_call = not connection.pending_unary
-        if connection.supports_unary_frame and not metadata and len(message) <= MAX_UNARY_FRAME_BYTES:
-            # The timeout is enforced on the client only.
-            call, call_frame = connection.open(
-                len(method.header_block).to_bytes(2, "big") + method.header_block + message, UNARY_FRAME
-            )
-            connection.write(call_frame, immediately=is_only_call)
-        else:
-            call, headers_frame = connection.open(method.header_block + _encode_call_headers(timeout, metadata))
-            connection.write(headers_frame)
-            connection.send_message(call, message, end_stream=True, immediately=is_only_call)
+        call, headers_frame = connection.open(method.header_block + _encode_call_headers(timeout, metadata))
+        connection.write(headers_frame)
+        connection.send_message(call, message, end_stream=True, immediately=is_only_call)
         connection.pending_unary += 1
         deadlines = connection.start_deadline(call, timeout)
         try:

@@ -16,10 +16,6 @@ log = logging.getLogger(__name__)
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PUSH, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = range(10)
-#: A skiff extension frame, with a type from the experimental range. It holds a whole unary call (2-byte header block
-#: length, header block, request) or its response. Standard HTTP/2 needs two and three frames for them.
-UNARY_FRAME: Final = 0xF0
-MAX_UNARY_FRAME_BYTES: Final = 64 * 1024
 END_STREAM: Final = 1
 ACK: Final = 1
 END_HEADERS: Final = 4
@@ -36,8 +32,6 @@ MAX_CONCURRENT_STREAMS: Final = 3
 _INITIAL_WINDOW_SIZE: Final = 4
 _MAX_FRAME_SIZE: Final = 5
 MAX_HEADER_LIST_SIZE: Final = 6
-#: Announces support for UNARY_FRAME. Other implementations ignore the setting, as RFC 9113 requires.
-_ENABLE_UNARY_FRAME: Final = 0xF0F0
 _DEFAULT_FRAME: Final = 16384
 #: The largest frame that we accept, and send if the peer does: members of the store send about 50 kB at a time.
 _LARGEST_FRAME: Final = 128 * 1024
@@ -99,7 +93,7 @@ class Http2Connection(asyncio.Protocol):
         self._max_message = max_message_bytes
         self._stream_window = window
         #: The SETTINGS to send in addition to frame and window sizes.
-        self.settings = {_ENABLE_UNARY_FRAME: 1}
+        self.settings: dict[int, int] = {}
         #: The peer's SETTINGS_MAX_CONCURRENT_STREAMS.
         self.max_streams = MAX_STREAM_ID
         self.pings = Pings(keepalive, self._loop)
@@ -119,7 +113,6 @@ class Http2Connection(asyncio.Protocol):
         self.is_paused = False
         self._resumed = asyncio.Event()
         self.has_received = True
-        self.supports_unary_frame = False
         self._resets = 0.0
         self._reset_at = 0.0
         self._overhead = 0.0
@@ -135,7 +128,6 @@ class Http2Connection(asyncio.Protocol):
     # -- Implemented by subclasses
 
     def on_headers(self, stream_id: int, headers: Headers, end_stream: bool) -> None: ...
-    def on_unary_frame(self, stream_id: int, payload: bytes) -> None: ...
     def on_reset(self, stream: Any, code: int) -> None: ...
     def on_too_large(self, stream: Any, size: int) -> None: ...
     def on_message(self, stream: Any) -> None:
@@ -245,8 +237,6 @@ class Http2Connection(asyncio.Protocol):
                 self.on_headers(stream_id, self._decoder.decode(payload), bool(flags & END_STREAM))
             else:
                 self._partial_headers = (stream_id, flags, bytearray(payload))
-        elif frame_type == UNARY_FRAME:
-            self.on_unary_frame(stream_id, payload)
         else:
             self._handle_control_frame(frame_type, flags, stream_id, payload)
 
@@ -403,8 +393,6 @@ class Http2Connection(asyncio.Protocol):
                 self._max_frame = min(max(size, _DEFAULT_FRAME), _LARGEST_FRAME)
             elif name == MAX_CONCURRENT_STREAMS:
                 self.max_streams = max(1, size)
-            elif name == _ENABLE_UNARY_FRAME:
-                self.supports_unary_frame = True
             elif name == _INITIAL_WINDOW_SIZE:
                 if size > _MAX_WINDOW:
                     raise Http2ProtocolError(FLOW_CONTROL_ERROR, "the initial window is too large")
@@ -425,12 +413,6 @@ class Http2Connection(asyncio.Protocol):
         self._queued_bytes += len(data)
         if immediately or self._queued_bytes > _FLUSH_BYTES:
             self.flush()
-
-    def write_first(self, data: bytes) -> None:
-        """Sends complete non-header frames immediately, ahead of the queued data."""
-        self._write_queue.insert(0, data)
-        self._queued_bytes += len(data)
-        self.flush()
 
     def can_send_now(self, stream: Http2Stream, size: int) -> bool:
         """Whether `send_message` would only queue a message of so many bytes, as one frame."""

@@ -17,7 +17,6 @@ from typing import Any, Final, cast
 from urllib.parse import quote
 
 from component_base import rpc, unix_listeners
-from component_base.busy_polling import BusyPoller
 from component_base.http2 import headers as hpack
 from component_base.http2.calls import DirectHandler, HostedMethod, ServerCall
 from component_base.http2.certificates import ReloadingTlsContext
@@ -27,13 +26,11 @@ from component_base.http2.connection import (
     END_STREAM,
     ENHANCE_YOUR_CALM,
     HEADERS,
-    MAX_UNARY_FRAME_BYTES,
     NO_ERROR,
     PREFACE,
     PROTOCOL_ERROR,
     REFUSED_STREAM,
     RST_STREAM,
-    UNARY_FRAME,
     Http2Connection,
     Http2ProtocolError,
     encode_frame,
@@ -233,17 +230,6 @@ class ServerConnection(Http2Connection):
         elif end_stream:
             self.on_message(call)
 
-    def on_unary_frame(self, stream_id: int, payload: bytes) -> None:
-        if self._server.polling is not None:
-            self._server.polling.on_request(self, len(self.streams) <= _TYPICAL_OPEN_STREAMS)
-        start = 2 + int.from_bytes(payload[:2], "big")
-        self.on_headers(stream_id, self._decoder.decode(payload[2:start]), False)
-        call = self.streams.get(stream_id)
-        if isinstance(call, ServerCall):  # otherwise it was rejected
-            call.is_single_frame = call.ended = True
-            call.messages.append(payload[start:])
-            self.on_message(call)
-
     def on_message(self, call: ServerCall | Exchange) -> None:
         if call.task is not None:
             call.wake_reader()
@@ -398,14 +384,9 @@ class ServerConnection(Http2Connection):
         is_only_call = len(self.streams) <= _TYPICAL_OPEN_STREAMS + 1 and not any(
             [other.is_direct and other.on_request is None for other in self.streams.values() if other is not call]
         )
-        if call.is_single_frame and len(payload) <= MAX_UNARY_FRAME_BYTES:
-            self.has_sent_data = True
-            # The response overtakes queued watch events, since the caller is blocked on it.
-            (self.write_first if is_only_call else self.write)(encode_frame(UNARY_FRAME, 0, call.id, payload))
-        else:
-            stream_id = call.id.to_bytes(4, "big")
-            self.write(_RESPONSE_HEAD + stream_id + _RESPONSE)
-            self.send_message(call, payload, _OK_HEAD + stream_id + _OK, immediately=is_only_call)
+        stream_id = call.id.to_bytes(4, "big")
+        self.write(_RESPONSE_HEAD + stream_id + _RESPONSE)
+        self.send_message(call, payload, _OK_HEAD + stream_id + _OK, immediately=is_only_call)
         self._release_call(call)
 
     def finish(self, call: ServerCall, code: Code, message: str) -> None:
@@ -471,8 +452,6 @@ class GrpcServer:
         #: Whether the headers of a call have valid credentials, or need none. It only decides about budgets.
         self.authenticates: Callable[[Mapping[str, str]], bool] = lambda headers: True
         self.is_stopping = False
-        #: Notified of each single-frame unary call.
-        self.polling: BusyPoller | None = None
         self.connections: set[ServerConnection] = set()
         self.methods: dict[str, HostedMethod] = {}
         self.add_services(services)

@@ -115,6 +115,29 @@ async def test_untrusted_certificate_fails_handshake(server: HttpsServer, tmp_pa
             await client.get(f"https://127.0.0.1:{server.port}/")
 
 
+@pytest.mark.parametrize("obstacle", ["none", "newer Python", "wrong pointer"])
+async def test_any_certificate_falls_back_to_strict_verification(
+    authority: CertificateAuthority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, obstacle: str
+) -> None:
+    if obstacle == "newer Python":
+        monkeypatch.setattr("serving.any_certificate.NEWEST_PYTHON", (3, 10))
+    elif obstacle == "wrong pointer":
+        other = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        monkeypatch.setattr("serving.any_certificate.id", lambda context: id(other), raising=False)
+    CertificateAuthority.create("other").issue("eve").write(tmp_path / "eve.crt", tmp_path / "eve.key")
+    pair = tmp_path / "server.crt", tmp_path / "server.key"
+    server = HttpsServer(App(), "127.0.0.1", 0, *pair, [tmp_path / "ca.crt"], any_certificate=True)
+    await server.start()
+    async with httpx.AsyncClient(verify=client_context(tmp_path, "eve")) as client:
+        request = client.get(f"https://127.0.0.1:{server.port}/")
+        if obstacle == "none":
+            assert (await request).is_success
+        else:
+            with pytest.raises((ssl.SSLError, httpx.TransportError), match="UNKNOWN_CA"):
+                await request
+    await server.stop(0)
+
+
 def test_clients_learn_which_authorities_are_accepted(authority: CertificateAuthority, tmp_path: Path) -> None:
     others = [CertificateAuthority.create(name) for name in ("first", "second")]
     for one, file in zip(others, files := [tmp_path / "1.crt", tmp_path / "2.crt"], strict=True):
@@ -283,7 +306,7 @@ async def test_stop_aborts_remaining_connections(clock: ManualClock, caplog: pyt
     assert not caplog.records
 
 
-async def test_stop_waits_for_a_request_that_waits_for_the_next_cohort() -> None:
+async def test_stop_waits_for_a_request_whose_task_has_not_run_yet() -> None:
     async def app(scope: Any, receive: Any, send: Any) -> None:
         for _ in range(20):
             await asyncio.sleep(0)

@@ -133,8 +133,6 @@ async def meeting(host_type: type, channel_type: type) -> AsyncIterator[ClientAn
 @pytest.fixture(params=[(GrpcServer, Http2Channel), (GrpcHost, Http2Channel), (GrpcServer, GrpcChannel)])
 async def ends(request: pytest.FixtureRequest) -> AsyncIterator[ClientAndServer]:
     async with meeting(*request.param) as both:
-        if request.param == (GrpcServer, Http2Channel):
-            assert await both.put(b"first") == b"", "from now on, both know each other and send calls in one frame"
         yield both
 
 

@@ -71,9 +71,6 @@ async def ends() -> AsyncIterator[ClientAndServer]:
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")
     both = ClientAndServer(handler, host, channel)
-    assert await both.put(b"first") == b"", "from now on, both ends know each other and send calls in one frame"
-    assert channel._connection is not None
-    assert channel._connection.supports_unary_frame
     yield both
     await channel.close()
     await host.stop(0)

@@ -15,7 +15,7 @@ from hpack import Decoder, Encoder
 from hypothesis import HealthCheck, example, given, settings
 
 from component_base.http2 import headers as hpack
-from component_base.http2.connection import PREFACE, UNARY_FRAME, encode_frame
+from component_base.http2.connection import ACK, PREFACE, SETTINGS, encode_frame
 from component_base.http2.headers import HeaderDecoder, HeaderError
 from component_base.http2.pings import Keepalive
 from component_base.http2.server import GrpcServer, ServerConnection
@@ -95,7 +95,7 @@ MESSAGES = st.sampled_from(
 WHOLES = st.builds(lambda block, more: len(block).to_bytes(2, "big") + block + more, CALLS, st.binary(max_size=4))
 FRAMES = st.builds(
     encode_frame,
-    st.one_of(st.integers(0, 12), st.just(UNARY_FRAME)),
+    st.integers(0, 12),
     st.sampled_from([0, 1, 4, 5, 8, 9, 12, 13, 32, 36, 44, 45, 255]),
     st.sampled_from([0, 1, 1, 3, 5, 2, 2**31 - 1]),
     st.one_of(st.binary(max_size=12), st.binary(max_size=200), CALLS, MESSAGES, WHOLES),
@@ -348,3 +348,17 @@ def test_the_time_for_a_block_grows_only_with_its_length() -> None:
     began = time.process_time()
     HeaderDecoder().decode(block)
     assert time.process_time() - began < 2
+
+
+async def test_private_setting_of_earlier_versions_is_ignored_and_not_announced() -> None:
+    """During a rolling upgrade, old peers send their private frame type only if we announce setting 0xF0F0."""
+    wire: Any = Wire()
+    connection = ServerConnection(GrpcServer(SERVICES))
+    connection.connection_made(wire)
+    setting = bytes.fromhex("f0f0 00000001")
+    connection.data_received(PREFACE + encode_frame(SETTINGS, 0, 0, setting))
+    connection.flush()
+    assert wire.written.endswith(encode_frame(SETTINGS, ACK, 0))
+    assert setting not in wire.written
+    assert not wire.is_closed
+    connection.connection_lost(None)

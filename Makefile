@@ -203,6 +203,9 @@ bench-proxy: .venv/.ready         ## kube-proxy's CPU per change, and Ingress th
 bench-sched: .venv/.ready         ## pods bound in a second on NODES nodes (1000) compared with upstream's scheduler (UPSTREAM=directory of its binaries)
 	$(PY) -m tools.bench sched --nodes $(or $(NODES),1000) --pods $(or $(SCHED_PODS),3000) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
+bench-regression: .venv/.ready    ## create throughput, fixture start and idle memory (as root), compared with another checkout (BASELINE=directory; 8 minutes)
+	$(PY) -m tools.bench regression --baseline $(BASELINE)
+
 bench-idle: .venv/.ready          ## CPU, memory and disk writes of an idle control plane (10 minutes); UPSTREAM=directory
 	$(PY) -m tools.bench idle $(if $(UPSTREAM),--upstream $(UPSTREAM))
 

@@ -3,7 +3,6 @@
 `server.py` is the ASGI application and delegates to this handler.
 """
 
-import asyncio
 from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,6 +22,7 @@ from apiserver.workers import Worker
 from apiserver.zpages import PATHS
 from component_base import metrics, sli_metrics
 from serving import version
+from serving.lazy_app import LazyApp
 
 NO_CACHE = "no-cache, private"
 _HEAD_PATHS = ("/", "/metrics", "/metrics/slis")
@@ -43,8 +43,7 @@ class NonResourceHandler:
     handlers: Mapping[str, Callable[[HttpExchange], Awaitable[None]]]
 
     def __post_init__(self) -> None:
-        self._logs_app: Application | None = None
-        self._import_lock = asyncio.Lock()
+        self._logs_app = LazyApp(self._build_logs_app)
 
     async def __call__(self, exchange: HttpExchange) -> None:
         if await self.discovery(exchange) or await self.openapi(exchange) or await self.health(exchange):
@@ -85,9 +84,6 @@ class NonResourceHandler:
 
     async def _serve_log_files(self, exchange: HttpExchange) -> None:
         """Serves `/logs`. FastAPI and pydantic are imported on first use: they would take a third of startup."""
-        async with self._import_lock:
-            if self._logs_app is None:
-                self._logs_app = await asyncio.to_thread(self._build_logs_app)
 
         async def send(message: Message) -> None:
             if message["type"] == "http.response.start":

@@ -6,6 +6,7 @@ else:
     httpx = lazy_import("httpx")
 """
 
+import importlib.machinery
 import importlib.util
 import sys
 from types import ModuleType
@@ -39,6 +40,8 @@ def defer_package_init(package: str) -> None:
     module = sys.modules[package] = importlib.util.module_from_spec(spec)
 
     def load_package(name: str) -> object:
+        if importlib.machinery.PathFinder.find_spec(f"{package}.{name}", module.__path__) is not None:
+            return importlib.import_module(f"{package}.{name}")  # for `from . import sibling`
         del module.__getattr__
         loader.exec_module(module)
         return getattr(module, name)

@@ -1,6 +1,7 @@
-"""Counters, gauges and durations with labels, for a service's metrics.
+"""Lock-free counters, gauges and histograms for the request path: apiserver, datastore, DNS and the REST client.
 
-Counting an event costs one dictionary lookup; the text is made when metrics are read.
+Counting an event costs one dictionary lookup, and is safe in a callback of the garbage collector. Other code uses
+prometheus-client, through `component_base.prometheus`.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,7 @@
 """Writes metrics directly in the Prometheus text format.
 
-A sample costs a twentieth of one in the Prometheus client library, which also imports a web server. Some of upstream's
-counters do not end in `_total`. `metrics.exposition` collects everything passed to `register_collector`.
+Names and bucket bounds are spelled as upstream spells them, which prometheus-client's writer cannot do.
+`metrics.exposition` collects everything passed to `register_collector`.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -29,9 +29,9 @@ class MetricFamily:
         for labels, value in samples:
             self.add(labels, value)
 
-    def add(self, labels: str, value: float) -> None:
+    def add(self, labels: str, value: float, suffix: str = "") -> None:
         braced = f"{{{labels}}}" if labels else ""
-        self._lines.append(f"{self._name}{braced} {value}{self._stamp}\n")
+        self._lines.append(f"{self._name}{suffix}{braced} {value}{self._stamp}\n")
 
     def add_distribution(self, labels: str, distribution: Distribution) -> None:
         self.add_histogram(labels, distribution.bounds, distribution.counts, distribution.sum)

@@ -2,7 +2,7 @@
 
 A handler has a method for each rpc, named in snake_case. Unary: `async def range(self, request, context)` returns the
 response. Streaming responses: an async generator. A streaming request arrives as an async iterator. Handlers reject a
-call by raising `RpcError`. `http2.server` serves such objects; in tests grpcio's server does, too.
+call by raising `RpcError`. `grpcio.server` serves such objects, and so does the datastore's `http2.server`.
 
 A task for each call costs more than most short calls themselves. A handler may therefore have `begin_range(message,
 call) -> bool` in addition to a unary `range`: a plain function that gets the undecoded request. It returns True if it
@@ -30,6 +30,9 @@ from component_base.tls_options import DEFAULT_TLS_OPTIONS, TlsOptions
 
 T = TypeVar("T")
 MAX_MESSAGE_BYTES = 64 * 1024 * 1024
+#: Limits of one response: from a plugin, and from the container runtime, which lists a whole node.
+PLUGIN_MESSAGE_BYTES = 16 << 20
+RUNTIME_MESSAGE_BYTES = 128 << 20
 
 
 class Code(IntEnum):

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from component_base import logs, tasks
 from component_base.flags import Flag, FlagSet, Values, fail, parse_mapping
-from component_base.http2.server import GrpcServer
+from component_base.grpcio.server import serve_unix
 from component_base.rpc import RpcError, RpcService
 from component_base.task_groups import background_tasks
 from cri_shim.image_service import ImageService
@@ -96,13 +96,10 @@ async def serve(values: Values, stop: asyncio.Event) -> None:
         rpc_services = [RpcService(services["RuntimeService"], runtime), RpcService(services["ImageService"], images)]
         if backend.shared_images is not None:
             rpc_services.append(RpcService(shared.DESCRIPTOR.services_by_name["SharedImages"], backend.shared_images))
-        server = GrpcServer(rpc_services)
-        server.add_listener(values["listen"])
-        await server.start()
-        logger.info("serving CRI on %s, streams on %s", values["listen"], streaming_url)
-        await stop.wait()
-        shim.broadcaster.close()
-        await server.stop(1.0)
+        async with serve_unix(values["listen"].removeprefix("unix://"), rpc_services, grace=1.0):
+            logger.info("serving CRI on %s, streams on %s", values["listen"], streaming_url)
+            await stop.wait()
+            shim.broadcaster.close()
         await runtime.streaming.stop()
         for container_id in store.containers:
             if (io := store.transient_state(container_id).io) is not None:

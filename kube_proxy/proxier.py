@@ -15,7 +15,7 @@ from apimachinery import timestamps
 from apimachinery.selectable import NO_HEARTBEATS, TO_BE_DELETED_TAINT, ZONE
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
-from component_base.metric_types import Counter, DurationHistogram, Gauge
+from component_base.prometheus import DEFAULT_BUCKETS, Counter, Gauge, Histogram
 from component_base.tasks import wait_at_most
 from kube_proxy import apiservers, conntrack, load_balancer_ips, views
 from kube_proxy.external_addresses import ReservedAddresses
@@ -34,7 +34,9 @@ RETRY_SECONDS = 5.0
 SYNC_PERIOD_SECONDS = 30.0  # upstream's sync period
 HEALTH_TIMEOUT_SECONDS = 2 * SYNC_PERIOD_SECONDS
 
-SYNC_SECONDS = DurationHistogram("kubeproxy_sync_proxy_rules_duration_seconds", "Latency of one rule sync.")
+SYNC_SECONDS = Histogram(
+    "kubeproxy_sync_proxy_rules_duration_seconds", "Latency of one rule sync.", buckets=DEFAULT_BUCKETS
+)
 #: Upstream's buckets.
 _PROGRAMMING_BUCKETS = (
     0.25,
@@ -43,11 +45,11 @@ _PROGRAMMING_BUCKETS = (
     *map(float, range(60, 120, 5)),
     *map(float, range(120, 301, 30)),
 )
-PROGRAMMING_SECONDS = DurationHistogram(
+PROGRAMMING_SECONDS = Histogram(
     "kubeproxy_network_programming_duration_seconds",
     "Latency from a Service or pod change until the rules are programmed.",
     ("ip_family",),
-    _PROGRAMMING_BUCKETS,
+    buckets=_PROGRAMMING_BUCKETS,
 )
 FAILURES = Counter("kubeproxy_sync_proxy_rules_nftables_sync_failures_total", "Number of failed nftables syncs.")
 SERVICES = Gauge("kubeproxy_sync_proxy_rules_services", "Service ports in the rules.")
@@ -208,7 +210,7 @@ class Proxier:
             try:
                 await self.sync()
             except NftError as error:
-                FAILURES.add()
+                FAILURES.inc()
                 log.error("nftables sync failed; retrying with a full sync: %s", error)
                 await self._check_table()
                 self._dirty.set()
@@ -238,7 +240,7 @@ class Proxier:
             with contextlib.suppress(ValueError):  # others may write slices, too
                 if (changed := timestamps.parse(timestamp)) >= self._created_at:
                     latency = max(0.0, self._clock.now() - changed)
-                    PROGRAMMING_SECONDS.observe(latency, "IPv6" if self._network.v6 else "IPv4")
+                    PROGRAMMING_SECONDS.labels("IPv6" if self._network.v6 else "IPv4").observe(latency)
         frontends = self._stale_frontends
         self._stale_frontends = {}
         if frontends:
@@ -268,7 +270,7 @@ class Proxier:
                 continue
             self._errors.clear_error(name)
             self._failed_services.discard(name)
-            SERVICES.add(by=len(ports) - len(old_ports))
+            SERVICES.inc(len(ports) - len(old_ports))
             if old_ports != ports:
                 self._stale_frontends |= conntrack.changed_frontends(old_ports, ports)
             (

@@ -16,7 +16,7 @@ from typing import Any
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
-from component_base.metric_types import Counter
+from component_base.prometheus import Counter
 from kubeclient.executor import PlanExecutor, is_namespace_terminating
 from kubeclient.failures import failures
 from kubeclient.informer import YIELD_EVERY, Informer
@@ -131,12 +131,12 @@ class ControllerRunner:
             self._handle_error(key, error)
             return
         except Exception:  # noqa: BLE001 - one bad object must not end the controller for all others
-            RECONCILES.add(name, "bug")
+            RECONCILES.labels(name, "bug").inc()
             self._errors.record_error(key)
             self.queue.add_rate_limited(key)
             return
         self._errors.clear_error(key)
-        RECONCILES.add(name, "ok")
+        RECONCILES.labels(name, "ok").inc()
         self.queue.forget(key)
         if requeue_after is not None:
             self.queue.add_after(key, requeue_after)
@@ -147,7 +147,7 @@ class ControllerRunner:
             # The namespace is being deleted, so there is nothing left to do for its objects.
             self.queue.forget(key)
             return
-        RECONCILES.add(name, "error")
+        RECONCILES.labels(name, "error").inc()
         expected = isinstance(error, StatusError) and error.reason in ("Conflict", "NotFound", "AlreadyExists")
         level = logging.DEBUG if expected else logging.WARNING
         log.log(level, "%s: error syncing %s, requeuing: %s", name, key, str(error) or type(error).__name__)

@@ -11,7 +11,7 @@ from collections.abc import Hashable
 from typing import Generic, TypeVar
 
 from component_base.clock import Clock
-from component_base.metric_types import Counter, DurationHistogram, Gauge
+from component_base.prometheus import Counter, Gauge, Histogram
 from component_base.tasks import spawn
 
 K = TypeVar("K", bound=Hashable)
@@ -23,11 +23,11 @@ _BUCKETS = tuple(10.0**power for power in range(-8, 2))
 ADDS = Counter("workqueue_adds_total", "Keys that were added to a queue.", ("name",))
 RETRIES = Counter("workqueue_retries_total", "Keys that were added again after a failure.", ("name",))
 DEPTH = Gauge("workqueue_depth", "Keys that wait in a queue.", ("name",))
-QUEUE_SECONDS = DurationHistogram(
-    "workqueue_queue_duration_seconds", "How long keys wait in a queue.", ("name",), _BUCKETS
+QUEUE_SECONDS = Histogram(
+    "workqueue_queue_duration_seconds", "How long keys wait in a queue.", ("name",), buckets=_BUCKETS
 )
-WORK_SECONDS = DurationHistogram(
-    "workqueue_work_duration_seconds", "How long the work on a key takes.", ("name",), _BUCKETS
+WORK_SECONDS = Histogram(
+    "workqueue_work_duration_seconds", "How long the work on a key takes.", ("name",), buckets=_BUCKETS
 )
 
 
@@ -56,7 +56,7 @@ class WorkQueue(Generic[K]):
         if self._closed or key in self._dirty:
             return
         self._dirty[key] = self._clock.monotonic()
-        ADDS.add(self._name)
+        ADDS.labels(self._name).inc()
         if key not in self._processing:
             self._append(key)
 
@@ -80,7 +80,7 @@ class WorkQueue(Generic[K]):
     def add_rate_limited(self, key: K) -> None:
         failures = self._failures.get(key, 0)
         self._failures[key] = failures + 1
-        RETRIES.add(self._name)
+        RETRIES.labels(self._name).inc()
         self.add_after(key, min(BASE_DELAY * 2.0 ** min(failures, 60), self._max_delay))
 
     def forget(self, key: K) -> None:
@@ -97,18 +97,18 @@ class WorkQueue(Generic[K]):
         await self.wait_not_empty()
         key = self._queue.popleft()
         now = self._processing[key] = self._clock.monotonic()
-        QUEUE_SECONDS.observe(now - self._dirty.pop(key), self._name)
-        DEPTH.set(len(self._queue), self._name)
+        QUEUE_SECONDS.labels(self._name).observe(now - self._dirty.pop(key))
+        DEPTH.labels(self._name).set(len(self._queue))
         return key
 
     def done(self, key: K) -> None:
-        WORK_SECONDS.observe(self._clock.monotonic() - self._processing.pop(key), self._name)
+        WORK_SECONDS.labels(self._name).observe(self._clock.monotonic() - self._processing.pop(key))
         if key in self._dirty:
             self._append(key)
 
     def _append(self, key: K) -> None:
         self._queue.append(key)
-        DEPTH.set(len(self._queue), self._name)
+        DEPTH.labels(self._name).set(len(self._queue))
         self._ready.set()
 
     def shut_down(self) -> None:

@@ -193,7 +193,7 @@ class Agent:
         )
         terminations = []
         for victim in victim_pods:
-            metrics.PREEMPTIONS.add()
+            metrics.PREEMPTIONS.inc()
             self.events.event(pod_reference(victim), WARNING, PREEMPTED.reason, PREEMPTED.message)
             worker = self.pod_workers.workers[victim.uid]
             grace = victim.spec.terminationGracePeriodSeconds

@@ -129,7 +129,7 @@ class DiskCleaner:
                 except CriError as failure:  # try the next image
                     log.warning("cannot remove image %s: %s", image.id, failure)
                     continue
-                metrics.IMAGES_COLLECTED.add("age" if is_old else "space")
+                metrics.IMAGES_COLLECTED.labels("age" if is_old else "space").inc()
                 freed += image.size
         if freed >= bytes_to_free:
             return ""

@@ -8,9 +8,10 @@ from typing import Any
 
 from apimachinery import Obj
 from component_base.clock import SystemClock
+from component_base.grpcio.channel import GrpcioChannel
 from component_base.hosts import default_route_ip
-from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
 from component_base.rng import system_rng
+from component_base.rpc import RUNTIME_MESSAGE_BYTES
 from component_base.tasks import all_of, restart_on_failure, run_until, wait_for_clock_jump
 from kubeclient.events import EventRecorder
 from kubeclient.kubeconfig import KubeConfig
@@ -46,12 +47,12 @@ async def run(settings: KubeletSettings, stop: asyncio.Event) -> None:
     clock = SystemClock()
     client = RestClient(await load_or_bootstrap_kubeconfig(settings, clock), "kubelet", clock)
     image_channel = (
-        Http2Channel(settings.image_service_endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES)
+        GrpcioChannel(settings.image_service_endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES)
         if settings.image_service_endpoint
         else None
     )
     runtime = CriClient(
-        Http2Channel(settings.container_runtime_endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES), image_channel
+        GrpcioChannel(settings.container_runtime_endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES), image_channel
     )
     events = EventRecorder(client, "kubelet", settings.hostname, clock)
     api = ConcurrencyLimitedApi(client, MAX_CONCURRENT_POD_REQUESTS)

@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from component_base.clock import Clock
-from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
+from component_base.grpcio.channel import GrpcioChannel
+from component_base.rpc import RUNTIME_MESSAGE_BYTES
 from component_base.tasks import first_of
 from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
@@ -39,7 +40,7 @@ async def run(
     report_progress: Callable[[str], None],
 ) -> bool:
     """Returns whether all pods were stopped. `max_grace` caps each pod's grace period, in seconds."""
-    runtime = CriClient(Http2Channel(endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES))
+    runtime = CriClient(GrpcioChannel(endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES))
     try:
         return await NodeStopper(runtime, max_grace, clock, report_progress).stop(await _pods_in_api(kubeconfig, node))
     except CriError as failure:

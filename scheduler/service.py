@@ -15,7 +15,7 @@ from apimachinery.errors import StatusError
 from component_base import durations
 from component_base.clock import Clock
 from component_base.error_isolation import ErrorIsolator
-from component_base.metric_types import Counter, DurationHistogram, Gauge
+from component_base.prometheus import DEFAULT_BUCKETS, Counter, Gauge, Histogram
 from component_base.rng import Rng
 from component_base.tasks import first_of, spawn, wait_at_most
 from kubeclient.contracts.devices import ResourceClaim
@@ -40,15 +40,20 @@ from scheduler.views import Node, Pod, PodDisruptionBudget
 
 ATTEMPTS = Counter("scheduler_schedule_attempts_total", "Scheduling attempts, by result.", ("result", "profile"))
 PENDING = Gauge("scheduler_pending_pods", "Number of pending pods, by queue.", ("queue",))
-ALGORITHM_SECONDS = DurationHistogram("scheduler_scheduling_algorithm_duration_seconds", "Algorithm latency.")
-E2E_SECONDS = DurationHistogram(
-    "scheduler_scheduling_attempt_duration_seconds", "Latency of algorithm and binding.", ("result", "profile")
+ALGORITHM_SECONDS = Histogram(
+    "scheduler_scheduling_algorithm_duration_seconds", "Algorithm latency.", buckets=DEFAULT_BUCKETS
 )
-SLI_SECONDS = DurationHistogram(
+E2E_SECONDS = Histogram(
+    "scheduler_scheduling_attempt_duration_seconds",
+    "Latency of algorithm and binding.",
+    ("result", "profile"),
+    buckets=DEFAULT_BUCKETS,
+)
+SLI_SECONDS = Histogram(
     "scheduler_pod_scheduling_sli_duration_seconds",
     "End-to-end latency from entering the queue to binding, over all attempts.",
     ("attempts",),
-    tuple(0.01 * 2**power for power in range(20)),
+    buckets=tuple(0.01 * 2**power for power in range(20)),
 )
 
 #: Up to this many queued pods, every attempt reports a fresh diagnosis, as in upstream.
@@ -222,7 +227,7 @@ class SchedulerService:
                 await asyncio.sleep(0)  # lets watches and bindings continue
             else:
                 for queue_name, count in self.queue.counts().items():
-                    PENDING.set(count, queue_name)
+                    PENDING.labels(queue_name).set(count)
                 due = self.queue.next_due()
                 await wait_at_most(None if due is None else due - self._clock.monotonic(), self._wake, self._clock)
 
@@ -251,7 +256,7 @@ class SchedulerService:
         try:
             await self._scheduling_cycle(queued)
         except Exception as error:  # noqa: BLE001 - one odd pod must not end the scheduler for all others
-            ATTEMPTS.add("error", queued.pod.pod.spec.schedulerName)
+            ATTEMPTS.labels("error", queued.pod.pod.spec.schedulerName).inc()
             message = str(error)
             if not isinstance(error, failures(ExtenderError)):
                 self._errors.record_error(queued.pod.key)
@@ -313,7 +318,7 @@ class SchedulerService:
 
     async def _handle_unschedulable(self, pod: PodInfo, decision: SchedulingDecision, profile: Profile) -> None:
         """Reports why the pod is unschedulable, and attempts preemption."""
-        ATTEMPTS.add("unschedulable", pod.pod.spec.schedulerName)
+        ATTEMPTS.labels("unschedulable", pod.pod.spec.schedulerName).inc()
         candidates: Sequence[preemption.Preemption] = ()
         chosen = None
         preemption_message = ""
@@ -407,7 +412,7 @@ class SchedulerService:
         except Exception as error:  # noqa: BLE001 - any failure must release the pod's assumed resources
             if not isinstance(error, failures(ValueError)):
                 self._errors.record_error(pod.key)
-            ATTEMPTS.add("error", pod.pod.spec.schedulerName)
+            ATTEMPTS.labels("error", pod.pod.spec.schedulerName).inc()
             self.cache.forget(pod.uid)
             if reservations:
                 await self._unreserve_devices(reservations)
@@ -425,10 +430,10 @@ class SchedulerService:
             self._volumes.forget(bindings)
             self._release_binding_slot()
         self.queue.remove(pod.uid)
-        ATTEMPTS.add("scheduled", pod.pod.spec.schedulerName)
+        ATTEMPTS.labels("scheduled", pod.pod.spec.schedulerName).inc()
         now, attempts = self._clock.monotonic(), str(queued.attempts) if queued.attempts < 15 else "15+"
-        E2E_SECONDS.observe(now - started, "scheduled", pod.pod.spec.schedulerName)
-        SLI_SECONDS.observe(now - (queued.active_since or 0.0), attempts)
+        E2E_SECONDS.labels("scheduled", pod.pod.spec.schedulerName).observe(now - started)
+        SLI_SECONDS.labels(attempts).observe(now - (queued.active_since or 0.0))
         self._client.event(pod.pod, "Normal", "Scheduled", f"Successfully assigned {pod.key} to {node}")
         if reservations and await self._device_state.forget(
             reservations, [int(c.metadata.resourceVersion) for c in reserved]

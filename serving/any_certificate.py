@@ -2,8 +2,8 @@
 
 OpenSSL's own check can only close the connection: the client gets no explanation, and a valid token beside the
 certificate does not help. Go's servers can request certificates without checking them (RequestClientCert). OpenSSL can,
-too, but Python's ssl module does not offer it. So this module calls OpenSSL through ctypes, with a pointer that it reads
-from CPython's `SSLContext` object. Decision 44 has the alternatives.
+too, but Python's ssl module does not offer it. So this module calls OpenSSL through ctypes, with a pointer that it
+reads from CPython's `SSLContext` object. Decision 44 has the alternatives.
 """
 
 import _ssl

@@ -21,7 +21,7 @@ from apiserver.encryption.configuration import Kms
 from apiserver.encryption.providers import ProvidersByResource
 from component_base.clock import Clock
 from component_base.flags import FlagSet, Values
-from component_base.http2.channel import Http2Channel
+from component_base.grpcio.channel import GrpcioChannel
 from component_base.rng import uuid4
 from component_base.rpc import RpcError
 from component_base.tasks import spawn
@@ -142,7 +142,7 @@ class KmsPlugin:
         self.envelopes = KmsEnvelopeProvider(config.name)
         self._name = config.name
         self._timeout = config.timeout_seconds
-        self._channel = Http2Channel(config.endpoint)
+        self._channel = GrpcioChannel(config.endpoint)
         self._clock = clock
         self._on_key = on_key
         self._dek_expires_at = 0.0

@@ -36,15 +36,13 @@ from component_base.http2.headers import Headers
 from component_base.http2.pings import Keepalive
 from component_base.http2.stream import Http2Stream
 from component_base.http2.streaming import ReadMessage, iter_responses
-from component_base.rpc import ClientTls, Code, RpcError
+from component_base.rpc import PLUGIN_MESSAGE_BYTES, ClientTls, Code, RpcError
 from component_base.tasks import spawn
 
 _CONNECT_FAILED: Final = "failed to connect to all addresses"
 _REFUSED: Final = "the peer takes no new calls"
 SAFE_TO_RETRY_PREFIXES: Final = (_CONNECT_FAILED, _REFUSED)
-#: Limits of one response: from a plugin, from the container runtime, which lists a whole node, and from the datastore.
-PLUGIN_MESSAGE_BYTES: Final = 16 << 20
-RUNTIME_MESSAGE_BYTES: Final = 128 << 20
+#: The limit of one response from the datastore.
 DATASTORE_MESSAGE_BYTES: Final = 2**31 - 1
 _CONNECT_SECONDS: Final = 10.0
 _IDLE_SECONDS: Final = 7200.0

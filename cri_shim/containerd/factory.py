@@ -5,7 +5,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
+from component_base.http2.channel import Http2Channel
+from component_base.rpc import RUNTIME_MESSAGE_BYTES
 from cri_shim.cgroups import CgroupReader
 from cri_shim.cni import CniClient
 from cri_shim.containerd.containerd_records import ContainerdRecords

@@ -7,8 +7,9 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from component_base.clock import SystemClock
-from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
+from component_base.http2.channel import Http2Channel
 from component_base.rng import system_rng
+from component_base.rpc import RUNTIME_MESSAGE_BYTES
 from cri_shim.containerd_client import Containerd
 from cri_shim.images.built_in import GO_ARCHITECTURES, pause_image, toolbox_image
 from cri_shim.images.content_store import ContentStore

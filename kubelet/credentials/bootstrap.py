@@ -62,7 +62,7 @@ async def _request_with_retry(
         try:
             return await request()
         except failures(CertificateRequestError, KubeConfigError) as error:
-            metrics.RENEWAL_ERRORS[kind].add()
+            metrics.RENEWAL_ERRORS[kind].inc()
             log.warning("failed to get a %s certificate, retrying in %.0f s: %s", kind, retry_interval, error)
             await clock.sleep(retry_interval)
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from google.protobuf.descriptor import ServiceDescriptor
 
-from component_base.http2.channel import Http2Channel
+from component_base.grpcio.channel import GrpcioChannel
 from component_base.rpc import RpcError, handler_name, ignore_missing
 from kubelet import metrics
 from kubelet.containers.config import POD_UID
@@ -33,7 +33,7 @@ class CriError(RpcError):
 class CriClient:
     """A client for the CRI runtime and image services, which may have separate endpoints. Raises `CriError`."""
 
-    def __init__(self, runtime: Http2Channel, image: Http2Channel | None = None) -> None:
+    def __init__(self, runtime: GrpcioChannel, image: GrpcioChannel | None = None) -> None:
         self._runtime = runtime
         self._image = image or runtime
 
@@ -43,14 +43,14 @@ class CriClient:
         name = _OPERATION_LABELS.get(method) or handler_name(method)
         now = asyncio.get_running_loop().time
         start = now()
-        metrics.OPERATIONS.add(name)
+        metrics.OPERATIONS.labels(name).inc()
         try:
             return await channel.unary(service, method, request, timeout=timeout)
         except RpcError as error:
-            metrics.OPERATION_ERRORS.add(name)
+            metrics.OPERATION_ERRORS.labels(name).inc()
             raise CriError(error.code, error.message) from error
         finally:
-            metrics.OPERATION_SECONDS.observe(now() - start, name)
+            metrics.OPERATION_SECONDS.labels(name).observe(now() - start)
 
     async def version(self) -> cri.VersionResponse:
         return await self._call("Version", cri.VersionRequest(version="0.1.0"), timeout=10)
@@ -70,10 +70,10 @@ class CriClient:
         try:
             return str((await self._call("RunPodSandbox", request, timeout=SANDBOX_TIMEOUT)).pod_sandbox_id)
         except CriError:
-            metrics.SANDBOX_ERRORS.add(handler)
+            metrics.SANDBOX_ERRORS.labels(handler).inc()
             raise
         finally:
-            metrics.SANDBOX_SECONDS.observe(now() - start, handler)
+            metrics.SANDBOX_SECONDS.labels(handler).observe(now() - start)
 
     async def stop_sandbox(self, sandbox_id: str) -> None:
         request = cri.PodSandboxId(pod_sandbox_id=sandbox_id)
@@ -154,7 +154,7 @@ class CriClient:
         return self._stream(self._image, _SHARED_IMAGES, "Read", request)
 
     async def _stream(
-        self, channel: Http2Channel, service: ServiceDescriptor, method: str, request: Any
+        self, channel: GrpcioChannel, service: ServiceDescriptor, method: str, request: Any
     ) -> AsyncGenerator[Any, None]:
         try:
             async for response in channel.stream(service, method, request):

@@ -15,7 +15,7 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
-from component_base.http2.channel import Http2Channel
+from component_base.grpcio.channel import GrpcioChannel
 from component_base.pki import write_private
 from component_base.processes import unix_listener_pid
 from component_base.rpc import RpcError, service_in_package
@@ -55,7 +55,7 @@ class DraDriver:
 
     async def call(self, method: str, request: Any) -> Any:
         """Calls a gRPC method of the DRA driver. Raises ClaimError."""
-        channel = Http2Channel(f"unix://{self.socket}")
+        channel = GrpcioChannel(f"unix://{self.socket}")
         try:
             return await channel.unary(self.service, method, request, timeout=TIMEOUT)
         except RpcError as error:

@@ -7,7 +7,7 @@ from typing import Any
 
 from apimachinery import Obj
 from component_base.clock import Clock
-from component_base.http2.channel import Http2Channel
+from component_base.grpcio.channel import GrpcioChannel
 from component_base.rpc import RpcError, service_in_package
 from component_base.tasks import spawn
 from skiff_pb.dra import health_pb2 as api
@@ -51,7 +51,7 @@ class DeviceHealth:
     async def _watch(self, driver: str, socket: str, service: Any) -> None:
         """Streams health reports and reconnects, until cancelled."""
         while True:
-            channel = Http2Channel(f"unix://{socket}")
+            channel = GrpcioChannel(f"unix://{socket}")
             try:
                 async for response in channel.stream(service, "NodeWatchResources", api.NodeWatchResourcesRequest()):
                     self._record_reports(driver, socket, response.devices)

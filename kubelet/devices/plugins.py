@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from component_base.clock import Clock
-from component_base.http2.channel import Http2Channel
-from component_base.http2.server import GrpcServer
+from component_base.grpcio.channel import GrpcioChannel
+from component_base.grpcio.server import serve_unix
 from component_base.rpc import CallContext, Code, RpcError, RpcService
 from component_base.tasks import spawn
 from kinds.parts.resource_validation import is_extended
@@ -35,16 +35,10 @@ def _remove_sockets(directory: Path) -> None:
 
 async def serve(directory: Path, *services: RpcService) -> None:
     """Serves gRPC on `kubelet.sock` in a directory until cancelled, after removing all sockets there."""
-    _remove_sockets(
-        directory
-    )  # not in a thread, which would go on after a cancellation and remove the sockets of the next start
-    server = GrpcServer(services)
-    server.add_listener(f"unix://{directory / 'kubelet.sock'}")
-    await server.start()
-    try:
+    # Not in a thread, which would go on after a cancellation and remove the sockets of the next start.
+    _remove_sockets(directory)
+    async with serve_unix(str(directory / "kubelet.sock"), services):
         await asyncio.Event().wait()
-    finally:
-        await server.stop(0)
 
 
 class DeviceError(Exception):
@@ -63,7 +57,7 @@ class TopologyError(DeviceError):
 class DevicePlugin:
     resource: str
     #: None for a plugin that the kubelet has not seen since its own start.
-    channel: Http2Channel | None = None
+    channel: GrpcioChannel | None = None
     options: api.DevicePluginOptions = field(default_factory=api.DevicePluginOptions)
     #: By id, as last reported.
     devices: dict[str, api.Device] = field(default_factory=dict)
@@ -150,7 +144,7 @@ class DevicePlugins:
             return f"requested API version {', '.join(versions)!r} is not supported, only {VERSION}"
         if not is_extended(name):
             return f"the ResourceName {name!r} is invalid: it has to be like example.com/gpu"
-        channel = Http2Channel(f"unix://{socket}")
+        channel = GrpcioChannel(f"unix://{socket}")
         plugin = DevicePlugin(name, channel, disconnected_at=self._clock.monotonic())
         try:
             plugin.options = await channel.unary(SERVICE, "GetDevicePluginOptions", api.Empty(), timeout=TIMEOUT)
@@ -165,7 +159,7 @@ class DevicePlugins:
         plugin.task = spawn(self._list_and_watch(plugin, channel), f"devices of {name}")
         return ""
 
-    async def _list_and_watch(self, plugin: DevicePlugin, channel: Http2Channel) -> None:
+    async def _list_and_watch(self, plugin: DevicePlugin, channel: GrpcioChannel) -> None:
         """Tracks a plugin's devices until it disconnects or registers again."""
         log.info("the device plugin of %s is registered", plugin.resource)
         try:

@@ -145,7 +145,7 @@ class ImagePuller:
         size_bucket = next(
             (label for lower_bound, label in metrics.IMAGE_SIZES if image_status.size > lower_bound), "N/A"
         )
-        metrics.PULL_SECONDS.observe(finished_at - started_at, size_bucket)
+        metrics.PULL_SECONDS.labels(size_bucket).observe(finished_at - started_at)
         self._backoff.forget(key)
         self._last_failures.pop(key, None)
         pull_duration, total_duration = (

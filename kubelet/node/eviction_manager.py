@@ -159,7 +159,7 @@ class EvictionManager:
         if worker is None:
             return
         log.warning("evicting %s (%s): %s", pod.full_name, signal, failure.message)
-        metrics.EVICTIONS.add(signal)
+        metrics.EVICTIONS.labels(signal).inc()
         self._agent.events.event(pod_reference(pod), WARNING, EVICTED, failure.message)
         worker.kill(failure)
 

@@ -16,8 +16,8 @@ import h11
 from apimachinery import RELEASE
 from apimachinery.fields import quote
 from component_base import tls_contexts
+from component_base.grpcio.channel import GrpcioChannel
 from component_base.hosts import join_host_port
-from component_base.http2.channel import Http2Channel
 from component_base.rpc import Code, RpcError
 from kubelet.containers.env import expand
 from kubelet.cri.client import CriClient, CriError
@@ -258,7 +258,7 @@ async def check_http(action: HTTPGetAction, target: ProbeTarget, timeout: float)
 async def check_grpc(action: GRPCAction, host: str, timeout: float) -> ProbeOutcome:
     """Runs a gRPC probe: https://github.com/grpc/grpc/blob/master/doc/health-checking.md"""
     address = join_host_port(host, action.port)
-    channel = Http2Channel(address, max_message_bytes=BODY_LIMIT)
+    channel = GrpcioChannel(address, max_message_bytes=BODY_LIMIT)
     service, request = health.DESCRIPTOR.services_by_name["Health"], health.HealthCheckRequest(service=action.service)
     try:
         response: health.HealthCheckResponse = await channel.unary(service, "Check", request, timeout=timeout)

@@ -1,6 +1,5 @@
 """Health checks, authentication and authorization in plain ASGI. FastAPI is imported on the first API request."""
 
-import asyncio
 from typing import Any
 
 from component_base import sli_metrics
@@ -8,6 +7,7 @@ from kubelet.agent import Agent
 from kubelet.server.stats import StatsProvider
 from serving.delegated_auth import AuthorizationUnavailableError, DelegatedAuth, ResourceAttributes
 from serving.health import send_response
+from serving.lazy_app import LazyApp
 
 #: The Node subresource that authorizes a request, by the first path segment.
 _SUBRESOURCES = {
@@ -70,8 +70,7 @@ class LazyApiApp:
         self._agent = agent
         self._stats = stats
         self._started = agent.clock.now()
-        self._app: Any = None
-        self._lock = asyncio.Lock()
+        self._app = LazyApp(self._load_app)
 
     def _load_app(self) -> Any:
         from kubelet.server.app import create_app
@@ -82,9 +81,6 @@ class LazyApiApp:
         if scope["path"] in HEALTH_PATHS:
             await self._health(scope, receive, send)
             return
-        async with self._lock:
-            if self._app is None:
-                self._app = await asyncio.to_thread(self._load_app)
         path = scope["path"]
         if path.endswith("/") and not path.startswith("/logs/"):
             # Upstream's kubelet ignores a slash at the end, except in a directory of logs.

@@ -92,8 +92,8 @@ class PodActionExecutor:
         if context is not None:
             await self._start_containers(pod, runtime_pod, actions, context, backoff, result)
         if actions.create_sandbox and pod.spec.hostUsers is False:
-            metrics.USERNS_PODS.add()
-            metrics.USERNS_PODS_ERRORS.add(by=result.retry_at > 0 or result.waiting != actions.waiting)
+            metrics.USERNS_PODS.inc()
+            metrics.USERNS_PODS_ERRORS.inc(result.retry_at > 0 or result.waiting != actions.waiting)
         return result
 
     async def _ensure_sandbox(
@@ -117,7 +117,7 @@ class PodActionExecutor:
                 config.linux.security_context.namespace_options.userns_options.CopyFrom(user_namespace)
             if actions.create_sandbox:
                 await self._deps.dra_manager.prepare(pod)
-                metrics.STARTED_PODS.add()
+                metrics.STARTED_PODS.inc()
                 sandbox_id = await self._deps.runtime.run_sandbox(config, handler)
                 ips = sandbox_ips((await self._deps.runtime.sandbox_status(sandbox_id)).status)
                 result.changed = True
@@ -134,7 +134,7 @@ class PodActionExecutor:
             message = f"Failed to prepare dynamic resources: prepare dynamic resources: {failure}"
             self._deps.events.event(pod_reference(pod), WARNING, "FailedPrepareDynamicResources", message)
         except (ConfigError, CriError, StatusError, PolicyTimeoutError) as failure:
-            metrics.STARTED_PODS_ERRORS.add()
+            metrics.STARTED_PODS_ERRORS.inc()
             message = f"Failed to create pod sandbox: {failure}"
             self._deps.events.event(pod_reference(pod), WARNING, "FailedCreatePodSandBox", message)
         result.retry_at = self._deps.clock.now() + SANDBOX_RETRY
@@ -187,7 +187,7 @@ class PodActionExecutor:
             elif last is not None and exited is not None and last.id not in resized:
                 backoff.next(backoff_key(container), exited.finished_at, self._deps.clock.now())
             container_type = CONTAINER_TYPES[start.kind]
-            metrics.STARTED_CONTAINERS.add(container_type)
+            metrics.STARTED_CONTAINERS.labels(container_type).inc()
             container_context = context
             if start.kind == "ephemeral" and container.targetContainerName:
                 target = runtime_pod.latest(container.targetContainerName)
@@ -197,7 +197,7 @@ class PodActionExecutor:
                 result.changed = True
             except LaunchError as error:
                 log.info("container %s of %s: %s: %s", start.name, pod.full_name, error.reason, error.message)
-                metrics.STARTED_CONTAINERS_ERRORS.add(container_type, error.reason)
+                metrics.STARTED_CONTAINERS_ERRORS.labels(container_type, error.reason).inc()
                 result.waiting[start.name] = Waiting(error.reason, error.message, error.retry_at)
                 if error.reason == "PostStartHookError" or (error.reason == "RunContainerError" and not start.created):
                     result.changed = True

@@ -127,13 +127,13 @@ class ContainerLauncher:
             if volume.image is not None and volume.name in mounted:
                 source = volume.image
                 placeholder = structs.replace(container, image=source.reference, imagePullPolicy=source.pullPolicy)
-                metrics.IMAGE_VOLUMES.add()
+                metrics.IMAGE_VOLUMES.inc()
                 try:
                     image_ids[volume.name] = (await self._ensure_image(pod, placeholder, context)).id
                 except LaunchError:
-                    metrics.IMAGE_VOLUMES_ERRORS.add()
+                    metrics.IMAGE_VOLUMES_ERRORS.inc()
                     raise
-                metrics.IMAGE_VOLUMES_MOUNTED.add()
+                metrics.IMAGE_VOLUMES_MOUNTED.inc()
         return image_ids
 
     async def _build_config(

@@ -100,7 +100,7 @@ class PodSetup:
         ):
             limits = replace(limits, quota=None)
         await asyncio.to_thread(deps.cgroups.ensure, path, limits)
-        metrics.CGROUP_SECONDS.observe(deps.clock.monotonic() - start, "create" if is_new else "update")
+        metrics.CGROUP_SECONDS.labels("create" if is_new else "update").observe(deps.clock.monotonic() - start)
 
     async def tear_down(self, pod: Pod) -> None:
         """Tears down a pod's volumes and cgroup. Raises VolumeError or OSError while a volume is in use."""
@@ -108,4 +108,4 @@ class PodSetup:
         await deps.volumes.tear_down(pod.uid)
         start = deps.clock.monotonic()
         await asyncio.to_thread(deps.cgroups.remove, pod_cgroup_path(pod, deps.settings.cgroup_root), kill=True)
-        metrics.CGROUP_SECONDS.observe(deps.clock.monotonic() - start, "destroy")
+        metrics.CGROUP_SECONDS.labels("destroy").observe(deps.clock.monotonic() - start)

@@ -173,7 +173,7 @@ class PodWorkers:
         ).items():
             if uid not in self.workers and uid not in self._orphans:
                 if uid in runtime_pods:
-                    metrics.ORPHANS.add()
+                    metrics.ORPHANS.inc()
                     log.info("stopping orphaned pod %s", pod.full_name)
                 self._orphans[uid] = spawn(self._remove_orphan(pod), f"orphan {pod.full_name}")
         known_uids = ChainMap[str, Any](self.workers, runtime_pods)  # a live view, including pods added meanwhile

@@ -228,7 +228,7 @@ class PodWorker:
                     await self._sync_once()
                     self._retry_delay = RETRY_DELAY
                 _error_isolator.clear_error(self.pod.full_name)
-                metrics.WORKER_SECONDS.observe(self._deps.clock.monotonic() - start, state.value)
+                metrics.WORKER_SECONDS.labels(state.value).observe(self._deps.clock.monotonic() - start)
             except Exception as error:  # noqa: BLE001 - isolate the failure to this pod, and retry
                 if isinstance(error, TimeoutError) and self._cancel_scope is not None and self._cancel_scope.expired():
                     self._timer.fire()
@@ -359,7 +359,7 @@ class PodWorker:
 
     async def _reject(self, rejection: PodFailure) -> None:
         await self._deps.device_manager.release(self.pod.uid)
-        metrics.REJECTIONS.add(rejection.reason)
+        metrics.REJECTIONS.labels(rejection.reason).inc()
         self._deps.events.event(pod_reference(self.pod), WARNING, rejection.reason, rejection.message)
         self.status = rejected_status(self.pod, rejection, self._deps.clock.now())
         self._publisher.publish(self.status)

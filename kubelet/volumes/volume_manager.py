@@ -197,7 +197,7 @@ class VolumeManager:
                 errors.append(_setup_error(volume.name, error))
             finally:
                 plugin = plugin_name(volume, self.claimed_volumes(pod.uid).get(volume.name))
-                metrics.VOLUME_SECONDS.observe(now() - start, plugin, "volume_mount", status, "false")
+                metrics.VOLUME_SECONDS.labels(plugin, "volume_mount", status, "false").observe(now() - start)
         return paths
 
     async def _ensure_claimed_mounted(self, pod: Pod, used: Sequence[Volume]) -> None:

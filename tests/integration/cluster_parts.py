@@ -92,7 +92,7 @@ class Store(RunningProcess):
     url: str = ""
 
 
-def start_store(directory: Path, port: int = 0, program: str = "", *own: str) -> Store:
+def start_store(directory: Path, port: int = 0, program: str = "", *own: str, python: str = sys.executable) -> Store:
     """One member without TLS. `program` is the etcd to use instead of the default described above; `own` are further
     flags.
     """
@@ -109,7 +109,7 @@ def start_store(directory: Path, port: int = 0, program: str = "", *own: str) ->
     ]
     chosen = program or os.environ.get("SKIFF_TEST_STORE", "")
     binary = None if chosen == "ours" else chosen or shutil.which("etcd")
-    command = [binary, "--log-level=error"] if binary else [sys.executable, "-m", "etcd_raft"]
+    command = [binary, "--log-level=error"] if binary else [python, "-m", "etcd_raft"]
     running = launch("etcd", [*command, *flags, *own], directory)
     store = Store(running.name, running.process, running.log, url)
     wait_for_port(client, store)

@@ -24,7 +24,7 @@ from apiserver.webhooks.client import WebhookError
 from apiserver.webhooks.kubeconfig_client import KubeconfigWebhook
 from apiserver.webhooks.service_resolver import Address
 from component_base.clock import SystemClock
-from component_base.http2.channel import Http2Channel
+from component_base.grpcio.channel import GrpcioChannel
 from component_base.rpc import RpcError
 from component_base.subprocesses import run_subprocess
 from controller_manager.horizontalpodautoscaler.metrics_client import MetricsClient
@@ -209,7 +209,7 @@ async def test_grpc_plugins_and_probes() -> None:
     server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(service.full_name, handlers)])
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
-    channel = Http2Channel(f"127.0.0.1:{port}")
+    channel = GrpcioChannel(f"127.0.0.1:{port}")
     try:
         assert TOO_LARGE in (await check_grpc(GRPCAction(port=port, service=str(MIB)), "127.0.0.1", SECONDS)).output
         with pytest.raises(RpcError, match=TOO_LARGE):

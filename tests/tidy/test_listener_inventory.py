@@ -23,5 +23,6 @@ def test_every_server_is_in_the_hostile_suite() -> None:
 
 def test_listening_without_a_guard_needs_a_reason() -> None:
     calls = r"\b((start|create)_(unix_)?server|create_datagram_endpoint|unix_serve|sock_accept|\w*(HTTP|TCP)Server)\("
+    calls += r"|add_(in)?secure_port\("
     found = occurrences(rf"{calls}|(?<!session)\.accept\(\)|websockets\S* import .*\bserve\b|uvicorn\.(run|Server)\(")
     assert found == {name: count for name, (count, _) in UNGUARDED.items()}

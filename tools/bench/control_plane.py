@@ -46,8 +46,11 @@ class ControlPlane(ExitStack):
         *flags: str,
         elects: bool = False,
         certificates: Certificates | None = None,
+        python: str = sys.executable,
     ) -> None:
         super().__init__()
+        #: Runs our components; the interpreter of another checkout runs that version.
+        self._python = python
         #: Cleanup that runs after all processes have exited.
         self.afterwards = self.enter_context(ExitStack())
         self._directory = directory
@@ -63,7 +66,7 @@ class ControlPlane(ExitStack):
         self._flags = f"--requestheader-client-ca-file={proxies}", *flags  # as under `skiff up`
         program = str(upstream / "etcd") if upstream else "ours"
         port = free_port()
-        self.store = self.enter_context(start_store(directory, port, program, *self._reach_store(port)))
+        self.store = self.enter_context(start_store(directory, port, program, *self._reach_store(port), python=python))
         self.processes: dict[str, RunningProcess] = {"store": self.store}
         try:
             self.start_apiserver()
@@ -137,12 +140,12 @@ class ControlPlane(ExitStack):
         kubeconfig = self.kubeconfig(f"system:{theirs}", ())
         server = f"--kubeconfig={kubeconfig}", "--bind-address=127.0.0.1", f"--secure-port={free_port()}"
         lifted = UNLIMITED if self.upstream else ()
-        program = (sys.executable, "-P", script) if script and not self.upstream else self._program(theirs, ours)
+        program = (self._python, "-P", script) if script and not self.upstream else self._program(theirs, ours)
         argv = [*program, *server, self._election, *flags, *lifted]
         self.processes[ours] = self.enter_context(launch(ours, argv, self._directory))
 
     def _program(self, theirs: str, ours: str) -> tuple[str, ...]:
-        return (str(self.upstream / theirs),) if self.upstream else (sys.executable, "-m", ours)
+        return (str(self.upstream / theirs),) if self.upstream else (self._python, "-m", ours)
 
     def cpu(self) -> dict[str, float]:
         """Returns the CPU seconds of each component, including its current workers."""

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from apimachinery import Obj
-from component_base.http2.channel import Http2Channel
+from component_base.grpcio.channel import GrpcioChannel
 from component_base.rpc import Code, RpcError
 from kubelet.pod import Pod, Volume
 from kubelet.volumes.payload import VolumeError
@@ -104,7 +104,7 @@ class CsiNodeClient:
     def __init__(self, name: str, socket: str) -> None:
         self.name = name
         self.socket = socket
-        self._channel = Http2Channel(f"unix://{socket}")
+        self._channel = GrpcioChannel(f"unix://{socket}")
         self._capabilities: frozenset[int] | None = None
 
     async def call(self, method: str, request: Any, timeout: float = 0.0) -> Any:

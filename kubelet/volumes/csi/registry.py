@@ -14,7 +14,7 @@ from stat import S_ISSOCK
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from component_base.clock import Clock
-from component_base.http2.channel import Http2Channel
+from component_base.grpcio.channel import GrpcioChannel
 from component_base.linux import watch_directories
 from component_base.rpc import RpcError
 from component_base.tasks import wait_at_most
@@ -223,7 +223,7 @@ class PluginManager:
         """Runs the registration handshake. Returns a retryable error message, or "" when done."""
         path = socket[0]
         driver = None
-        channel = Http2Channel(f"unix://{path}")
+        channel = GrpcioChannel(f"unix://{path}")
         try:
             info = await channel.unary(_REGISTRATION, "GetInfo", registration.Empty(), timeout=TIMEOUT)
             if info.type == "DRAPlugin" and self._dra_drivers is not None:

@@ -11,9 +11,9 @@ import msgspec
 
 from apimachinery import Obj
 from component_base.durations import parse_duration
-from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
+from component_base.grpcio.channel import GrpcioChannel
 from component_base.logs import escape_control_chars
-from component_base.rpc import RpcError
+from component_base.rpc import RUNTIME_MESSAGE_BYTES, RpcError
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -37,7 +37,7 @@ def run_all(
     async def run_one(pod: Obj) -> str:
         title = f"{hook} of pod {pod['metadata']['namespace']}/{pod['metadata']['name']}"
         report(f"running the {title}")
-        channel = Http2Channel(f"unix://{socket}", max_message_bytes=RUNTIME_MESSAGE_BYTES)
+        channel = GrpcioChannel(f"unix://{socket}", max_message_bytes=RUNTIME_MESSAGE_BYTES)
         try:
             await _execute(channel, pod, annotation(pod, hook))
         except (RpcError, ValueError, msgspec.DecodeError) as error:
@@ -53,7 +53,7 @@ def run_all(
     return asyncio.run(run())
 
 
-async def _execute(channel: Http2Channel, pod: Obj, text: str) -> None:
+async def _execute(channel: GrpcioChannel, pod: Obj, text: str) -> None:
     is_json = "".join(text.split()).startswith('["') and text.rstrip().endswith("]")
     command = msgspec.json.decode(text, type=list[str]) if is_json else ["sh", "-c", text]
     timeout = parse_duration(annotation(pod, "timeout") or DEFAULT_TIMEOUT)

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from apiserver.dashboard.middleware import serve_page
+from apiserver.dashboard.static_files import serve_static
 from tests.integration.cluster_parts import ApiServer, start_apiserver, start_store
 
 COUNT = int(os.environ.get("HOSTILE_N") or 10)
@@ -243,4 +243,4 @@ def test_anonymous_clients_cannot_add_metric_labels(server: ApiServer) -> None:
 
 
 def test_dashboard_responses_share_one_copy_of_a_file() -> None:
-    assert serve_page("GET", "/bundle.json", {}).body is serve_page("GET", "/bundle.json", {}).body
+    assert serve_static("bundle.json", {}, "").body is serve_static("bundle.json", {}, "").body

@@ -15,9 +15,9 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
+from component_base.http2.channel import Http2Channel
 from component_base.mounting import unmount
-from component_base.rpc import RpcError
+from component_base.rpc import RUNTIME_MESSAGE_BYTES, RpcError
 from cri_shim.containerd_client import Containerd
 from cri_shim.containerd_config import containerd_config
 from cri_shim.images.built_in import TOOLBOX_IMAGE

@@ -21,7 +21,7 @@ from typing import Any
 import pytest
 
 from component_base.clock import SystemClock
-from component_base.http2.channel import Http2Channel
+from component_base.grpcio.channel import GrpcioChannel
 from kubelet.agent import Agent
 from kubelet.containers.cgroups import CgroupManager
 from kubelet.cri.client import CriClient
@@ -186,7 +186,7 @@ class Kubelet:
 @pytest.fixture
 async def kubelet(runtime_socket: Path, tmp_path: Path) -> AsyncIterator[Kubelet]:
     api, events, clock = FakeApi(), RecordedEvents(), SystemClock()
-    runtime = CriClient(Http2Channel(f"unix://{runtime_socket}"))
+    runtime = CriClient(GrpcioChannel(f"unix://{runtime_socket}"))
     settings = KubeletSettings(
         "node-1",
         node_ip=("127.0.0.1",),

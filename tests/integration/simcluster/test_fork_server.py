@@ -52,7 +52,7 @@ def test_the_first_cluster_waits_for_few_modules(tmp_path: Path, monkeypatch: py
         imported = {line.rpartition("|")[2].strip() for line in host.output().splitlines() if "|" in line}
     assert "apiserver.server" in imported
     assert len(imported) < MOST_MODULES
-    unwanted = {"apimachinery.cel.environment", "click", "httpx", "jwt", "numpy"}
+    unwanted = {"apimachinery.cel.environment", "click", "fastapi", "grpc", "httpx", "jwt", "numpy"}
     assert not unwanted & imported
 
 

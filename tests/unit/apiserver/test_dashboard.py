@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 import pytest
 
-from apiserver.dashboard import middleware as front
+from apiserver.dashboard import app, sessions, static_files
 from apiserver.dashboard.middleware import DashboardMiddleware
 from tests.waiting import SECONDS
 
@@ -38,7 +38,14 @@ async def ask(
     **extensions: Any,
 ) -> tuple[int, dict[str, str], bytes]:
     raw = [(name.encode(), value.encode()) for name, value in (headers or {}).items()]
-    scope = {"type": "http", "method": method, "path": path, "raw_path": path.encode(), "headers": raw}
+    scope = {
+        "type": "http",
+        "query_string": b"",
+        "method": method,
+        "path": path,
+        "raw_path": path.encode(),
+        "headers": raw,
+    }
     sent: list[Any] = []
 
     async def receive() -> Any:
@@ -118,7 +125,7 @@ async def test_invalid_login_is_rejected(headers: dict[str, str], body: bytes, w
 
 
 async def test_endless_login_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(front, "BODY_TIMEOUT_SECONDS", 0.05)
+    monkeypatch.setattr(app, "BODY_TIMEOUT_SECONDS", 0.05)
     sent: list[Any] = []
 
     async def receive() -> Any:
@@ -129,7 +136,7 @@ async def test_endless_login_is_rejected(monkeypatch: pytest.MonkeyPatch) -> Non
         sent.append(message)
 
     headers = [(b"content-type", b"application/json")]
-    scope = {"type": "http", "method": "POST", "path": "/ui/session", "headers": headers}
+    scope = {"type": "http", "query_string": b"", "method": "POST", "path": "/ui/session", "headers": headers}
     async with asyncio.timeout(SECONDS):
         await DashboardMiddleware(Cluster())(scope, receive, send)
     assert (sent[0]["status"], b"did not end" in sent[1]["body"]) == (400, True)
@@ -162,18 +169,18 @@ async def test_only_the_files_of_the_page_are_served() -> None:
 
 
 def test_token_sealing_is_randomized() -> None:
-    assert len({front.create_session(TOKEN) for _ in range(3)}) == 3
+    assert len({sessions.create_session(TOKEN) for _ in range(3)}) == 3
 
 
 def test_page_module_imports_resolve() -> None:
     exported: dict[str, set[str]] = {}
-    for path in front.STATIC_DIRECTORY.rglob("*.js"):
+    for path in static_files.STATIC_DIRECTORY.rglob("*.js"):
         text = path.read_text()
         names = set(re.findall(r"^export (?:async )?(?:const|let|class|function\*?) (\w+)", text, re.MULTILINE))
         for several in re.findall(r"export\s*\{([^}]*)\}", text):
             names |= {one.split(" as ")[-1].strip() for one in several.split(",")}
-        exported[path.relative_to(front.STATIC_DIRECTORY).as_posix()] = names
-    for path in front.STATIC_DIRECTORY.glob("*.js"):
+        exported[path.relative_to(static_files.STATIC_DIRECTORY).as_posix()] = names
+    for path in static_files.STATIC_DIRECTORY.glob("*.js"):
         for expected, module in re.findall(r"import\s*\{([^}]*)\}\s*from\s*\"\./([^\"]+)\"", path.read_text()):
             names = {one.split(" as ")[0].strip() for one in expected.split(",")} - {""}
             assert names <= exported[module], f"{path.name}: {module} lacks {names - exported[module]}"
@@ -181,10 +188,10 @@ def test_page_module_imports_resolve() -> None:
 
 def test_the_sources_that_the_page_names_are_there() -> None:
     """The map tells people where to read."""
-    root = front.STATIC_DIRECTORY.parents[2]
+    root = static_files.STATIC_DIRECTORY.parents[2]
     named = {
         name
-        for page in front.STATIC_DIRECTORY.glob("*.js")
+        for page in static_files.STATIC_DIRECTORY.glob("*.js")
         for name in re.findall(r'"([a-z_/]+\.py)"', page.read_text())
     }
     assert len(named) > 20

@@ -53,7 +53,8 @@ def test_services_do_not_load_the_command_line_of_their_http_client(service: str
 
 
 @pytest.mark.parametrize("service", ["apiserver", "controller_manager", "scheduler", "kubelet", "kube_proxy"])
-def test_services_start_without_httpx(service: str) -> None:
-    """An annotation is enough to load it, which takes 3 MB and a tenth of a start."""
-    program = f"import sys, {service}.__main__; assert 'httpx._client' not in sys.modules"
+def test_services_start_without_large_libraries(service: str) -> None:
+    """An annotation is enough to load httpx, which takes 3 MB and a tenth of a start."""
+    large = {"httpx._client", "grpc", "fastapi", "prometheus_client.exposition"}
+    program = f"import sys, {service}.__main__; assert not {large} & set(sys.modules)"
     subprocess.run([sys.executable, "-c", program], check=True)

@@ -1,6 +1,6 @@
 """Counters by labels, as Prometheus reads them."""
 
-from component_base import metrics_text
+from component_base import metrics_text, prometheus
 from component_base.metric_types import Counter, DurationHistogram, Gauge
 
 
@@ -38,4 +38,20 @@ def test_durations_are_cumulated() -> None:
         'test_seconds_bucket{kind="a",le="+Inf"} 3',
         'test_seconds_sum{kind="a"} 12.5',
         'test_seconds_count{kind="a"} 3',
+    ]
+
+
+def test_metrics_of_prometheus_client_are_spelled_as_upstream_does() -> None:
+    prometheus.Counter("test_library_total", "About", ("kind",)).labels("a").inc()
+    prometheus.counter_without_suffix("test_library_evictions", "About").inc(2)
+    prometheus.Histogram("test_library_seconds", "About", buckets=(0.5, 10)).observe(1.5)
+    assert text_of("# TYPE test_library_ev") == ["# TYPE test_library_evictions counter"]
+    assert text_of("test_library") == [
+        'test_library_total{kind="a"} 1',
+        "test_library_evictions 2",
+        'test_library_seconds_bucket{le="0.5"} 0',
+        'test_library_seconds_bucket{le="10"} 1',
+        'test_library_seconds_bucket{le="+Inf"} 1',
+        "test_library_seconds_count 1",
+        "test_library_seconds_sum 1.5",
     ]

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import pytest
-from prometheus_client import generate_latest
+import subprocess
+import sys
+
 from prometheus_client.parser import text_string_to_metric_families
 
-from component_base import metrics
 from component_base.distribution import Distribution
 from component_base.metrics_text import MetricFamily, format_labels
 
@@ -40,13 +40,8 @@ def test_a_metric_without_labels_has_no_braces() -> None:
     assert family.text().splitlines()[-1] == "now 7"
 
 
-def samples(text: str) -> dict[tuple[str, str], float]:
-    families = text_string_to_metric_families(text)
-    return {(one.name, str(one.labels)): one.value for family in families for one in family.samples}
-
-
-def test_process_metrics_match_prometheus_client() -> None:
-    ours, theirs = samples(metrics.exposition().decode()), samples(generate_latest().decode())
-    assert theirs.keys() <= ours.keys()
-    for name in ("process_start_time_seconds", "process_max_fds"):
-        assert ours[name, "{}"] == pytest.approx(theirs[name, "{}"], abs=2)
+def test_first_scrape_has_process_metrics() -> None:
+    program = "from component_base import metrics; print(metrics.exposition().decode())"
+    families = text_string_to_metric_families(subprocess.check_output([sys.executable, "-c", program], text=True))
+    names = {sample.name for family in families for sample in family.samples}
+    assert {"process_cpu_seconds_total", "process_max_fds", "python_gc_collections_total", "python_info"} <= names

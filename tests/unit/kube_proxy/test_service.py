@@ -10,12 +10,12 @@ import msgspec
 import pytest
 
 from apimachinery import timestamps
-from component_base.distribution import Distribution
+from component_base.prometheus import REGISTRY
 from kube_proxy.external_addresses import ReservedAddresses
 from kube_proxy.load_balancer_ips import LoadBalancerIPs
 from kube_proxy.nft import Nft, NftError
 from kube_proxy.pod_network.peers import find_peers
-from kube_proxy.proxier import PROGRAMMING_SECONDS, Proxier
+from kube_proxy.proxier import Proxier
 from kube_proxy.rules.base import NetworkConfig
 from kube_proxy.rules.service_map import ServicePort, service_ports
 from kube_proxy.views import EndpointSlice, Node, Service, ServiceCIDR
@@ -113,14 +113,17 @@ def test_an_external_address_has_one_spelling() -> None:
 
 
 async def test_network_programming_latency_is_reported(world: World) -> None:
-    distribution = PROGRAMMING_SECONDS.distributions.setdefault(("IPv4",), Distribution(PROGRAMMING_SECONDS.buckets))
-    before = distribution.sum
+    def total() -> float:
+        name = "kubeproxy_network_programming_duration_seconds_sum"
+        return REGISTRY.get_sample_value(name, {"ip_family": "IPv4"}) or 0.0
+
+    before = total()
     began = world.clock.now()
     for seconds, reported in ((-60, 0), (10, 2), (10, 2)):  # one from before the proxy began; one that is seen again
         world.web("10.244.0.2", changed_at=timestamps.format(began + seconds))
-        world.clock.advance(12 if reported == 2 and distribution.sum == before else 0)
+        world.clock.advance(12 if reported == 2 and total() == before else 0)
         await world.service.sync()
-        assert distribution.sum - before == reported
+        assert total() - before == reported
 
 
 async def test_a_new_range_of_service_addresses_is_closed_where_no_service_is(world: World) -> None:

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kubelet import metrics
+from component_base.prometheus import REGISTRY
 from kubelet.containers.config import container_config, sandbox_config
 from kubelet.containers.config_inputs import ConfigError, NodeProperties
 from kubelet.containers.dns import ResolvConf
@@ -204,7 +204,9 @@ def test_the_runtime_gets_parameters_with_dots() -> None:
 
 async def test_without_a_user_namespace_a_pod_does_not_run(bench: KubeletHarness) -> None:
     def counted() -> tuple[float, float]:
-        return metrics.USERNS_PODS.counts[()], metrics.USERNS_PODS_ERRORS.counts[()]
+        started = REGISTRY.get_sample_value("kubelet_started_user_namespaced_pods_total")
+        failed = REGISTRY.get_sample_value("kubelet_started_user_namespaced_pods_errors_total")
+        return started or 0, failed or 0
 
     before = counted()
     path = bench.pod("a", hostUsers=False)

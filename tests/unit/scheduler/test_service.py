@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from apimachinery.errors import not_found, service_unavailable
+from component_base.prometheus import REGISTRY
 from component_base.rng import seeded
 from kubeclient.contracts import node_features
 from kubeclient.contracts.volumes import (
@@ -29,7 +30,7 @@ from scheduler.framework.profile import ProfileConfig
 from scheduler.pod_info import PodInfo
 from scheduler.preemption import Preemption
 from scheduler.queue import SchedulingQueue
-from scheduler.service import BINDING_CONCURRENCY, SLI_SECONDS, SchedulerService
+from scheduler.service import BINDING_CONCURRENCY, SchedulerService
 from scheduler.views import Owner, Pod, PodStatus
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
@@ -153,7 +154,7 @@ async def test_scheduling_latency_spans_attempts(world: SchedulerHarness) -> Non
     world.add_nodes("a")
     await world.settle()
     assert world.cluster.bound == {"late": "a"}
-    assert SLI_SECONDS.distributions[("2",)].sum >= 7
+    assert (REGISTRY.get_sample_value("scheduler_pod_scheduling_sli_duration_seconds_sum", {"attempts": "2"}) or 0) >= 7
 
 
 async def test_without_nodes_it_waits_for_the_first(world: SchedulerHarness) -> None:

@@ -11,22 +11,33 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
+from typing import Any
+from unittest.mock import patch
 
 import pytest
+from fastapi import WebSocket
 from websockets.asyncio.client import ClientConnection, connect
-from websockets.asyncio.server import ServerConnection, serve
 
 from component_base.listening.listener import start_stream_server
-from skiff.ctl.commands import learn_page
+from skiff.ctl.commands import learn_app, learn_page
 from skiff.ctl.streams import RESIZE, STDIN, frame, parse
 
 #: Its server asks the cluster for nothing: nobody listens there.
-SESSION = SimpleNamespace(config=SimpleNamespace(server="https://127.0.0.1:1", ssl_context=lambda: None), client=None)
+SESSION: Any = SimpleNamespace(
+    config=SimpleNamespace(server="https://127.0.0.1:1", ssl_context=lambda: None), client=None
+)
+
+
+@contextlib.asynccontextmanager
+async def page_server() -> AsyncIterator[Any]:
+    async with learn_app.serve_app(SESSION) as socket_path:
+        route = partial(learn_page._route_request, SESSION, "/secret", socket_path)
+        with closing(start_stream_server(route, "127.0.0.1", 0)) as server:
+            yield server
 
 
 async def answer(path: str, *headers: str, host: str = "127.0.0.1:8000") -> str:
-    passing = partial(learn_page._route_request, SESSION, "/secret", "/nowhere")  # type: ignore[arg-type]
-    with closing(start_stream_server(passing, "127.0.0.1", 0)) as server:
+    async with page_server() as server:
         reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
         writer.write("\r\n".join([f"GET {path} HTTP/1.1", f"Host: {host}", *headers, "", ""]).encode())
         found = await reader.read()
@@ -62,13 +73,16 @@ async def terminal() -> AsyncIterator[ClientConnection]:
     """A browser's side of a shell, which must have ended soon after the block."""
     begun: asyncio.Queue[asyncio.Task[None]] = asyncio.Queue()
 
-    async def shell(browser: ServerConnection) -> None:
-        begun.put_nowait(task := asyncio.create_task(learn_page._serve_shell(browser)))
+    serve_shell = learn_app._serve_shell
+
+    async def shell(browser: WebSocket) -> None:
+        begun.put_nowait(task := asyncio.create_task(serve_shell(browser)))
         await asyncio.wait([task])
 
-    async with serve(shell, "127.0.0.1", 0) as server:
+    async with page_server() as server, contextlib.AsyncExitStack() as stack:
+        stack.enter_context(patch.object(learn_app, "_serve_shell", shell))
         # Without a limit: the answer to a close stands behind all that nobody has read.
-        browser = await connect(f"ws://127.0.0.1:{server.sockets[0].getsockname()[1]}", max_queue=None)
+        browser = await connect(f"ws://127.0.0.1:{server.port}/secret/learn/shell", max_queue=None)
         await browser.send(frame(RESIZE, json.dumps({"Width": 80, "Height": 24}).encode()))
         async with asyncio.timeout(30):
             yield browser

@@ -1,0 +1,24 @@
+"""An ASGI application that is built at its first request, so that components start without importing FastAPI."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+App = Callable[[Any, Any, Any], Awaitable[None]]
+
+
+class LazyApp:
+    """Calls `build` in a thread at the first request, and again only if it has failed.
+
+    All requests share that call, also cancelled ones, so unauthenticated clients cannot multiply its cost.
+    """
+
+    def __init__(self, build: Callable[[], App]) -> None:
+        self._build = build
+        self._app: asyncio.Future[App] | None = None
+
+    async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
+        if self._app is None or (self._app.done() and self._app.exception() is not None):
+            self._app = asyncio.get_running_loop().run_in_executor(None, self._build)
+        app = await asyncio.shield(self._app)
+        await app(scope, receive, send)

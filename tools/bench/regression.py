@@ -1,0 +1,133 @@
+"""Compares this checkout with another one: `python -m tools.bench regression --baseline DIRECTORY`.
+
+The baseline needs its own `.venv`. Run `make compiled` in both checkouts or in neither. The sides alternate, and each
+row has their medians and the ratio of this checkout to the baseline.
+
+- creates: the cases of `tools.bench.creates`, with the CPU time of the whole control plane.
+- fixture: from the start of the test fixture's process until its first cluster is ready, and the next cluster.
+- idle (as root): all components of `skiff up` in a network namespace, before and after a request for the dashboard.
+"""
+
+import argparse
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+import uvloop
+
+from component_base.processes import cpu_seconds
+from tests.e2e.cluster import NODE_IP, Cluster
+from tools.bench import comparison, creates
+from tools.bench.control_plane import ControlPlane, started
+
+Side = TypeVar("Side")
+
+IDLE_SECONDS = 20.0
+#: Prints how long the first and the second test of a pytest run wait for their clusters.
+FIXTURE_TESTS = """
+import time
+import pytest
+
+@pytest.mark.parametrize("number", [1, 2])
+def test_start(request, number):
+    start = time.monotonic()
+    request.getfixturevalue("cluster")
+    print("milliseconds:", 1000 * (time.monotonic() - start))
+"""
+
+
+def compare(
+    titles: Sequence[str], sides: Sequence[Side], measure: Callable[[Side], Sequence[float]], rounds: int
+) -> None:
+    """Prints a row for each value that `measure` returns. The first side is the baseline."""
+    results: list[list[Sequence[float]]] = [[], []]
+    for number in range(rounds):
+        for index in (1, 0) if number % 2 else (0, 1):
+            results[index].append(measure(sides[index]))
+    for title, old, new in zip(titles, comparison.medians(results[0]), comparison.medians(results[1]), strict=True):
+        print(f"{title:52}{old:10.2f}{new:10.2f}{new / old:8.2f}", flush=True)
+
+
+def compare_creates(pythons: Sequence[Path], rounds: int) -> None:
+    def measure(case: creates.Case, plane: ControlPlane) -> tuple[float, float]:
+        return uvloop.run(creates.run_round([plane], case, tuple(plane.processes)))
+
+    with ExitStack() as stack:
+        planes = [stack.enter_context(started(None, elects=True, python=str(python))) for python in pythons]
+        for plane in planes:
+            plane.start_scheduler()
+        time.sleep(5.0)  # components still load modules
+        for name, case in creates.CASES.items():
+            titles = f"{name}, {case[0]} connections: creates/s", "  CPU ms per create"
+            compare(titles, planes, partial(measure, case), rounds)
+
+
+def compare_fixture(pythons: Sequence[Path], rounds: int) -> None:
+    def measure(python: Path) -> list[float]:
+        with tempfile.TemporaryDirectory() as directory:
+            Path(directory, "test_start.py").write_text(FIXTURE_TESTS)
+            argv = [str(python), "-m", "pytest", "-s", "-p", "skiff.testing.plugin"]
+            env = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+            output = subprocess.check_output(argv, cwd=directory, env=env, text=True)
+        return [float(value) for value in re.findall(r"milliseconds: (\S+)", output)]
+
+    for python in pythons:
+        measure(python)  # fills the import cache
+    compare(("fixture: first cluster, ms", "fixture: next cluster, ms"), pythons, measure, 3 * rounds)
+
+
+def measure_idle(python: Path) -> list[float]:
+    """Returns MB of PSS and RSS, the percentage of a core, and both sizes again after a request for the dashboard."""
+    with ExitStack() as stack:
+        directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
+        directory.chmod(0o711)
+        cluster = Cluster(directory / "s", f"bench-{os.getpid()}")
+        stack.callback(cluster.remove)
+        cluster.make_network()
+        flags = f"--state-dir={cluster.directory}", f"--node-ip={NODE_IP}", "--no-kubeconfig"
+        cgroup = f"--extra-config=kubelet.cgroup-root={cluster.namespace}"
+        cluster.run(python.with_name("skiff"), "up", *flags, cgroup, cwd=directory)
+        time.sleep(IDLE_SECONDS)
+        pids = list(cluster.pids().values())
+        cpu_before = sum(map(cpu_seconds, pids))
+        time.sleep(IDLE_SECONDS)
+        cpu_percent = 100 * (sum(map(cpu_seconds, pids)) - cpu_before) / IDLE_SECONDS
+        fresh = memory(pids)
+        cluster.run("curl", "--fail", "--insecure", "--noproxy", "*", f"https://{NODE_IP}:6443/ui/")
+        return [*fresh, cpu_percent, *memory(pids)]
+
+
+def memory(pids: Sequence[int]) -> list[float]:
+    """Returns the total PSS and RSS in MB. PSS falls if unrelated processes map the same libraries."""
+    text = "".join(Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in pids)
+    return [sum(map(int, re.findall(rf"^{field}:\s+(\d+)", text, re.MULTILINE))) / 1000 for field in ("Pss", "Rss")]
+
+
+def compare_idle(pythons: Sequence[Path], rounds: int) -> None:
+    if os.geteuid() != 0:
+        sys.exit("idle was not measured: a whole cluster needs root")
+    titles = "idle: PSS, MB", "idle: RSS, MB", "idle: % of a core", "with dashboard: PSS, MB", "with dashboard: RSS, MB"
+    compare(titles, pythons, measure_idle, max(1, rounds // 3))
+
+
+def main() -> None:
+    parts = {"creates": compare_creates, "fixture": compare_fixture, "idle": compare_idle}
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--baseline", type=Path, required=True, metavar="DIRECTORY", help="the other checkout")
+    parser.add_argument("--only", choices=parts)
+    parser.add_argument("--rounds", type=int, default=5, help="of creates; fixture runs 3 times as many, idle a third")
+    args = parser.parse_args()
+    baseline = args.baseline.resolve() / ".venv/bin/python"
+    if not baseline.exists():
+        parser.error(f"{baseline} does not exist; run `make setup` in that checkout")
+    print(f"{'':52}{'baseline':>10}{'this':>10}{'ratio':>8}", flush=True)
+    for name in [args.only] if args.only else parts:
+        parts[name]([baseline, Path(sys.executable)], args.rounds)

@@ -24,23 +24,26 @@ from typing import TypeVar
 import uvloop
 
 from component_base.processes import cpu_seconds
-from tests.e2e.cluster import NODE_IP, Cluster
+from tests.e2e.cluster import NODE_IP, Cluster, eventually
 from tools.bench import comparison, creates
 from tools.bench.control_plane import ControlPlane, started
 
 Side = TypeVar("Side")
 
 IDLE_SECONDS = 20.0
-#: Prints how long the first and the second test of a pytest run wait for their clusters.
+#: Prints how long the first two tests of a pytest run wait for their clusters, and the fork server's CPU time.
 FIXTURE_TESTS = """
-import time
+import os, time
 import pytest
+from component_base.processes import child_pids, cpu_seconds
 
 @pytest.mark.parametrize("number", [1, 2])
 def test_start(request, number):
     start = time.monotonic()
     request.getfixturevalue("cluster")
     print("milliseconds:", 1000 * (time.monotonic() - start))
+    if number == 1:
+        print("milliseconds:", 1000 * sum(map(cpu_seconds, child_pids(os.getpid()))))
 """
 
 
@@ -71,17 +74,21 @@ def compare_creates(pythons: Sequence[Path], rounds: int) -> None:
 
 
 def compare_fixture(pythons: Sequence[Path], rounds: int) -> None:
-    def measure(python: Path) -> list[float]:
-        with tempfile.TemporaryDirectory() as directory:
-            Path(directory, "test_start.py").write_text(FIXTURE_TESTS)
-            argv = [str(python), "-m", "pytest", "-s", "-p", "skiff.testing.plugin"]
-            env = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-            output = subprocess.check_output(argv, cwd=directory, env=env, text=True)
-        return [float(value) for value in re.findall(r"milliseconds: (\S+)", output)]
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory, "test_start.py").write_text(FIXTURE_TESTS)
+        env = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "XDG_CACHE_HOME": directory}
 
-    for python in pythons:
-        measure(python)  # fills the import cache
-    compare(("fixture: first cluster, ms", "fixture: next cluster, ms"), pythons, measure, 3 * rounds)
+        def measure(python: Path) -> list[float]:
+            argv = [str(python), "-m", "pytest", "-s", "-p", "skiff.testing.plugin", "-p", "no:cacheprovider"]
+            output = subprocess.check_output(argv, cwd=directory, env=env, text=True)
+            return [float(value) for value in re.findall(r"milliseconds: (\S+)", output)]
+
+        for python in pythons:
+            measure(python)
+        cache = Path(directory, "skiff-testing")  # background processes write it; file names are 16 hex digits
+        eventually(lambda: len(list(cache.glob("[0-9a-f]" * 16))) == len(pythons), "both import caches are written")
+        titles = "fixture: first cluster, ms", "  CPU ms", "fixture: next cluster, ms"
+        compare(titles, pythons, measure, 3 * rounds)
 
 
 def measure_idle(python: Path) -> list[float]:

@@ -1,76 +1,91 @@
 """`python -m cluster_dns`: the cluster's DNS over UDP and TCP; one server on each node, behind Service kube-dns."""
 
 import asyncio
+import socket
 import sys
-from contextlib import closing
+from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 
 from cluster_dns.client_acl import ClientACL
-from cluster_dns.event_handlers import add_event_handlers
-from cluster_dns.forward import Forwarder, HostResolvers
-from cluster_dns.server import DnsServer, pages
+from cluster_dns.event_handlers import ConfigReloader, add_event_handlers
+from cluster_dns.forward import Forwarder
+from cluster_dns.resolver import Resolver
+from cluster_dns.server import DnsServer, metrics_app
+from cluster_dns.upstream import ResolvConf, Upstream
 from cluster_dns.zone import Zone
 from component_base.clock import SystemClock
 from component_base.flags import FlagSet, Values, fail
 from component_base.rng import system_rng
-from component_base.tasks import run_until
+from component_base.tasks import first_of, run_until
+from kubeclient.events import EventRecorder
 from kubeclient.informer import InformerFactory
 from serving import component_flags
 from serving.component import load_client, run_main, start_http_server
 
 PROGRAM = "cluster_dns"
+#: How long readiness waits for the custom configuration, which an older control plane does not let us read.
+CONFIG_SYNC_SECONDS = 2.0
+_SERVICE_REFERENCE = {"apiVersion": "v1", "kind": "Service", "namespace": "kube-system", "name": "kube-dns"}
 
 
 def flags() -> FlagSet:
-    found = FlagSet(PROGRAM, "answers DNS for Services and pods, and asks the host's resolvers for the rest")
-    found.string("kubeconfig", "", "Path to the kubeconfig that says where the apiserver is and who this service is.")
-    found.string("bind-address", "", "Address to answer on, reachable from pods.", required=True)
-    found.port("port", 10053, "Port to answer on, UDP and TCP.")
-    found.string("cluster-domain", "cluster.local", "Domain of the cluster.")
-    found.strings("cluster-cidr", (), "Ranges of pods whose addresses are not from their node's podCIDRs.")
-    found.string("service-address", "", "Address of Service kube-dns: never asked as a resolver.")
-    found.string("resolv-conf", "/etc/resolv.conf", "Resolvers for names outside of the cluster.")
-    found.string("metrics-bind-address", "", "ADDRESS:PORT of /metrics, /health and /ready.", required=True)
-    component_flags.add_flags(found)
-    return found
+    flag_set = FlagSet(PROGRAM, "serves DNS for Services, pods and nodes, and forwards other queries")
+    flag_set.string("kubeconfig", "", "Path to a kubeconfig with the apiserver's address and the credentials.")
+    flag_set.string("bind-address", "", "IP address to listen on. Pods must be able to reach it.", required=True)
+    flag_set.port("port", 10053, "UDP and TCP port to listen on.")
+    flag_set.string("cluster-domain", "cluster.local", "DNS domain of the cluster.")
+    flag_set.strings("cluster-cidr", (), "CIDRs that may send queries, in addition to the nodes and their pod CIDRs.")
+    flag_set.string("service-address", "", "Cluster IP of Service kube-dns. Queries are never forwarded to it.")
+    flag_set.string("resolv-conf", "/etc/resolv.conf", "File that lists the upstream resolvers for external names.")
+    flag_set.string("metrics-bind-address", "", "ADDRESS:PORT of /metrics, /health and /ready.", required=True)
+    component_flags.add_flags(flag_set)
+    return flag_set
 
 
 async def serve(values: Values, stop: asyncio.Event) -> int:
     clock = SystemClock()
-    client = load_client(PROGRAM, values, "skiff-cluster-dns")
-    zone = Zone(values["cluster-domain"], values["service-address"] or values["bind-address"], is_complete=False)
-    informers = InformerFactory(client, clock)
+    address, port = values["bind-address"], values["port"]
     try:
-        audience = ClientACL(values["cluster-cidr"])
+        acl = ClientACL(values["cluster-cidr"])
     except ValueError as error:
         fail(PROGRAM, f"--cluster-cidr: {error}")
-    add_event_handlers(informers, zone, audience)
-    address, port = values["bind-address"], values["port"]
-    own = (address, values["service-address"])
-    forwarder = Forwarder(HostResolvers(Path(values["resolv-conf"]), own), system_rng(), clock)
+    client = load_client(PROGRAM, values, "skiff-cluster-dns")
+    recorder = EventRecorder(client, "cluster-dns", socket.gethostname(), clock)
+    zone = Zone(values["cluster-domain"], values["service-address"] or address, is_synced=False)
+    resolver = Resolver(zone)
+    informers, config_informers = InformerFactory(client, clock), InformerFactory(client, clock)
+    add_event_handlers(informers, zone, acl)
+    ConfigReloader(resolver, recorder.event).watch(config_informers)
+    forwarder = Forwarder(
+        ResolvConf(Path(values["resolv-conf"])).upstreams,
+        system_rng(),
+        clock,
+        own_addresses=(Upstream(address, port), Upstream(values["service-address"])),
+        on_loop=partial(recorder.event, _SERVICE_REFERENCE, "Warning", "DNSForwardingLoop"),
+    )
     ready = asyncio.Event()
-    app = pages(ready.is_set, audience)
 
-    async def answer() -> None:
-        async with asyncio.TaskGroup() as group:
-            server = DnsServer(zone, audience, forwarder, group)
+    async def serve_dns() -> None:
+        async with AsyncExitStack() as stack:
             try:
-                transport, listener = await server.start(address, port)
+                await stack.enter_async_context(DnsServer(resolver, acl, forwarder, clock).listen(address, port))
             except OSError as error:
-                fail(PROGRAM, f"--port: cannot answer on {address}:{port}: {error.strerror}")
-            with closing(transport), closing(listener):
-                await informers.synced()
-                zone.is_complete = True
-                ready.set()
-                print(f"{PROGRAM}: ready on {address}:{port}", file=sys.stderr, flush=True)
-                await asyncio.Event().wait()
+                fail(PROGRAM, f"--port: cannot listen on {address}:{port}: {error.strerror}")
+            await informers.synced()
+            zone.mark_synced()
+            await first_of(config_informers.synced(), clock.sleep(CONFIG_SYNC_SECONDS))
+            ready.set()
+            print(f"{PROGRAM}: ready on {address}:{port}", file=sys.stderr, flush=True)
+            await asyncio.Event().wait()
 
-    host = await start_http_server(PROGRAM, "metrics-bind-address", values["metrics-bind-address"], app)
+    app = metrics_app(ready.is_set, acl)
+    metrics_server = await start_http_server(PROGRAM, "metrics-bind-address", values["metrics-bind-address"], app)
     try:
-        await run_until(stop, informers.run(), answer())
+        await run_until(stop, informers.run(), config_informers.run(), recorder.run(), serve_dns())
     finally:
-        if host is not None:
-            await host.stop(0)
+        if metrics_server is not None:
+            await metrics_server.stop(0)
         await client.close()
     return 0
 

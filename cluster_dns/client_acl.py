@@ -1,8 +1,8 @@
 """Decides who may send queries: the cluster's pods and nodes.
 
 The server listens on the node's own address, which other hosts of the network can reach, too; upstream's runs in a pod,
-which they cannot reach. Queries from others get no answer, not even a refusal: the source of a datagram is easily
-forged, and the answer would go to the forged address.
+which they cannot reach. Queries from others get no response, not even REFUSED: the source of a datagram is easily
+forged, and the response would go to the forged address.
 """
 
 import logging
@@ -15,6 +15,7 @@ from cluster_dns.views import Node
 from component_base.hosts import source_ip_for
 
 MAX_LOGGED_CLIENTS = 20
+MAX_CACHED_CLIENTS = 4096
 
 log = logging.getLogger(__name__)
 Network = IPv4Network | IPv6Network
@@ -27,38 +28,45 @@ class ClientACL:
     """
 
     def __init__(self, cluster_cidrs: Iterable[str] = ()) -> None:
-        #: How many nodes (or flags) have each range; a single address is a range of one.
-        self._ranges = Counter(ip_network(cidr) for cidr in cluster_cidrs)
-        self._sizes = Counter((known.version, known.prefixlen) for known in self._ranges)
-        self._strangers: set[str] = set()
+        #: Reference counts of the allowed networks; a node IP is a network of one address.
+        self._networks = Counter(ip_network(cidr) for cidr in cluster_cidrs)
+        self._prefix_lengths = Counter((network.version, network.prefixlen) for network in self._networks)
+        self._allowed_cache: set[str] = set()
+        self._logged_clients: set[str] = set()
 
     def on_node(self, old: Node | None, new: Node | None) -> None:
         before, after = node_networks(old), node_networks(new)
-        for known, change in (*((one, 1) for one in after - before), *((one, -1) for one in before - after)):
-            self._ranges[known] += change
-            self._sizes[known.version, known.prefixlen] += change
-            if not self._ranges[known]:
-                del self._ranges[known]
-        self._sizes = +self._sizes
+        for network in before ^ after:
+            change = 1 if network in after else -1
+            self._networks[network] += change
+            self._prefix_lengths[network.version, network.prefixlen] += change
+            if not self._networks[network]:
+                del self._networks[network]
+                self._allowed_cache.clear()
+        self._prefix_lengths = +self._prefix_lengths
 
-    def admits(self, source: str) -> bool:
-        """Returns whether a source IP may send queries, and logs the first denied clients. The cost does not depend on
-        the number of nodes.
-        """
+    def allows(self, source: str) -> bool:
+        """Returns whether a source IP may send queries, and logs the first denied clients."""
+        return source in self._allowed_cache or self._evaluate(source)
+
+    def _evaluate(self, source: str) -> bool:
         address = ip_address(source.partition("%")[0])
         if address.version == 6 and address.ipv4_mapped is not None:
             address = address.ipv4_mapped
-        if address.is_loopback:
+        # One lookup for each prefix length, however many nodes there are.
+        lengths = [length for version, length in self._prefix_lengths if version == address.version]
+        networks = (ip_network((address, length), strict=False) for length in lengths)
+        if address.is_loopback or any(network in self._networks for network in networks):
+            if len(self._allowed_cache) >= MAX_CACHED_CLIENTS:
+                self._allowed_cache.clear()
+            self._allowed_cache.add(source)
             return True
-        for version, length in self._sizes:
-            if version == address.version and ip_network((address, length), strict=False) in self._ranges:
-                return True
-        if source_ip_for(str(address)) == str(address):  # of this host, as Docker's bridge: no other one can use it
+        # Another address of this host, such as Docker's bridge. Not cached, since the host may lose it.
+        if source_ip_for(str(address)) == str(address):
             return True
-        if source not in self._strangers and len(self._strangers) < MAX_LOGGED_CLIENTS:
-            self._strangers.add(source)
-            why = "which is neither a pod nor a node; --cluster-cidr names ranges of further pods"
-            log.warning("no answer for %s, %s", source, why)
+        if source not in self._logged_clients and len(self._logged_clients) < MAX_LOGGED_CLIENTS:
+            self._logged_clients.add(source)
+            log.warning("ignoring queries from %s, which is not a pod or a node; --cluster-cidr allows more", source)
         return False
 
 
@@ -66,11 +74,11 @@ def node_networks(node: Node | None) -> frozenset[Network]:
     """Returns the node's IPs and pod CIDRs as networks."""
     if node is None:
         return frozenset()
-    found: set[Network] = set()
-    for address in node.status.addresses:  # these are unchecked, and may be host names
+    networks: set[Network] = set()
+    for address in node.status.addresses:  # these are not validated, and may be hostnames
         with suppress(ValueError):
-            found.add(ip_network(ip_address(address.address)))
+            networks.add(ip_network(ip_address(address.address)))
     for cidr in node.spec.podCIDRs:
         with suppress(ValueError):
-            found.add(ip_network(cidr))
-    return frozenset(found)
+            networks.add(ip_network(cidr))
+    return frozenset(networks)

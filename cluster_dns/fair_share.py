@@ -16,15 +16,15 @@ class FairShareLimiter:
     half of the rest. Clients that keep acquiring and releasing slots converge on equal shares.
     """
 
-    def __init__(self, places: int) -> None:
-        self._free = places
+    def __init__(self, slots: int) -> None:
+        self._free = slots
         self._held: Counter[str] = Counter()
 
     @contextmanager
-    def place(self, client: str) -> Iterator[None]:
+    def slot(self, client: str) -> Iterator[None]:
         """Holds a slot for a client IP during the `with` block. Raises `ShareExceededError` instead of waiting."""
         if self._held[client] >= self._free:
-            raise ShareExceededError(f"{client} has {self._held[client]} under way")
+            raise ShareExceededError(f"{client} already holds {self._held[client]} slots")
         self._free -= 1
         self._held[client] += 1
         try:

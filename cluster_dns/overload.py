@@ -1,43 +1,62 @@
 """Chooses which UDP queries are dropped when they arrive faster than the server responds.
 
-The kernel drops whatever finds the socket's queue full, so one pod's flood would cost all pods their queries. Dropping
-a query is far cheaper than responding, so the server keeps room in the queue by dropping those of the busiest clients.
+All clients share one socket queue, so one pod's flood would delay or displace everybody's queries. Dropping a query is
+far cheaper than responding, so the server keeps the queue short by dropping those of the busiest clients.
 """
 
+import fcntl
 import socket
 import struct
-from collections import Counter
 from collections.abc import Callable
 
-#: Queries are counted in windows of this many. A client is busy once it has sent `_BUSY` of them.
-_WINDOW, _BUSY = 5000, 50
-_NEARLY_FULL = 0.75
-_SO_MEMINFO = 55
+from component_base.clock import Clock
+
+MAX_QUEUE_FILL = 0.5
+MAX_QUEUE_SECONDS = 0.25
+CHECK_INTERVAL_SECONDS = 0.001
+#: Queries are counted in windows of this many. A client's first `_BURST` queries in a window are never dropped.
+_WINDOW, _BURST = 5000, 50
+_SO_MEMINFO, _SIOCGSTAMP = 55, 0x8906
+_TIMEVAL = struct.Struct("lL")
 
 
-def queue_fill(listener: socket.socket) -> float:
-    """Returns the used part of a socket's receive buffer, from 0 to 1; see sock_diag(7). 0 if it is unknown."""
+def is_backlogged(listener: socket.socket, clock: Clock) -> bool:
+    """Returns whether the receive buffer is filling up, or the last datagram waited long in it; False if unknown.
+
+    Expensive queries cause long waits well before the buffer is full. See sock_diag(7) and socket(7).
+    """
     try:
         used, size = struct.unpack("II", listener.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, 8))
+        if used > size * MAX_QUEUE_FILL:
+            return True
+        seconds, microseconds = _TIMEVAL.unpack(fcntl.ioctl(listener, _SIOCGSTAMP, bytes(_TIMEVAL.size)))
     except OSError:
-        return 0.0
-    return float(used / size)
+        return False
+    return bool(used and clock.now() - seconds - microseconds / 1e6 > MAX_QUEUE_SECONDS)
 
 
 class LoadShedder:
-    """Drops the busiest clients' queries while the receive buffer is nearly full. `fill` returns the `queue_fill` of
-    the server's socket.
-    """
+    """Drops the busiest clients' queries while `is_overloaded` returns True."""
 
-    def __init__(self, fill: Callable[[], float]) -> None:
-        self._fill = fill
-        self._queries: Counter[str] = Counter()
+    def __init__(self, is_overloaded: Callable[[], bool], clock: Clock) -> None:
+        self._is_overloaded = is_overloaded
+        self._monotonic = clock.monotonic
+        self._queries: dict[str, int] = {}
         self._total = 0
+        self._is_shedding = False
+        self._next_check = 0.0
 
     def should_drop(self, client: str) -> bool:
-        """Counts a query from this address, and returns whether to drop it."""
-        self._total += 1
-        if self._total % _WINDOW == 0:
+        """Counts a query from this IP, and returns whether to drop it."""
+        if self._total == _WINDOW:
+            self._total = 0
             self._queries.clear()
-        self._queries[client] += 1
-        return self._queries[client] > _BUSY and self._fill() > _NEARLY_FULL
+        self._total += 1
+        count = self._queries[client] = self._queries.get(client, 0) + 1
+        if count <= _BURST:
+            return False
+        if (now := self._monotonic()) >= self._next_check:
+            self._next_check = now + CHECK_INTERVAL_SECONDS
+            self._is_shedding = self._is_overloaded()
+        # Half of the average, so that several floods of different rates are all shed.
+        return self._is_shedding and 2 * count * len(self._queries) > self._total

@@ -1,4 +1,4 @@
-"""The parts of Services, EndpointSlices and Nodes that the DNS server uses."""
+"""The parts of API objects that the DNS server uses."""
 
 from msgspec import Struct
 
@@ -28,3 +28,8 @@ class Node(Struct, frozen=True):
     metadata: BriefMeta
     spec: views.NodeSpec = views.NodeSpec()
     status: views.NodeStatus = views.NodeStatus()
+
+
+class ConfigMap(Struct, frozen=True):
+    metadata: views.Meta
+    data: dict[str, str] | None = None

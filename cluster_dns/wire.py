@@ -1,114 +1,249 @@
-"""Answers a query's bytes with a response's bytes: dnspython parses and writes the format, and the zone has the data.
+"""The DNS message format (RFC 1035, section 4) with EDNS (RFC 6891).
 
-`respond` is pure. `rotation` changes the order of addresses, so that clients that always use the first one are spread
-over all endpoints. For names outside of the cluster it returns None, and the query is forwarded.
+Queries are parsed and responses encoded here, because dnspython's messages are too slow for that (decision 43).
+dnspython reads compressed names and record data.
 """
 
 import struct
-from functools import lru_cache
 
 import dns.exception
-import dns.flags
-import dns.message
 import dns.name
-import dns.rcode
 import dns.rdata
 import dns.rdataclass
-import dns.rdatatype
-import dns.rrset
+import dns.wire
+from dns.rdatatype import RdataType
+from msgspec import Struct
 
-from cluster_dns.zone import TTL_SECONDS, DnsRecord, Zone, ZoneOutcome
+from cluster_dns import records
+from cluster_dns.records import AD, CD, LITERAL_DOT, OPT, QR, RA, RD, TC, Answer, Question, Record, join_labels
 
-UDP_SIZE = 1232  # safe from fragmentation (DNS flag day 2020)
+#: The largest datagram that is safe from fragmentation (DNS flag day 2020).
+UDP_SIZE = 1232
 MIN_UDP_SIZE = 512
-MAX_SIZE = 65535  # over TCP, where the size that the client allows for datagrams means nothing (RFC 6891, 6.2.5)
-#: Real queries have one question and a few records or EDNS options. Each takes time to parse, and memory afterwards.
+#: The limit over TCP, where a client's UDP payload size does not apply (RFC 6891, 6.2.5).
+TCP_SIZE = 65535
 MAX_QUERY_BYTES = UDP_SIZE
-MAX_QUERY_RECORDS = 8
-MAX_QUERY_OPTIONS = 16
-_HEADER = struct.Struct(">4x4H")
+#: Bounds the CPU time for one upstream response. Records beyond it are dropped, and TC is set.
+MAX_RESPONSE_RECORDS = 1000
+
+_HEADER, _HEADER_SIZE = struct.Struct(">6H"), 12
+_TYPE_AND_CLASS = struct.Struct(">HH")
+_RECORD = struct.Struct(">HHIH")
+#: Owner, type, UDP payload size, extended rcode, version, flags, length of the options.
+_OPT = struct.Struct(">BHHBBHH")
+_IN, _DO, _OPCODE, _RCODE = 1, 0x8000, 0x7800, 0xF
+_POINTER, _MAX_POINTER_OFFSET = 0xC000, 0x3FFF
+_ECHOED_FLAGS = _OPCODE | RD | CD
+_DOT = ord(".")
+_TRANSFERS = frozenset((RdataType.AXFR, RdataType.IXFR))
+
+#: Types whose RDATA ends with a name, and the number of bytes before it.
+_TARGET_OFFSETS: dict[int, int] = {
+    **dict.fromkeys((RdataType.NS, RdataType.CNAME, RdataType.PTR, RdataType.DNAME), 0),
+    **dict.fromkeys((RdataType.MD, RdataType.MF, RdataType.MB, RdataType.MG, RdataType.MR), 0),
+    **dict.fromkeys((RdataType.MX, RdataType.AFSDB, RdataType.RT, RdataType.KX), 2),
+    RdataType.SRV: 6,
+}
+#: Other types that can arrive with compressed names. The RDATA of all remaining types is opaque (RFC 3597, 4).
+_WITH_NAMES = frozenset((RdataType.SOA, RdataType.RP, RdataType.PX, RdataType.NAPTR))
+_COMPRESSIBLE = frozenset((records.NS, records.CNAME, records.PTR, records.MX))
 
 
-class MalformedQueryError(Exception):
-    """The bytes are not a DNS query that could be answered."""
+class MalformedMessageError(Exception):
+    """The bytes are not a DNS message of the expected kind."""
 
 
-def parse(data: bytes) -> dns.message.Message:
-    """Parses a query. Raises MalformedQueryError, also for one that is over the limits."""
-    if not _HEADER.size <= len(data) <= MAX_QUERY_BYTES or sum(_HEADER.unpack_from(data)) > MAX_QUERY_RECORDS:
-        raise MalformedQueryError("the query is too short, too long or has too many records")
+class Query(Struct, gc=False):
+    """A client's query. EDNS options are ignored."""
+
+    id: int
+    flags: int
+    #: The question section as it was received. Responses repeat it, since some clients check the letters' case.
+    raw_question: bytes = b""
+    #: In lower case.
+    name: str = ""
+    type: int = 0
+    has_edns: bool = False
+    dnssec_ok: bool = False
+    udp_size: int = MIN_UDP_SIZE
+    #: The rcode with which the query must be rejected, or 0.
+    error: int = 0
+
+
+def parse_query(data: bytes) -> Query:
+    """Parses a query. Raises MalformedMessageError if it should get no response at all."""
     try:
-        query = dns.message.from_wire(data, ignore_trailing=True)
-    except (dns.exception.DNSException, ValueError, IndexError) as error:
-        raise MalformedQueryError(str(error)) from error
-    if query.flags & dns.flags.QR:
-        raise MalformedQueryError("a response was sent to a server")
-    if len(query.options) > MAX_QUERY_OPTIONS:
-        raise MalformedQueryError("the query has too many EDNS options")
-    # The query stays in memory while it is forwarded, and responses use none of these.
-    query.answer, query.authority, query.additional, query.index = [], [], [], {}
+        query_id, flags, questions, answers, authorities, additionals = _HEADER.unpack_from(data)
+        if flags & QR or len(data) > MAX_QUERY_BYTES:
+            raise MalformedMessageError("the message is a response, or too long")
+        if questions != 1:
+            return Query(query_id, flags, error=records.NOTIMP if flags & _OPCODE else records.FORMERR)
+        name, offset = _parse_question_name(data)
+        record_type, record_class = _TYPE_AND_CLASS.unpack_from(data, offset)
+        offset += 4
+        query = Query(query_id, flags, data[_HEADER_SIZE:offset], name, record_type)
+        if answers or authorities or additionals > 1:
+            query.error = records.FORMERR
+        elif additionals:
+            _parse_edns(query, data, offset)
+    except (struct.error, IndexError) as error:
+        raise MalformedMessageError("the query is incomplete") from error
+    if flags & _OPCODE:
+        query.error = records.NOTIMP
+    elif record_class != _IN or record_type in _TRANSFERS:
+        query.error = records.REFUSED
     return query
 
 
-def respond(query: dns.message.Message, zone: Zone, rotation: int) -> dns.message.Message | None:
-    """The authoritative answer; None for a name outside of the cluster's zones."""
-    if query.opcode() != 0 or len(query.question) != 1:
-        return empty_response(query, dns.rcode.NOTIMP if query.opcode() else dns.rcode.FORMERR)
-    question = query.question[0]
-    name = question.name.to_text().lower()
-    answer = zone.lookup(name, dns.rdatatype.to_text(question.rdtype))
-    if answer.verdict is ZoneOutcome.NOT_OURS:
-        return None
-    if not answer.records and not zone.is_complete:
-        return empty_response(query, dns.rcode.SERVFAIL)
-    code = dns.rcode.NXDOMAIN if answer.verdict is ZoneOutcome.NXDOMAIN else dns.rcode.NOERROR
-    response = empty_response(query, code)
-    response.flags |= dns.flags.AA
-    turn = rotation % len(answer.records) if answer.records else 0
-    add(response.answer, answer.records[turn:] + answer.records[:turn])
-    add(response.additional, answer.extra)
-    if not answer.records:
-        add(response.authority, (zone.authority(),))  # resolvers cache the negative answer for its TTL
-    return response
+def _parse_question_name(data: bytes) -> tuple[str, int]:
+    """Returns the first name of a message in lower case, and the offset after it. It cannot be compressed."""
+    labels, offset, lowered = [], _HEADER_SIZE, data.lower()
+    while length := data[offset]:
+        if length > records.MAX_LABEL_LENGTH:
+            raise MalformedMessageError("a label is too long")
+        start = offset + 1
+        offset = start + length
+        labels.append(lowered[start:offset])
+    joined = b".".join(labels)
+    if len(joined) > records.MAX_NAME_LENGTH:
+        raise MalformedMessageError("the name is too long")
+    has_literal_dots = joined.count(_DOT) >= len(labels)
+    return join_labels(labels) if has_literal_dots else joined.decode("latin-1"), offset + 1
 
 
-def next_name(response: dns.message.Message) -> dns.name.Name | None:
-    """The name to which a CNAME answer leads, if the client asked for another type and would have to follow it."""
-    if not response.answer or response.question[0].rdtype == dns.rdatatype.CNAME:
-        return None
-    last = response.answer[-1]
-    return last[0].target if last.rdtype == dns.rdatatype.CNAME else None
+def _parse_edns(query: Query, data: bytes, offset: int) -> None:
+    owner, record_type, udp_size, _, version, flags, length = _OPT.unpack_from(data, offset)
+    if owner or record_type != OPT or offset + _OPT.size + length > len(data):
+        query.error = records.FORMERR
+        return
+    query.has_edns = True
+    query.dnssec_ok = bool(flags & _DO)
+    query.udp_size = max(MIN_UDP_SIZE, min(udp_size, UDP_SIZE))
+    if version:
+        query.error = records.BADVERS
 
 
-def follow(query: dns.message.Message, target: dns.name.Name) -> dns.message.Message:
-    """Returns a query of the same record type for a CNAME's target."""
-    return dns.message.make_query(target, query.question[0].rdtype)
+def encode_response(query: Query, answer: Answer, max_size: int) -> bytes:
+    """Encodes a response of at most `max_size` bytes.
 
-
-def add(section: list[dns.rrset.RRset], records: tuple[DnsRecord, ...]) -> None:
-    """Appends records to a message section, one RRset each, so that they keep their order and truncation drops single
-    records.
+    A truncated response keeps the records that fit, because many clients never retry over TCP.
     """
-    section += map(_record_set, records)
+    flags = QR | RA | query.flags & _ECHOED_FLAGS | answer.flags | answer.rcode & _RCODE
+    if flags & AD and not (query.dnssec_ok or query.flags & AD):  # RFC 6840, 5.8
+        flags ^= AD
+    opt = _encode_opt(query.dnssec_ok, answer.rcode) if query.has_edns else b""
+    message = bytearray(_HEADER_SIZE) + query.raw_question
+    offsets: dict[str, int] = {}
+    count, max_size = 0, max_size - len(opt)
+    for record in answer.records + answer.authority + answer.additional:
+        start = len(message)
+        message += _encode_name(record.name, query.name, offsets, start)
+        data = record.data
+        if record.target is not None:
+            position = len(message) + _RECORD.size + len(data)
+            data += _encode_name(record.target, query.name, offsets, position, record.type in _COMPRESSIBLE)
+        message += _RECORD.pack(record.type, _IN, record.ttl, len(data)) + data
+        if len(message) > max_size:
+            del message[start:]
+            break
+        count += 1
+    answers, authorities = len(answer.records), len(answer.authority)
+    if count < answers + authorities:
+        if count < answers or not answers or query.dnssec_ok:  # otherwise nothing is missing that the client needs
+            flags |= TC
+        answers = min(answers, count)
+        authorities = count - answers
+    additionals = count - answers - authorities + query.has_edns
+    _HEADER.pack_into(message, 0, query.id, flags, bool(query.raw_question), answers, authorities, additionals)
+    return bytes(message) + opt
 
 
-@lru_cache(1000)  # most answers are negative, with the same SOA
-def _record_set(record: DnsRecord) -> dns.rrset.RRset:
-    return dns.rrset.from_text(f"{record.name}.", TTL_SECONDS, dns.rdataclass.IN, record.type, record.data)
+def _encode_name(name: str, question: str, offsets: dict[str, int], position: int, compress: bool = True) -> bytes:
+    """Encodes a valid name that will be at `position`, and adds its suffixes to the compression table `offsets`."""
+    encoded = b""
+    while name:
+        if compress:
+            if name == question or question.endswith("." + name):
+                return encoded + (_POINTER + _HEADER_SIZE + len(question) - len(name)).to_bytes(2)
+            if name in offsets:
+                return encoded + (_POINTER + offsets[name]).to_bytes(2)
+        if position + len(encoded) <= _MAX_POINTER_OFFSET:
+            offsets[name] = position + len(encoded)
+        label, _, name = name.partition(".")
+        encoded += len(label).to_bytes() + label.replace(LITERAL_DOT, ".").encode("latin-1")
+    return encoded + b"\0"
 
 
-def empty_response(query: dns.message.Message, code: int) -> dns.message.Message:
-    """Returns a response with an rcode and no records. It is never padded: that hides nothing without encryption, and
-    would make a full datagram too long.
-    """
-    response = dns.message.make_response(query, recursion_available=True, pad=0)
-    response.set_rcode(dns.rcode.Rcode(code))
-    return response
+def _encode_opt(dnssec_ok: bool, rcode: int = 0) -> bytes:
+    return _OPT.pack(0, OPT, UDP_SIZE, rcode >> 4, 0, _DO if dnssec_ok else 0, 0)
 
 
-def to_datagram(response: dns.message.Message, query: dns.message.Message) -> bytes:
-    """Encodes a response for UDP, with as many records as the client's buffer holds. The TC flag tells the client to
-    retry over TCP, which many never do.
-    """
-    size = max(MIN_UDP_SIZE, min(query.payload, UDP_SIZE)) if query.edns >= 0 else MIN_UDP_SIZE
-    return response.to_wire(max_size=size, prefer_truncation=True)
+def encode_query(question: Question, query_id: int, use_edns: bool) -> bytes:
+    """Encodes a recursive query for an upstream resolver."""
+    flags = RD | (AD if use_edns else 0) | (CD if question.checking_disabled else 0)
+    header = _HEADER.pack(query_id, flags, 1, 0, 0, use_edns)
+    name = _encode_name(question.name, "", {}, _HEADER_SIZE, compress=False)
+    opt = _encode_opt(question.dnssec_ok) if use_edns else b""
+    return header + name + _TYPE_AND_CLASS.pack(question.type, _IN) + opt
+
+
+def parse_response(data: bytes, question: Question, query_id: int) -> Answer:
+    """Parses an upstream response. Raises MalformedMessageError, also if it is for another query (RFC 5452, 9.1)."""
+    try:
+        response_id, flags, questions, *counts = _HEADER.unpack_from(data)
+        if response_id != query_id or flags & (QR | _OPCODE) != QR:
+            raise MalformedMessageError("the message is not a response to this query")
+        if not questions and (rejection := Answer(flags & _RCODE)).is_error:
+            return rejection
+        name, offset = _parse_question_name(data)
+        if (questions, name, *_TYPE_AND_CLASS.unpack_from(data, offset)) != (1, question.name, question.type, _IN):
+            raise MalformedMessageError("the response is for another question")
+        return _parse_sections(dns.wire.Parser(data, offset + 4), flags, counts)
+    except (dns.exception.DNSException, struct.error, IndexError, ValueError) as error:
+        raise MalformedMessageError(f"the response is malformed: {error}") from error
+
+
+def _parse_sections(parser: dns.wire.Parser, flags: int, counts: list[int]) -> Answer:
+    sections: list[list[Record]] = [[], [], []]
+    rcode, budget = flags & _RCODE, MAX_RESPONSE_RECORDS
+    if sum(counts) > budget:
+        flags |= TC
+    try:
+        for section, count in zip(sections, counts, strict=True):
+            for _ in range(min(count, budget)):
+                budget -= 1
+                name = join_labels(label.lower() for label in _parse_labels(parser))
+                record_type, record_class, ttl, length = parser.get_struct(_RECORD.format)
+                with parser.restrict_to(length):
+                    record = _parse_rdata(parser, name, record_type, 0 if ttl >> 31 else ttl)  # RFC 2181, 8
+                if record_type == OPT:
+                    rcode = records.SERVFAIL if ttl >> 24 else rcode  # extended rcodes concern only that hop
+                elif record_class == _IN:
+                    section.append(record)
+    except dns.exception.FormError:
+        if not flags & TC:  # some servers truncate in the middle of a record
+            raise
+    return Answer(rcode, flags & (TC | AD), *map(tuple, sections))
+
+
+def _parse_labels(parser: dns.wire.Parser) -> tuple[bytes, ...]:
+    # Whether `parser.get_name()` follows compression pointers depends on the version of dnspython.
+    name, size = dns.name.from_wire(parser.wire, parser.current)
+    parser.get_bytes(size)
+    return name.labels
+
+
+def _parse_rdata(parser: dns.wire.Parser, name: str, record_type: int, ttl: int) -> Record:
+    if record_type in _TARGET_OFFSETS:
+        data = parser.get_bytes(_TARGET_OFFSETS[record_type])
+        return Record(name, record_type, ttl, data, join_labels(_parse_labels(parser)))
+    if record_type in _WITH_NAMES:
+        rdata = dns.rdata.from_wire_parser(dns.rdataclass.IN, RdataType(record_type), parser)
+        return Record(name, record_type, ttl, rdata.to_wire() or b"")
+    return Record(name, record_type, ttl, parser.get_remaining())
+
+
+def record_from_text(name: str, record_type: str, ttl: int, text: str) -> Record:
+    """Converts RDATA in presentation format. Raises DNSException if it is invalid."""
+    rdata = dns.rdata.from_text(dns.rdataclass.IN, record_type, text)
+    return _parse_rdata(dns.wire.Parser(rdata.to_wire() or b""), name, int(rdata.rdtype), ttl)

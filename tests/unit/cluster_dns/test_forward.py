@@ -1,107 +1,122 @@
-"""Questions about outside names are forwarded, and refused at once while no resolver answers."""
-
-from __future__ import annotations
+"""Forwarding over real sockets: retries, validation of responses, loop detection and resolv.conf."""
 
 import asyncio
-import contextlib
-from collections.abc import AsyncIterator
-from typing import cast
+import os
+from pathlib import Path
 
+import dns.edns
 import dns.message
+import dns.rcode
 import pytest
+from dns.message import Message
 
-from cluster_dns.forward import BACKOFF_SECONDS, Forwarder, NoResponseError
-from component_base.rng import system_rng
-from tests.manual_clock import ManualClock
-
-
-def query_for(name: str, record_type: str = "A") -> bytes:
-    return dns.message.make_query(name, record_type, id=0x1234).to_wire()
-
-
-def response_to(query: bytes) -> bytes:
-    return dns.message.make_response(dns.message.from_wire(query)).to_wire()
+from cluster_dns.forward import PROBE_INTERVAL_SECONDS
+from cluster_dns.upstream import ResolvConf, Upstream
+from tests.fake_resolver import response_to
+from tests.integration.ports import free_port
+from tests.unit.cluster_dns.harness import KUBE_DNS, PRIMARY_IP, SECONDARY_IP, Harness
+from tests.waiting import SECONDS, until
 
 
-QUERY = query_for("example.com")
-
-
-class Resolver(asyncio.DatagramProtocol):
-    """A resolver on a free port of 127.0.0.1; `asked` counts the questions."""
-
-    def __init__(self) -> None:
-        self.asked = 0
-        self.speaks = True
-        #: Datagrams to send, with the ID of the query, before the response.
-        self.strays: list[bytes] = []
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.DatagramTransport, transport)
-
-    @property
-    def port(self) -> int:
-        return int(self.transport.get_extra_info("sockname")[1])
-
-    def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        self.asked += 1
-        if self.speaks and b"dead" not in data:
-            for stray in self.strays:
-                self.transport.sendto(data[:2] + stray[2:], addr)
-            self.transport.sendto(response_to(data), addr)
-
-
-@pytest.fixture
-async def resolver() -> AsyncIterator[Resolver]:
-    loop = asyncio.get_running_loop()
-    transport, created = await loop.create_datagram_endpoint(Resolver, local_addr=("127.0.0.1", 0))
-    yield created
-    transport.close()
-
-
-async def test_the_answer_carries_the_id_of_the_question(resolver: Resolver, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cluster_dns.forward.TIMEOUT_SECONDS", 5)
-    forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), ManualClock(), resolver.port)
-    assert await forwarder.ask(QUERY, over_tcp=False) == response_to(QUERY)
-
-
-async def test_a_silent_resolver_rests_and_is_asked_again_later(
-    resolver: Resolver, monkeypatch: pytest.MonkeyPatch
+async def test_a_lost_datagram_is_sent_again_to_the_same_resolver(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    clock = ManualClock()
-    monkeypatch.setattr("cluster_dns.forward.TIMEOUT_SECONDS", 0.1)
-    forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), clock, resolver.port)
-    resolver.speaks = False
-    for _ in range(9):
-        with pytest.raises(NoResponseError):
-            await forwarder.ask(QUERY, over_tcp=False)
-    assert resolver.asked <= 4  # on a slow machine, time may be up before the question is sent
-    resolver.speaks = True
-    for _ in range(50):  # on a busy machine, an answer may miss the short time limit
-        clock.advance(BACKOFF_SECONDS + 1)
-        await asyncio.sleep(0)
-        with contextlib.suppress(NoResponseError):
-            assert await forwarder.ask(QUERY, over_tcp=False) == response_to(QUERY)
-            return
-    raise AssertionError("the resolver was not asked again")
+    monkeypatch.setattr("cluster_dns.upstream.RETRANSMIT_SECONDS", (0.01,))
+    respond = harness.primary.handler
+    harness.primary.handler = lambda query: respond(query) if len(harness.primary.queries) > 1 else []
+    assert await harness.lookup("nas.lan") == [PRIMARY_IP]
+    assert not harness.secondary.queries
 
 
-async def test_a_name_whose_servers_are_silent_keeps_no_other_from_an_answer(
-    resolver: Resolver, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("rcode", "expected"),
+    [(dns.rcode.SERVFAIL, [SECONDARY_IP]), (dns.rcode.REFUSED, [SECONDARY_IP]), (dns.rcode.NXDOMAIN, [])],
+)
+async def test_errors_fail_over_but_nxdomain_does_not(harness: Harness, rcode: int, expected: list[str]) -> None:
+    harness.primary.respond_with(rcode=rcode)
+    assert await harness.lookup("example.org") == expected
+
+
+async def test_a_closed_port_fails_over_at_once(harness: Harness) -> None:
+    harness.upstreams = (Upstream("127.0.0.1", free_port()), Upstream("fe80::1%missing0"), harness.upstreams[1])
+    assert await harness.lookup("example.org") == [SECONDARY_IP]
+
+
+async def test_without_resolvers_the_response_is_servfail(harness: Harness) -> None:
+    harness.upstreams = ()
+    assert (await harness.query("example.org")).rcode() == dns.rcode.SERVFAIL
+
+
+async def test_a_resolver_without_edns_gets_a_plain_query(harness: Harness) -> None:
+    respond = harness.primary.handler
+    harness.primary.handler = lambda query: respond(query) if query.edns < 0 else [response_to(query, rcode=1)]
+    assert await harness.lookup("example.org") == [PRIMARY_IP]
+
+
+async def test_only_a_response_to_the_question_is_accepted(harness: Harness) -> None:
+    def respond(query: Message) -> list[Message]:
+        others = [("other.org", "A", query.id), ("example.org", "MX", query.id), ("example.org", "A", query.id ^ 1)]
+        strays = [dns.message.make_query(name, record_type, id=query_id) for name, record_type, query_id in others]
+        return [query, *map(response_to, strays), response_to(query, f"@ 9 A {PRIMARY_IP}")]
+
+    harness.primary.handler = respond
+    assert await harness.lookup("example.org") == [PRIMARY_IP]
+
+
+async def test_clients_choose_neither_id_nor_port_nor_options(harness: Harness) -> None:
+    for number in range(10):
+        await harness.query(f"{number}.example.org", id=7, options=[dns.edns.ECSOption("198.51.100.0", 24)])
+    assert len({query.id for query in harness.primary.queries}) > 5
+    assert len(set(harness.primary.source_ports)) > 5
+    assert not any(query.options for query in harness.primary.queries)
+
+
+async def test_a_looping_resolver_is_skipped_until_it_is_fixed(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cluster_dns.forward.TIMEOUT_SECONDS", 1)
-    forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), ManualClock(), resolver.port)
-    questions = [forwarder.ask(query_for("dead.example", kind), over_tcp=False) for kind in ("A", "AAAA")]
-    assert [type(one) for one in await asyncio.gather(*questions, return_exceptions=True)] == [NoResponseError] * 2
-    assert await forwarder.ask(QUERY, over_tcp=False) == response_to(QUERY)
+    def forward_back(message: Message) -> list[Message]:
+        harness.primary.transport.sendto(message.to_wire(), ("127.0.0.1", harness.port))
+        return []
+
+    harness.primary.handler = forward_back
+    with monkeypatch.context() as patch:
+        patch.setattr("cluster_dns.forward.HEAD_START_SECONDS", 0.02)
+        assert await harness.lookup("first.example") == [SECONDARY_IP]
+    await until(lambda: harness.loop_warnings)
+    assert str(harness.upstreams[0]) in harness.loop_warnings[0]
+    assert await harness.lookup("second.example") == [SECONDARY_IP]
+    assert harness.primary.count("second.example") == 0
+
+    harness.primary.respond_with(f"@ 9 A {PRIMARY_IP}")
+    async with asyncio.timeout(SECONDS):
+        while await harness.lookup("third.example") != [PRIMARY_IP]:
+            harness.clock.advance(PROBE_INTERVAL_SECONDS)
+    assert len(harness.loop_warnings) == 1
 
 
-async def test_only_a_response_to_the_question_is_accepted(resolver: Resolver, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cluster_dns.forward.TIMEOUT_SECONDS", 5)
-    resolver.strays = [response_to(query_for("other.example")), QUERY]
-    forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), ManualClock(), resolver.port)
-    assert await forwarder.ask(QUERY, over_tcp=False) == response_to(QUERY)
+async def test_a_finished_probe_cannot_be_replayed(harness: Harness) -> None:
+    harness.primary.respond_with(rcode=dns.rcode.SERVFAIL)
+    await harness.query("example.org")
+    await until(lambda: not any(task.get_name().startswith("probe") for task in asyncio.all_tasks()))
+    _, probe = harness.primary.queries
+    await harness.query(probe.question[0].name.to_text(), "HINFO")
+    assert not harness.loop_warnings
 
 
-async def test_without_resolvers_there_is_no_answer() -> None:
-    with pytest.raises(NoResponseError, match="no resolver"):
-        await Forwarder(list, system_rng(), ManualClock()).ask(QUERY, over_tcp=False)
+async def test_the_dns_service_itself_is_skipped(harness: Harness) -> None:
+    harness.upstreams = (KUBE_DNS, *harness.upstreams)
+    assert await harness.lookup("example.org") == [PRIMARY_IP]
+    assert len(harness.loop_warnings) == 1
+
+
+def test_resolv_conf_is_reloaded_when_it_changes(tmp_path: Path) -> None:
+    file = tmp_path / "resolv.conf"
+    file.write_bytes(b"# \xe9\nsearch x\nnameserver\nnameserver x\nnameserver fe80::1%eth0\nnameserver 192.0.2.1#a\n")
+    resolv_conf, expected = ResolvConf(file), (Upstream("fe80::1%eth0"), Upstream("192.0.2.1"))
+    assert resolv_conf.upstreams() == expected
+    file.unlink()
+    assert resolv_conf.upstreams() == expected, "the file may be about to be replaced"
+    for addresses in ([], ["198.51.100.1"]):  # truncated and written within one timestamp
+        file.write_text("".join(f"nameserver {address}\n" for address in addresses))
+        os.utime(file, ns=(0, 0))
+        assert [upstream.ip for upstream in resolv_conf.upstreams()] == addresses

@@ -1,36 +1,35 @@
-"""Queries that are too large, or too many."""
+"""Load shedding when UDP queries arrive faster than the server responds."""
 
 import socket
+import time
+from collections import Counter
 
-import dns.edns
-import dns.message
-import dns.rrset
-import pytest
-
-from cluster_dns import wire
-from cluster_dns.overload import LoadShedder, queue_fill
+from cluster_dns.overload import CHECK_INTERVAL_SECONDS, LoadShedder, is_backlogged
+from tests.manual_clock import ManualClock
 
 
-def test_queries_over_the_limits_are_not_parsed() -> None:
-    usual = dns.message.make_query("example.org", "A", use_edns=0, pad=468)
-    assert wire.parse(usual.to_wire()).edns == 0
-    options = dns.message.make_query(
-        "example.org", "A", options=[dns.edns.GenericOption(dns.edns.OptionType.make(65001), b"")] * 20
-    )
-    records = dns.message.make_query("example.org", "A")
-    records.additional = [dns.rrset.from_text("a.", 1, "IN", "A", "192.0.2.1")] * 10
-    for data in (options.to_wire(), records.to_wire(), usual.to_wire() + bytes(2000)):
-        with pytest.raises(wire.MalformedQueryError):
-            wire.parse(data)
+def test_only_flooding_clients_lose_queries_and_only_during_overload() -> None:
+    clock, is_overloaded = ManualClock(), False
+    shedder = LoadShedder(lambda: is_overloaded, clock)
+    traffic = 1000 * (12 * ["flood"] + 7 * ["slower flood"] + ["busy application"])
+    assert not any(map(shedder.should_drop, traffic))
+    is_overloaded = True
+    clock.advance(CHECK_INTERVAL_SECONDS)
+    served = Counter(client for client in traffic if not shedder.should_drop(client))
+    assert served == {"flood": 200, "slower flood": 200, "busy application": 1000}
 
 
-def test_only_the_busy_client_loses_queries_and_only_when_the_queue_is_nearly_full() -> None:
+def test_a_full_or_slow_queue_is_a_backlog() -> None:
+    before, later = ManualClock(time.time()), ManualClock(time.time() + 3600)
     with socket.socket(type=socket.SOCK_DGRAM) as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 20_000)
         listener.bind(("127.0.0.1", 0))
-        shedder = LoadShedder(lambda: queue_fill(listener))
-        assert not any(shedder.should_drop("busy") for _ in range(200))
+        assert not is_backlogged(listener, later)
+        for _ in range(2):
+            listener.sendto(bytes(100), listener.getsockname())
+        listener.recv(100)
+        assert not is_backlogged(listener, before)
+        assert is_backlogged(listener, later)
         for _ in range(500):
             listener.sendto(bytes(100), listener.getsockname())
-        assert shedder.should_drop("busy")
-        assert not shedder.should_drop("quiet")
+        assert is_backlogged(listener, before)

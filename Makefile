@@ -197,6 +197,10 @@ bench-pods: compiled              ## 15,000 pods: their creation, memory, lists,
 bench-network: .venv/.ready       ## iperf3 between pods over VXLAN and WireGuard, compared with hand-made tunnels (root, iperf3)
 	$(PY) -m tools.bench network
 
+.PHONY: bench-dns
+bench-dns: .venv/.ready           ## DNS throughput, caching and flood protection, compared with CoreDNS (COREDNS=its binary; dnsperf, 2 minutes)
+	$(PY) -m tools.bench cluster_dns $(if $(COREDNS),--coredns $(COREDNS)) $(if $(UNBOUND),--unbound $(UNBOUND))
+
 bench-proxy: .venv/.ready         ## kube-proxy's CPU per change, and Ingress throughput compared with nginx (root)
 	$(PY) -m tools.bench proxy
 

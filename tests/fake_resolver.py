@@ -1,8 +1,9 @@
 """An upstream DNS resolver for tests and benchmarks. It uses dnspython, so it shares no code with cluster_dns."""
 
 import asyncio
+import sys
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, closing
+from contextlib import AsyncExitStack, asynccontextmanager, closing
 from typing import cast
 
 import dns.message
@@ -27,8 +28,8 @@ def response_to(query: Message, *records: str, rcode: int = 0) -> Message:
 class FakeResolver(asyncio.DatagramProtocol):
     """Records queries, and sends the messages that `handler` returns, over UDP after `delay` seconds."""
 
-    def __init__(self, address: str = "192.0.2.1") -> None:
-        self.port = free_port()
+    def __init__(self, address: str = "192.0.2.1", port: int = 0) -> None:
+        self.port = port or free_port()
         self.queries: list[Message] = []
         self.source_ports: list[int] = []
         self.delay = 0.0
@@ -67,3 +68,15 @@ class FakeResolver(asyncio.DatagramProtocol):
             self.queries.append(query := dns.message.from_wire(await reader.readexactly(size)))
             for response in self.handler(query):
                 writer.write(response.to_wire(max_size=65535, prepend_length=True))
+
+
+async def _serve_port_53() -> None:
+    """For a test's network namespace: listens on the addresses in the command line until it is terminated."""
+    async with AsyncExitStack() as stack:
+        for address in sys.argv[1:]:
+            await stack.enter_async_context(FakeResolver(port=53).listen(address))
+        await asyncio.Event().wait()
+
+
+if __name__ == "__main__":
+    asyncio.run(_serve_port_53())

@@ -2,7 +2,7 @@
 
 As in upstream, that is `create` on certificatesigningrequests/nodeclient for a first certificate (bootstrap tokens),
 and on /selfnodeclient for a renewal (nodes). skiff adds /selfnodeserving, and /nodeagent and /selfnodeagent for the
-user of a node's proxy and DNS server.
+users of a node's proxy and DNS server.
 """
 
 import logging
@@ -60,7 +60,7 @@ def approval_subresources(csr: CertificateSigningRequest) -> list[tuple[str, str
             candidates.append(("selfnodeclient", template.format("self kubelet client")))
         candidates.append(("nodeclient", template.format("kubelet client")))
     elif spec.signerName == CLIENT_SIGNER and subjects.is_node_agent(spec.usages, subject):
-        if spec.username == subjects.NODE_PREFIX + subject.name.removeprefix(subjects.AGENT_PREFIX):
+        if spec.username == subjects.NODE_PREFIX + subject.node_name:
             candidates.append(("selfnodeagent", template.format("self node agent")))
         candidates.append(("nodeagent", template.format("node agent")))
     elif (

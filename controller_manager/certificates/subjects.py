@@ -11,8 +11,11 @@ from component_base.pki import PublicKey, common_name, organizations
 CLIENT_USAGES = ({"key encipherment", "digital signature", "client auth"}, {"digital signature", "client auth"})
 SERVING_USAGES = ({"key encipherment", "digital signature", "server auth"}, {"digital signature", "server auth"})
 NODE_PREFIX, NODES_GROUP = "system:node:", "system:nodes"
-#: The user as whom a node's proxy and DNS server read the cluster.
-AGENT_PREFIX, AGENTS_GROUP = "system:node-agent:", "system:node-agents"
+#: The user name prefixes of a node's agents, kube-proxy and the DNS server, by the certificate's groups.
+AGENT_PREFIXES: dict[tuple[str, ...], str] = {
+    ("system:node-agents",): "system:node-agent:",
+    ("system:node-dns",): "system:node-dns:",
+}
 INVALID_CSR_MESSAGE = (
     "the request must be PEM, signed by its own ECDSA, RSA or Ed25519 key, with well-formed extensions and at most "
     "one common name"
@@ -40,7 +43,7 @@ class Subject:
     @property
     def node_name(self) -> str:
         """The node name in the common name of a kubelet or node agent. It is not validated."""
-        return self.name.removeprefix(NODE_PREFIX if self.is_node else AGENT_PREFIX)
+        return self.name.removeprefix(NODE_PREFIX if self.is_node else AGENT_PREFIXES.get(self.organizations, ""))
 
     @property
     def is_node(self) -> bool:
@@ -81,5 +84,5 @@ def is_node_serving(usages: list[str], subject: Subject) -> bool:
 
 
 def is_node_agent(usages: list[str], subject: Subject) -> bool:
-    has_name = subject.name.removeprefix(AGENT_PREFIX) not in ("", subject.name) and not subject.has_sans
-    return subject.organizations == (AGENTS_GROUP,) and has_name and set(usages) in CLIENT_USAGES
+    has_name = subject.node_name not in ("", subject.name) and not subject.has_sans
+    return subject.organizations in AGENT_PREFIXES and has_name and set(usages) in CLIENT_USAGES

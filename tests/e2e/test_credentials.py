@@ -264,7 +264,8 @@ def test_the_encryption_key_is_rotated_without_the_ca(nodes: Nodes) -> None:
 
 def test_a_removed_worker_is_denied_also_after_its_name_has_joined_again(nodes: Nodes) -> None:
     worker = nodes.worker
-    stolen = [nodes.copy(f"stolen-{name}", worker.kubeconfigs / name) for name in ("kubelet.conf", "kube-proxy.conf")]
+    names = ("kubelet.conf", *certificates.AGENT_FILES)
+    stolen = [nodes.copy(f"stolen-{name}", worker.kubeconfigs / name) for name in names]
     token = nodes.kubectl("exec", "on-w1", "--", "cat", f"{ACCOUNT}/token")
     stolen.append(nodes.with_token("stolen-pod.conf", (worker.directory / "pki/ca.crt").read_text(), token))
     assert all(nodes.verdicts(config) == {"accepted"} for config in stolen)

@@ -207,11 +207,12 @@ def test_the_control_planes_host_cannot_join_and_a_worker_makes_no_tokens(cluste
     assert "this host is a worker; run it on the control plane, https://10.89.77.1:6443" in refused.stderr
 
 
-def test_a_worker_renews_the_certificates_of_its_agents_as_itself(worker: Worker) -> None:
+def test_a_worker_renews_the_certificates_of_its_agents_as_itself(newest: Kubectl, worker: Worker) -> None:
     file = worker.directory / "kubeconfig" / "kube-proxy.conf"
     before = file.read_bytes()
     assert "kube-proxy.conf" in worker.node.skiff("certs", "renew").stdout
     assert file.read_bytes() != before
+    assert "system:node-dns:" in newest(f"--kubeconfig={file.with_name('cluster-dns.conf')}", "auth", "whoami").stdout
 
 
 def test_pods_of_both_nodes_reach_each_other_and_the_services(newest: Kubectl, worker: Worker, namespace: str) -> None:

@@ -84,6 +84,8 @@ def test_upgrade_does_not_disrupt_pods_or_clients(earlier: Cluster) -> None:
     kubectl("scale", "deployment/web", "--replicas=3")
     eventually(lambda: len(ready_pods(kubectl, "default")) == 3, "a third pod")
     assert "system:masters" not in kubectl("auth", "whoami").stdout
+    dns_identity = kubectl(f"--kubeconfig={earlier.directory}/kubeconfig/cluster-dns.conf", "auth", "whoami").stdout
+    assert "system:node-dns:e2e" in dns_identity
     kubectl(old_admin, "get", "nodes")
     earlier.skiff("kubeconfig", "revoke", "--user=kubernetes-admin")
     assert "must be logged in" in kubectl(old_admin, "get", "nodes", check=False).stderr

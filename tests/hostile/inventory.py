@@ -79,7 +79,6 @@ GUARDED = {
 
 #: Modules that listen without `component_base.listening`: in how many places, and why that is safe.
 UNGUARDED = {
-    "cluster_dns/forward.py": (1, "a client's socket, connected to one resolver"),
     "cluster_dns/server.py": (1, "UDP, with limits of its own: cluster_dns-udp"),
     "component_base/grpcio/server.py": (1, "unix sockets with mode 0600"),
     "component_base/http2/server.py": (1, "unix sockets with mode 0600"),

@@ -21,17 +21,17 @@ import dns.asyncquery
 import dns.exception
 import dns.message
 
-from tools.bench.plane import Plane
 from component_base.processes import cpu_seconds
 from tests.fake_resolver import FakeResolver
 from tests.integration.cluster_parts import launch, wait_for_port
 from tests.integration.ports import free_port
+from tools.bench.plane import Plane
 
 SERVICES = [f"{name}.bench.svc.cluster.local" for name in ("web", "api", "db")]
 SEARCH_DOMAINS = ("bench.svc.cluster.local", "svc.cluster.local", "cluster.local")
 #: Far more than either server caches.
 UNIQUE_NAMES = 500_000
-#: kubeadm's Corefile, except that cluster names are cached, too, which makes CoreDNS faster.
+#: kubeadm's Corefile in CoreDNS's favour: cluster names are cached, too, and `prometheus` and `loadbalance` are off.
 COREFILE = """.:{port} {{
     bind 127.0.0.1
     errors
@@ -41,10 +41,8 @@ COREFILE = """.:{port} {{
         fallthrough in-addr.arpa ip6.arpa
         ttl 30
     }}
-    prometheus 127.0.0.1:{metrics_port}
     forward . 127.0.0.1:{upstream_port}
     cache 30
-    loadbalance
 }}
 """
 UNBOUND_CONF = """server:
@@ -108,7 +106,7 @@ def start_servers(plane: Plane, directory: Path, upstream_port: int, options: ar
     servers = [ours := start("skiff", port, [sys.executable, "-m", "cluster_dns", *flags])]
     if options.coredns:
         port = free_port()
-        text = COREFILE.format(port=port, kubeconfig=kubeconfig, metrics_port=free_port(), upstream_port=upstream_port)
+        text = COREFILE.format(port=port, kubeconfig=kubeconfig, upstream_port=upstream_port)
         (directory / "Corefile").write_text(text)
         servers.append(start("CoreDNS", port, [str(options.coredns.resolve())]))
     if options.unbound:

@@ -40,7 +40,7 @@ export function componentOf(user, userAgent) {
   if (account && userAgent.endsWith("kube-controller-manager")) return { ...MANAGER, label: account, part: account };
   if (user === "system:simcluster") return onNode("simulated nodes", ["fake kubelet", "simcluster/fake_nodes.py", "Simulates all nodes: pods run and are ready, without containers."]);
   if (user.startsWith("system:node:")) return onNode(user.slice(12), KUBELET);
-  if (user.startsWith("system:node-agent:")) return onNode(user.slice(18), AGENTS[userAgent] ?? [userAgent, "", ""]);
+  if (/^system:node-(agent|dns):/.test(user)) return onNode(user.split(":")[2], AGENTS[userAgent] ?? [userAgent, "", ""]);
   const title = /^Mozilla/.test(userAgent) ? "this dashboard" : userAgent || "a program";
   return { id: `${title} ${user}`, place: "tools", title, label: title, user, file: "", description: `Acts as ${user}.` };
 }

@@ -16,8 +16,12 @@ from kubeclient.contracts.volumes import DEFAULT_CLASS
 from skiff.cluster.config.settings import ClusterSettings
 
 KUBELET_CLIENT = "kube-apiserver-kubelet-client"
-#: The user and group as which a node's proxy and DNS server read the cluster: `system:node-agent:NODE`.
+#: The user and group as which a node's kube-proxy and CRI shim read the cluster: `system:node-agent:NODE`.
 NODE_AGENT_PREFIX, NODE_AGENTS = "system:node-agent:", "system:node-agents"
+#: The user prefix and group of the nodes' DNS servers, which must not read the TLS keys that kube-proxy needs.
+NODE_DNS_PREFIX, NODE_DNS_GROUP = "system:node-dns:", "system:node-dns"
+#: In the cluster's settings: present if the control plane issues certificates for that group and grants it a role.
+DNS_IDENTITY = "dnsIdentity"
 BOOTSTRAPPERS = "system:bootstrappers:skiff:default-node-token"
 CLUSTER_INFO, CLUSTER_SETTINGS = "cluster-info", "skiff-settings"
 #: In the cluster's settings: `skiff up` adds the default classes only once, and each release of the Gateway API.
@@ -82,6 +86,7 @@ def cluster_settings(settings: ClusterSettings) -> Obj:
         "classicTokens": str(settings.classic_tokens).lower(),
         "metrics": settings.metrics,
         "podMTU": str(settings.pod_mtu),
+        DNS_IDENTITY: "true",
     }
     if settings.history:  # a control-plane node without this setting keeps what another one has published
         data["history"] = f"{settings.history:g}"

@@ -47,6 +47,32 @@ nodes:
     verbs: [get, list, watch]
 - apiVersion: rbac.authorization.k8s.io/v1
   kind: ClusterRoleBinding
+  metadata: {name: 'skiff:node-dns'}
+  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: 'skiff:cluster-dns'}
+  subjects:
+  - {kind: Group, name: 'system:node-dns', apiGroup: rbac.authorization.k8s.io}
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: Role
+  metadata: {name: 'skiff:node-dns', namespace: kube-system}
+  rules:
+  - apiGroups: ['']
+    resources: [configmaps]
+    verbs: [get, list, watch]
+    resourceNames: [coredns-custom]
+  - apiGroups: ['']
+    resources: [events]
+    verbs: [create, patch]
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: RoleBinding
+  metadata: {name: 'skiff:node-dns', namespace: kube-system}
+  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: 'skiff:node-dns'}
+  subjects:
+  - {kind: Group, name: 'system:node-dns', apiGroup: rbac.authorization.k8s.io}
+  # A worker's DNS server has kube-proxy's identity until the worker has requested the new certificate.
+  - {kind: Group, name: 'system:node-agents', apiGroup: rbac.authorization.k8s.io}
+# Likewise; kube-proxy also needs the Namespaces, for NetworkPolicies.
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: ClusterRoleBinding
   metadata: {name: 'skiff:cluster-dns'}
   roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: 'skiff:cluster-dns'}
   subjects:
@@ -80,7 +106,7 @@ nodes:
     matchingPrecedence: 900
     priorityLevelConfiguration: {name: workload-low}
     rules:
-    - subjects: [{kind: Group, group: {name: 'system:node-agents'}}]
+    - subjects: [{kind: Group, group: {name: 'system:node-agents'}}, {kind: Group, group: {name: 'system:node-dns'}}]
       resourceRules: [{verbs: [list, watch], apiGroups: ['*'], resources: ['*'], clusterScope: true, namespaces: ['*']}]
 # To enforce NetworkPolicies without reading pods, which contain secrets (docs/decisions/0020).
 - apiVersion: rbac.authorization.k8s.io/v1

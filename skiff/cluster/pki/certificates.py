@@ -31,7 +31,13 @@ from component_base.pki import (
 )
 from kubeclient.contracts.revocations import ADMIN, SUPER_ADMIN, is_generation
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError, build_kubeconfig
-from skiff.cluster.addons.manifests import KUBELET_CLIENT, NODE_AGENT_PREFIX, NODE_AGENTS
+from skiff.cluster.addons.manifests import (
+    KUBELET_CLIENT,
+    NODE_AGENT_PREFIX,
+    NODE_AGENTS,
+    NODE_DNS_GROUP,
+    NODE_DNS_PREFIX,
+)
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.pki import encryption, revocation, transaction
 
@@ -110,7 +116,11 @@ def planned_kubeconfigs(settings: ClusterSettings, admin_group: str = ADMINS) ->
 
 
 def agent_kubeconfigs(node_name: str) -> list[PlannedCertificate]:
-    return [PlannedCertificate(file, "ca", NODE_AGENT_PREFIX + node_name, (NODE_AGENTS,)) for file in AGENT_FILES]
+    proxy_file, dns_file = AGENT_FILES
+    return [
+        PlannedCertificate(proxy_file, "ca", NODE_AGENT_PREFIX + node_name, (NODE_AGENTS,)),
+        PlannedCertificate(dns_file, "ca", NODE_DNS_PREFIX + node_name, (NODE_DNS_GROUP,)),
+    ]
 
 
 def ensure(settings: ClusterSettings, layout: Layout, clock: Clock, renew: bool = False) -> list[str]:

@@ -20,7 +20,7 @@ from kubeclient.failover import read_server_urls
 from kubeclient.kubeconfig import APISERVERS_FILE, KubeConfig
 from kubeclient.rest import RestClient
 from serving.client_certificates import CREDENTIAL_ID
-from skiff.cluster.addons.manifests import NODE_AGENT_PREFIX
+from skiff.cluster.addons.manifests import NODE_AGENT_PREFIX, NODE_DNS_PREFIX
 from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.pki import config_maps, transaction
 
@@ -83,7 +83,7 @@ async def revoke_node(client: RestClient, layout: Layout, name: str, clock: Cloc
     """Revokes the client certificates of a node and the tokens of its pods. Call it before the Node is deleted."""
     if (node := await client.find(f"/api/v1/nodes/{name}")) is not None:
         await synchronize(client, layout, [Revocation("node-uid", node["metadata"]["uid"])])
-    await revoke_users(client, layout, (f"system:node:{name}", NODE_AGENT_PREFIX + name), clock)
+    await revoke_users(client, layout, (f"system:node:{name}", NODE_AGENT_PREFIX + name, NODE_DNS_PREFIX + name), clock)
 
 
 async def _verify(

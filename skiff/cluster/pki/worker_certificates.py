@@ -24,7 +24,7 @@ from kubeclient.certificate_request import (
 from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
-from skiff.cluster.addons.manifests import KUBELET_SERVING_CA, NODE_AGENT_PREFIX, NODE_AGENTS
+from skiff.cluster.addons.manifests import CLUSTER_SETTINGS, DNS_IDENTITY, KUBELET_SERVING_CA
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host.probe import accepts_connections
 from skiff.cluster.pki import ca_rotation, certificates
@@ -77,14 +77,25 @@ async def request_agent_kubeconfigs(
     client: RestClient, node_name: str, server: str, ca: bytes, clock: Clock
 ) -> dict[str, bytes]:
     """Returns new kubeconfigs for this node's proxy and DNS server, by file name. Raises SettingsError."""
-    user = NODE_AGENT_PREFIX + node_name
+    kubeconfigs = {}
     try:
-        pair = await request_certificate(
-            client, clock, CertificateSubject(CLIENT_SIGNER, user, NODE_AGENTS), APPROVAL_TIMEOUT_SECONDS
-        )
+        for file, subject in (await _agent_subjects(client, node_name)).items():
+            pair = await request_certificate(client, clock, subject, APPROVAL_TIMEOUT_SECONDS)
+            kubeconfigs[file] = certificates.kubeconfig(server, ca, pair)
     except (StatusError, CertificateRequestError, httpx.TransportError) as error:
-        raise SettingsError(f"no certificate for {user}: {error}") from error
-    return dict.fromkeys(certificates.AGENT_FILES, certificates.kubeconfig(server, ca, pair))
+        raise SettingsError(f"no certificate for kube-proxy and the DNS server of {node_name}: {error}") from error
+    return kubeconfigs
+
+
+async def _agent_subjects(client: RestClient, node_name: str) -> dict[str, CertificateSubject]:
+    """Returns the subjects to request, by kubeconfig. An older control plane would approve only kube-proxy's."""
+    settings = await client.get(f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}")
+    proxy, dns = certificates.agent_kubeconfigs(node_name)
+    identities = {proxy.path: proxy, dns.path: dns if DNS_IDENTITY in (settings.get("data") or {}) else proxy}
+    return {
+        file: CertificateSubject(CLIENT_SIGNER, identity.common_name, identity.organizations[0])
+        for file, identity in identities.items()
+    }
 
 
 def write(layout: Layout, ca: bytes, kubelet_ca: bytes, agents: dict[str, bytes], bootstrap: bytes) -> None:
@@ -144,16 +155,19 @@ async def rotation_files(
             raise SettingsError(f"the signer {subject.signer} does not use the new CA")
         return pair
 
+    agents: dict[str, KeyPair] = {}
     if rotation.phase is Phase.REISSUE:
         own = await reissue(client_subject(name), "ca.crt")
         serving = await reissue(serving_subject(name, settings.node_ips), KUBELET_CA_FILE)
-        agent = await reissue(CertificateSubject(CLIENT_SIGNER, NODE_AGENT_PREFIX + name, NODE_AGENTS), "ca.crt")
+        for file, subject in (await _agent_subjects(client, name)).items():
+            agents[file] = await reissue(subject, "ca.crt")
         files[kubelet / certificate_files.CLIENT_CERT_FILE] = own.certificate + own.key
         files[kubelet / certificate_files.SERVER_CERT_FILE] = serving.certificate + serving.key
     else:
-        current = KubeConfig.load(layout.kubeconfigs / certificates.AGENT_FILES[0])
-        agent = KeyPair(current.client_certificate or b"", current.client_key or b"")
-    for file in certificates.AGENT_FILES:
+        for file in certificates.AGENT_FILES:
+            current = KubeConfig.load(layout.kubeconfigs / file)
+            agents[file] = KeyPair(current.client_certificate or b"", current.client_key or b"")
+    for file, agent in agents.items():
         files[layout.kubeconfigs / file] = certificates.kubeconfig(settings.server, ca_bundle, agent)
     return files
 

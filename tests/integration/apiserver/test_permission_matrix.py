@@ -37,7 +37,8 @@ PEOPLE: dict[str, tuple[str, tuple[str, ...]]] = {
     "node": ("system:node:n1", NODES),
     "other-node": ("system:node:n2", NODES),
     "join-token": ("system:bootstrap:abcdef", ("system:bootstrappers", manifests.BOOTSTRAPPERS)),
-    "node-agent": (f"{manifests.NODE_AGENT_PREFIX}n1", (manifests.NODE_AGENTS,)),  # a node's proxy and DNS server
+    "node-agent": (f"{manifests.NODE_AGENT_PREFIX}n1", (manifests.NODE_AGENTS,)),  # kube-proxy
+    "dns": (f"{manifests.NODE_DNS_PREFIX}n1", (manifests.NODE_DNS_GROUP,)),
     "scheduler": ("system:kube-scheduler", ()),
     "manager": ("system:kube-controller-manager", ()),
     "kubelet-client": (manifests.KUBELET_CLIENT, ()),  # the apiserver uses this identity for kubelets
@@ -53,7 +54,7 @@ FEW = (
 TABLE = """
 get - /version : *
 get - /healthz : *
-get - /api : account view edit admin few node other-node join-token node-agent scheduler manager kubelet-client
+get - /api : account view edit admin few node other-node join-token node-agent dns scheduler manager kubelet-client
 get - /metrics : -
 get - /revisions : -
 get - /openid/v1/jwks : account
@@ -67,12 +68,14 @@ get web secrets/used : edit admin node manager
 get web secrets/unused : edit admin manager
 list web secrets : edit admin manager
 list - secrets : manager
-list - services : node other-node node-agent scheduler manager
-list - endpointslices : node-agent manager
+list kube-system configmaps : manager
+get kube-system configmaps/coredns-custom : node-agent dns manager
+list - services : node other-node node-agent dns scheduler manager
+list - endpointslices : node-agent dns manager
 list - networkpolicies : node-agent manager
 list - /apis/networking.skiff.dev/v1/podaddresses : node-agent manager
-list - nodes : node-agent scheduler manager kubelet-client
-get - nodes/n1 : node join-token node-agent scheduler kubelet-client
+list - nodes : node-agent dns scheduler manager kubelet-client
+get - nodes/n1 : node join-token node-agent dns scheduler kubelet-client
 get - nodes/n1/proxy/ : few kubelet-client
 get - nodes/n2/proxy/ : -
 get kube-public configmaps/cluster-info : anonymous manager

@@ -147,8 +147,9 @@ async def test_a_request_that_was_approved_before_a_revocation_is_not_signed(gro
         assert "revoked" in written[0]["conditions"][0]["message"]
 
 
-def test_a_node_renews_the_certificate_of_its_own_agents_alone() -> None:
-    body = request("system:node-agent:n1", ["system:node-agents"])
+@pytest.mark.parametrize(("user", "group"), [("node-agent", "node-agents"), ("node-dns", "node-dns")])
+def test_a_node_renews_the_certificate_of_its_own_agents_alone(user: str, group: str) -> None:
+    body = request(f"system:{user}:n1", [f"system:{group}"])
     assert asked(csr(body, approval.CLIENT_SIGNER, CLIENT, "system:node:n1")) == ["selfnodeagent", "nodeagent"]
     assert asked(csr(body, approval.CLIENT_SIGNER, CLIENT, "system:node:n2")) == ["nodeagent"]
 
@@ -193,6 +194,9 @@ def test_a_node_serves_as_itself_alone(name: str, dns: list[str], ips: list[str]
         (request("admin", ["system:masters"]), approval.CLIENT_SIGNER, CLIENT),
         (request("system:kube-proxy"), approval.CLIENT_SIGNER, CLIENT),
         (request("system:cluster-dns"), approval.CLIENT_SIGNER, CLIENT),
+        (request("system:node-dns:n1", ["system:node-agents"]), approval.CLIENT_SIGNER, CLIENT),
+        (request("system:node-dns:n1", ["system:node-dns", "system:node-agents"]), approval.CLIENT_SIGNER, CLIENT),
+        (request("admin", ["system:node-dns"]), approval.CLIENT_SIGNER, CLIENT),
         (request("system:node-agent:n1"), approval.CLIENT_SIGNER, CLIENT),
         (request("system:node-agent:", ["system:node-agents"]), approval.CLIENT_SIGNER, CLIENT),
         (request("system:node-agent:n1", ["system:node-agents", "system:masters"]), approval.CLIENT_SIGNER, CLIENT),

@@ -304,7 +304,7 @@ def test_nodes_write_no_endpoint_slices() -> None:
     """A user who may write them can redirect the traffic of any Service."""
     objects = [body for _, body in manifests.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")]
     roles = {body["metadata"]["name"]: body["rules"] for body in objects if body["kind"] in ("Role", "ClusterRole")}
-    nobodys = {"system:nodes", "system:node-agents", manifests.BOOTSTRAPPERS}
+    nobodys = {"system:nodes", "system:node-agents", "system:node-dns", manifests.BOOTSTRAPPERS}
     granted = [
         rule
         for body in objects
@@ -313,7 +313,7 @@ def test_nodes_write_no_endpoint_slices() -> None:
         if "certificates.k8s.io" not in rule["apiGroups"]
     ]
     assert granted
-    assert all(set(rule["verbs"]) <= {"get", "list", "watch"} for rule in granted)
+    assert all(set(rule["verbs"]) <= {"get", "list", "watch"} for rule in granted if rule["resources"] != ["events"])
 
 
 def test_only_the_admin_may_do_everything(layout: Layout) -> None:

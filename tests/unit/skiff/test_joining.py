@@ -158,13 +158,16 @@ async def test_rejected_token_is_reported(authority: CertificateAuthority, code:
         await token_discovery.fetch_settings(client(("skiff-settings", code, status)), invited(authority), "w")
 
 
-async def test_agents_request_own_certificates(authority: CertificateAuthority) -> None:
+@pytest.mark.parametrize("is_upgraded", [True, False])
+async def test_agents_request_own_certificates(authority: CertificateAuthority, is_upgraded: bool) -> None:
     requested: list[dict[str, Any]] = []
 
     def answer(request: httpx.Request) -> httpx.Response:
         if request.method == "POST":
             requested.append(json.loads(request.content))
             return httpx.Response(201, json={"metadata": {"name": f"csr-{len(requested)}"}})
+        if request.url.path.endswith(manifests.CLUSTER_SETTINGS):
+            return httpx.Response(200, json=manifests.cluster_settings(CLUSTER) if is_upgraded else {"data": {}})
         certificate = authority.issue("x").certificate
         return httpx.Response(200, json={"status": {"certificate": base64.b64encode(certificate).decode()}})
 
@@ -175,8 +178,9 @@ async def test_agents_request_own_certificates(authority: CertificateAuthority) 
     assert sorted(created) == ["cluster-dns.conf", "kube-proxy.conf"]
     assert {body["spec"]["signerName"] for body in requested} == {"kubernetes.io/kube-apiserver-client"}
     assert all(body["spec"]["usages"] == ["digital signature", "client auth"] for body in requested)
-    (subject,) = (x509.load_pem_x509_csr(base64.b64decode(body["spec"]["request"])).subject for body in requested)
-    assert subject.rfc4514_string() == "CN=system:node-agent:w,O=system:node-agents"
+    proxy, dns = (x509.load_pem_x509_csr(base64.b64decode(body["spec"]["request"])).subject for body in requested)
+    assert proxy.rfc4514_string() == "CN=system:node-agent:w,O=system:node-agents"
+    assert dns.rfc4514_string() == ("CN=system:node-dns:w,O=system:node-dns" if is_upgraded else proxy.rfc4514_string())
     document = yaml.safe_load(created["kube-proxy.conf"])
     assert document["clusters"][0]["cluster"]["server"] == SERVER
 

@@ -9,7 +9,6 @@ import logging
 import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, closing
-from functools import partial
 from typing import NamedTuple, cast
 
 import dns.rcode
@@ -19,7 +18,7 @@ from cluster_dns import wire
 from cluster_dns.client_acl import ClientACL
 from cluster_dns.fair_share import FairShareLimiter, ShareExceededError
 from cluster_dns.forward import Forwarder, Request
-from cluster_dns.overload import LoadShedder, is_backlogged
+from cluster_dns.overload import LoadShedder, QueueMonitor
 from cluster_dns.records import AAAA, BADVERS, CD, HINFO, NXDOMAIN, SERVFAIL, SRV, A, Answer, Question
 from cluster_dns.resolver import Referral, Resolver
 from component_base import metrics
@@ -77,7 +76,7 @@ class DnsServer(asyncio.DatagramProtocol):
         with closing(transport), transport.get_extra_info("socket").dup() as listener:
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
             cast(asyncio.WriteTransport, transport).set_write_buffer_limits(MAX_UNSENT_BYTES)
-            self._shedder = LoadShedder(partial(is_backlogged, listener, self._clock), self._clock)
+            self._shedder = LoadShedder(QueueMonitor(listener, self._clock).is_backlogged, self._clock)
             with closing(start_stream_server(self._serve_tcp, address, port, limit=wire.MAX_QUERY_BYTES)):
                 yield
 

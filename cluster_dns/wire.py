@@ -97,18 +97,20 @@ def parse_query(data: bytes) -> Query:
 
 def _parse_question_name(data: bytes) -> tuple[str, int]:
     """Returns the first name of a message in lower case, and the offset after it. It cannot be compressed."""
-    labels, offset, lowered = [], _HEADER_SIZE, data.lower()
+    # Replacing each length byte with a dot is the fastest way, but only right if no label contains a dot.
+    text, offset, count = bytearray(data), _HEADER_SIZE, 0
     while length := data[offset]:
         if length > records.MAX_LABEL_LENGTH:
             raise MalformedMessageError("a label is too long")
-        start = offset + 1
-        offset = start + length
-        labels.append(lowered[start:offset])
-    joined = b".".join(labels)
-    if len(joined) > records.MAX_NAME_LENGTH:
+        text[offset] = _DOT
+        offset += length + 1
+        count += 1
+    name = text[_HEADER_SIZE + 1 : offset].lower().decode("latin-1")
+    if len(name) > records.MAX_NAME_LENGTH:
         raise MalformedMessageError("the name is too long")
-    has_literal_dots = joined.count(_DOT) >= len(labels)
-    return join_labels(labels) if has_literal_dots else joined.decode("latin-1"), offset + 1
+    if name.count(".") >= count:
+        name = join_labels(label.lower() for label in _parse_labels(dns.wire.Parser(data, _HEADER_SIZE)))
+    return name, offset + 1
 
 
 def _parse_edns(query: Query, data: bytes, offset: int) -> None:

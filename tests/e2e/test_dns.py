@@ -35,11 +35,12 @@ def local_resolvers(cluster: Cluster, newest: Kubectl) -> Iterator[None]:
 
 @pytest.mark.usefixtures("local_resolvers")
 def test_custom_names_resolve_and_survive_an_invalid_edit(newest: Kubectl, namespace: str) -> None:
-    expected = {"e2e": NODE_IP, "nas.lan": "192.0.2.20", "api.lan": "10.96.0.1"}
+    apiserver_ip = newest.json("get", "service", "kubernetes")["spec"]["clusterIP"]
+    expected = {"e2e": NODE_IP, "nas.lan": "192.0.2.20", "api.lan": apiserver_ip}
     expected |= dict.fromkeys(("node.test", "link.test", "tcp.test"), "192.0.2.1")
 
     def unresolved() -> list[str]:
-        script = f"for name in {' '.join(expected)}; do nslookup -type=a $name.; done; true"
+        script = f"for name in {' '.join(expected)}; do nslookup $name.; done; true"
         output = newest("exec", "-n", namespace, "client", "--", "sh", "-c", script).stdout
         return [name for name, ip in expected.items() if f"Name:\t{name}\nAddress: {ip}\n" not in output]
 

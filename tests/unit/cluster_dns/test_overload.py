@@ -4,7 +4,7 @@ import socket
 import time
 from collections import Counter
 
-from cluster_dns.overload import CHECK_INTERVAL_SECONDS, LoadShedder, is_backlogged
+from cluster_dns.overload import CHECK_INTERVAL_SECONDS, LoadShedder, QueueMonitor
 from tests.manual_clock import ManualClock
 
 
@@ -16,20 +16,25 @@ def test_only_flooding_clients_lose_queries_and_only_during_overload() -> None:
     is_overloaded = True
     clock.advance(CHECK_INTERVAL_SECONDS)
     served = Counter(client for client in traffic if not shedder.should_drop(client))
-    assert served == {"flood": 200, "slower flood": 200, "busy application": 1000}
+    assert served == {"busy application": 1000}
 
 
 def test_a_full_or_slow_queue_is_a_backlog() -> None:
-    before, later = ManualClock(time.time()), ManualClock(time.time() + 3600)
+    clock = ManualClock(start := time.time())
     with socket.socket(type=socket.SOCK_DGRAM) as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 20_000)
         listener.bind(("127.0.0.1", 0))
-        assert not is_backlogged(listener, later)
+        monitor = QueueMonitor(listener, clock)
+        assert not monitor.is_backlogged()
         for _ in range(2):
             listener.sendto(bytes(100), listener.getsockname())
         listener.recv(100)
-        assert not is_backlogged(listener, before)
-        assert is_backlogged(listener, later)
+        assert not monitor.is_backlogged()
+        clock.advance(3600)
+        assert not monitor.is_backlogged(), "one stall is not an overload"
+        clock.advance(1)
+        assert monitor.is_backlogged()
+        clock.set(start)
         for _ in range(500):
             listener.sendto(bytes(100), listener.getsockname())
-        assert is_backlogged(listener, before)
+        assert monitor.is_backlogged()

@@ -25,7 +25,7 @@ from component_base.processes import cpu_seconds
 from tests.fake_resolver import FakeResolver
 from tests.integration.cluster_parts import launch, wait_for_port
 from tests.integration.ports import free_port
-from tools.bench.plane import Plane
+from tools.bench.control_plane import ControlPlane
 
 SERVICES = [f"{name}.bench.svc.cluster.local" for name in ("web", "api", "db")]
 SEARCH_DOMAINS = ("bench.svc.cluster.local", "svc.cluster.local", "cluster.local")
@@ -85,13 +85,15 @@ class Server:
         return time.monotonic() - start
 
 
-def create_service(plane: Plane, fqdn: str) -> None:
+def create_service(plane: ControlPlane, fqdn: str) -> None:
     service = {"metadata": {"name": fqdn.partition(".")[0]}, "spec": {"ports": [{"port": 80}]}}
     with plane.server.http() as client:
         client.post("/api/v1/namespaces/bench/services", json=service).raise_for_status()
 
 
-def start_servers(plane: Plane, directory: Path, upstream_port: int, options: argparse.Namespace) -> list[Server]:
+def start_servers(
+    plane: ControlPlane, directory: Path, upstream_port: int, options: argparse.Namespace
+) -> list[Server]:
     def start(name: str, port: int, argv: list[str], backend: tuple[int, ...] = ()) -> Server:
         running = plane.enter_context(launch(name, argv, directory))
         wait_for_port(port, running)
@@ -157,7 +159,7 @@ def print_row(title: str, values: list[float], with_ratio: bool = False) -> None
     print(f"{title:58}" + "".join(f"{value:10,.0f}" for value in values) + ratio, flush=True)
 
 
-async def measure(plane: Plane, directory: Path, options: argparse.Namespace) -> None:
+async def measure(plane: ControlPlane, directory: Path, options: argparse.Namespace) -> None:
     missing = [f"host{number}.example.org.{SEARCH_DOMAINS[number % 3]}" for number in range(UNIQUE_NAMES)]
     workloads = (
         ("three Service names", SERVICES, "NOERROR"),
@@ -204,7 +206,7 @@ def main() -> None:
     for binary in filter(None, (options.coredns, options.unbound)):
         if not binary.is_file():
             parser.error(f"{binary} is not a file")
-    with tempfile.TemporaryDirectory(prefix="skiff-bench-") as directory, Plane(Path(directory), None) as plane:
+    with tempfile.TemporaryDirectory(prefix="skiff-bench-") as directory, ControlPlane(Path(directory), None) as plane:
         plane.make_namespace("bench")
         for name in SERVICES:
             create_service(plane, name)

@@ -75,11 +75,13 @@ def decode(info: HasGroupVersionKind, data: bytes, content_type: str = JSON) -> 
         value, duplicates = parse(data, content_type)
     except BodySyntaxError as error:
         raise _unrecognized(info, f"couldn't get version/kind; json parse error: {error}") from None
-    return decode_value(info, value, duplicates)
+    return decode_value(info, value, duplicates, b"" if "yaml" in content_type else data)
 
 
-def decode_value(info: HasGroupVersionKind, value: Any, duplicates: list[str] | None = None) -> Decoded:
-    """Like `decode`, for a parsed body; does not change `value`."""
+def decode_value(
+    info: HasGroupVersionKind, value: Any, duplicates: list[str] | None = None, source: bytes = b""
+) -> Decoded:
+    """Decodes a parsed body, which it does not change. Quantities keep their digits from the JSON `source`."""
     node = type_of(info.group, info.version, info.kind)
     expected = join_api_version(info.group, info.version)
     kind = info.kind if node is not None else ""  # only objects of built-in kinds may leave it out
@@ -91,18 +93,22 @@ def decode_value(info: HasGroupVersionKind, value: Any, duplicates: list[str] | 
         _check_kind(info, api_version, kind)
     report = DecodeReport()
     obj = _decode_or_bad_request(info, node, value, api_version, kind, report)
+    if report.float_quantities and source:
+        report = DecodeReport(literals=json_body.float_literals(source))
+        obj = _decode_or_bad_request(info, node, value, api_version, kind, report)
     obj["apiVersion"] = expected
     obj["kind"] = info.kind
     return Decoded(obj, report.unknown, duplicates or [], emptied=report.emptied)
 
 
 def decode_typed(
-    info: HasGroupVersionKind, value: Any, *, partial: bool = False, known: Mapping[str, Any] = {}
+    info: HasGroupVersionKind, value: Any, *, partial: bool = False, known: Mapping[str, Any] = {}, source: bytes = b""
 ) -> Decoded:
     """Decodes the result of a patch against the kind's schema.
 
     Raises DecodeError, since the caller builds the response. With `partial`, the value has only some fields of an
     object. `known` is an object that was decoded already; fields shared with it are not checked again.
+    Quantities keep their digits from `source`, the JSON text of the patch.
     """
     if not isinstance(value, dict):
         raise DecodeError(f"json: cannot unmarshal {json_type_name(value)} into Go value of type v1.{info.kind}")
@@ -113,6 +119,9 @@ def decode_typed(
             return Decoded(_decode_custom_resource(info, value, report), report.unknown)
         new = {name: item for name, item in value.items() if item is None or item is not known.get(name)}
         obj = node.decode(new, None, report)
+        if report.float_quantities and source:
+            report = DecodeReport(literals=json_body.float_literals(source))
+            obj = node.decode(new, None, report)
     except RecursionError:
         raise DecodeError("exceeded max depth") from None
     if len(new) < len(value):  # restores the order of the whole object

@@ -185,8 +185,27 @@ def uuid(value: str) -> list[str]:
     """Validates a UUID (RFC 9562) in lowercase, hyphenated form."""
     if _uuid_re.fullmatch(value):
         return []
+    if error := _uuid_syntax_error(value):
+        return [f"error validating uid: {error}"]
     form = "`xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx` with lowercase hexadecimal characters"
     return [f"uid must be in RFC 4122 normalized form, {form}"]
+
+
+def _uuid_syntax_error(value: str) -> str:
+    """Returns the error of Go's uuid.Validate, which also accepts bare digits, braces and URNs; "" if there is none."""
+    size = _byte_length(value)
+    digits = value.lower()
+    if size == 45:
+        if not digits.startswith("urn:uuid:"):
+            return f'invalid urn prefix: "{value[:9]}"'
+        digits = digits[9:]
+    elif size == 38:
+        if not (value.startswith("{") and value.endswith("}")):
+            return "invalid bracketed UUID format"
+        digits = digits[1:-1]
+    elif size not in (32, 36):
+        return f"invalid UUID length: {size}"
+    return "" if _uuid_re.fullmatch(digits) or re.fullmatch("[0-9a-f]{32}", digits) else "invalid UUID format"
 
 
 def mask_trailing_dash(value: str) -> str:

@@ -16,7 +16,8 @@ _DAY = "(?:(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|3
 #: The API's own format, except for leap days; needs no parsing.
 CANONICAL = re.compile(rf"[1-9][0-9]{{3}}-{_DAY}T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9]Z")
 CANONICAL_MICRO = re.compile(rf"{CANONICAL.pattern[:-1]}\.[0-9]{{6}}Z")
-_MICRO = re.compile(r"\.[0-9]{6}(?:[zZ]|[+-][0-9:]+)$")
+#: Go's parser also accepts a one-digit hour and a decimal comma, but no lowercase `t` or `z`.
+_GO_TIME = re.compile(r"(\d{4}-\d\d-\d\dT)(\d\d?)(:\d\d:\d\d(?:[.,](\d+))?(?:Z|[+-]\d\d:\d\d))", re.ASCII)
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 #: The seconds in which the years 1 and 9999 begin and end.
 _MIN_SECONDS, _MAX_SECONDS = -62_135_596_800, 253_402_300_799
@@ -59,10 +60,16 @@ def canonical(text: str, micro: bool) -> str | None:
 
     Returns None for Go's zero time, which means unset. Raises ValueError.
     """
-    total = parse_nanoseconds(text)
-    seconds, rest = divmod(total, 10**9)
-    if (micro and not _MICRO.search(text)) or not _MIN_SECONDS <= seconds <= _MAX_SECONDS:
-        raise ValueError(f"{text!r} is not a time of the form 2006-01-02T15:04:05{'.000000' * micro}Z")
+    match = _GO_TIME.fullmatch(text)
+    try:
+        if match is None or (micro and len(match[4] or "") != 6):
+            raise ValueError(text)
+        seconds, rest = divmod(parse_nanoseconds(f"{match[1]}{match[2]:0>2}{match[3]}"), 10**9)
+    except ValueError:
+        layout = f"2006-01-02T15:04:05{'.000000' * micro}Z07:00"
+        raise ValueError(f'parsing time "{text}" as "{layout}": wrong format, or a value out of range') from None
+    if not _MIN_SECONDS <= seconds <= _MAX_SECONDS:
+        raise ValueError("year outside of range [1,9999]")
     if seconds == _MIN_SECONDS and rest == 0:
         return None
     return f"{format(seconds)[:-1]}.{rest // 1000:06d}Z" if micro else format(seconds)

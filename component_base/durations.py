@@ -1,29 +1,54 @@
 """Go's notation for durations: `250ms`, `10s`, `1h2m3.5s`."""
 
+import json
 import re
 
 #: In nanoseconds, as are all amounts that must be exact.
 SECOND = 1_000_000_000
 _UNITS = {"ns": 1, "us": 1_000, "µs": 1_000, "μs": 1_000, "ms": 1_000_000, "s": SECOND}
 _UNITS |= {"m": 60 * SECOND, "h": 3600 * SECOND}
-_PART = re.compile(r"([0-9]+\.?[0-9]*|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)")
+_PART = re.compile(r"([0-9]*)(?:\.([0-9]*))?([^0-9.]*)")
+_MAX_NANOSECONDS = (1 << 63) - 1
+_MAX_DIGITS = 20
+_FRACTION_DIGITS = 18
 
 
 def parse_nanoseconds(text: str) -> int:
-    """Parses a Go duration into nanoseconds. A bare `0` is allowed. Raises ValueError."""
-    body = text[1:] if text[:1] in ("-", "+") else text
-    total = 0
-    for number, unit in _PART.findall(body):
-        whole, _, fraction = number.partition(".")
-        total += int(whole or 0) * _UNITS[unit] + int(fraction or 0) * _UNITS[unit] // 10 ** len(fraction)
-    if (body != "0" and (not body or _PART.sub("", body))) or total > 1 << 63:
-        raise ValueError(f"{text!r} is not a duration such as 10s or 1m30s")
-    return -total if text.startswith("-") else total
+    """Parses a Go duration into nanoseconds. A bare `0` is allowed. Raises ValueError with Go's message."""
+    rest = text[1:] if text[:1] in ("-", "+") else text
+    if rest == "0":
+        return 0
+    invalid = ValueError(f"time: invalid duration {_quote(text)}")
+    total, offset = 0, 0
+    while offset < len(rest):
+        match = _PART.match(rest, offset)
+        assert match is not None  # the pattern also matches an empty text
+        whole, fraction, name = match[1], (match[2] or "")[:_FRACTION_DIGITS], match[3]
+        if not (whole or fraction) or len(whole) > _MAX_DIGITS:
+            raise invalid
+        if not name:
+            raise ValueError(f"time: missing unit in duration {_quote(text)}")
+        unit = _UNITS.get(name)
+        if unit is None:
+            raise ValueError(f"time: unknown unit {_quote(name)} in duration {_quote(text)}")
+        total += int(whole or 0) * unit + (int(fraction) * unit // 10 ** len(fraction) if fraction else 0)
+        offset = match.end()
+    is_negative = text.startswith("-")
+    if not rest or total > _MAX_NANOSECONDS + is_negative:
+        raise invalid
+    return -total if is_negative else total
+
+
+def _quote(text: str) -> str:
+    return json.dumps(text, ensure_ascii=False)
 
 
 def parse_duration(text: str) -> float:
-    """Parses a Go duration into seconds. Raises ValueError."""
-    return parse_nanoseconds(text) / SECOND
+    """Parses the Go duration in a flag or configuration file into seconds. Raises ValueError with an example."""
+    try:
+        return parse_nanoseconds(text) / SECOND
+    except ValueError:
+        raise ValueError(f"{text!r} is not a duration such as 10s or 1m30s") from None
 
 
 def format_duration(seconds: float) -> str:

@@ -3,11 +3,12 @@
 Python's own `re` backtracks: one pattern in a policy could block the apiserver (docs/decisions/0011-cel.md).
 """
 
-import re
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
 from apimachinery.cel.errors import CelError
+from apimachinery.cel.go_regexp import to_re2
 from component_base.free_memory import clear_when_idle
 
 #: Memory limits per pattern, mostly for states cached during a search. Few patterns need the larger limit. Each of the
@@ -17,8 +18,19 @@ _CACHE_BYTES = 64 << 20
 #: RE2 needs seconds to reject much longer patterns.
 _MAX_PATTERN_LENGTH = 16 << 10
 _TOO_LARGE = "pattern too large"
-#: A single byte in RE2, even of a longer character. Go's regexp does not have it.
-_BYTE = re.compile(r"(?<!\\)(?:\\\\)*\\C")
+#: RE2's error messages -> those of Go's regexp.
+_GO_MESSAGES = {
+    "invalid perl operator": "invalid or unsupported Perl syntax",
+    "missing ]": "missing closing ]",
+    "missing )": "missing closing )",
+    "unexpected )": "unexpected )",
+    "trailing \\": "trailing backslash at end of expression",
+    "no argument for repetition operator": "missing argument to repetition operator",
+    "bad repetition operator": "invalid nested repetition operator",
+    "invalid repetition size": "invalid repeat count",
+    "invalid UTF-8": "invalid UTF-8",
+    "invalid named capture group": "invalid named capture",
+}
 
 
 def compile_regex(pattern: str) -> Any:
@@ -50,13 +62,11 @@ def _compile(pattern: str, max_bytes: int) -> Any:
     options = re2.Options()
     options.log_errors = False
     options.max_mem = max_bytes
-    if _BYTE.search(pattern):
-        raise CelError(r"error parsing regexp: invalid escape sequence: `\C`")
+    translated, originals = to_re2(pattern)
     try:
-        return re2.compile(pattern, options=options)
+        return re2.compile(translated, options=options)
     except re2.error as error:
-        reason = error.args[0] if error.args else ""
-        text = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
+        text = _go_message(error, originals)
         if max_bytes < _MAX_BYTES and text.startswith(_TOO_LARGE):
             return None
         raise CelError(f"error parsing regexp: {text}") from None
@@ -76,3 +86,14 @@ def pattern_error(pattern: str) -> str:
 def search(text: str, pattern: str) -> bool:
     """Whether the pattern occurs anywhere."""
     return compile_regex(pattern).search(text) is not None
+
+
+def _go_message(error: Exception, originals: Mapping[str, str]) -> str:
+    reason = error.args[0] if error.args else ""
+    text = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
+    kind, _, fragment = text.partition(": ")
+    if kind == "invalid repetition size":
+        fragment = fragment.removesuffix("?")
+    for changed, original in originals.items():
+        fragment = fragment.replace(changed, original)
+    return f"{_GO_MESSAGES.get(kind, kind)}: `{fragment}`"

@@ -19,6 +19,7 @@ def decode_patched_object(
     bad_value: Callable[[], object],
     before: Any = None,
     strategic: bool = False,
+    source: bytes = b"",
 ) -> Decoded:
     """Decodes a patched object against its schema and drops unknown fields.
 
@@ -26,7 +27,7 @@ def decode_patched_object(
     again. Upstream converts the result of a `strategic` patch without JSON, so its messages differ.
     """
     try:
-        return decode_typed(info, patched, known=before or {})
+        return decode_typed(info, patched, known=before or {}, source=source)
     except DecodeError as error:
         cause, message = error.__cause__, str(error)
         if strategic and isinstance(cause, TypeMismatchError) and cause.go_type[:2] in _EXPECTED_KINDS:

@@ -244,7 +244,8 @@ class CachingObjectNode(nodes.ObjectNode):
 
     The result depends only on the value's text. It is stored as text, too, and parsed for each caller, since callers
     change their copies; that takes a tenth of the time of checking every field again. Values with problems are not
-    cached, so that every sender is told about them. Nor are those with empty parts, which their sender owns.
+    cached, so that every sender is told about them. Nor are those with empty parts, which their sender owns, or
+    with quantities that were sent as floats.
     """
 
     def __init__(self, name: str) -> None:
@@ -263,8 +264,8 @@ class CachingObjectNode(nodes.ObjectNode):
         cached = self._cache.get(cache_key)
         if cached is not None:
             return orjson.loads(cached)
-        before = len(findings.emptied)
+        before = len(findings.emptied), findings.float_quantities
         decoded = super().decode(value, path, findings)
-        if not findings.unknown and len(findings.emptied) == before:
+        if not findings.unknown and (len(findings.emptied), findings.float_quantities) == before:
             self._cache.put(cache_key, compact_bytes(orjson.dumps(decoded)))
         return decoded

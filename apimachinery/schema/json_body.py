@@ -3,6 +3,7 @@
 import json
 import re
 from collections import Counter
+from contextlib import suppress
 from typing import Any, NoReturn
 
 import orjson
@@ -46,6 +47,22 @@ def parse_integer(digits: str) -> int | float:
     """An integer, or the nearest float if it is too large to be written back."""
     value = int(digits) if len(digits) <= 20 else None
     return value if value is not None and -(1 << 63) <= value < 1 << 64 else float(digits)
+
+
+def float_literals(data: bytes) -> dict[float, str]:
+    """Returns the text of each number in a JSON body that `parse` returns as a float, such as `1e3`."""
+    literals: dict[float, str] = {}
+
+    def record(text: str) -> None:
+        literals[float(text)] = text
+
+    def record_if_large(text: str) -> None:
+        if isinstance(parse_integer(text), float):
+            record(text)
+
+    with suppress(ValueError, RecursionError):
+        json.loads(data, parse_float=record, parse_int=record_if_large)
+    return literals
 
 
 def _reject_constant(name: str) -> NoReturn:

@@ -6,7 +6,8 @@ case-sensitive, a wrong type is an error, an unknown field is reported and dropp
 
 import string
 from base64 import b64decode, b64encode
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from decimal import Decimal
 from functools import cached_property
 from typing import Any, TypeAlias
 
@@ -14,6 +15,7 @@ from msgspec import Struct
 
 from apimachinery import quantity, timestamps
 from apimachinery.fields import quote
+from apimachinery.integers import fits_int64
 
 #: A field path as a linked list: (parent path, field name, map key or index); None at the root.
 LinkedPath: TypeAlias = "tuple[LinkedPath, str | int] | None"
@@ -52,6 +54,10 @@ class DecodeReport(Struct):
     emptied: list[tuple[LinkedPath, Any]] = []
     #: The value has only some of the fields, as in server-side apply: add no defaults.
     partial: bool = False
+    #: Quantities that were sent as floats, which may have lost digits or their notation.
+    float_quantities: int = 0
+    #: The original text of each float in the body; see `json_body.float_literals`.
+    literals: Mapping[float, str] = {}
 
 
 def path_steps(path: LinkedPath) -> list[str | int]:
@@ -178,11 +184,24 @@ class BytesNode(SchemaNode):
         # Python's decoder also accepts "abcd=", and a pattern would take milliseconds for one release of Helm.
         padding = text.encode("ascii", "replace").translate(None, _BASE64).decode()
         if len(text) % 4 or padding not in ("", "=", "==") or not text.endswith(padding):
-            raise DecodeError("illegal base64 data")
+            raise DecodeError(f"illegal base64 data at input byte {_base64_error_offset(text)}")
         return text[:-4] + b64encode(b64decode(text[-4:])).decode()  # only the end has several spellings
 
     def zero(self) -> Any:
         return ""
+
+
+def _base64_error_offset(text: str) -> int:
+    """Returns the offset that Go's decoder reports for invalid base64 without line breaks."""
+    rest = text.lstrip(_BASE64.decode())
+    offset = len(text) - len(rest)
+    if not rest:
+        return offset - offset % 4
+    if rest[0] != "=" or offset % 4 < 2:
+        return offset
+    if offset % 4 == 3 or rest == "=":
+        return offset + 1
+    return offset + 2 if rest[1] == "=" else offset
 
 
 def _byte(value: Any) -> int:
@@ -191,6 +210,14 @@ def _byte(value: Any) -> int:
     if value is None:
         return 0
     raise TypeMismatchError(value, "uint8")
+
+
+def go_number_text(number: float) -> str:
+    """Formats a number as Go does after reading it without a schema, where all but int64 values become floats."""
+    if isinstance(number, int) and fits_int64(number):
+        return str(number)
+    text = repr(float(str(number)))
+    return f"{Decimal(text):f}".removesuffix(".0") if 1e-6 <= abs(number) < 1e21 else text
 
 
 class QuantityNode(SchemaNode):
@@ -202,6 +229,11 @@ class QuantityNode(SchemaNode):
             value = value.strip()
         elif type(value) not in (int, float):
             value = "?"
+        elif findings.partial:
+            value = go_number_text(value)
+        elif type(value) is float:
+            findings.float_quantities += 1
+            value = findings.literals.get(value) or go_number_text(value)
         try:
             return quantity.canonical(value)
         except ValueError as error:

@@ -72,6 +72,8 @@ class ParsedPatch(Struct, frozen=True):
     quoted: Merge
     #: The kind is read from the patched text, not from the request.
     may_change_kind: bool = True
+    #: The body, if quantities keep the digits that they have there.
+    source: bytes = b""
 
 
 def apply_patch(exchange: HttpExchange, info: ResourceInfo, parsed_patch: ParsedPatch, old: Obj, mode: str) -> Obj:
@@ -80,7 +82,12 @@ def apply_patch(exchange: HttpExchange, info: ResourceInfo, parsed_patch: Parsed
     if isinstance(patched_obj, dict) and parsed_patch.may_change_kind:
         check_patched_type(info, patched_obj, old["metadata"]["name"], exchange.warnings, mode)
     decoded = decode_patched.decode_patched_object(
-        info, patched_obj, lambda: parsed_patch.quoted(patched_obj), old, strategic=not parsed_patch.may_change_kind
+        info,
+        patched_obj,
+        lambda: parsed_patch.quoted(patched_obj),
+        old,
+        strategic=not parsed_patch.may_change_kind,
+        source=parsed_patch.source,
     )
     decoded.unknown[:0] = parsed_patch.duplicates
     if mode == "Strict" and decoded.strict_errors:
@@ -104,10 +111,12 @@ def parse_patch(media: str, data: bytes, info: Any) -> ParsedPatch:
             except json_patch.PatchError as error:
                 raise error.status() from None
 
-        return ParsedPatch(run, duplicates, lambda patched_obj: patched_obj)
+        return ParsedPatch(run, duplicates, lambda patched_obj: patched_obj, source=data)
     if media == MERGE:
         parsed, duplicates = merge_patch.decode(data)
-        return ParsedPatch(lambda old: merge_patch.apply(old, parsed), duplicates, lambda patched_obj: patched_obj)
+        return ParsedPatch(
+            lambda old: merge_patch.apply(old, parsed), duplicates, lambda patched_obj: patched_obj, source=data
+        )
     change, duplicates = strategic.decode(data)
 
     def merge(old: Obj) -> Any:  # a strategic patch cannot change the kind

@@ -1,6 +1,6 @@
 """Validates a value against its schema. The messages are upstream's: clients show and match them.
 
-The order of checks is upstream's, too. If all alternatives fail, the errors of the one with the fewest are reported.
+The order of checks is upstream's, too. If all alternatives fail, the errors of the closest match are reported.
 """
 
 import json
@@ -214,8 +214,28 @@ class Validator:
         expected = "at least one schema (anyOf)" if any_of else f"one and only one schema (oneOf). {tail}"
         errors.append(self._composite_error(f"{quote(path)} must validate {expected}"))
         if not passed:
-            fewest = min(results, key=len)
-            errors += fewest
+            scores = [_match_score(value, option) for option in options]
+            errors += results[scores.index(max(scores))]
+
+
+def _match_score(value: Any, schema: Schema) -> int:
+    """Returns the number of checks that upstream counts for a value, by which it ranks failed alternatives.
+
+    The alternatives of a structural schema have no types, so the score mostly grows with the fields they describe.
+    """
+    if value is None:
+        return 1
+    score = 4 + sum(_match_score(value, part) for part in schema.all_of)
+    for options in (schema.any_of, schema.one_of):
+        score += max((_match_score(value, option) for option in options), default=0)
+    if type(value) is str:
+        return score + (4 if schema.format else 1)
+    if type(value) is dict:
+        described = schema.properties.keys() & value.keys()
+        return score + 1 + sum(_match_score(value[name], schema.properties[name]) for name in described)
+    if type(value) is list and schema.items is not None:
+        score += sum(_match_score(item, schema.items) for item in value)
+    return score if type(value) is bool else score + 2
 
 
 def is_unchanged(new: Any, old: Any, schema: Schema | None) -> bool:

@@ -1,5 +1,7 @@
 """Validates a webhook's clientConfig (URL or Service) and review versions."""
 
+from urllib.parse import urlsplit
+
 from apimachinery import Obj, names, urls
 from apimachinery.fields import Errors, Path, invalid, required
 from kinds.parts.fields import duplicate_indexes
@@ -30,7 +32,9 @@ def validate_review_versions(versions: list[str], path: Path) -> Errors:
 
 def validate_webhook_url(url: str, path: Path) -> Errors:
     try:
-        parts = urls.split_url(url, may_be_relative=True)  # a missing scheme is reported below
+        if message := urls.parse_error(url):  # a missing scheme is reported below
+            raise ValueError(message)
+        parts = urlsplit(url)
     except ValueError as error:
         yield required(path, f"url must be a valid URL: {error}{_FORMAT_HINT}")
         return

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 from urllib.parse import parse_qs, quote, unquote
 
-from apimachinery import urls
+from apimachinery import fields, urls
 from apimachinery.cel import types
 from apimachinery.cel.errors import CelError
 from apimachinery.cel.libraries.standard import can_parse, first_arg_cost, string_scan_cost
@@ -56,7 +56,8 @@ def parse_ip(text: str) -> IP:
     try:
         address = ipaddress.ip_address(text)
     except ValueError:
-        raise CelError(f'IP Address "{text}" parse error during conversion from string') from None
+        reason = f'ParseAddr("{text}"): unable to parse IP'
+        raise CelError(f'IP Address "{text}" parse error during conversion from string: {reason}') from None
     if isinstance(address, ipaddress.IPv6Address):
         if address.scope_id is not None:
             raise CelError(f'IP address "{text}" with zone value is not allowed')
@@ -66,21 +67,39 @@ def parse_ip(text: str) -> IP:
 
 
 def parse_cidr(text: str) -> CIDR:
-    try:
-        if not text.rpartition("/")[2].isdigit():
-            raise ValueError(f"{text!r} has no prefix length")
-        interface = ipaddress.ip_interface(text)
-    except ValueError as error:
-        raise CelError(f"network address parse error during conversion from string: {error}") from None
-    if isinstance(interface, ipaddress.IPv6Interface) and (interface.ip.ipv4_mapped or interface.scope_id):
-        raise CelError(f'IPv4-mapped IPv6 addresses and zones are not allowed: "{text}"')
+    context = "network address parse error during conversion from string: "
+    head, slash, bits = text.rpartition("/")
+    reason = ""
+    if not slash:
+        reason = "no '/'"
+    elif not (bits.isascii() and bits.isdigit()) or (len(bits) > 1 and bits[0] == "0"):
+        reason = f'bad bits after slash: "{bits}"'
+    elif "%" in head:
+        reason = "IPv6 zones cannot be present in a prefix"
+    if not reason:
+        try:
+            interface = ipaddress.ip_interface(text)
+        except ipaddress.NetmaskValueError:
+            reason = "prefix length out of range"
+        except ValueError:
+            reason = f'ParseAddr("{head}"): unable to parse IP'
+    if reason:
+        raise CelError(f'{context}{context}netip.ParsePrefix("{text}"): {reason}')
+    if isinstance(interface, ipaddress.IPv6Interface) and interface.ip.ipv4_mapped is not None:
+        raise CelError(f'{context}IPv4-mapped IPv6 address "{text}" is not allowed')
     return CIDR(interface)
 
 
 def parse_url(text: str) -> URL:
-    """Parses an absolute URL or absolute path. Raises ValueError."""
-    parts = urls.split_url(text)
-    return URL(parts.scheme, unquote(parts.netloc.rpartition("@")[2]), parts.path, parts.query)
+    """Parses an absolute URL or absolute path. Raises ValueError with Go's message."""
+    try:
+        urls.parse_request_uri(text)
+    except ValueError as error:
+        raise ValueError(f"parse {fields.quote(text)}: {error}") from None
+    without_fragment = text.partition("#")[0]
+    if without_fragment.startswith("//") and not without_fragment.startswith("///"):
+        return URL(*urls.parse_request_uri(f"x:{without_fragment}")._replace(scheme=""))
+    return URL(*urls.parse_request_uri(without_fragment))
 
 
 def _register_ip_functions() -> None:

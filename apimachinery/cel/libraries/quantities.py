@@ -1,23 +1,21 @@
 """Resource quantities and semantic versions."""
 
-import math
 import operator
 import re
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from fractions import Fraction
 from functools import partial
 from typing import Any, ClassVar
 
 from apimachinery.cel import types
 from apimachinery.cel.errors import CelError
+from apimachinery.cel.libraries.scaled_amount import ScaledAmount, parse_amount
 from apimachinery.cel.libraries.standard import can_parse, compare, first_arg_cost
 from apimachinery.cel.library import Library
 from apimachinery.cel.types import Type
 from apimachinery.cel.values import Opaque
-from apimachinery.fields import quote
-from apimachinery.integers import fits_int64
-from apimachinery.quantity import Quantity as Amount
-from apimachinery.quantity import scale_of
+from apimachinery.integers import UINT64_LIMIT
 
 QUANTITY_TYPE, SEMVER_TYPE = types.struct("kubernetes.Quantity"), types.struct("kubernetes.Semver")
 QUANTITIES = Library({"Quantity": QUANTITY_TYPE, "Semver": SEMVER_TYPE})
@@ -28,22 +26,26 @@ class Quantity(Opaque):
     """A resource quantity as a CEL value; equality compares values, not notations."""
 
     cel_type: ClassVar[Type] = QUANTITY_TYPE
-    amount: Amount
-    #: See `scale_of`. Upstream never treats a quantity with a fractional scale as an integer, not even `1000m`.
-    scale: float = field(default=0, compare=False)
+    amount: ScaledAmount
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Quantity) and self.amount.compare(other.amount) == 0
+
+    def __hash__(self) -> int:
+        return hash(self.amount.value * Fraction(10) ** self.amount.scale)
 
     def is_integer(self) -> bool:
-        return self.scale >= 0 and fits_int64(self.amount.value())
+        return self.amount.integer() is not None
 
     def as_integer(self) -> int:
-        if not self.is_integer():
+        if (value := self.amount.integer()) is None:
             raise CelError("cannot convert value to integer")
-        return self.amount.value()
+        return value
 
 
 def parse_quantity(text: str) -> Quantity:
     try:
-        return Quantity(Amount.parse(text), scale_of(text))
+        return Quantity(parse_amount(text))
     except ValueError as error:
         raise CelError(str(error)) from None
 
@@ -55,21 +57,21 @@ def _register_quantity_functions() -> None:
         lambda text: can_parse(parse_quantity, text)
     )
     # Upstream declares this one as a function by mistake, so expressions must call it like one.
-    lib.function("sign(Quantity) -> int", "quantity_sign")(lambda quantity: quantity.amount.sign)
-    _register_comparisons("Quantity", lambda left, right: compare(left.amount, right.amount))
+    lib.function("sign(Quantity) -> int", "quantity_sign")(lambda quantity: compare(quantity.amount.value, 0))
+    _register_comparisons("Quantity", lambda left, right: left.amount.compare(right.amount))
     lib.method("asApproximateFloat(Quantity) -> double", "quantity_get_float")(lambda quantity: float(quantity.amount))
     lib.method("asInteger(Quantity) -> int", "quantity_get_int")(Quantity.as_integer)
     lib.method("isInteger(Quantity) -> bool", "quantity_is_integer")(Quantity.is_integer)
-    for name, run in (("add", operator.add), ("sub", operator.sub)):
+    for name, run in (("add", ScaledAmount.plus), ("sub", ScaledAmount.minus)):
         lib.method(f"{name}(Quantity, Quantity) -> Quantity", f"quantity_{name}")(partial(_sum, run))
         lib.method(f"{name}(Quantity, int) -> Quantity", f"quantity_{name}_int")(partial(_sum, run))
 
 
-def _sum(operation: Callable[[Amount, Amount], Amount], left: Quantity, operand: Quantity | int) -> Quantity:
-    """Adds or subtracts quantities. The result has the finer scale of the two; a zero's scale is ignored."""
-    right = operand if isinstance(operand, Quantity) else Quantity(Amount.of(operand))
-    scales = (each.scale for each in (left, right) if each.amount or each.scale == -math.inf)
-    return Quantity(operation(left.amount, right.amount), min(scales, default=left.scale))
+def _sum(
+    operation: Callable[[ScaledAmount, ScaledAmount], ScaledAmount], left: Quantity, operand: Quantity | int
+) -> Quantity:
+    right = operand.amount if isinstance(operand, Quantity) else ScaledAmount(operand, 0, is_int64=True)
+    return Quantity(operation(left.amount, right))
 
 
 def _register_comparisons(kind: str, order: Callable[[Any, Any], int]) -> None:
@@ -97,23 +99,47 @@ class Semver(Opaque):
         return self.major, self.minor, self.patch, not self.pre, words
 
 
-#: The longest number of a version: Kubernetes keeps them in 64 bits.
-_MAX_DIGITS = 19
 _PARTS = ("major", "minor", "patch")
-_NUMBER, _WORD = "(?:0|[1-9][0-9]*)", "[0-9A-Za-z-]+"
-#: https://semver.org: a number in a pre-release has no leading zeros, either.
-_VERSION = re.compile(
-    rf"({_NUMBER})\.({_NUMBER})\.({_NUMBER})"
-    rf"(?:-((?!0[0-9]+(?:[.+]|$)){_WORD}(?:\.(?!0[0-9]+(?:[.+]|$)){_WORD})*))?(?:\+{_WORD}(?:\.{_WORD})*)?"
-)
+_IDENTIFIERS = re.compile(r"[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*")
 
 
 def parse_semver(text: str) -> Semver:
-    """Parses a semantic version (semver.org). Raises CelError."""
-    match = _VERSION.fullmatch(text)
-    if match is None or max(map(len, match.groups()[:3])) > _MAX_DIGITS:
-        raise CelError(f"{quote(text)} is not a semantic version such as 1.2.3-alpha.1+build")
-    return Semver(int(match[1]), int(match[2]), int(match[3]), tuple(match[4].split(".")) if match[4] else ())
+    """Parses a semantic version (semver.org). Raises CelError with upstream's message."""
+    if not text:
+        raise CelError("Version string empty")
+    parts = text.split(".", 2)
+    if len(parts) != 3:
+        raise CelError("No Major.Minor.Patch elements found")
+    rest, _, build = parts[2].partition("+")
+    patch, dash, pre = rest.partition("-")
+    major, minor, last = (
+        _parse_version_number(part, label) for part, label in zip((*parts[:2], patch), _PARTS, strict=True)
+    )
+    for identifiers, present, label in ((pre, dash, "PreRelease"), (build, "+" in parts[2], "Build meta data")):
+        if present and not _IDENTIFIERS.fullmatch(identifiers):
+            raise CelError(
+                f"{label} is empty"
+                if not identifiers
+                else f'Invalid character(s) found in {label.lower()} "{identifiers}"'
+            )
+    words = tuple(pre.split(".")) if dash else ()
+    for word in words:
+        if word.isdigit() and len(word) > 1 and word[0] == "0":
+            raise CelError(f'Numeric PreRelease version must not contain leading zeroes "{word}"')
+    return Semver(major, minor, last, words)
+
+
+def _parse_version_number(text: str, label: str) -> int:
+    if not text:
+        raise CelError('strconv.ParseUint: parsing "": invalid syntax')
+    if not (text.isascii() and text.isdigit()) or len(text) > 20:
+        raise CelError(f'Invalid character(s) found in {label} number "{text}"')
+    if len(text) > 1 and text[0] == "0":
+        raise CelError(f'{label.capitalize()} number must not contain leading zeroes "{text}"')
+    value = int(text)
+    if value >= UINT64_LIMIT:
+        raise CelError(f'strconv.ParseUint: parsing "{text}": value out of range')
+    return value
 
 
 def normalize_semver(text: str) -> str:

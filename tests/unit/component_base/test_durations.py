@@ -26,6 +26,20 @@ def test_lengths(text: str, expected: int) -> None:
 @pytest.mark.parametrize("text", ["", "abc", ".s", "9223372036854775809ns", "1h2", "1e3s", "-", "00", "1 s", "s" * 99])
 def test_invalid_durations(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration such as 10s or 1m30s"):
+        parse_duration(text)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("abc", "invalid duration"),
+        ("9223372036854775808ns", "invalid duration"),
+        ("1h2", "missing unit in duration"),
+        ("1e3s", 'unknown unit "e" in duration'),
+    ],
+)
+def test_the_api_reports_go_messages(text: str, message: str) -> None:
+    with pytest.raises(ValueError, match=f'^time: {message} "{text}"$'):
         parse_nanoseconds(text)
 
 

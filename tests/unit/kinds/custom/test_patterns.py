@@ -28,6 +28,7 @@ def complaints(pattern: str) -> list[str]:
         "a{2}?",
         "a(?i:b)",
         "[+--]",
+        r"\p{letter}[^\P{Decimal_Number}x]\p{^LATIN}",
     ],
 )
 def test_patterns_are_those_of_re2(pattern: str) -> None:
@@ -35,25 +36,73 @@ def test_patterns_are_those_of_re2(pattern: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "pattern",
+    ("pattern", "message"),
     [
-        "a(?=b)",
-        "a(?<=b)c",
-        r"(a)\1",
-        r"a\Z",
-        r"a\C",
-        r"a\\\C",
-        "a++",
-        "a{1001}",
-        "(?>a)",
-        "[z-a]",
-        "[a",
-        r"\p{klingon}",
+        ("a(?=b)", "invalid or unsupported Perl syntax: `(?=`"),
+        ("a(?<=b)c", "invalid named capture: `(?<=b)c`"),
+        (r"(a)\1", r"invalid escape sequence: `\1`"),
+        (r"a\Z", r"invalid escape sequence: `\Z`"),
+        (r"a\C", r"invalid escape sequence: `\C`"),
+        ("a++", "invalid nested repetition operator: `++`"),
+        ("a{1001}", "invalid repeat count: `{1001}`"),
+        ("(?>a)", "invalid or unsupported Perl syntax: `(?>`"),
+        ("[z-a]", "invalid character class range: `z-a`"),
+        (r"\p{Old_Italic}", r"invalid character class range: `\p{Old_Italic}`"),
+        (r"a\p{Garay}(", r"invalid character class range: `\p{Garay}`"),
+        (r"(?P<é>a)", "invalid named capture: `(?P<é>`"),
+        (r"\p{LC}[\P{Cn}", r"missing closing ]: `[\P{Cn}`"),
+        (r"a[\p{Letter", r"invalid character class range: `\p{Letter`"),
+        (r"\p{klingon}", r"invalid character class range: `\p{klingon}`"),
     ],
 )
-def test_patterns_that_no_object_could_be_matched_with(pattern: str) -> None:
-    (found,) = complaints(pattern)
-    assert "must be a valid regular expression, but isn't: error parsing regexp: " in found
+def test_invalid_patterns_have_go_messages(pattern: str, message: str) -> None:
+    (error,) = complaints(pattern)
+    assert error.endswith(f"must be a valid regular expression, but isn't: error parsing regexp: {message}")
+
+
+def test_long_unicode_class_names() -> None:
+    assert search("é", r"^\p{lowercase letter}$")
+    assert not search("É", r"^\p{lowercase letter}$")
+    assert search(r"\p{letter}", r"^\Q\p{letter}\E\p{Letter}?$")
+
+
+#: Letters of three cases, one that has none, a digit, a control character, one for private use, and one not assigned.
+SAMPLES = "aAǅ漢1\n\ue000\u0378"
+
+
+@pytest.mark.parametrize(
+    ("name", "members"),
+    [
+        ("LC", "aAǅ"),
+        ("Cased_Letter", "aAǅ"),
+        ("ASCII", "aA1\n"),
+        ("Assigned", "aAǅ漢1\n\ue000"),
+        ("Cn", "\u0378"),
+        ("unassigned", "\u0378"),
+        ("C", "\n\ue000\u0378"),
+        ("Other", "\n\ue000\u0378"),
+        ("cntrl", "\n"),
+        ("Private Use", "\ue000"),
+        ("Any", SAMPLES),
+    ],
+)
+def test_classes_that_go_has_and_re2_lacks(name: str, members: str) -> None:
+    """Alone, negated in each way, and among others in brackets."""
+    others = "".join(char for char in SAMPLES if char not in members)
+    for pattern, expected in (
+        (rf"\A\p{{{name}}}\z", members),
+        (rf"\A\P{{{name}}}\z", others),
+        (rf"\A\p{{^{name}}}\z", others),
+        (rf"\A[\p{{{name}}}€]\z", members),
+        (rf"\A[€\P{{{name}}}]\z", others),
+        (rf"\A[^\p{{{name}}}€]\z", others),
+    ):
+        assert "".join(char for char in SAMPLES if search(char, pattern)) == expected, pattern
+
+
+def test_the_expansion_of_classes_is_bounded() -> None:
+    (error,) = complaints(r"[\p{Cn}]" * 100)
+    assert error.endswith("expression too large")
 
 
 def test_expensive_patterns_use_bounded_memory() -> None:

@@ -106,6 +106,24 @@ percent = _regex_check(
 http_path = _regex_check(r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+", "Invalid path")
 _CONFIG_KEY = "a valid config key must consist of alphanumeric characters, '-', '_' or '.'"
 _config_map_key = _regex_check("[-._a-zA-Z0-9]+", _CONFIG_KEY, "key.name", "KEY_NAME", "key-name", limit=253)
+c_identifier = _regex_check(
+    "[A-Za-z_][A-Za-z0-9_]*",
+    "a valid C identifier must start with alphabetic character or '_', "
+    "followed by a string of alphanumeric characters or '_'",
+    "my_name",
+    "MY_NAME",
+    "MyName",
+)
+condition_reason = _regex_check(
+    "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?",
+    "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric "
+    "characters or '_,:', and must end with an alphanumeric character or '_'",
+    "my_name",
+    "MY_NAME",
+    "MyName",
+    "ReasonA,ReasonB",
+    "ReasonA:ReasonB",
+)
 
 
 def dns1123_label(value: str) -> list[str]:

@@ -74,7 +74,7 @@ properties:
   cgroupDriver: {flag: cgroup-driver}
   cpuManagerPolicy: {flag: cpu-manager-policy}
   singleProcessOOMKill: {}
-  cpuManagerPolicyOptions: {x-kubernetes-preserve-unknown-fields: true}
+  cpuManagerPolicyOptions: {flag: cpu-manager-policy-options, additionalProperties: {}}
   cpuManagerReconcilePeriod: {default: 10s}
   memoryManagerPolicy: {default: None}
   topologyManagerPolicy: {flag: topology-manager-policy}

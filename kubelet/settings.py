@@ -159,6 +159,7 @@ def flags() -> FlagSet:
     help_text = "how strictly the CPUs and devices of a container are aligned to NUMA nodes"
     flag_set.choice("topology-manager-policy", "none", numa.POLICIES, help_text)
     flag_set.choice("cpu-manager-policy", "none", ("none", "static"), "`static` gives containers exclusive CPUs")
+    flag_set.bool_map("cpu-manager-policy-options", "options of `static`: full-pcpus-only, strict-cpu-reservation")
     help_text = "CPUs reserved for the system; overrides cpu in --system-reserved"
     flag_set.add(Flag("reserved-cpus", (), help_text, "0-1,8", cpu_manager.parse_cpuset))
     flag_set.choice("topology-manager-scope", "container", ("container", "pod"), "granularity of NUMA alignment")
@@ -243,7 +244,12 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
             values["topology-manager-scope"],
             values["topology-manager-policy-options"],
         ),
-        cpus=cpu_manager.from_flags(values["cpu-manager-policy"], values["reserved-cpus"], reserved.get("cpu", "0")),
+        cpus=cpu_manager.from_flags(
+            values["cpu-manager-policy"],
+            values["reserved-cpus"],
+            reserved.get("cpu", "0"),
+            options=values["cpu-manager-policy-options"],
+        ),
         shutdown_periods=shutdown_order.from_flags(
             values["shutdown-grace-period"],
             values["shutdown-grace-period-critical-pods"],

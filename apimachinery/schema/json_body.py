@@ -14,10 +14,18 @@ from apimachinery.schema.nodes import LinkedPath, format_linked_path
 _MAX_DUPLICATES = 100
 #: Half of a surrogate pair is not a character.
 _LONE_SURROGATES = re.compile("[\ud800-\udfff]")
+#: Parts of Python's error messages, with Go's description of the same position.
+_GO_CONTEXTS = {
+    "Extra data": "after top-level value",
+    "property name": "looking for beginning of object key string",
+    "':' delimiter": "after object key",
+    "control character": "in string literal",
+    "escape": "in string escape code",
+}
 
 
 class BodySyntaxError(ValueError):
-    """The body is not valid JSON; the text says why, and where."""
+    """The body is not valid JSON; the text says why."""
 
 
 def parse(data: bytes) -> Any:
@@ -39,8 +47,32 @@ def _parse_slowly(data: bytes, fast_error: str) -> Any:
         return json.loads(encoded, parse_int=parse_integer)
     except RecursionError:
         raise BodySyntaxError("exceeded max depth") from None
+    except json.JSONDecodeError as error:
+        raise BodySyntaxError(_go_message(error)) from None
     except ValueError as error:
         raise BodySyntaxError(str(error)) from None
+
+
+def _go_message(error: json.JSONDecodeError) -> str:
+    """Words a syntax error like Go's encoding/json, since users search for those messages."""
+    position = error.pos + error.msg.startswith("Invalid \\escape")
+    if error.msg.startswith("Unterminated string") or position >= len(error.doc):
+        return "unexpected end of JSON input"
+    context = next((text for clue, text in _GO_CONTEXTS.items() if clue in error.msg), "looking for beginning of value")
+    if "',' delimiter" in error.msg:
+        context = "after array element" if _is_in_array(error.doc[:position]) else "after object key:value pair"
+    return f"invalid character {error.doc[position]!r} {context}"
+
+
+def _is_in_array(prefix: str) -> bool:
+    """Returns whether valid JSON that stops after a value could continue with `]`."""
+    try:
+        json.loads(f"{prefix}]")
+    except json.JSONDecodeError as error:
+        return error.pos > len(prefix)
+    except (ValueError, RecursionError):
+        return False
+    return True
 
 
 def parse_integer(digits: str) -> int | float:
@@ -66,7 +98,7 @@ def float_literals(data: bytes) -> dict[float, str]:
 
 
 def _reject_constant(name: str) -> NoReturn:
-    raise BodySyntaxError(f"{name} is not a valid JSON value")
+    raise BodySyntaxError(f"invalid character {name[0]!r} looking for beginning of value")
 
 
 class _WithDuplicates(dict[str, Any]):

@@ -11,6 +11,23 @@ _ALLOWED_VOLUME_NAMES = """\
 awsElasticBlockStore azureDisk cephfs cinder downwardAPI emptyDir fc flexVolume flocker gcePersistentDisk gitRepo
 hostPath image iscsi nfs photonPersistentDisk portworxVolume quobyte rbd scaleIO storageos vsphereVolume"""
 _ALLOWED_VOLUME_TYPES = frozenset(_ALLOWED_VOLUME_NAMES.split())
+#: What the other volume types and projections refer to, as upstream's messages name it.
+_REFERRING_VOLUMES = {
+    "configMap": "configmaps (via configmap volumes)",
+    "secret": "secrets (via secret volumes)",
+    "csi": "csidrivers (via CSI volumes)",
+    "glusterfs": "endpoints (via glusterFS volumes)",
+    "persistentVolumeClaim": "persistentvolumeclaims",
+    "ephemeral": "persistentvolumeclaims (via ephemeral volumes)",
+    "azureFile": "secrets (via azureFile volumes)",
+}
+_REFERRING_PROJECTIONS = {
+    "configMap": "configmaps (via projected volumes)",
+    "secret": "secrets (via projected volumes)",
+    "serviceAccountToken": "serviceaccounts (via projected volumes)",
+    "clusterTrustBundle": "clustertrustbundles",
+    "podCertificate": "podcertificates",
+}
 
 
 def check_create(node: str, request: AdmissionRequest, stored_node: Obj | None) -> None:
@@ -25,14 +42,29 @@ def check_create(node: str, request: AdmissionRequest, stored_node: Obj | None) 
         )
     if (pod.get("spec") or {}).get("nodeName") != node:
         raise admission_denied(request, f"{subject} can only create pods with spec.nodeName set to itself")
-    if stored_node is None:
-        raise errors.not_found("nodes", "", node)
-    expected_owner = {"apiVersion": "v1", "kind": "Node", "name": node, "uid": stored_node["metadata"]["uid"]}
-    owners = [{key: value for key, value in owner.items() if value} for owner in metadata.get("ownerReferences") or ()]
-    if owners != [{**expected_owner, "controller": True}]:
-        raise admission_denied(request, f"{subject} can only create pods whose one owner is itself, as the controller")
+    _check_owner(node, request, stored_node)
     if reference := _referenced_resource(pod):
         raise admission_denied(request, f"{subject} can not create pods that reference {reference}")
+
+
+def _check_owner(node: str, request: AdmissionRequest, stored_node: Obj | None) -> None:
+    subject = f"node {quote(node)}"
+    owner, *others = request.new["metadata"].get("ownerReferences") or [{}]
+    if others:
+        raise admission_denied(request, f"{subject} can only create pods with a single owner reference set to itself")
+    if (owner.get("apiVersion"), owner.get("kind"), owner.get("name")) != ("v1", "Node", node):
+        raise admission_denied(request, f"{subject} can only create pods with an owner reference set to itself")
+    if not owner.get("controller"):
+        raise admission_denied(
+            request, f"{subject} can only create pods with a controller owner reference set to itself"
+        )
+    if owner.get("blockOwnerDeletion"):
+        raise admission_denied(request, f"{subject} must not set blockOwnerDeletion on an owner reference")
+    if stored_node is None:
+        raise errors.not_found("nodes", "", node)
+    uid = stored_node["metadata"]["uid"]
+    if owner.get("uid") != uid:
+        raise admission_denied(request, f"node {node} UID mismatch: expected {owner.get('uid', '')} got {uid}")
 
 
 def check_status(node: str, request: AdmissionRequest) -> None:
@@ -70,5 +102,7 @@ def _referenced_resource(pod: Obj) -> str:
         for projection in (volume.get("projected") or {}).get("sources") or ():
             sources |= {key for key, value in projection.items() if value is not None}
         if referring := sources - _ALLOWED_VOLUME_TYPES:
-            return f"something in a volume of type {min(referring)}"
+            source = min(referring)
+            descriptions = _REFERRING_VOLUMES if source in volume else _REFERRING_PROJECTIONS
+            return descriptions.get(source, f"an unknown volume type {quote(source)}")
     return ""

@@ -13,6 +13,7 @@ from apiserver.admission import (
     webhooks,
 )
 from apiserver.admission.chain import Chain, Plugin, PluginDependencies
+from apiserver.admission.event_rate_limit import EventRateLimit
 from apiserver.admission.image_policy import ImagePolicyWebhook
 from apiserver.admission.limit_ranger import LimitRanger
 from apiserver.admission.node_restriction import NodeRestriction
@@ -28,7 +29,7 @@ from component_base.flags import FlagSet
 
 log = logging.getLogger(__name__)
 
-#: Upstream's plugins except EventRateLimit, in upstream's order. Plain names are accepted by the flags but do nothing.
+#: Upstream's plugins, in upstream's order. Plain names are accepted by the flags but do nothing.
 ALL_ORDERED_PLUGINS: tuple[type[Plugin] | str, ...] = (
     optional_plugins.AlwaysAdmit,
     namespaces.NamespaceAutoProvision,
@@ -46,6 +47,7 @@ ALL_ORDERED_PLUGINS: tuple[type[Plugin] | str, ...] = (
     classes.Priority,
     tolerations.DefaultTolerationSeconds,
     tolerations.PodTolerationRestriction,
+    EventRateLimit,
     tolerations.ExtendedResourceToleration,
     classes.DefaultStorageClass,
     classes.StorageObjectInUseProtection,

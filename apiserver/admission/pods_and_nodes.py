@@ -206,5 +206,7 @@ class LimitPodHardAntiAffinityTopology(Plugin):
         for term in anti_affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or ():
             if term.get("topologyKey") != "kubernetes.io/hostname":
                 raise admission_denied(
-                    request, "a required podAntiAffinity may only have the topologyKey kubernetes.io/hostname"
+                    request,
+                    f"affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey {term.get('topologyKey')} "
+                    "but only key kubernetes.io/hostname is allowed",
                 )

@@ -1,6 +1,6 @@
 """The ServiceAccount plugin: defaults a pod's ServiceAccount and mounts its token, unless the pod opts out."""
 
-from collections.abc import Iterable
+from collections.abc import Iterator
 from typing import Any
 
 from apimachinery import Obj
@@ -54,7 +54,9 @@ class ServiceAccount(Plugin):
         if request.operation is Operation.UPDATE and request.subresource == "ephemeralcontainers":
             account = await self._get_service_account(request, pod["spec"].get("serviceAccountName") or "")
             if enforces_secrets(account):
-                check_secret_references(request, account, pod["spec"].get("ephemeralContainers") or (), {})
+                check_secret_references(
+                    request, account, {"ephemeralContainers": pod["spec"].get("ephemeralContainers")}
+                )
             return
         if request.subresource or request.operation is not Operation.CREATE:
             return
@@ -67,8 +69,7 @@ class ServiceAccount(Plugin):
             raise admission_denied(request, message)
         account = await self._get_service_account(request, name)
         if enforces_secrets(account):
-            spec = pod["spec"]
-            check_secret_references(request, account, (*(spec.get("initContainers") or ()), *spec["containers"]), spec)
+            check_secret_references(request, account, pod["spec"])
 
     async def _get_service_account(self, request: AdmissionRequest, name: str) -> Obj:
         account = self._objects.get(SERVICE_ACCOUNTS, request.namespace, name)
@@ -144,17 +145,35 @@ def enforces_secrets(account: Obj) -> bool:
         return False
 
 
-def check_secret_references(request: AdmissionRequest, account: Obj, containers: Iterable[Obj], spec: Obj) -> None:
+def check_secret_references(request: AdmissionRequest, account: Obj, spec: Obj) -> None:
     """Denies containers, volumes and imagePullSecrets that use Secrets that the ServiceAccount does not list."""
-    referenced = (reference for container in containers for reference in references.container_references(container))
-    used = {name for kind, name in referenced if kind == "secrets" and name}
-    used |= {volume["secret"].get("secretName") for volume in spec.get("volumes") or () if volume.get("secret")}
-    unlisted = used - {reference.get("name") for reference in account.get("secrets") or ()}
-    pod_pull_secrets, account_pull_secrets = (
-        {reference.get("name") for reference in holder.get("imagePullSecrets") or ()} for holder in (spec, account)
-    )
-    if unlisted := unlisted | (pod_pull_secrets - account_pull_secrets):
-        names = ", ".join(map(str, unlisted))
-        raise admission_denied(
-            request, f"service account {account['metadata']['name']} does not reference the secrets {names}"
-        )
+    reason = f"is not allowed because service account {account['metadata']['name']} does not reference that"
+    mountable = {reference.get("name") for reference in account.get("secrets") or ()}
+    for user, name in _secret_uses(spec):
+        if name not in mountable:
+            raise admission_denied(request, f'{user} secret.secretName="{name}" {reason} secret')
+    pull_secrets = {reference.get("name") for reference in account.get("imagePullSecrets") or ()}
+    for index, reference in enumerate(spec.get("imagePullSecrets") or ()):
+        if (name := reference.get("name", "")) not in pull_secrets:
+            raise admission_denied(request, f'imagePullSecrets[{index}].name="{name}" {reason} imagePullSecret')
+
+
+def _secret_uses(spec: Obj) -> Iterator[tuple[str, str]]:
+    """Yields (description of the use, Secret name) for the volumes and environment variables of a pod spec."""
+    for volume in spec.get("volumes") or ():
+        if volume.get("secret") is not None:
+            yield "volume with", volume["secret"].get("secretName", "")
+    labels = {
+        "initContainers": "init container",
+        "containers": "container",
+        "ephemeralContainers": "ephemeral container",
+    }
+    for field, label in labels.items():
+        for container in spec.get(field) or ():
+            subject = f"{label} {container['name']}"
+            for variable in container.get("env") or ():
+                if (secret := (variable.get("valueFrom") or {}).get("secretKeyRef")) is not None:
+                    yield f"{subject} with envVar {variable['name']} referencing", secret.get("name", "")
+            for source in container.get("envFrom") or ():
+                if (secret := source.get("secretRef")) is not None:
+                    yield f"{subject} with envFrom referencing", secret.get("name", "")

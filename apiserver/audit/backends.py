@@ -13,6 +13,7 @@ import orjson
 from msgspec import Struct
 
 from apimachinery import Obj
+from apiserver.audit.legacy_format import format_legacy
 from apiserver.audit.log_file import RotatedFile, StandardOutput
 from apiserver.audit.policy import VERSION
 from apiserver.webhooks.client import WebhookError
@@ -56,7 +57,14 @@ class LogBackend:
 
     name = "log"
 
-    def __init__(self, file: RotatedFile | StandardOutput, truncation: Truncation | None, is_strict: bool) -> None:
+    def __init__(
+        self,
+        file: RotatedFile | StandardOutput,
+        truncation: Truncation | None,
+        is_strict: bool,
+        is_legacy: bool = False,
+    ) -> None:
+        self._is_legacy = is_legacy
         self._file = file
         self._truncation = truncation
         self._is_strict = is_strict
@@ -70,6 +78,8 @@ class LogBackend:
         return (data is not None and self._write([data])) or not self._is_strict
 
     def _write(self, events: Sequence[bytes]) -> bool:
+        if self._is_legacy:  # converted last, since truncation and batching measure the JSON, as upstream's do
+            events = [format_legacy(orjson.loads(event)) for event in events]
         before = self._file.last_rotated
         try:
             self._file.write(b"".join(event + b"\n" for event in events))

@@ -13,7 +13,7 @@ def add_flags(flags: FlagSet) -> None:
     flags.integer("audit-log-maxbackup", 100, "maximum number of old audit logs; 0 means no limit", minimum=0)
     flags.integer("audit-log-maxsize", 100, "size in megabytes at which the log rotates; 0 means no limit", minimum=0)
     flags.boolean("audit-log-compress", False, "compress rotated audit logs with gzip")
-    flags.choice("audit-log-format", "json", ("json",), "format of audit events")
+    flags.choice("audit-log-format", "json", ("legacy", "json"), "format of audit events")
     _backend(flags, "log", "blocking", (10000, 1, 0, False, 0, 0))
     flags.string("audit-webhook-config-file", "", "kubeconfig of the audit webhook")
     flags.duration("audit-webhook-initial-backoff", 10, "time to wait before retrying the first failed request")

@@ -66,7 +66,7 @@ def _build_log_backend(values: Values, clock: Clock) -> LogBackend | BufferedBac
         file = RotatedFile(Path(path), rotation, clock)
     mode = values["audit-log-mode"]
     truncation, options = _batching(values, "log")
-    backend = LogBackend(file, truncation, mode == "blocking-strict")
+    backend = LogBackend(file, truncation, mode == "blocking-strict", values["audit-log-format"] == "legacy")
     if mode != "batch":
         return backend
     return BufferedBackend("log", backend.send, backend.close, truncation, options, clock)

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from apimachinery import Obj, selectors
 from apiserver.authz import references
+from apiserver.authz.node_reasons import denial_reason
 from apiserver.authz.references import Reference
 from apiserver.interfaces import AccessDecision, Attributes, Objects, User
 from component_base.error_isolation import ErrorIsolator
@@ -43,7 +44,7 @@ class NodeAuthorizer:
             return AccessDecision.NO_OPINION, ""
         if node and self._allows(node, attributes):
             return AccessDecision.ALLOW, ""
-        return AccessDecision.NO_OPINION, f"no relationship found between node '{node}' and this object"
+        return AccessDecision.NO_OPINION, denial_reason(node, attributes)
 
     def _allows(self, node: str, attributes: Attributes) -> bool:
         verb = attributes.verb

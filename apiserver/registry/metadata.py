@@ -64,6 +64,12 @@ def check_preconditions(
     for name, expected, actual in zip(("UID", "ResourceVersion"), (uid, revision), actual_values, strict=True):
         if expected is not None and expected != actual:
             cause = f"Precondition failed: {name} in precondition: {expected}, {name} in object meta: {actual}"
+            if by_kind:
+                event = "deleted and then recreated" if name == "UID" else "modified"
+                cause = (
+                    f"the {name} in the precondition ({expected}) does not match the {name} in record ({actual}). "
+                    f"The object might have been {event}"
+                )
             raise errors.conflict(resource, group, old_metadata["name"], cause)
 
 

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta, tzinfo
 
 from msgspec import Struct
 
+from apimachinery.fields import quote
 from component_base import durations
 
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
@@ -121,20 +122,33 @@ def _parse_range(text: str, low: int, high: int, names: dict[str, int]) -> _Fiel
     span, slash, step = text.partition("/")
     first, dash, last = span.partition("-")
     star = first in {"*", "?"}
+    if "-" in last and not star:
+        raise ValueError(f"too many hyphens: {text}")
+    if "/" in step:
+        raise ValueError(f"too many slashes: {text}")
     step_size = _parse_number(step, {}) if slash else 1
     start = low if star else _parse_number(first, names)
     if dash and not star:
         end = _parse_number(last, names)
     else:
         end = high if star or slash else start
-    if not low <= start <= end <= high or not step_size:
-        raise ValueError(f"must be a range within {low}-{high}: {text}")
+    if start < low:
+        raise ValueError(f"beginning of range ({start}) below minimum ({low}): {text}")
+    if end > high:
+        raise ValueError(f"end of range ({end}) above maximum ({high}): {text}")
+    if start > end:
+        raise ValueError(f"beginning of range ({start}) beyond end of range ({end}): {text}")
+    if step_size == 0:
+        raise ValueError(f"step of range should be a positive number: {text}")
     return _Field(frozenset(range(start, end + 1, step_size)), star and step_size == 1)
 
 
 def _parse_number(text: str, names: dict[str, int]) -> int:
     if text.lower() in names:
         return names[text.lower()]
-    if not re.fullmatch(r"\+?[0-9]+", text, re.ASCII):
-        raise ValueError(f"failed to parse int from {text}")
-    return int(text)
+    if not re.fullmatch("[+-]?[0-9]+", text):
+        raise ValueError(f"failed to parse int from {text}: strconv.Atoi: parsing {quote(text)}: invalid syntax")
+    number = int(text)
+    if number < 0:
+        raise ValueError(f"negative number ({number}) not allowed: {text}")
+    return number

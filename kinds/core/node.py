@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from apimachinery import Obj, names
 from apimachinery.conditions import find_condition
-from apimachinery.fields import SPEC, STATUS, Errors, Path, Warnings, duplicate, forbidden, internal, invalid
+from apimachinery.fields import SPEC, STATUS, Errors, Path, Warnings, duplicate, forbidden, internal, invalid, quote
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import PEER_ANNOTATION, TO_BE_DELETED_TAINT, ZONE, selectable_spec_fields
 from kinds.parts.addresses import cidr_warnings
@@ -16,6 +16,10 @@ from kinds.parts.resource_validation import validate_resource_quantity
 from kinds.parts.table_cells import AGE, NAME, NONE, Cells, spec_and_status
 
 _FEATURE = re.compile(r"[A-Z][a-zA-Z0-9]*(/[a-zA-Z][a-zA-Z0-9]*)*", re.ASCII)
+_FEATURE_MESSAGE = (
+    "must start with an UpperCamelCase segment, with subsequent segments separated by '/' "
+    "(e.g., MyFeature or MyFeature/mySubFeature), and contain only alphanumeric characters and slashes"
+)
 _validate_taint = TypeValidator("core.v1.Taint")
 ROLE_PREFIX = "node-role.kubernetes.io/"
 
@@ -82,8 +86,8 @@ def _validate_declared_features(status: Obj) -> Errors:
     previous = ""
     for field_path, name in STATUS.each(status, "declaredFeatures"):
         if len(name) > 253 or not _FEATURE.fullmatch(name):
-            detail = "must have UpperCamelCase segments separated by '/', at most 253 characters in all"
-            yield invalid(field_path, name, detail)
+            detail = "must be no more than 253 characters" if len(name) > 253 else _FEATURE_MESSAGE
+            yield invalid(field_path, name, f"invalid feature name {quote(name)}: {detail}")
         if name == previous:
             yield duplicate(field_path, name)
         elif name < previous:

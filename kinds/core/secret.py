@@ -1,14 +1,14 @@
 """Secrets and ConfigMaps: defaulting, validation, warnings and table columns."""
 
 import base64
-import json
-from contextlib import suppress
 
 from msgspec import Struct
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, forbidden, invalid, required, too_long
 from apimachinery.kind import Kind, Rules
+from apimachinery.schema import json_body
+from apimachinery.schema.nodes import json_type_name
 from apimachinery.selectable import Metadata, Selectable
 from kinds.parts.fields import copy_field, semantic_equal
 from kinds.parts.metadata import validate_immutable
@@ -83,10 +83,14 @@ def validate_secret(obj: Obj) -> Errors:
 def _validate_json_object(data: Obj, key: str) -> Errors:
     if key not in data:
         return [required(Path("data").key(key))]
-    with suppress(ValueError):
-        if isinstance(json.loads(base64.b64decode(data[key])), dict | None):
-            return []
-    return [invalid(Path("data").key(key), REDACTED, "must be a JSON object")]
+    try:
+        content = json_body.parse(base64.b64decode(data[key]))
+    except ValueError as error:
+        return [invalid(Path("data").key(key), REDACTED, str(error))]
+    if isinstance(content, dict | None):
+        return []
+    detail = f"json: cannot unmarshal {json_type_name(content)} into Go value of type map[string]interface {{}}"
+    return [invalid(Path("data").key(key), REDACTED, detail)]
 
 
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
@@ -98,10 +102,17 @@ def warnings(obj: Obj, old: Obj | None) -> list[str]:
     from component_base.private_keys import load_key
 
     certificate, key = (base64.b64decode((obj.get("data") or {}).get(name) or "") for name in ("tls.crt", "tls.key"))
+    for name, content in (("certificate", certificate), ("key", key)):
+        if b"-----BEGIN " not in content:
+            return [f"tls: failed to find any PEM data in {name} input"]
     try:
-        keys_match = x509.load_pem_x509_certificate(certificate).public_key() == load_key(key).public_key()
+        public_key = x509.load_pem_x509_certificate(certificate).public_key()
     except (ValueError, TypeError):
-        return ["tls: the certificate or its key cannot be read"]
+        return ["x509: malformed certificate"]
+    try:
+        keys_match = public_key == load_key(key).public_key()
+    except (ValueError, TypeError):
+        return ["tls: failed to parse private key"]
     return [] if keys_match else ["tls: private key does not match public key"]
 
 

@@ -1,7 +1,6 @@
 """FlowSchemas and PriorityLevelConfigurations: validation and table columns."""
 
 import math
-import re
 from pathlib import Path as File
 
 import orjson
@@ -14,7 +13,6 @@ from kinds.parts.table_cells import AGE, NAME, Cells, object_name
 
 #: Every request must match something, so these two are in force even if their objects were deleted.
 MANDATORY = ("exempt", "catch-all")
-_URL = re.compile(r"(?=/)(/[^/ *]+)*(/\*?)?")
 VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch")
 _NAMESPACE = "each member of this list must be '*' or a DNS-1123 label; "
 
@@ -44,10 +42,22 @@ def _validate_non_resource_rule(rule: Obj, path: Path) -> Errors:
     urls = rule.get("nonResourceURLs") or []
     yield from _validate_verbs(rule, path)
     for field_path, url in path.child("nonResourceURLs").items(urls if "*" not in urls else ()):
-        if not _URL.fullmatch(url):
-            yield invalid(
-                field_path, url, "must be a path without spaces and double slashes; '*' may only be its last part"
-            )
+        if message := _url_error(url):
+            yield invalid(field_path, url, message)
+
+
+def _url_error(url: str) -> str:
+    if not url:
+        return "must not be empty"
+    if not url.startswith("/"):
+        return "must start with slash"
+    if " " in url:
+        return "must not contain white-space"
+    if "//" in url:
+        return "must not contain double slash"
+    if "*" in url and (url.count("*") > 1 or not url.endswith("/*")):
+        return "wildcard can only do suffix matching"
+    return ""
 
 
 def _validate_resource_rule(rule: Obj, path: Path) -> Errors:

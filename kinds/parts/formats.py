@@ -1,7 +1,6 @@
 """The validators that declarative field rules refer to with `format=NAME`."""
 
 import json
-import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -31,7 +30,6 @@ from kinds.parts.signers import validate_signer_name, validate_user_annotations
 
 Rule = Callable[[Any, Path], Errors]
 _MAX_OBJECT_BYTES = 10 * 1024
-_IDENTIFIER = re.compile("[A-Za-z_][A-Za-z0-9_]*")
 
 
 def _as_rule(check: Callable[[Any], Sequence[str]]) -> Rule:
@@ -54,8 +52,8 @@ def _validate_qualified_name(name: str, path: Path) -> Errors:
     for part, max_length in ((domain, 63), (identifier, 32)):
         if len(part) > max_length:
             yield too_long(path, "", max_length)
-    if not _IDENTIFIER.fullmatch(identifier):
-        yield invalid(path, identifier, "must consist of letters, digits and '_', and not begin with a digit")
+    for message in names.c_identifier(identifier):
+        yield invalid(path, identifier, message)
 
 
 def _validate_fully_qualified_name(name: str, path: Path) -> Errors:

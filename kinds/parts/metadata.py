@@ -1,6 +1,5 @@
 """Validation of ObjectMeta, label selectors and conditions, which many kinds share."""
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -28,7 +27,6 @@ ANNOTATIONS_LIMIT = 256 * 1024
 METADATA = Path("metadata")
 #: A grace period of 0 differs from an absent one. Most other fields may as well be absent when they are empty.
 _GRACE = "deletionGracePeriodSeconds"
-_reason_re = re.compile("[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?", re.ASCII)
 
 
 def validate_non_negative(value: Any, path: Path) -> Errors:
@@ -287,8 +285,8 @@ def validate_conditions(items: Sequence[Obj], path: Path) -> Errors:
         reason, reason_path = condition.get("reason") or "", item_path.child("reason")
         if not reason:
             yield required(reason_path)
-        elif not _reason_re.fullmatch(reason):
-            yield invalid(reason_path, reason, f"must match {_reason_re.pattern}")
+        elif messages := names.condition_reason(reason):
+            yield invalid(reason_path, reason, messages[0])
         if len(reason) > 1024:
             yield too_long(reason_path, "", 1024)
         if len((condition.get("message") or "").encode()) > 32 * 1024:

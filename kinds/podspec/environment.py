@@ -30,7 +30,9 @@ def validate_field_ref(reference: Obj, allowed: Collection[str], path: Path) -> 
     if version == "v1" and (part := _SUBSCRIPTED_FIELD.fullmatch(field)):
         key = part[2].lower() if part[1] == "annotations" else part[2]
         return [invalid(path, key, text) for text in names.qualified_name(key)]
-    if version != "v1" or field not in _KNOWN_FIELDS:
+    if version != "v1":
+        return [invalid(field_path, field, f"error converting fieldPath: unsupported pod version: {version}")]
+    if field not in _KNOWN_FIELDS:
         return [invalid(field_path, field, f"error converting fieldPath: field label not supported: {field}")]
     return [] if field in allowed else [not_supported(field_path, field, sorted(allowed))]
 
@@ -47,7 +49,10 @@ def validate_resource_field_ref(reference: Obj, path: Path, *, in_volume: bool) 
     else:
         divisors = ("1m", "1") if resource.endswith(".cpu") else _BYTE_DIVISORS
         if reference.get("divisor", "0") not in ("0", *divisors):
-            yield invalid(path.child("divisor"), reference["divisor"], f"must be one of {', '.join(divisors)}")
+            name = resource.partition(".")[2].partition("-")[0].replace("ephemeral", "local ephemeral storage")
+            supported = (" and " if name == "cpu" else ", ").join(divisors)
+            detail = f"only divisor's values {supported} are supported with the {name} resource"
+            yield invalid(path.child("divisor"), resource, detail)
 
 
 PROPAGATIONS = ("Bidirectional", "HostToContainer", "None")

@@ -6,10 +6,12 @@ from collections.abc import Iterable
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, forbidden, invalid
 
-_MAX_CREDENTIAL_BYTES = 64 * 1024
-
-_NETBIOS = re.compile(r'[^\x00-\x1f\x7f\\/:*?"<>|.][^\x00-\x1f\x7f\\/:*?"<>|]{0,14}')
-_USER = re.compile(r'[^\x00-\x1f\x7f"/\\:;|=,+*?<>@\[\]]+')
+_MAX_CREDENTIAL_KIB = 64
+_MAX_DOMAIN_LENGTH = 256
+_MAX_USER_LENGTH = 104
+_FORBIDDEN_IN_USER = '"/\\:;|=,+*?<>@[]'
+_CONTROL = re.compile(r"[\x00-\x1f\x7f]")
+_NETBIOS = re.compile(r'[^\\/:*?"<>|.][^\\/:*?"<>|]{0,14}')
 _LABEL = r"[a-zA-Z0-9](?:[a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
 _DOMAIN = re.compile(rf"{_LABEL}(?:\.{_LABEL})*")
 _FORBIDDEN_MESSAGE = "cannot be set for a windows pod"
@@ -29,20 +31,41 @@ _LINUX_CONTAINER_FIELDS = (
 
 def validate_options(windows_options: Obj, path: Path) -> Errors:
     """Checks `windowsOptions` in the context of a pod or a container."""
-    credentials = windows_options.get("gmsaCredentialSpec")
-    user = windows_options.get("runAsUserName")
-    if credentials is not None and not 0 < len(credentials.encode()) <= _MAX_CREDENTIAL_BYTES:
-        yield invalid(path.child("gmsaCredentialSpec"), credentials, "must have 1 byte to 64 KiB")
-    if user is not None and not _is_valid_user_name(user):
-        yield invalid(path.child("runAsUserName"), user, r"must be a name of at most 104 characters, or DOMAIN\NAME")
+    if (credentials := windows_options.get("gmsaCredentialSpec")) is not None:
+        field_path = path.child("gmsaCredentialSpec")
+        if not credentials:
+            yield invalid(field_path, credentials, "gmsaCredentialSpec cannot be an empty string")
+        elif len(credentials.encode()) > _MAX_CREDENTIAL_KIB * 1024:
+            yield invalid(field_path, credentials, f"gmsaCredentialSpec size must be under {_MAX_CREDENTIAL_KIB} KiB")
+    if (user := windows_options.get("runAsUserName")) is not None:
+        yield from [
+            invalid(path.child("runAsUserName"), user, f"runAsUserName{text}") for text in _user_name_errors(user)
+        ]
 
 
-def _is_valid_user_name(text: str) -> bool:
-    r"""Whether this is `USER` or `DOMAIN\USER`."""
+def _user_name_errors(text: str) -> Iterable[str]:
+    r"""Returns the errors in `USER` or `DOMAIN\USER`."""
+    if not text:
+        return [" cannot be an empty string"]
+    if _CONTROL.search(text):
+        return [" cannot contain control characters"]
+    if text.count("\\") > 1:
+        return [" cannot contain more than one backslash"]
     domain, backslash, user = text.rpartition("\\")
-    is_domain = len(domain.encode()) < 256 and (_NETBIOS.fullmatch(domain) or _DOMAIN.fullmatch(domain))
-    is_user = _USER.fullmatch(user) and len(user.encode()) <= 104 and user.strip(". ")
-    return bool(is_user and (is_domain or not backslash))
+    errors = []
+    if len(domain.encode()) >= _MAX_DOMAIN_LENGTH:
+        errors.append(f"'s Domain length must be under {_MAX_DOMAIN_LENGTH} characters")
+    if backslash and not (_NETBIOS.fullmatch(domain) or _DOMAIN.fullmatch(domain)):
+        errors.append("'s Domain doesn't match the NetBios nor the DNS format")
+    if not user:
+        errors.append("'s User cannot be empty")
+    elif len(user.encode()) > _MAX_USER_LENGTH:
+        errors.append(f"'s User length must not be longer than {_MAX_USER_LENGTH} characters")
+    if user and not user.strip(". "):
+        errors.append("'s User cannot contain only periods or spaces")
+    if any(char in _FORBIDDEN_IN_USER for char in user):
+        errors.append(f"'s User cannot contain the following characters: {_FORBIDDEN_IN_USER}")
+    return errors
 
 
 def validate_host_process(spec: Obj, containers: Iterable[tuple[Obj, Path]], path: Path) -> Errors:

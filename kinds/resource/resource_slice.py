@@ -89,10 +89,11 @@ def _validate_device(device: Obj, path: Path) -> Errors:
 
 def _validate_device_node_selection(device: Obj, per_device: bool, path: Path) -> Errors:
     fields = _NODE_SELECTION_FIELDS[:3]
+    condition = "`perDeviceNodeSelection` is set to true in the ResourceSlice spec"
     if not per_device:
-        detail = "`nodeName`, `nodeSelector` and `allNodes` can only be set if `spec.perDeviceNodeSelection` is true"
+        detail = f"`nodeName`, `nodeSelector` and `allNodes` can only be set if {condition}"
         return [invalid(path, None, detail)] if any(device.get(field) is not None for field in fields) else []
-    detail = f"exactly one of {', '.join(fields)} is required when `spec.perDeviceNodeSelection` is true"
+    detail = f"exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when {condition}"
     return _validate_node_selection(device, path, fields, "must not be empty", detail)
 
 

@@ -3,6 +3,7 @@
 Containers of Guaranteed pods with integer CPU requests get exclusive CPUs. All others share the rest with the system.
 """
 
+import logging
 import math
 import os
 from collections import Counter
@@ -17,7 +18,16 @@ from kubelet.containers.resources import qos_class
 from kubelet.devices.plugins import DeviceError
 from kubelet.pod import Container, Pod
 
+log = logging.getLogger(__name__)
 SYSFS_CPU_DIR = Path("/sys/devices/system/cpu")
+FULL_PCPUS_ONLY = "full-pcpus-only"
+STRICT_RESERVATION = "strict-cpu-reservation"
+
+
+class SmtAlignmentError(DeviceError):
+    """A CPU request cannot be met with whole physical cores, which `full-pcpus-only` requires."""
+
+    reason = "SMTAlignmentError"
 
 
 class CpuLocation(NamedTuple):
@@ -34,6 +44,15 @@ class CpuTopology:
     locations: Mapping[int, CpuLocation]
     #: CPUs that are never allocated exclusively.
     reserved: frozenset[int] = frozenset()
+    #: Containers with exclusive CPUs get whole physical cores.
+    full_pcpus_only: bool = False
+    #: No container runs on the reserved CPUs.
+    strict_reservation: bool = False
+
+    @cached_property
+    def shareable(self) -> set[str]:
+        """Returns the CPUs of the shared pool before any exclusive allocation."""
+        return self.healthy if self.strict_reservation else set(self.numa_masks)
 
     @cached_property
     def numa_masks(self) -> dict[str, int]:
@@ -56,12 +75,28 @@ class CpuTopology:
         Raises DeviceError.
         """
         free = {int(cpu_id) for cpu_id in cpu_ids}
+        if self.full_pcpus_only:
+            free = self._on_free_cores(free, count)
         if count > len(free):
             message = f"not enough cpus available to satisfy request: requested={count}, available={len(free)}"
             raise DeviceError(message)
         aligned = free if affinity is None else {cpu for cpu in free if affinity >> self.locations[cpu].node & 1}
         taken = take_by_topology(self.locations, aligned, min(count, len(aligned)))
         return {str(cpu) for cpu in taken | take_by_topology(self.locations, free - taken, count - len(taken))}
+
+    def _on_free_cores(self, free: set[int], count: int) -> set[int]:
+        """Returns the CPUs of entirely free cores. Raises SmtAlignmentError unless such cores can supply `count`."""
+        threads = len(self.locations) // len({location.core for location in self.locations.values()})
+        if count % threads:
+            raise SmtAlignmentError(
+                f"SMT Alignment Error: requested {count} cpus not multiple cpus per core = {threads}"
+            )
+        used_cores = {location.core for cpu, location in self.locations.items() if cpu not in free}
+        usable = {cpu for cpu in free if self.locations[cpu].core not in used_cores}
+        if count > len(usable):
+            detail = f"available physical CPUs = {len(usable)}, requested CPUs = {count}, CPUs per core = {threads}"
+            raise SmtAlignmentError(f"SMT Alignment Error: not enough free physical CPUs: {detail}")
+        return usable
 
 
 def take_by_topology(cpus: Mapping[int, CpuLocation], free: Collection[int], count: int) -> set[int]:
@@ -98,7 +133,13 @@ def parse_cpuset(text: str) -> list[int]:
     return [cpu for first, _, last in ranges for cpu in range(int(first), int(last or first) + 1)]
 
 
-def from_flags(policy: str, reserved: Collection[int], amount: str, directory: Path = SYSFS_CPU_DIR) -> CpuTopology:
+def from_flags(
+    policy: str,
+    reserved: Collection[int],
+    amount: str,
+    directory: Path = SYSFS_CPU_DIR,
+    options: Mapping[str, bool] = {},
+) -> CpuTopology:
     """Discovers the CPU topology and reserves `amount` of CPU. Raises ValueError that names the flag."""
     if policy == "none":
         return CpuTopology({})
@@ -110,11 +151,19 @@ def from_flags(policy: str, reserved: Collection[int], amount: str, directory: P
     reserved_cpus = set(reserved) or take_by_topology(locations, locations, math.ceil(milli_value(amount) / 1000))
     if not reserved_cpus <= locations.keys():
         raise ValueError(f"--reserved-cpus: this machine only has {','.join(map(str, locations))}")
-    return CpuTopology(locations, frozenset(reserved_cpus))
+    for name in sorted(options.keys() - {FULL_PCPUS_ONLY, STRICT_RESERVATION}):
+        # Not an error: existing configuration files may have upstream's other options.
+        log.warning("--cpu-manager-policy-options: %s is not supported and has no effect", name)
+    is_strict = options.get(STRICT_RESERVATION, False)
+    if is_strict and reserved_cpus == set(locations):
+        raise ValueError(f"--cpu-manager-policy-options: {STRICT_RESERVATION} leaves no CPU for pods; reserve fewer")
+    return CpuTopology(locations, frozenset(reserved_cpus), options.get(FULL_PCPUS_ONLY, False), is_strict)
 
 
 def _read_cpu_location(directory: Path) -> CpuLocation:
     node = next((int(link.name.removeprefix("node")) for link in directory.glob("node[0-9]*")), 0)
+    if not (directory / "topology").is_dir():  # as in some virtual machines
+        return CpuLocation(node, 0, int(directory.name.removeprefix("cpu")))
     socket = int((directory / "topology/physical_package_id").read_text())
     core = min(parse_cpuset((directory / "topology/thread_siblings_list").read_text()))
     return CpuLocation(node, socket, core)

@@ -140,17 +140,18 @@ class DeviceManager:
         return allocation.ids if allocation is not None else []
 
     def _shared_cpus(self) -> set[str]:
-        all_cpus = set(self.cpus.numa_masks) or set(map(str, os.sched_getaffinity(0)))
+        all_cpus = self.cpus.shareable or set(map(str, os.sched_getaffinity(0)))
         return all_cpus.difference(
             *(allocation.ids for allocation in self._allocated.values() if allocation.resource == CPU)
         )
 
     def cpuset(self, pod: Pod, container: Container) -> str:
         """Returns a container's cpuset; "" means all CPUs."""
-        return (
-            _format_cpuset(self.exclusive_cpus(pod.uid, container.name) or self._shared_cpus())
-            if self._manages_cpusets
-            else ""
+        if not self._manages_cpusets:
+            return ""
+        # With strict reservation the shared pool can be empty, and an empty cpuset would include the reserved CPUs.
+        return _format_cpuset(
+            self.exclusive_cpus(pod.uid, container.name) or self._shared_cpus() or self.cpus.shareable
         )
 
     def apply_cpuset(self, pod: Pod, container: Container, limits: cri.LinuxContainerResources) -> None:

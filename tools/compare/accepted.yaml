@@ -17,11 +17,7 @@
   - fields: [body.message]
     theirs: 'parsing time '
   - fields: [body.message]
-    theirs: illegal base64 data
-  - fields: [body.message]
     theirs: 'invalid character '
-  - fields: [body.message]
-    theirs: unexpected end of JSON input
   - fields: [body.message]
     theirs: map[
   - fields: [body.message]
@@ -45,11 +41,7 @@
   - fields: ['body.details.causes[].message']
     theirs: 'parsing time '
   - fields: ['body.details.causes[].message']
-    theirs: illegal base64 data
-  - fields: ['body.details.causes[].message']
     theirs: 'invalid character '
-  - fields: ['body.details.causes[].message']
-    theirs: unexpected end of JSON input
   - fields: ['body.details.causes[].message']
     theirs: map[
   - fields: ['body.details.causes[].message']
@@ -620,40 +612,23 @@
   - fields: [status]
     ours: '20'
     theirs: '"<beyond 64 bits>": must be an integer'
-- reason: these messages are equivalent, and clients do not parse them
+- reason: upstream's message prints a Go type or struct
   where:
-  - fields: ['body.details.causes[].message']
-    theirs: a valid C identifier must start with
-  - fields: ['body.details.causes[].message']
-    theirs: '`perDeviceNodeSelection` is set to true'
-  - fields: ['body.details.causes[].message']
-    theirs: 'error converting fieldPath: unsupported pod version'
-  - fields: ['body.details.causes[].message']
-    theirs: must start with slash
-  - fields: ['body.details.causes[].message']
-    ours: must have UpperCamelCase segments
-    theirs: invalid feature name
   - fields: [body.message]
     ours: 'this is a list: '
     theirs: you requested PartialObjectMetadata,
-  - fields: ['body.details.causes[].message']
-    theirs: "only divisor's values"
   - fields: ['headers.warning[]']
     theirs: hostIP set without hostPort
-- reason: clients do not parse the message about a mismatched object
+- reason: upstream wraps a failed UID precondition of an update in a storage error with the etcd key
   where:
   - fields: [body.message]
     ours: 'Precondition failed: '
+    theirs: 'StorageError: invalid object'
 - reason: a dry run of a create shows the object that would be stored, without a resourceVersion of the client's
   where:
   - fields: [body.metadata.resourceVersion]
     ours: <absent>
     sent: 'dryRun=All'
-- reason: clients do not parse why a node was denied
-  where:
-  - fields: [object.status.reason, body.status.reason]
-    kind: SubjectAccessReview
-    ours: no relationship found between node
 - reason: the annotation has the same JSON in another order, and leaves out what is null
   where:
   - fields: [object.metadata.annotations.autoscaling.alpha.kubernetes.io/behavior]

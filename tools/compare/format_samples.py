@@ -1,4 +1,4 @@
-"""Valid and invalid strings for each CRD format in Kubernetes 1.36; `make compare ONLY=formats` verifies them."""
+"""Valid and invalid strings for each CRD format in Kubernetes 1.36; `make compare ONLY=formats N=1000` sends them."""
 
 # fmt: off
 VALID = {
@@ -74,6 +74,7 @@ VALID = {
         "a", "a-b", "1",
     ],
     "mac": [
+        "0102.0304.0506",
         "01:23:45:67:89:ab", "01-23-45-67-89-ab", "0123.4567.89ab", "010203040506", "01:23:45:67:89:ab:cd:ef",
         "01-23-45-67-89-ab-cd-ef", "0123.4567.89ab.cdef", "01:23:45:67:89:AB",
         "00:00:00:00:fe:80:00:00:00:00:00:00:02:00:5e:10:00:00:00:01",
@@ -208,6 +209,7 @@ INVALID = {
         "rgb(1%,2%,3%)", "rgb(1.0,2,3)", " rgb(1,2,3)", "rgb(300,1,1)", "rgb(10,20,30) ", "rgb(-1,2,3)",
     ],
     "ssn": [
+        "111111111",
         "123456789", "123-456789", "12345-6789", "123-45-678", "123-45-67890", "a23-45-6789", "12３-45-6789",
         "123 456789",
     ],

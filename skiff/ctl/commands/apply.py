@@ -20,6 +20,7 @@ from kubeclient.discovery import Resource
 from kubeclient.rest import APPLY_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH
 from kubeclient.rest_mapper import RESTMapper, UnknownResourceError
 from skiff.ctl import three_way_merge
+from skiff.ctl.applyset import ApplySet
 from skiff.ctl.commands.delete import delete_for_recreate
 from skiff.ctl.failures import AlreadyReportedError, CommandError
 from skiff.ctl.options import command, group
@@ -61,6 +62,7 @@ _LAST_APPLIED_MANAGER["fieldsV1"] = {"f:metadata": {"f:annotations": {f"f:{LAST_
 @click.option("--force", is_flag=True, help="Delete and recreate objects that cannot be patched.")
 @click.option("--prune", is_flag=True, help="Delete previously applied objects that are no longer in the files.")
 @click.option("--prune-allowlist", multiple=True, help="Prune only these types, such as core/v1/ConfigMap.")
+@click.option("--applyset", default="", help="Secret, or configmaps/NAME, that tracks the objects for --prune.")
 @click.option("--overwrite/--no-overwrite", default=True, hidden=True)
 @click.option("--openapi-patch/--no-openapi-patch", default=True, hidden=True)
 async def apply_command(session: Session, **options: Any) -> None:
@@ -76,6 +78,10 @@ async def apply_command(session: Session, **options: Any) -> None:
     catalog = await session.rest_mapper()  # a discovery error is reported once, not per object
     pruned = _pruned_types(catalog, options["prune_allowlist"], session.flags.namespace) if options["prune"] else []
     render = get_printer(options["output"])
+    applyset = ApplySet(session, catalog, options) if options["applyset"] else None
+    if applyset is not None:
+        await applyset.begin([obj for _, obj in objects])
+        pruned = applyset.resources
     results = []
     for source, obj in objects:
         with session.failures.at(source):
@@ -89,7 +95,9 @@ async def apply_command(session: Session, **options: Any) -> None:
     if render is not None and results:
         click.echo(render(results[0] if len(results) == 1 else list_of(results)), nl=False)
     if not session.failures.has_errors:
-        await _prune(session, options, pruned, results)
+        await _prune(session, options, pruned, results, applyset)
+        if applyset is not None:
+            await applyset.finish(results)
 
 
 def _pruned_types(catalog: RESTMapper, allowed: Sequence[str], namespace: str | None) -> list[Resource]:
@@ -105,16 +113,21 @@ def _pruned_types(catalog: RESTMapper, allowed: Sequence[str], namespace: str | 
     return [resource for resource in types if resource.namespaced or not namespace]
 
 
-async def _prune(session: Session, options: Obj, types: list[Resource], applied: list[Obj]) -> None:
+async def _prune(
+    session: Session, options: Obj, types: list[Resource], applied: list[Obj], applyset: ApplySet | None
+) -> None:
     """Deletes what was applied earlier and is not among `applied`, in their namespaces and that of --namespace."""
     applied_uids = {item["metadata"].get("uid") for item in applied}
     namespaces = {session.flags.namespace, *(item["metadata"].get("namespace") for item in applied)}
+    selector = options["selector"]
+    if applyset is not None:
+        namespaces |= applyset.namespaces
+        selector = applyset.selector
     for type_ in sorted(types, key=lambda item: not item.namespaced):
         for namespace in sorted(filter(None, namespaces)) if type_.namespaced else [""]:
-            for obj in await list_objects(session, ObjectTarget(type_, namespace), options["selector"]):
-                if obj["metadata"]["uid"] in applied_uids or LAST_APPLIED not in (
-                    obj["metadata"].get("annotations") or {}
-                ):
+            for obj in await list_objects(session, ObjectTarget(type_, namespace), selector):
+                was_applied = applyset is not None or LAST_APPLIED in (obj["metadata"].get("annotations") or {})
+                if obj["metadata"]["uid"] in applied_uids or not was_applied:
                     continue
                 if options["dry_run"] != "client":
                     path = type_.path(namespace, obj["metadata"]["name"])
@@ -125,7 +138,8 @@ async def _prune(session: Session, options: Obj, types: list[Resource], applied:
 def _validate_flags(options: Obj) -> None:
     """Raises CommandError for incompatible flags."""
     server_side = options["server_side"]
-    prune = options["prune"]
+    applyset = options["applyset"]
+    prune = options["prune"] and not applyset
     has_selection = options["all_"] or options["selector"]
     no_dry_run = "--dry-run=client doesn't work with --server-side (did you mean --dry-run=server instead?)"
     for message, is_violated in (
@@ -136,7 +150,10 @@ def _validate_flags(options: Obj) -> None:
         ("--force cannot be used with --dry-run=server", options["force"] and options["dry_run"] == "server"),
         ("--force cannot be used with --server-side", options["force"] and server_side),
         ("all resources selected for prune without explicitly passing --all", prune and not has_selection),
-        ("--prune cannot be used with --server-side", prune and server_side),
+        ("--applyset requires --prune", applyset and not options["prune"]),
+        ("--applyset cannot be used with --all or --selector", applyset and has_selection),
+        ("--applyset cannot be used with --prune-allowlist", applyset and options["prune_allowlist"]),
+        ("--prune with --server-side requires --applyset", prune and server_side),
     ):
         if is_violated:
             raise CommandError(message)

@@ -121,7 +121,13 @@ def _stateful_set_status(name: str, spec: dict[str, Any], status: dict[str, Any]
     if ready < desired:
         return f"Waiting for {desired - ready} pods to be ready...", False
     updated = status.get("updatedReplicas", 0)
-    desired -= (spec["updateStrategy"].get("rollingUpdate") or {}).get("partition", 0)
+    if (rolling_update := spec["updateStrategy"].get("rollingUpdate")) is None:
+        revision = status.get("updateRevision")
+        if revision != status.get("currentRevision"):
+            return f"waiting for statefulset rolling update to complete {updated} pods at revision {revision}...", False
+        current = status.get("currentReplicas", 0)
+        return f"statefulset rolling update complete {current} pods at revision {revision}...", True
+    desired -= rolling_update.get("partition", 0)
     if updated < desired:
         waiting = f"{updated} out of {desired} new pods have been updated..."
         return f"Waiting for partitioned roll out to finish: {waiting}", False

@@ -232,7 +232,7 @@ def test_finalizers_and_policies(api: httpx.Client, namespace: str) -> None:
     api.post(path, json=config_map("g"))
     wrong = api.request("DELETE", f"{path}/g", json={"preconditions": {"uid": "nope"}})
     assert wrong.status_code == 409
-    assert "Precondition failed: UID in precondition: nope, " in wrong.json()["message"]
+    assert "the UID in the precondition (nope) does not match the UID in record" in wrong.json()["message"]
     orphaning = api.request("DELETE", f"{path}/g", json={"propagationPolicy": "Orphan"}).json()
     assert orphaning["metadata"]["finalizers"] == ["orphan"]
 

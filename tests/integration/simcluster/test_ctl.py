@@ -227,6 +227,25 @@ def test_apply_prunes_removed_objects(cluster: Cluster, tmp_path: Path) -> None:
     assert (cluster.get("namespace/other") or {})["status"]["phase"] == "Active"
 
 
+def test_apply_prunes_the_members_of_an_applyset(cluster: Cluster, tmp_path: Path) -> None:
+    file = tmp_path / "shop.yaml"
+
+    def apply(text: str, *flags: str) -> int:
+        file.write_text(text)
+        return run(["apply", "-f", str(file), "--prune", f"-n={cluster.namespace}", "--applyset=shop", *flags])
+
+    cluster.apply(_map("f"))
+    assert apply(_map("c") + _map("d"), "--server-side") == 0
+    assert apply(_map("d")) == 0
+    assert apply(_map("e"), "--dry-run=server") == 0
+    assert apply(_map("e"), "--applyset=configmaps/f") == 1
+    assert apply(_map("e"), "--prune-allowlist=core/v1/Secret") == 1
+    unserved = {"applyset.kubernetes.io/contains-group-kinds": "ConfigMap,Ship.example.com"}
+    cluster.patch("secret/shop", {"metadata": {"annotations": unserved}})
+    assert apply(_map("e")) == 1
+    assert [name for name in "cdef" if cluster.get(f"configmap/{name}")] == ["d", "f"]
+
+
 def test_force_recreates_immutable_objects(cluster: Cluster, tmp_path: Path) -> None:
     file = tmp_path / "map.yaml"
 

@@ -67,3 +67,17 @@ def test_uuid_errors() -> None:
 def test_cel_conversion_errors(expression: str, message: str) -> None:
     with pytest.raises(CelError, match=re.escape(message)):
         Environment({}).compile(expression).run({}, Budget())
+
+
+@pytest.mark.parametrize(
+    ("body", "message"),
+    [
+        (b'{"a":', "unexpected end of JSON input"),
+        (b'{"a":[1 2]}', "invalid character '2' after array element"),
+        (b'[{"a":1 2}]', "invalid character '2' after object key:value pair"),
+        (b"{a}", "invalid character 'a' looking for beginning of object key string"),
+    ],
+)
+def test_json_syntax_errors(body: bytes, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
+        json_body.parse(body)

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import json
+import tracemalloc
 from pathlib import Path
 
 import pytest
 
 from apimachinery import Obj
+from apimachinery.errors import StatusError
 from apiserver.admission.chain import Chain
+from apiserver.interfaces import User
+from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 from tests.unit.apiserver.test_admission import admit, pod, refused, request
 from tests.unit.apiserver.test_admission_on_request import annotate, objects, only
@@ -16,6 +20,7 @@ from tests.unit.apiserver.test_admission_on_request import annotate, objects, on
 __all__ = ["objects"]
 PLACES = "PodNodeSelector"
 TOLERATIONS = "PodTolerationRestriction"
+RATE_LIMIT = "EventRateLimit"
 
 
 def configured(objects: MemoryObjects, directory: Path, name: str, configuration: Obj) -> Chain:
@@ -73,6 +78,8 @@ class TestPodTolerationRestriction:
         (PLACES, {"podNodeSelectorPluginConfig": {"web": "zone"}}, r"invalid selector: \[zone\]"),
         (PLACES, {"web": "zone=a"}, "podNodeSelectorPluginConfig is missing"),
         (TOLERATIONS, typed(TOLERATIONS, default=[{"key": "a", "operator": "Like"}]), r"default\[0\].operator"),
+        (RATE_LIMIT, typed(RATE_LIMIT, limits=[]), "limits: .* length >= 1"),
+        (RATE_LIMIT, typed(RATE_LIMIT, limits=[{"type": "User", "qps": 0, "burst": 1}]), r"limits\[0\].qps: .* >= 1"),
         ("ImagePolicyWebhook", {"imagePolicy": {"allowTTL": 5}}, "missing required field `kubeConfigFile`"),
         (
             "ImagePolicyWebhook",
@@ -87,3 +94,54 @@ def test_invalid_file_fails_startup(
 ) -> None:
     with pytest.raises(ValueError, match=f"--admission-control-config-file: .*{complaint}"):
         configured(objects, tmp_path, name, configuration)
+
+
+class TestEventRateLimit:
+    async def test_long_keys_are_not_retained(self, objects: MemoryObjects, tmp_path: Path) -> None:
+        limits = [{"type": "SourceAndObject", "qps": 1, "burst": 1}]
+        chain = configured(objects, tmp_path, RATE_LIMIT, typed(RATE_LIMIT, limits=limits))
+        tracemalloc.start()
+        try:
+            for number in range(10):
+                self.event(pod=f"{number}" * 1_000_000)
+                await chain.validate(self.request)
+            assert tracemalloc.get_traced_memory()[0] < 5_000_000
+        finally:
+            tracemalloc.stop()
+
+    def event(self, pod: str = "p", namespace: str = "web", user: str = "jane", dry_run: bool = False) -> None:
+        event = {"involvedObject": {"kind": "Pod", "name": pod}, "source": {"component": "kubelet"}}
+        self.request = request("events", event, namespace=namespace, user=User(user))
+        self.request.dry_run = dry_run
+
+    @pytest.mark.parametrize(
+        ("kind", "key", "other"),
+        [
+            ("Server", "", None),
+            ("Namespace", "web", {"namespace": "b"}),
+            ("User", "jane", {"user": "joe"}),
+            ("SourceAndObject", "kubeletPodp", {"pod": "q"}),
+        ],
+    )
+    async def test_events_beyond_the_limit_are_rejected(
+        self, objects: MemoryObjects, tmp_path: Path, kind: str, key: str, other: dict[str, str] | None
+    ) -> None:
+        chain = configured(
+            objects, tmp_path, RATE_LIMIT, typed(RATE_LIMIT, limits=[{"type": kind, "qps": 1, "burst": 2}])
+        )
+        self.event(dry_run=True)
+        for _ in range(3):
+            await chain.validate(self.request)
+        self.event()
+        for _ in range(2):
+            await chain.validate(self.request)
+        with pytest.raises(StatusError) as caught:
+            await chain.validate(self.request)
+        message = f"Too many requests: limit reached on type {kind} for key {key}"
+        assert (caught.value.code, caught.value.message) == (429, message)
+        assert isinstance(objects.clock, ManualClock)
+        objects.clock.advance(1.0)
+        await chain.validate(self.request)
+        if other is not None:
+            self.event(**other)  # type: ignore[arg-type]
+            await chain.validate(self.request)

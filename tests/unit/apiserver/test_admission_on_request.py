@@ -41,7 +41,7 @@ def annotate(objects: MemoryObjects, **annotations: str) -> None:
 
 def test_plugins_are_off_by_default(objects: MemoryObjects) -> None:
     off = {one.name: one for one in ALL_ORDERED_PLUGINS if not isinstance(one, str) and not one.enabled_by_default}
-    assert len(off) == 12
+    assert len(off) == 13
     assert not off.keys() & {plugin.name for plugin in build(objects).plugins}
     for name, plugin in off.items():
         if plugin.lacks_configuration:

@@ -276,3 +276,18 @@ def test_a_policy_that_is_wrong_names_its_file(tmp_path: Path) -> None:
     (tmp_path / "policy.yaml").write_text("kind: Policy\n")
     with pytest.raises(ValueError, match=r"policy\.yaml"):
         build(values(f"--audit-policy-file={tmp_path / 'policy.yaml'}", "--audit-log-path=-"), ManualClock(NOW))
+
+
+def test_the_legacy_format(capfd: pytest.CaptureFixture[str]) -> None:
+    completed = event(
+        user={"username": 'a"b', "groups": ["g"]},
+        sourceIPs=["192.0.2.1"],
+        responseStatus={"code": 200},
+        requestReceivedTimestamp="2026-01-02T03:04:05.000000Z",
+    )
+    assert LogBackend(StandardOutput(), None, is_strict=True, is_legacy=True).process_event(completed)
+    assert capfd.readouterr().out == (
+        '2026-01-02T03:04:05.000000Z AUDIT: id="0" stage="ResponseComplete" ip="192.0.2.1" method="get" '
+        'user="a\\"b" groups="\\"g\\"" as="<self>" asgroups="<lookup>" user-agent="" namespace="<none>" uri="/" '
+        'response="200"\n'
+    )

@@ -61,7 +61,7 @@ async def test_changed_pod_is_reevaluated(
 ) -> None:
     pods = Pods(read, present)
     core = cast(HandlerContext, SimpleNamespace(reflector=pods, writer=pods, clock=ManualClock()))
-    with nullcontext() if removed else pytest.raises(StatusError, match="in precondition"):
+    with nullcontext() if removed else pytest.raises(StatusError, match="in the precondition"):
         await evict_pod(core, require("v1", "pods"), "n", "p", asked, WriteContext())
     assert pods.removed == removed
     assert ("conditions" in present["status"]) is bool(removed), "another pod must not be marked"

@@ -11,7 +11,7 @@ import pytest
 
 from component_base.flags import FlagError
 from component_base.rpc import CallContext
-from kubelet.devices.cpu_manager import CpuLocation, CpuTopology, from_flags, take_by_topology
+from kubelet.devices.cpu_manager import CpuLocation, CpuTopology, SmtAlignmentError, from_flags, take_by_topology
 from kubelet.devices.device_manager import DeviceManager
 from kubelet.devices.pod_resources import PodResources
 from kubelet.devices.topology import TopologyManager
@@ -43,6 +43,9 @@ def test_topology_and_reserved_cpus(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         (about.parent / "node0").mkdir()
     assert from_flags("static", (), "1500m", tmp_path) == CpuTopology(EIGHT, frozenset({0, 4}))
     assert from_flags("static", [1, 2, 7], "3", tmp_path) == CpuTopology(EIGHT, frozenset({1, 2, 7}))
+    strict = from_flags("static", [1, 2, 7], "3", tmp_path, {"strict-cpu-reservation": True, "full-pcpus-only": True})
+    assert (strict.shareable, strict.full_pcpus_only) == ({"0", "3", "4", "5", "6"}, True)
+    assert from_flags("static", (), "1", tmp_path / "no-topology").locations[5] == CpuLocation(0, 0, 5)
     assert settings("--reserved-cpus=1-2,2,7", "--system-reserved=cpu=1,memory=1Gi").reserved["cpu"] == "3"
     with pytest.raises(ValueError, match="static requires reserved CPUs"):
         from_flags("static", (), "0", tmp_path)
@@ -196,3 +199,12 @@ async def test_cpus_are_released_on_full_disk(static: KubeletHarness, monkeypatc
     await settled()
     assert full.called
     assert limits(static, "shared")[0] == "0,1,2,3,4,5,6,7"
+
+
+def test_full_pcpus_only() -> None:
+    cpus = CpuTopology(EIGHT, frozenset({0}), full_pcpus_only=True)
+    assert cpus.select_cpus(cpus.healthy, 2, None) == {"1", "5"}
+    with pytest.raises(SmtAlignmentError, match="requested 3 cpus not multiple cpus per core = 2"):
+        cpus.select_cpus(cpus.healthy, 3, None)
+    with pytest.raises(SmtAlignmentError, match="available physical CPUs = 6, requested CPUs = 8"):
+        cpus.select_cpus(cpus.healthy, 8, None)

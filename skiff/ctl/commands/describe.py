@@ -27,6 +27,7 @@ _DESCRIBERS: dict[str, Describer] = {
     **dict.fromkeys(_WORKLOADS, workloads.describe_workload),
     "Service": basics.describe_service,
     "Namespace": basics.describe_namespace,
+    "ServiceAccount": basics.describe_service_account,
     "Secret": basics.describe_secret,
     "ConfigMap": basics.describe_config_map,
 }

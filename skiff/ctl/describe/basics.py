@@ -94,6 +94,13 @@ def describe_secret(obj: Obj, related: RelatedObjects) -> list[str]:
     return lines
 
 
+def describe_service_account(obj: Obj, related: RelatedObjects) -> list[str]:
+    lines = header_lines(obj)
+    for title, field in (("Image pull secrets", "imagePullSecrets"), ("Mountable secrets", "secrets")):
+        lines.append(f"{title}:\t{join_or_none(reference.get('name', '') for reference in obj.get(field) or ())}")
+    return lines + event_lines(related.events, related.now)
+
+
 def describe_config_map(obj: Obj, related: RelatedObjects) -> list[str]:
     lines = [*header_lines(obj), "", "Data", "===="]
     data = obj.get("data") or {}

@@ -123,9 +123,9 @@ def objects(server: ApiServer) -> None:
          'Service "" is invalid: spec.clusterIPs[0]: Invalid value: "a": must be a valid IP address, (e.g. 10.9.8.7 or '
          "2001:db8::ffff)"),
         ("DELETE", f"{MAPS}/words", "", {"preconditions": {"uid": "x"}}, 409, "Conflict",
-         "Precondition failed: UID in precondition: "),
+         "The object might have been deleted and then recreated"),
         ("DELETE", f"{MAPS}/words", "", {"preconditions": {"uid": ""}}, 409, "Conflict",
-         "Precondition failed: UID in precondition: "),
+         "The object might have been deleted and then recreated"),
         ("GET", f"{MAPS}?labelSelector=a%3Db%3Dc&resourceVersionMatch=Exact", "", None, 400, "BadRequest",
          "found '=', expected: ',' or 'end of string'"),
         ("DELETE", f"{MAPS}/words", "", {"orphanDependents": "x"}, 400, "BadRequest",

@@ -162,7 +162,7 @@ def test_type_errors_match_go_decoder(path: str, value: object, want: str) -> No
     ("path", "value", "want"),
     [
         (f"{CONTAINER}.resources.limits.cpu", "1x", "quantities must match the regular expression"),
-        ("metadata.creationTimestamp", "now", "'now' is not a time of the form 2006-01-02T15:04:05Z"),
+        ("metadata.creationTimestamp", "now", 'parsing time "now" as "2006-01-02T15:04:05Z07:00"'),
     ],
 )
 def test_special_types_complain_for_themselves(path: str, value: object, want: str) -> None:
@@ -197,7 +197,7 @@ def test_times_are_stored_in_one_form(text: str, seconds: object, micro: object)
 
 def test_a_day_that_a_month_lacks_is_not_stored() -> None:
     found = complaint(DEPLOYMENTS, changed("metadata.creationTimestamp", "2026-02-30T03:04:05Z"))
-    assert " for month" in found
+    assert "out of range" in found
 
 
 @pytest.mark.parametrize(
@@ -205,7 +205,7 @@ def test_a_day_that_a_month_lacks_is_not_stored() -> None:
 )
 def test_bytes_must_be_base64(text: str) -> None:
     secret = body({"apiVersion": "v1", "kind": "Secret", "data": {"a": text}})
-    assert complaint(require("v1", "secrets"), secret).endswith(": illegal base64 data")
+    assert ": illegal base64 data at input byte " in complaint(require("v1", "secrets"), secret)
 
 
 @pytest.mark.parametrize(("text", "stored"), [("", ""), ("YWJj\r\nZA==", "YWJjZA=="), ("YWJjZB==", "YWJjZA==")])
@@ -251,7 +251,7 @@ def test_values_are_spelled_canonically() -> None:
     assert decode(leases, body(lease)).obj["spec"]["renewTime"] == "2026-01-02T02:04:05.000001Z"
     for too_short_or_long in ("2026-01-02T03:04:05Z", "2026-01-02T03:04:05.123Z", "2026-01-02T03:04:05.123456789Z"):
         lease["spec"]["renewTime"] = too_short_or_long
-        assert "of the form 2006-01-02T15:04:05.000000Z" in complaint(leases, body(lease))
+        assert "2006-01-02T15:04:05.000000Z07:00" in complaint(leases, body(lease))
 
 
 def test_unknown_fields_are_dropped_and_named_with_their_path() -> None:
@@ -347,20 +347,20 @@ def test_apply_configuration_is_not_filled() -> None:
         (
             b"",
             "the object provided is unrecognized (must be of type Pod): couldn't get version/kind; json parse error: "
-            "Expecting value: line 1 column 1 (char 0)",
+            "unexpected end of JSON input",
         ),
         (
             b'{"kind": x}',
             "the object provided is unrecognized (must be of type Pod): couldn't get version/kind; json parse error: "
-            "Expecting value: line 1 column 10 (char 9)",
+            "invalid character 'x' looking for beginning of value",
         ),
         (
             b'{"a":1 "b":2}',
             "the object provided is unrecognized (must be of type Pod): couldn't get version/kind; json parse error: "
-            "Expecting ',' delimiter: line 1 column 8 (char 7)",
+            "invalid character '\"' after object key:value pair",
         ),
-        (b"[1 2]", "Expecting ',' delimiter: line 1 column 4 (char 3)"),
-        (b"[NaN]", "NaN is not a valid JSON value"),
+        (b"[1 2]", "invalid character '2' after array element"),
+        (b"[NaN]", "invalid character 'N' looking for beginning of value"),
         (b'{"kind":3}', "json: cannot unmarshal number into Go struct field .kind of type string"),
         (b"[]", "json: cannot unmarshal array into Go value of type struct {"),
         *(
@@ -397,7 +397,7 @@ def test_deeply_nested_schemas_are_rejected() -> None:
     assert "exceeded max depth" in complaint(info, data)
 
 
-@pytest.mark.parametrize(("number", "stored"), [("1e30", "1e+30"), ("0.5", "500m"), ("7", "7"), ("0.0", "0")])
+@pytest.mark.parametrize(("number", "stored"), [("1e30", "1e30"), ("0.5", "500m"), ("7", "7"), ("0.0", "0")])
 def test_an_amount_may_be_a_number(number: str, stored: str) -> None:
     body = f'{{"spec":{{"overhead":{{"a":{number}}}}}}}'
     assert decode(PODS, body.encode()).obj["spec"]["overhead"] == {"a": stored}

@@ -20,7 +20,7 @@ PODS = require("v1", "pods")
     [
         ("18446744073709551616", "18446744073709551616", "18446744073709552k"),
         ("9223372036854775807", "9223372036854775807", "9223372036854775807"),
-        ("12345678901.123456789", "12345678901123456789n", "12345678901123457u"),
+        ("12345678901.123456789", "12345678901123456789n", "12345678901.123457"),
         ("1e3", "1e3", "1k"),
         ("0.5", "500m", "500m"),
     ],
@@ -61,7 +61,7 @@ def test_uuid_errors() -> None:
         ("ip('x')", 'ParseAddr("x"): unable to parse IP'),
         ("cidr('10.0.0.0/08')", 'bad bits after slash: "08"'),
         ("url('x')", 'parse "x": invalid URI for request'),
-        ("'a'.find('(')", "error parsing regexp: missing closing ): `(`"),
+        ("'a'.find(string('('))", "error parsing regexp: missing closing ): `(`"),
     ],
 )
 def test_cel_conversion_errors(expression: str, message: str) -> None:

@@ -216,7 +216,7 @@ class TestServiceAccount:
         objects.put("serviceaccounts", "default", "web", metadata=annotations, secrets=[{"name": "ok"}])
         await admit(chain, request("pods", pod(volumes=[{"name": "v", "secret": {"secretName": "ok"}}])))
         error = await refused(chain, request("pods", pod(volumes=[{"name": "v", "secret": {"secretName": "no"}}])))
-        assert "does not reference the secrets no" in error.message
+        assert 'volume with secret.secretName="no" is not allowed' in error.message
         containers = [{"name": "e", "envFrom": [{"secretRef": {"name": "no"}}]}]
         debugged = pod(serviceAccountName="default", ephemeralContainers=containers)
         for denied in (

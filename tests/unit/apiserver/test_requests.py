@@ -341,5 +341,5 @@ def test_the_wrong_uid_or_version_is_a_conflict() -> None:
         with pytest.raises(StatusError, match='on pods "p": Precondition failed: ') as caught:
             check_preconditions(PODS, before, uid, revision)
         assert caught.value.reason == "Conflict"
-    with pytest.raises(StatusError, match='on Pod "p": Precondition failed: '):
+    with pytest.raises(StatusError, match='on Pod "p": the UID in the precondition'):
         check_preconditions(PODS, before, "x", by_kind=True)

@@ -113,7 +113,7 @@ async def test_invalid_timeout_is_rejected() -> None:
     async with asyncio.timeout(30):
         await server(60)(asking.scope, asking.receive, asking.send)
     assert asking.sent[0]["status"] == 400
-    output = "invalid timeout specified in the request URL - '5' is not a duration such as 10s or 1m30s"
+    output = 'invalid timeout specified in the request URL - time: missing unit in duration "5"'
     assert orjson.loads(asking.sent[1]["body"])["message"] == output
 
 

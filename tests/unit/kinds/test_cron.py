@@ -52,11 +52,11 @@ def test_local_time_across_the_change_to_summer_time() -> None:
     [
         ("", "empty spec string"),
         ("* * *", "expected exactly 5 fields, found 3: [* * *]"),
-        ("60 * * * *", "must be a range within 0-59: 60"),
-        ("* * 0 * *", "must be a range within 1-31: 0"),
-        ("5-1 * * * *", "must be a range within 0-59: 5-1"),
-        ("*/0 * * * *", "must be a range within 0-59: */0"),
-        ("a * * * *", "failed to parse int from a"),
+        ("60 * * * *", "end of range (60) above maximum (59): 60"),
+        ("* * 0 * *", "beginning of range (0) below minimum (1): 0"),
+        ("5-1 * * * *", "beginning of range (5) beyond end of range (1): 5-1"),
+        ("*/0 * * * *", "step of range should be a positive number: */0"),
+        ("a * * * *", 'failed to parse int from a: strconv.Atoi: parsing "a": invalid syntax'),
         ("@nonsense", "unrecognized descriptor: @nonsense"),
     ],
 )

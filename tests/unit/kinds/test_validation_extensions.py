@@ -316,7 +316,8 @@ def test_accepts_webhooks() -> None:
             {"clientConfig": {"url": "https://a b/"}},
             [
                 "clientConfig.url: Required value: url must be a valid URL: "
-                "invalid space in host name; desired format: "
+                'parse "https://a b/": '
+                'invalid character " " in host name; desired format: '
                 "https://host[/path]"
             ],
         ),

@@ -110,7 +110,10 @@ def test_accepts(version: str, plural: str, body: Obj) -> None:
             "v1",
             "secrets",
             {"type": "kubernetes.io/dockerconfigjson", "data": {".dockerconfigjson": "eA=="}},
-            ['data[.dockerconfigjson]: Invalid value: "<secret contents redacted>": must be a JSON object'],
+            [
+                'data[.dockerconfigjson]: Invalid value: "<secret contents redacted>": '
+                "invalid character 'x' looking for beginning of value"
+            ],
         ),
         (
             "v1",

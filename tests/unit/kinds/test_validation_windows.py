@@ -24,7 +24,7 @@ def test_users(user: str) -> None:
     "user", ["", "a\tb", r"a\b\c", r".x\joe", "a\\", "x" * 105, ". .", "a:b", "a\tb\\joe", "x" * 257 + r"\joe"]
 )
 def test_names_that_no_user_can_have(user: str) -> None:
-    assert [one.path for one in windows.validate_options({"runAsUserName": user}, SPEC)] == ["spec.runAsUserName"]
+    assert {error.path for error in windows.validate_options({"runAsUserName": user}, SPEC)} == {"spec.runAsUserName"}
 
 
 def pod(*of_containers: bool | None, of_pod: bool | None = None, host_network: bool = True) -> Obj:

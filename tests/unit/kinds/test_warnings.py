@@ -180,7 +180,7 @@ NAME = "which can result in surprising behavior; a DNS label is recommended: [mu
             {"metadata": {"annotations": {"kubernetes.io/ingress.class": "x"}}},
             ["annotation \"kubernetes.io/ingress.class\" is deprecated, please use 'spec.ingressClassName' instead"],
         ),
-        ("v1", "secrets", {"type": "kubernetes.io/tls"}, ["tls: the certificate or its key cannot be read"]),
+        ("v1", "secrets", {"type": "kubernetes.io/tls"}, ["tls: failed to find any PEM data in certificate input"]),
         (
             "v1",
             "persistentvolumes",

@@ -141,7 +141,7 @@ def test_values(text: str, expected: Any) -> None:
         ("dyn(1).startsWith('a')", "no such overload: startsWith(int, string)"),
         ("dyn(1) && true", "no such overload"),
         ("optional.none().value()", "optional.none() dereference"),
-        ("'a'.matches(string('['))", "error parsing regexp: missing ]: ["),
+        ("'a'.matches(string('['))", "error parsing regexp: missing closing ]: `[`"),
         ("timestamp(string('2020-13-01'))", "type conversion error from 'string' to 'google.protobuf.Timestamp'"),
         ("dyn(5).all(x, true)", "unsupported comprehension range type: int"),
         ("[1, 1].transformMap(i, v, 1).transformMapEntry(k, v, {'same': 1})", "insert failed: key same already exists"),

@@ -106,12 +106,12 @@ def test_true(text: str) -> None:
         ("[1].slice(0, 5)", "cannot slice(0, 5), list is length 1"),
         ("quantity('x')", "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"),
         ("quantity('1.5').asInteger()", "cannot convert value to integer"),
-        ("semver('1.0')", '"1.0" is not a semantic version such as 1.2.3-alpha.1+build'),
-        ("ip('x')", 'IP Address "x" parse error during conversion from string'),
+        ("semver('1.0')", 'No Major.Minor.Patch elements found'),
+        ("ip('x')", 'IP Address "x" parse error during conversion from string: ParseAddr("x"): unable to parse IP'),
         ("ip('::ffff:1.2.3.4')", 'IPv4-mapped IPv6 address "::ffff:1.2.3.4" is not allowed'),
-        ("url('x')", 'URL parse error during conversion from string: must be an absolute URL or an absolute path'),
-        ("'a'.find(string('('))", "Illegal regex: error parsing regexp: missing ): ("),
-        ("'a'.matches(string('(?=a)'))", "error parsing regexp: invalid perl operator: (?="),
+        ("url('x')", 'URL parse error during conversion from string: parse \"x\": invalid URI for request'),
+        ("'a'.find(string('('))", "Illegal regex: error parsing regexp: missing closing ): `(`"),
+        ("'a'.matches(string('(?=a)'))", "error parsing regexp: invalid or unsupported Perl syntax: `(?=`"),
     ],
 )  # fmt: skip
 def test_errors(text: str, expected: str) -> None:

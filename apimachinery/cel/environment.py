@@ -119,7 +119,7 @@ def _collect_overloads(extra_libraries: tuple[Library, ...]) -> Functions:
     from apimachinery.cel.libraries import base_libraries
 
     functions: dict[str, list[Overload]] = {}
-    for library in (*base_libraries.LIBRARIES, *extra_libraries):
+    for library in (*base_libraries.available(), *extra_libraries):
         for overload in library.overloads:
             functions.setdefault(overload.function, []).append(overload)
     return functions

@@ -103,6 +103,8 @@ def build(dependencies: PluginDependencies, rbac: RbacIndex | None) -> Chain:
     for name in values["enable-admission-plugins"]:
         if factories[name] is None:
             log.warning("the admission plugin %s is not implemented and has no effect", name)
+    if features.is_before("1.36"):
+        enabled.discard(pods_and_nodes.PodResizeValidator.name)
     enabled -= set(values["disable-admission-plugins"])
     plugins = [factory(dependencies) for name, factory in factories.items() if factory is not None and name in enabled]
     always: list[Plugin] = [

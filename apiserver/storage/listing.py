@@ -2,6 +2,7 @@
 
 import base64
 import heapq
+import string
 from collections.abc import Callable, Iterable, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple
@@ -40,15 +41,25 @@ class ContinueToken(NamedTuple):
 
 def parse_token(text: str) -> ContinueToken:
     """Decodes a continue token. Raises StatusError 400 if it is invalid."""
+    valid_length = len(text) - len(text.lstrip(f"{string.ascii_letters}{string.digits}-_"))
+    if valid_length < len(text) or len(text) % 4 == 1:
+        raise _invalid_token(f"illegal base64 data at input byte {min(valid_length, len(text) - 1)}")
     try:
-        body = orjson.loads(base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True))
+        body = orjson.loads(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)))
         version, revision, start = body["v"], body["rv"], body["start"]
-        is_valid = version == "meta.k8s.io/v1" and isinstance(revision, int) and revision != 0
-        if is_valid and isinstance(start, str) and start and ".." not in start.split("/"):
-            return ContinueToken(revision, start)
     except (ValueError, KeyError, TypeError):
-        pass
-    raise errors.bad_request("invalid continue token: malformed or not issued by this API")
+        raise _invalid_token("malformed or not issued by this API") from None
+    if version != "meta.k8s.io/v1":
+        raise _invalid_token("server does not recognize this encoded version")
+    if not isinstance(revision, int) or revision == 0:
+        raise _invalid_token("incorrect encoded start resourceVersion")
+    if not isinstance(start, str) or not start or ".." in start.split("/"):
+        raise _invalid_token("the start key is not valid")
+    return ContinueToken(revision, start)
+
+
+def _invalid_token(reason: str) -> errors.StatusError:
+    return errors.bad_request(f"invalid continue token: continue key is not valid: {reason}")
 
 
 class ContinueTokenExpiredError(errors.StatusError):

@@ -97,6 +97,8 @@ def _validate_resources(resources: list[str], path: Path) -> Errors:
 
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
     """Warns about reserved names, and about rules that name review resources, which are excluded from admission."""
+    if features.is_before("1.37"):
+        return reserved_name_warnings(obj, old)
     return reserved_name_warnings(obj, old) + [
         f"{Path('webhooks').index(index).child('rules').index(rule_index)}: "
         f"{resource} is excluded from admission webhooks; "

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from apimachinery import Obj
+from apimachinery import Obj, features
 from apimachinery.formats import known_format
 
 PRESERVE, EMBEDDED = "x-kubernetes-preserve-unknown-fields", "x-kubernetes-embedded-resource"
@@ -105,6 +105,8 @@ class Schema:
         #: The format as written in the schema, even if the server does not know it.
         self.declared_format: str = raw.get("format") or ""
         self.format = known_format(self.declared_format, self.types)
+        if self.types in (("integer",), ("number",)) and features.is_before("1.36"):
+            self.format = ""  # numeric ranges were not enforced (kubernetes/kubernetes#136582)
         self.enum: list[Any] = raw.get("enum") or []
         self.maximum: float | None = raw.get("maximum")
         self.minimum: float | None = raw.get("minimum")

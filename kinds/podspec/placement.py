@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from apimachinery import Obj, names
+from apimachinery import Obj, features, names
 from apimachinery.fields import Errors, Path, duplicate, forbidden, invalid, not_supported, required
 from kinds.parts.field_rules import TypeValidator
 from kinds.parts.formats import Rule
@@ -85,7 +85,8 @@ def _validate_toleration(toleration: Obj, path: Path) -> Errors:
     if operator == "Equal" and (messages := names.label_value(value)):
         yield invalid(field_path, value, ";".join(messages))
     elif operator not in {"Equal", "Exists"}:
-        supported = ("Equal", "Exists", "Lt", "Gt") if operator in {"Lt", "Gt"} else ("Equal", "Exists")
+        is_gated = operator in {"Lt", "Gt"} and not features.is_before("1.35")
+        supported = ("Equal", "Exists", "Lt", "Gt") if is_gated else ("Equal", "Exists")
         yield not_supported(field_path, operator, supported)
 
 

@@ -663,6 +663,7 @@
       'body[].object.rows[].cells, items']
     sent: customresourcedefinitions
 - reason: 'webhooks of 1.37 are not asked about reviews (140019)'
+  emulated: ['']
   where:
   - fields: [headers.warning, 'headers.warning, items']
     ours: is excluded from admission webhooks
@@ -688,6 +689,7 @@
     theirs: 'Invalid value: 0: must be greater than or equal to 1'
     kind: HorizontalPodAutoscaler
 - reason: 'sets of objects in definitions warn since 1.37 (140293)'
+  emulated: ['']
   where:
   - fields: [headers.warning, 'headers.warning, items']
     ours: 'x-kubernetes-list-type: set for items of type'
@@ -859,3 +861,34 @@
     sent: lastScheduleTime.*lastScheduleTime
     ours: '-01-0'
     theirs: '-05-01T00:00:00Z'
+- reason: upstream rejects any resize of a container with resource claims by mistake (kubernetes/kubernetes#138641)
+  emulated: ['']
+  where:
+  - fields: [status]
+    ours: '200'
+    theirs: only cpu and memory resources are mutable
+    sent: /claims/resize
+# Differences from 1.34.3 that the emulation does not cover; docs/kubernetes-versions.md lists them.
+- reason: messages about labels have their newer wording
+  emulated: ['1.34']
+  where:
+  - fields: [body.message, 'body.details.causes[].message']
+    ours: must be no more than 63 bytes
+    theirs: must be no more than 63 characters
+  - fields: [body.message, 'body.details.causes[].message']
+    ours: a valid label key must
+    theirs: a qualified name must
+- reason: tables have the columns of 1.37, where ServiceAccounts have no Secrets column
+  emulated: ['1.34']
+  where:
+  - fields: ['body.columnDefinitions, items', 'body.rows[].cells, items', 'body[].object.columnDefinitions, items',
+      'body[].object.rows[].cells, items']
+    ours: '[]'
+    sent: /serviceaccounts
+- reason: when an apply removes the last field of a schemaless map, 1.34 leaves null and later releases an empty map
+  emulated: ['1.34']
+  where:
+  - fields: [object.spec.b]
+    upstream: 'null'
+    ours: '{}'
+    kind: custom kinds

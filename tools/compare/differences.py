@@ -23,7 +23,9 @@ class Difference:
 
 def diff_responses(ours: dict[str, Any], upstream: dict[str, Any]) -> Iterator[Difference]:
     """Yields the differences between two responses. If the status codes differ, only that is reported."""
-    if ours["status"] == upstream["status"] and _rejects_patch(ours) == _rejects_patch(upstream):
+    if _is_failed_watch(upstream["body"]) and not _is_failed_watch(ours["body"]) and ours["status"] == 200:
+        yield Difference("body", ours["body"], upstream["body"])  # not one for each field of the error
+    elif ours["status"] == upstream["status"] and _rejects_patch(ours) == _rejects_patch(upstream):
         yield from diff_values(_strip_causes_from_message(ours), _strip_causes_from_message(upstream))
     else:
         sides = [(response["status"], response["body"]) for response in (ours, upstream)]
@@ -31,6 +33,10 @@ def diff_responses(ours: dict[str, Any], upstream: dict[str, Any]) -> Iterator[D
             f"{code} {body.get('message', '') if isinstance(body, dict) else body}".strip() for code, body in sides
         ]
         yield Difference("status", *summaries)
+
+
+def _is_failed_watch(body: Any) -> bool:
+    return isinstance(body, list) and len(body) == 1 and isinstance(body[0], dict) and body[0].get("type") == "ERROR"
 
 
 def _rejects_patch(response: dict[str, Any]) -> bool:

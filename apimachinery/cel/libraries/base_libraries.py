@@ -1,12 +1,18 @@
 """The libraries that all expressions of Kubernetes can use."""
 
+from apimachinery import features
 from apimachinery.cel.libraries.authorizer import AUTHORIZER
-from apimachinery.cel.libraries.lists import LISTS, SETS
+from apimachinery.cel.libraries.lists import LIST_EXTENSIONS, LISTS, SETS
 from apimachinery.cel.libraries.named_formats import FORMATS
 from apimachinery.cel.libraries.network import NETWORK
 from apimachinery.cel.libraries.optionals import OPTIONALS
 from apimachinery.cel.libraries.quantities import QUANTITIES
 from apimachinery.cel.libraries.standard import STANDARD
 from apimachinery.cel.libraries.strings import STRINGS
+from apimachinery.cel.library import Library
 
-LIBRARIES = (STANDARD, OPTIONALS, AUTHORIZER, STRINGS, LISTS, SETS, QUANTITIES, NETWORK, FORMATS)
+
+def available() -> tuple[Library, ...]:
+    """Returns the libraries of the emulated release."""
+    lists = (LISTS,) if features.is_before("1.35") else (LISTS, LIST_EXTENSIONS)
+    return STANDARD, OPTIONALS, AUTHORIZER, STRINGS, *lists, SETS, QUANTITIES, NETWORK, FORMATS

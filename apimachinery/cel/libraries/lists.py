@@ -13,6 +13,8 @@ from apimachinery.cel.time_values import Duration, Timestamp, duration
 from apimachinery.cel.values import UInt, contains, equal
 
 LISTS = Library()
+#: cel-go's list extension, which new expressions may use since Kubernetes 1.35.
+LIST_EXTENSIONS = Library()
 SETS = Library()
 _COMPARABLE = ("int", "uint", "double", "bool", "duration", "timestamp", "string", "bytes")
 _CLASSES = (int, UInt, float, bool, str, bytes, Duration, Timestamp)
@@ -74,8 +76,8 @@ def _register_by_type() -> None:
         for name, sign in (("max", -1), ("min", 1)):
             run = functools.partial(_min_or_max, name, sign)
             LISTS.method(f"{name}(list<{kind}>) -> {kind}", f"list_{kind}_{name}_{kind}", traversal_cost)(run)
-        LISTS.method(f"sort(list<{kind}>) -> list<{kind}>", f"list_{kind}_sort", _sort_cost)(_sort_by)
-        LISTS.method(
+        LIST_EXTENSIONS.method(f"sort(list<{kind}>) -> list<{kind}>", f"list_{kind}_sort", _sort_cost)(_sort_by)
+        LIST_EXTENSIONS.method(
             f"@sortByAssociatedKeys(list<T>, list<{kind}>) -> list<T>", f"list_{kind}_sortByAssociatedKeys", _sort_cost
         )(_sort_by)
     for kind, python_type in (("int", int), ("uint", UInt), ("double", float), ("duration", Duration)):
@@ -95,7 +97,7 @@ def _flatten_cost(args: tuple[Any, ...], _result: Any) -> int:
     return 1 + _LIST_COST + len(args[0]) * (args[1] if len(args) > 1 else 1)
 
 
-@LISTS.method("slice(list<T>, int, int) -> list<T>", "list_slice", _result_size_cost)
+@LIST_EXTENSIONS.method("slice(list<T>, int, int) -> list<T>", "list_slice", _result_size_cost)
 def _slice(values: list[Any], start: int, end: int) -> list[Any]:
     prefix = f"cannot slice({start}, {end})"
     if start < 0 or end < 0:
@@ -107,8 +109,8 @@ def _slice(values: list[Any], start: int, end: int) -> list[Any]:
     return values[start:end]
 
 
-@LISTS.method("flatten(list<list<T>>) -> list<T>", "list_flatten", _flatten_cost)
-@LISTS.method("flatten(list<dyn>, int) -> list<dyn>", "list_flatten_int", _flatten_cost)
+@LIST_EXTENSIONS.method("flatten(list<list<T>>) -> list<T>", "list_flatten", _flatten_cost)
+@LIST_EXTENSIONS.method("flatten(list<dyn>, int) -> list<dyn>", "list_flatten_int", _flatten_cost)
 def _flatten(values: list[Any], level: int = 1) -> list[Any]:
     if level < 0:
         raise CelError("level must be non-negative")
@@ -123,14 +125,14 @@ def _flatten(values: list[Any], level: int = 1) -> list[Any]:
     return result
 
 
-@LISTS.function("lists.range(int) -> list<int>", "lists_range", _result_size_cost)
+@LIST_EXTENSIONS.function("lists.range(int) -> list<int>", "lists_range", _result_size_cost)
 def _range(count: int) -> list[int]:
     if count > MAX_LIST_LENGTH:
         raise CostExceededError
     return list(range(count))
 
 
-LISTS.method("reverse(list<T>) -> list<T>", "list_reverse", _result_size_cost)(lambda values: values[::-1])
+LIST_EXTENSIONS.method("reverse(list<T>) -> list<T>", "list_reverse", _result_size_cost)(lambda values: values[::-1])
 LISTS.method("indexOf(list<A>, A) -> int", "list_a_index_of_int", traversal_cost)(
     lambda values, target: next((index for index, value in enumerate(values) if equal(value, target)), -1)
 )
@@ -139,7 +141,7 @@ LISTS.method("lastIndexOf(list<A>, A) -> int", "list_a_last_index_of_int", trave
 )
 
 
-@LISTS.method("distinct(list<T>) -> list<T>", "list_distinct", _sort_cost)
+@LIST_EXTENSIONS.method("distinct(list<T>) -> list<T>", "list_distinct", _sort_cost)
 def _distinct(values: list[Any]) -> list[Any]:
     if len(values) > 1000:
         # The cost would exceed the limit anyway, so do not compute it.

@@ -3,7 +3,7 @@
 import copy
 from collections.abc import Iterator
 
-from apimachinery import Obj
+from apimachinery import Obj, features
 from apimachinery.fields import quote
 from apimachinery.kind import Kind, Rules
 from apimachinery.schema.build import KEPT_EMPTY_SCHEMA_FIELDS
@@ -78,6 +78,8 @@ def _schema_warnings(schema: Obj) -> Iterator[str]:
     kind = schema.get("type") or ""
     if name and not known_format(name, (kind,) if kind else ()):
         yield f"unrecognized format {quote(name)}"
+    if features.is_before("1.37"):
+        return
     items = schema.get("items")
     if schema.get(LIST_TYPE) == "set" and isinstance(items, dict) and items.get("type") in {"object", "array"}:
         yield (

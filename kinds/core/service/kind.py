@@ -41,7 +41,7 @@ def warnings(obj: Obj, old: Obj | None) -> Warnings:
             fields.append("SessionAffinity")
         yield from [f"spec.{field} is ignored for headless services" for field in fields]
     yield from [text for item_path, value in SPEC.each(spec, "externalIPs") for text in ip_warnings(value, item_path)]
-    if external and not headless and service_type != "ExternalName":
+    if external and not headless and service_type != "ExternalName" and not features.is_before("1.36"):
         yield "spec.externalIPs is deprecated and may no longer be implemented in some clusters"
     if spec.get("loadBalancerIP"):
         yield from ip_warnings(spec["loadBalancerIP"], SPEC.child("loadBalancerIP"))
@@ -51,7 +51,7 @@ def warnings(obj: Obj, old: Obj | None) -> Warnings:
         yield 'spec.externalIPs is ignored when spec.type is "ExternalName"'
     if service_type != "ExternalName" and spec.get("externalName"):
         yield 'spec.externalName is ignored when spec.type is not "ExternalName"'
-    if spec.get("trafficDistribution") == "PreferClose":
+    if spec.get("trafficDistribution") == "PreferClose" and not features.is_before("1.35"):
         yield 'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from apimachinery import Obj
+from apimachinery import Obj, features
 from apimachinery.cel import types
 from apimachinery.cel.ast import CelNode, Ident, walk_nodes
 from apimachinery.cel.environment import Budget, Environment, Program
@@ -129,6 +129,8 @@ class RuleNode:
         plain = {SELF: current, OLD: former}
         optional = {SELF: current, OLD: NONE if old is None else Optional(former)}
         bad_value = OMITTED if kind in {"object", "array"} else value
+        if features.is_before("1.35"):
+            bad_value = kind
         for rule in self.rules:
             if rule.program is None:
                 yield invalid(path, kind, f"rule compile error: {rule.error}")

@@ -1,4 +1,4 @@
-"""Valid and invalid strings for each CRD format in Kubernetes 1.36; `make compare ONLY=formats N=1000` sends them."""
+"""Valid and invalid strings for each CRD format in Kubernetes 1.36; `make compare ONLY=formats N=833` sends them."""
 
 # fmt: off
 VALID = {

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from apiserver.flowcontrol import allocation
+from apiserver.flowcontrol import allocation, debug_endpoints
 from apiserver.flowcontrol.configuration import Configuration, FlowSchema, matches
 from apiserver.flowcontrol.controller import with_dangling_condition
 from apiserver.flowcontrol.limiter import ApfLimiter, InFlightRequests, TooManyRequestsError
@@ -404,6 +404,9 @@ async def test_disconnected_client_yields_seat() -> None:
     with pytest.raises(TooManyRequestsError):
         await waiting
     assert (next_one.state, flow.counts.rejected) == (Ticket.EXECUTING, {"cancelled": 1})
+    header, *rows = debug_endpoints._level_rows(gate, False)
+    row = dict(zip(header, next(row for row in rows if row[0] == flow.level.name), strict=True))
+    assert (row["RejectedRequests"], row["TimedoutRequests"], row["CancelledRequests"]) == (1, 0, 1)
 
 
 def test_the_lists_of_all_proxies_are_one_flow_apart_from_users() -> None:

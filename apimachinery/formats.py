@@ -9,7 +9,7 @@ import unicodedata
 from collections.abc import Callable
 from datetime import date
 
-from apimachinery import names, urls
+from apimachinery import features, names, urls
 from apimachinery.address_formats import is_cidr, is_ipv4, is_ipv6, is_mac
 from apimachinery.email_format import is_email
 from component_base import durations
@@ -169,6 +169,8 @@ _FORMATS: dict[str, Callable[[str], bool]] = {
 
 def known_format(name: str, types: tuple[str, ...]) -> str:
     """The format if it is checked for values of these types, otherwise ""."""
+    if name.startswith("k8s") and features.is_before("1.35"):
+        return ""
     match types:
         case () | ("string",):
             return name if name.replace("-", "") in _FORMATS else ""

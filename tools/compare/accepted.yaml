@@ -892,3 +892,12 @@
     upstream: 'null'
     ours: '{}'
     kind: custom kinds
+- reason: the formats mac and uri follow Go 1.26, and 1.34.3 was built with Go 1.25
+  emulated: ['1.34']
+  where:
+  - fields: [status]
+    theirs: 'must be of type mac: "010203040506"'
+  - fields: [status]
+    upstream: '201'
+    kind: format uri
+    sent: '"http://[^/"]*:[^/"]*:'

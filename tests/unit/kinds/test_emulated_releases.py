@@ -1,7 +1,9 @@
 """The rules, table columns and OpenAPI schemas of all kinds can be built from the data of each older release."""
 
+import re
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -15,6 +17,16 @@ from kinds.runtime_config import served_resources
 @pytest.mark.parametrize("release", RELEASES[:-1])
 def test_all_kinds_compile(release: str) -> None:
     subprocess.run([sys.executable, "-P", __file__, release], check=True)  # a process has only one release
+
+
+def test_gates_in_the_code_exist() -> None:
+    """A misspelt gate would count as disabled in every older release."""
+    root = Path(__file__).parents[3]
+    files = [file for name in ("apimachinery", "apiserver", "kinds") for file in (root / name).rglob("*.py")]
+    text = "".join(file.read_text() for file in (*files, *root.glob("kinds/parts/*.txt")))
+    used = set(re.findall(r'(?:is_disabled\("|feature_gate = "|\n  when\(!?)(\w+)', text))
+    assert "ImageVolume" in used
+    assert used - features.known_gates().keys() == set()
 
 
 def compile_all_kinds(release: str) -> None:

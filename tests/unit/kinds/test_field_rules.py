@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path as File
 from typing import Any
 
@@ -24,7 +25,7 @@ def lines() -> list[tuple[list[str], str, str]]:
     found, names = [], [""]
     for line in File(field_rules.__file__).with_suffix(".txt").read_text().splitlines():
         if line.startswith(" "):
-            fields, _, words = line.strip().partition(" ")
+            fields, _, words = re.sub(r"^when\(\S+\) ", "", line.strip()).partition(" ")
             found += [(names, field, words) for field in fields.split(",")]
         elif line and not line.startswith("#"):
             names = line.split()

@@ -393,7 +393,7 @@ def test_kubectl_wording(words: str, code: int, said: str, capsys: pytest.Captur
     assert said in "".join(capsys.readouterr())
 
 
-def test_removing_absent_annotation_is_silent(capsys: pytest.CaptureFixture[str]) -> None:
+def test_removing_absent_annotation_is_silent(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["annotate", "ns", "default", "absent-"]) == 0
     assert capsys.readouterr().out == "namespace/default annotated\n"
 

@@ -9,7 +9,7 @@ test:
   rules: [{if: $CI_COMMIT_BRANCH}]
   parallel:
     matrix:
-      - SUITE: [check, test-unit sim, compiled test-integration test-wheel, test-browser, test-e2e]
+      - SUITE: [check, test-unit sim, compiled test-integration test-wheel-pinned test-portable, test-browser, test-e2e]
   script: [apt-get install -y -q kubernetes-client, make setup $SUITE]
 audit: # needs a pipeline schedule in the project's settings
   rules: [{if: $CI_PIPELINE_SOURCE == "schedule"}]

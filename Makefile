@@ -82,7 +82,7 @@ test: setup           ## the whole default suite
 	@rm -f $(REPORTS)/*.xml
 	@$(MAKE) --no-print-directory -j2 check test-unit
 	@$(MAKE) --no-print-directory sim compiled test-integration
-	@$(MAKE) --no-print-directory -j2 e2e-rest e2e-first chaos-lifecycle-short test-browser test-wheel
+	@$(MAKE) --no-print-directory -j2 e2e-rest e2e-first chaos-lifecycle-short test-browser test-wheel-pinned
 	@$(PY) -m tests.summary $(SUITES:%=$(REPORTS)/%.xml)
 
 check: .venv/.ready   ## format, lint, types, import contracts, sizes
@@ -177,6 +177,7 @@ bench-decisions:     ## CPU per scheduling decision
 bench-growth:        ## apiserver memory and latency as pods grow; ARGS=--pods=50000
 bench-kubelet:       ## pod startup and deletion on a kubelet (root); UPSTREAM=directory
 bench-node-hour:     ## an idle hour of the node components (root)
+bench-snapshots:     ## a copy of a fixture snapshot, compared with installing 50 CRDs and 500 objects again
 bench-testing:       ## startup of the pytest fixture and envtest; UPSTREAM=directory
 
 bench-cores: .venv/.ready         ## throughput on 1 and 8 simulated cores (root); UPSTREAM=directory
@@ -222,8 +223,15 @@ bench-large: .venv/.ready         ## latency with NODES (500 1000 2000) simulate
 test-envtest: .venv/.ready       ## Go projects' tests in the directory SOURCES on the programs of `skiff envtest`, and on upstream's in UPSTREAM; ONLY=pattern, TURNS=n (needs Go)
 	$(PY) -m tests.integration.simcluster.go_suites $(SOURCES) $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(if $(ONLY),--only '$(ONLY)') $(if $(TURNS),--turns $(TURNS))
 
-test-wheel: .venv/.ready         ## an operator's test in a new environment with nothing but the wheel, as an ordinary user (a minute)
-	@bash deploy/setup/test-wheel.sh
+.PHONY: test-wheel-pinned test-portable
+test-wheel: .venv/.ready         ## the wheel with the lowest and the newest dependencies: commands, example operator, planted mistakes (helm, five minutes)
+	@bash deploy/setup/test-wheel.sh lowest newest
+
+test-wheel-pinned: .venv/.ready  ## an operator's test from the wheel with pinned dependencies, as an ordinary user (a minute)
+	@bash deploy/setup/test-wheel.sh pinned
+
+test-portable: .venv/.ready      ## the fixture, skiff dev, skiffctl and the lessons with Linux-only features hidden, as on macOS
+	PYTHONPATH=$(CURDIR)/tests/portable/without_linux $(PYTEST) -q tests/portable
 
 .PHONY: test-hardened audit
 test-hardened: .venv/.ready       ## the sample application, healing and joining nodes with --profile=hardened (root, five minutes)

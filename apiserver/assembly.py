@@ -107,7 +107,7 @@ class ServerComponents:
         # Authentication and authorisation
         self._oidc = authn.build_oidc(values, clock)
         authenticator = authn.build(values, objects, clock, self._oidc)
-        authorizer = self._authorizer = modes.build(values, objects, clock)
+        authorizer = self.authorizer = modes.build(values, objects, clock)
         revocations = self._watch_revocations(authenticator)
 
         # Admission. The writer gets it last, since admission reads objects through the registry.
@@ -165,7 +165,7 @@ class ServerComponents:
         authenticator.tokens = UnrevokedTokens(authenticator.tokens, revocations)
         guard = CredentialGuard(revocations, self._registry.objects)
         self._registry.reflector.cache(require("v1", "nodes")).listen(guard.on_node)
-        self._authorizer.guard = guard.denial
+        self.authorizer.guard = guard.denial
         return revocations
 
     def _build_handler_context(
@@ -255,8 +255,8 @@ class ServerComponents:
         tasks += [spawn(reload(), "reload admission manifests") for reload in self._admission.background]
         if self._oidc is not None:
             tasks.append(spawn(self._oidc.run(), "reload the authentication config"))
-        if self._authorizer.config_reloader is not None:
-            tasks.append(spawn(self._authorizer.config_reloader.run(), "reload the authorization config"))
+        if self.authorizer.config_reloader is not None:
+            tasks.append(spawn(self.authorizer.config_reloader.run(), "reload the authorization config"))
         tasks.append(spawn(ClusterRoleAggregationController(registry.objects, self._clock).run(), "aggregate roles"))
         tasks += self._aggregation.start(self._worker.is_first)
         tasks += self._flow_control.start(self.ready, self._worker.is_first)

@@ -31,6 +31,9 @@ _HANDLED_EXTENSIONS = frozenset(
     }
 )
 _SERVER_USAGES = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
+#: DER certificates that match the name of every Service, which no wildcard can. Only test clusters add one: the
+#: certificate that they offer for webhooks.
+any_service_certificates: set[bytes] = set()
 
 
 def client_context(ca_bundle: bytes | str | None) -> ssl.SSLContext:
@@ -105,7 +108,8 @@ def verification_error(
     """
     if not peer_chain:
         return UNKNOWN, "the server has sent no certificate"
-    if not _matches_hostname(x509.load_der_x509_certificate(peer_chain[0]), name):
+    matches_any_service = name.endswith(".svc") and peer_chain[0] in any_service_certificates
+    if not matches_any_service and not _matches_hostname(x509.load_der_x509_certificate(peer_chain[0]), name):
         return HOSTNAME, f"the certificate is not valid for {name!r}"
     chain = certificate_chains.build_chain(
         peer_chain[0], peer_chain[1 : 1 + certificate_chains.MAX_INTERMEDIATES], trusted_cas, now

@@ -2,7 +2,7 @@
 
 import ssl
 
-from component_base.linux import create_memfd
+from component_base.portability import private_file
 
 
 def system_context() -> ssl.SSLContext:
@@ -23,6 +23,6 @@ def insecure_context() -> ssl.SSLContext:
 
 
 def load_key_pair(context: ssl.SSLContext, pem: bytes) -> None:
-    """Loads a PEM certificate and key into the context without writing them to disk. Raises SSLError."""
-    with open(create_memfd(pem), "rb") as file:
-        context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+    """Loads a PEM certificate and key into the context, on Linux without writing them to disk. Raises SSLError."""
+    with private_file(pem) as path:
+        context.load_cert_chain(path)

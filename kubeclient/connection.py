@@ -5,7 +5,6 @@ timer serves many requests: when it fires, it checks when the peer last sent som
 """
 
 import asyncio
-import socket
 from collections import deque
 from collections.abc import Callable
 from typing import cast
@@ -13,6 +12,7 @@ from typing import cast
 import httptools
 
 from component_base.lazy_httpx import httpx
+from component_base.portability import keepalive_options
 
 #: Reading pauses above HIGH_WATER buffered response bytes, and resumes below LOW_WATER.
 HIGH_WATER = 1 << 20
@@ -22,12 +22,7 @@ MAX_HEAD_BYTES = 256 * 1024
 #: A client that only reads a watch would not notice a dead peer or a connection dropped by a router, and would use
 #: stale state for minutes. So TCP keepalive probes after 6 s of silence and 2 s later, and gives up after 10 s, as it
 #: does for an unacknowledged request. The client then fails over to another apiserver.
-KEEPALIVE = (
-    (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
-    (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 6),
-    (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 2),
-    (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 10_000),
-)
+KEEPALIVE = keepalive_options(idle=6, interval=2, timeout=10)
 
 
 class HttpConnection(asyncio.Protocol):

@@ -36,7 +36,7 @@ class ObjectClient:
 
     async def apply(self, objects: list[tuple[str, Obj | str]], namespace: str) -> list[Obj]:
         """Server-side apply that takes over fields from other owners. Text is YAML or JSON, and has its file's name."""
-        manifests = [document for file, obj in objects for document in _parse_manifests(obj, file)]
+        manifests = [document for file, obj in objects for document in parse_manifests(obj, file)]
         return [await self._apply(location, obj, namespace) for location, obj in manifests]
 
     async def _apply(self, location: str, obj: Obj, namespace: str) -> Obj:
@@ -64,7 +64,7 @@ class ObjectClient:
             raise InvalidRequestError(text) from None
 
     async def create(self, obj: Obj | str, namespace: str) -> Obj:
-        manifests = [document for _, document in _parse_manifests(obj)]
+        manifests = [document for _, document in parse_manifests(obj)]
         if len(manifests) != 1:
             raise InvalidRequestError(f"create takes one object, not {len(manifests)}; use apply for several")
         resource = await self._resource_for(manifests[0])
@@ -171,7 +171,7 @@ class ObjectClient:
         await asyncio.sleep(POLL_SECONDS)
 
 
-def _parse_manifests(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
+def parse_manifests(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
     """Returns (location for error messages, object) for each object, with Lists flattened."""
     from apimachinery.schema import yaml_body
 

@@ -4,7 +4,6 @@ import asyncio
 import logging
 from collections import Counter, deque
 from dataclasses import astuple
-from pathlib import Path
 from typing import Any
 
 from apimachinery import Obj
@@ -13,13 +12,16 @@ from apimachinery.selectors import parse_labels
 from apiserver.request import traffic
 from component_base.logs import TextFormatter
 from component_base.rng import seeded
+from component_base.tasks import first_of
 from kubeclient.objects import InvalidRequestError, ObjectClient
 from kubeclient.rest import RestClient
 from simcluster import pod_behavior
 from simcluster.clock import ClusterClock
+from simcluster.control_plane import ControlPlane
 from simcluster.fake_nodes import HEARTBEAT_SECONDS, FakeNodes
-from simcluster.fault_injection import READS, WRITES, Fault, FaultInjector
+from simcluster.fault_injection import READS, WRITES, Fault
 from simcluster.memory_transport import cluster_loop
+from simcluster.rbac_recorder import Record
 
 OWNER = "skiff-testing"
 #: `advance_clock` moves the clock to the next deadline (a CronJob's next run, the end of a back-off). In between it
@@ -52,29 +54,29 @@ class ControlApi(ObjectClient):
         client: RestClient,
         clock: ClusterClock,
         fake_nodes: FakeNodes,
-        fault_injector: FaultInjector,
+        plane: ControlPlane,
         log: RecentLog,
-        directory: Path,
     ) -> None:
-        """`directory` has a certificate and key for the metrics API, which starts when a test first sets pod resource
-        usage.
-        """
         super().__init__(client, OWNER)
         self._clock = clock
         self._fake_nodes = fake_nodes
-        self._fault_injector = fault_injector
+        self._fault_injector = plane.fault_injector
+        self._rbac_recorder = plane.rbac_recorder
         self._chaos_seeds: list[int] = []
         self._log = log
-        self._directory = directory
+        self._directory = plane.directory
         self._has_metrics = False
+
+    async def _poll_delay(self) -> None:
+        """Waits only as long as the controllers are busy."""
+        await first_of(cluster_loop().wait_until_idle(), super()._poll_delay())
 
     # Time and nodes
 
     async def advance_clock(self, seconds: float) -> None:
         """Advances the cluster's clock in steps, and lets the components finish all due work after each step."""
-        loop = cluster_loop()
         elapsed = 0.0
-        await loop.wait_until_idle()
+        await self._wait_for_components()
         while elapsed < seconds:
             max_step = max(STEP_SECONDS, elapsed * STEP_FRACTION)
             step = min(seconds - elapsed, max_step, max(self._clock.seconds_to_next_deadline(), MIN_STEP_SECONDS))
@@ -82,23 +84,29 @@ class ControlApi(ObjectClient):
             self._clock.shift(step)
             if step > HEARTBEAT_SECONDS / 2 or not step < elapsed < seconds:  # short steps rely on regular heartbeats
                 await self._fake_nodes.send_heartbeats()  # first, or the nodes would become NotReady
-            await loop.wait_until_idle()
+            await self._wait_for_components()
             self._clock.fire_timers()
-            await loop.wait_until_idle()
+            await self._wait_for_components()
 
     async def wait_until_idle(self, timeout: float) -> None:
         """Waits until the components are idle and external clients have stopped sending requests."""
         loop = cluster_loop()
         try:
             async with asyncio.timeout(timeout):
-                await loop.wait_until_idle()
+                await self._wait_for_components()
                 while (remaining := self._fault_injector.last_activity + QUIET_SECONDS - loop.time()) > 0:
                     await asyncio.sleep(remaining)
-                    await loop.wait_until_idle()
+                    await self._wait_for_components()
         except TimeoutError:
             raise InvalidRequestError(
                 f"the cluster is not idle after {timeout:g} s; {await self._describe_traffic()}"
             ) from None
+
+    async def _wait_for_components(self) -> None:
+        """Waits until no task has work due, and local containers that are expected to exit have done so."""
+        await cluster_loop().wait_until_idle()
+        while (containers := self._fake_nodes.local_containers) and await containers.wait_for_exit():
+            await cluster_loop().wait_until_idle()
 
     async def _describe_traffic(self) -> str:
         before = await self._client.get(traffic.PATH)  # makes the apiserver record requests
@@ -142,7 +150,30 @@ class ControlApi(ObjectClient):
             self._has_metrics = True
             await resource_metrics.serve(self._fake_nodes, self._client, self._clock, self._directory)
 
+    async def register_images(self, patterns: list[str], address: str) -> None:
+        """Has the test's process, which listens on the unix socket `address`, run containers of matching images."""
+        self._fake_nodes.register_images(patterns, address)
+
     # External clients
+
+    async def service_account_token(self, namespace: str, name: str) -> str:
+        """Returns a token that outlasts any advance of the clock."""
+        path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}/token"
+        response = await self._client.create(path, {"spec": {"expirationSeconds": pod_behavior.TOKEN_SECONDS}})
+        return str(response["status"]["token"])
+
+    async def rbac_records(self) -> list[Record]:
+        """Returns the permissions that clients were granted, used and denied."""
+        return sorted(self._rbac_recorder.records) if self._rbac_recorder else []
+
+    async def reset_clients(self) -> None:
+        """In a new snapshot: forgets the original's clients, their requests and their faults."""
+        if self._fake_nodes.local_containers:
+            self._fake_nodes.local_containers.disconnect()
+        await cluster_loop().wait_until_idle()
+        self._fault_injector.requests.clear()
+        self._fault_injector.faults = []
+        self._fault_injector.chaos_rng = None
 
     async def recorded_requests(self) -> list[tuple[Any, ...]]:
         """Returns the requests of external clients recorded since the last call."""
@@ -188,4 +219,5 @@ class ControlApi(ObjectClient):
             )
         chaos = [f"Repeat the chaos with cluster.chaos(seed={seed})" for seed in self._chaos_seeds]
         warnings = self._log.lines or ["  none"]
-        return "\n".join([*chaos, "Events:", *(lines or ["  none"]), "Component warnings:", *warnings])
+        failed = self._fake_nodes.local_containers.failures.values() if self._fake_nodes.local_containers else ()
+        return "\n".join([*chaos, *failed, "Events:", *(lines or ["  none"]), "Component warnings:", *warnings])

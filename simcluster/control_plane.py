@@ -7,12 +7,14 @@ generated for this process.
 import asyncio
 import gc
 import os
+import ssl
 from collections.abc import Callable
 from pathlib import Path
 
 from apimachinery import RELEASE
 from apiserver import options
 from apiserver.assembly import ServerComponents
+from component_base import server_trust
 from component_base.clock import Clock
 from component_base.pki import CertificateAuthority, Usage
 from component_base.rng import seeded, system_rng
@@ -22,7 +24,7 @@ from controller_manager.entry import ROLES, extra_rbac_objects
 from controller_manager.options import flags
 from controller_manager.service_cidrs import SERVICE_CIDRS, readiness_patches
 from etcd_raft.store.machine import StoreMachine
-from kubeclient.contracts import local_path_volumes
+from kubeclient.contracts import local_path_volumes, routes
 from kubeclient.contracts.volumes import CLASSES, DEFAULT_CLASS
 from kubeclient.event_series import SeriesRecorder
 from kubeclient.informer import InformerFactory
@@ -34,11 +36,14 @@ from simcluster import bootstrap_cache
 from simcluster.bootstrap_cache import BootstrapCache
 from simcluster.fault_injection import FaultInjector
 from simcluster.memory_transport import cluster_loop
+from simcluster.rbac_recorder import RbacRecorder
 from simcluster.store import STORE, populate, start_datastore
 
 ADDRESS = "127.0.0.1"
 #: New objects between two garbage collections. Each collection writes to pages that forks share, and so copies them.
 GC_THRESHOLD = 10_000
+#: The addresses of LoadBalancer Services and Ingresses, from the range reserved for tests (RFC 2544).
+LOAD_BALANCER_POOL = "198.18.0.0/16"
 APISERVER = "apiserver.simcluster"
 _ACCOUNT = "system:serviceaccount:kube-system:"
 _ACCOUNT_GROUPS = "system:serviceaccounts,system:serviceaccounts:kube-system"
@@ -81,6 +86,8 @@ class ControlPlane:
         self._server: PreparedServer
         #: The middleware that handles all requests of external clients.
         self.fault_injector: FaultInjector
+        #: None if RBAC is not an authorization mode.
+        self.rbac_recorder: RbacRecorder | None = None
 
     async def start(self) -> None:
         """Starts everything except the public port. Returns once the components have read the initial objects."""
@@ -96,6 +103,7 @@ class ControlPlane:
         for name, pair in pairs.items():  # `KeyPair.write` would wait for the disk, but these end with the process
             (self.directory / f"{name}.crt").write_bytes(pair.certificate)
             (self.directory / f"{name}.key").write_bytes(pair.key)
+        server_trust.any_service_certificates.add(ssl.PEM_cert_to_DER_cert(pairs["server"].certificate.decode()))
         self.write_tokens()
         server_options = options.parse(self._flags())  # selects the release, on which the cache depends
         objects = bootstrap_cache.restore(self.cache)
@@ -110,6 +118,7 @@ class ControlPlane:
             metadata = {"name": "standard", "annotations": {DEFAULT_CLASS: "true"}}
             storage = {"metadata": metadata, **local_path_volumes.STORAGE_CLASS}
             await client.create(CLASSES, storage)
+            await _create_ingress_class(client)
             service_cidr = await client.get(f"{SERVICE_CIDRS}/kubernetes")
             meta = Meta("kubernetes", uid=service_cidr["metadata"]["uid"])
             # Otherwise the controller would write these at every start.
@@ -135,6 +144,8 @@ class ControlPlane:
         """
         loop = cluster_loop()
         components = ServerComponents(server_options, self.clock)
+        if components.authorizer.rbac is not None:
+            self.rbac_recorder = RbacRecorder(components.authorizer, USERS)
         components.start()
         await components.wait_for_cache_sync()
         loop.register_server(APISERVER, HttpServer(components.app, ADDRESS, 0, clock=self.clock).protocol_factory())
@@ -144,6 +155,7 @@ class ControlPlane:
 
     async def listen(self) -> int:
         """Starts to serve clients. Returns the port."""
+        self._server.port = 0  # the copy of a snapshot still has the original's port
         await self._server.start()
         return self._server.port
 
@@ -187,7 +199,7 @@ class ControlPlane:
 
     def start_controllers(self, arguments: list[str]) -> None:
         """Starts the controller manager with the command-line flags `arguments`."""
-        values = flags().parse(arguments)
+        values = flags().parse([f"--load-balancer-pool={LOAD_BALANCER_POOL}", *arguments])
         shared = self.client("system:kube-controller-manager")
 
         def client_for_account(name: str) -> RestClient:
@@ -213,6 +225,25 @@ class ControlPlane:
         spawn(recorder.run(), "the scheduler's events")
         await informers.synced()
         spawn(restart_on_failure(scheduler.run, "scheduling", self.clock), "scheduler")
+
+
+async def _create_ingress_class(client: RestClient) -> None:
+    """Creates the default IngressClass and its controller's namespace and permissions, as `skiff up` does."""
+    await client.create("/api/v1/namespaces", {"metadata": {"name": routes.NAMESPACE}})
+    rbac = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{routes.NAMESPACE}"
+    name = {"name": "skiff:write-routes"}
+    resources = ["secrets", "services", "endpointslices"]
+    rule = {"apiGroups": ["", "discovery.k8s.io"], "resources": resources, "verbs": ["create", "patch", "delete"]}
+    await client.create(f"{rbac}/roles", {"metadata": name, "rules": [rule]})
+    subjects = [
+        {"kind": "User", "name": _ACCOUNT + account} for account in ("ingress-controller", "gateway-controller")
+    ]
+    await client.create(
+        f"{rbac}/rolebindings", {"metadata": name, "roleRef": {"kind": "Role", **name}, "subjects": subjects}
+    )
+    metadata = {"name": "skiff", "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}}
+    ingress_class = {"metadata": metadata, "spec": {"controller": routes.INGRESS_CONTROLLER}}
+    await client.create("/apis/networking.k8s.io/v1/ingressclasses", ingress_class)
 
 
 class PreparedServer(HttpsServer):

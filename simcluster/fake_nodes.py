@@ -6,13 +6,14 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from functools import partial
 from itertools import count
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from apimachinery import Obj, features, timestamps
 from apimachinery.errors import StatusError, tolerate
 from component_base.tasks import spawn
-from controller_manager.views import Node
+from controller_manager.views import AnyObject, Node
 from kubeclient.contracts import local_path_volumes, node_features
 from kubeclient.events import EventRecorder, reference_to
 from kubeclient.failures import failures
@@ -20,7 +21,12 @@ from kubeclient.informer import Informer
 from kubeclient.rest import MERGE_PATCH, RestClient
 from simcluster import pod_behavior, toolbox_image
 from simcluster.clock import ClusterClock
+from simcluster.local_pod_lifecycle import LocalPodLifecycle
 from simcluster.pod_lifecycle import TERMINAL_PHASES, PodLifecycle
+
+if TYPE_CHECKING:
+    from simcluster.local_containers import LocalContainers
+    from simcluster.pod_config import PodConfig
 
 log = logging.getLogger(__name__)
 #: The node controller counts a node as lost after 50 s. With this pause, 1,000 nodes cost 40 writes a second.
@@ -68,6 +74,9 @@ class FakeNodes:
         self._node_addresses = count(1)
         #: The test's pod behaviour rules; later ones take precedence. Use `add_rule` to add one.
         self.rules: list[pod_behavior.BehaviorRule] = []
+        #: None until a test registers an image.
+        self.local_containers: LocalContainers | None = None
+        self._watches_references = False
 
     async def start(self) -> None:
         spawn(self._pods.run(), "fake nodes: pod informer")
@@ -157,9 +166,34 @@ class FakeNodes:
         lifecycle = self._lifecycles.get(pod.metadata.uid)
         return lifecycle is not None and lifecycle.is_running
 
-    def has_restarted(self, pod: pod_behavior.Pod) -> bool:
+    def container_log(self, pod: pod_behavior.Pod, container: str, previous: bool) -> str | None:
+        """Returns the output of a container's present or previous run, or None if there is no such run."""
         lifecycle = self._lifecycles.get(pod.metadata.uid)
-        return lifecycle is not None and lifecycle.restarts > 0
+        if isinstance(lifecycle, LocalPodLifecycle) and container in lifecycle.local_names:
+            # During a back-off, the latest run is the previous one.
+            is_waiting = "waiting" in lifecycle.containers[container].state
+            return (lifecycle.previous_logs if previous and not is_waiting else lifecycle.logs).get(container)
+        if pod.status.phase in ("", "Pending") or (previous and not (lifecycle and lifecycle.restarts)):
+            return None
+        return self.behavior_of(pod).logs
+
+    def is_running_locally(self, pod: pod_behavior.Pod, container: str) -> bool | None:
+        """Returns whether a container of a registered image is running; None for a simulated container."""
+        lifecycle = self._lifecycles.get(pod.metadata.uid)
+        if isinstance(lifecycle, LocalPodLifecycle) and container in lifecycle.local_names:
+            return lifecycle.containers[container].is_running
+        return None
+
+    def register_images(self, patterns: list[str], address: str) -> None:
+        """Runs matching containers in the test's process, for pods that have not started yet."""
+        from simcluster.local_containers import LocalContainers  # the kubelet's modules take long to import
+
+        self.local_containers = self.local_containers or LocalContainers(self._client, self._start_simulation)
+        self.local_containers.register(patterns, address)
+        for uid, lifecycle in self._lifecycles.items():
+            if lifecycle.phase == "Pending" and not isinstance(lifecycle, LocalPodLifecycle):
+                self._lifecycles[uid] = self._new_lifecycle(lifecycle.pod)
+                self._start_simulation(self._lifecycles[uid])
 
     def add_rule(self, rule: pod_behavior.BehaviorRule) -> None:
         """Adds a behaviour rule, which also applies to pods that are already running."""
@@ -191,6 +225,8 @@ class FakeNodes:
             lifecycle.pod = new
         if new is None:
             self._lifecycles.pop(uid, None)
+            if self.local_containers is not None:
+                self.local_containers.stop(uid)
             self._stop(uid)
         elif new.spec.nodeName not in self._names:
             return
@@ -214,6 +250,10 @@ class FakeNodes:
         addresses = (pod_behavior.address(POD_NETWORK, number) for number in self._addresses)
         address = pod.status.podIP or next(item for item in addresses if not self._pods.by_index("address", item))
         restarts = max((item.restartCount for item in pod.status.containerStatuses), default=0)
+        if local := self.local_containers:
+            containers = *pod.spec.initContainers, *pod.spec.containers
+            if names := frozenset(container.name for container in containers if local.pattern_for(container.image)):
+                return LocalPodLifecycle(pod, address, local_names=names)
         return PodLifecycle(pod, address, restarts=restarts, start_time=pod.status.startTime)
 
     def _stop(self, uid: str) -> None:
@@ -233,18 +273,14 @@ class FakeNodes:
             if due:
                 await self._clock.sleep_exactly(due)
             await self._wait_until_node_up(lifecycle.pod)
-            is_local = any(item.image.startswith(toolbox_image.REGISTRY) for item in lifecycle.pod.spec.containers)
-            if lifecycle.phase == "Pending" and (
-                is_local or lifecycle.inferred
-            ):  # it may have been inferred from an earlier image
-                try:
-                    lifecycle.inferred = await toolbox_image.fetch_behavior(
-                        self._client, lifecycle.pod.metadata.path(PODS)
-                    )
-                except failures():  # if the pod has gone, the watch ends this task
-                    due = RETRY_SECONDS
-                    continue
+            try:
+                config = await self._resolve_config(lifecycle)
+            except failures():  # if the pod has gone, the watch ends this task
+                due = RETRY_SECONDS
+                continue
             due = lifecycle.step(self.behavior_of(lifecycle.pod), self._clock.now())
+            if isinstance(lifecycle, LocalPodLifecycle) and self.local_containers and config:
+                self.local_containers.sync(lifecycle, config)
             if not lifecycle.state or not await self._report_status(lifecycle):  # no state: nothing to report yet
                 return
             if self._has_events and (events := lifecycle.events()):
@@ -257,10 +293,52 @@ class FakeNodes:
                 for event in events:
                     self._recorders[node].event(reference, *event)
 
+    async def _resolve_config(self, lifecycle: PodLifecycle) -> "PodConfig | None":
+        """Checks the objects that a pod needs before its containers start. Returns None if there is no need to."""
+        pod = lifecycle.pod
+        is_local = isinstance(lifecycle, LocalPodLifecycle)
+        # An earlier image may have been the toolbox.
+        is_toolbox = lifecycle.inferred or any(c.image.startswith(toolbox_image.REGISTRY) for c in pod.spec.containers)
+        if not is_local and not (lifecycle.phase == "Pending" and (is_toolbox or pod.has_references)):
+            return None
+        from simcluster import pod_config  # the kubelet's modules take long to import
+
+        node_ip = pod_behavior.address(NODE_NETWORK, self._names[pod.spec.nodeName])
+        path = pod.metadata.path(PODS)
+        config = await pod_config.fetch_config(self._client, path, lifecycle.ip, node_ip, lifecycle.references)
+        lifecycle.mount_error = config.mount_error
+        lifecycle.config_errors = config.errors
+        if config.mount_error or config.errors:
+            self._watch_references()
+        else:
+            lifecycle.references.clear()
+        if is_toolbox and not is_local:
+            lifecycle.inferred = toolbox_image.infer_pod_behavior(config.manifest, config.environments)
+        return config
+
+    def _watch_references(self) -> None:
+        """Starts the informers that retry blocked pods; most tests never need them."""
+        if not self._watches_references:
+            self._watches_references = True
+            for resource in ("configmaps", "secrets", "persistentvolumeclaims"):
+                informer = Informer(self._client, f"/api/v1/{resource}", AnyObject, self._clock, metadata_only=True)
+                informer.add_handler(partial(self._on_reference, resource))
+                spawn(informer.run(), f"fake nodes: {resource} informer")
+
+    def _on_reference(self, resource: str, old: AnyObject | None, new: AnyObject | None) -> None:
+        if new is None:
+            return
+        for pod in self._pods.in_namespace(new.metadata.namespace):
+            lifecycle = self._lifecycles.get(pod.metadata.uid)
+            if lifecycle is not None and (resource, new.metadata.namespace, new.metadata.name) in lifecycle.references:
+                self._start_simulation(lifecycle)
+
     async def _terminate(self, pod: pod_behavior.Pod) -> None:
         if seconds := self.behavior_of(pod).shutdown_delay:
             await self._clock.sleep_exactly(seconds)
         await self._wait_until_node_up(pod)
+        if self.local_containers is not None:
+            self.local_containers.stop(pod.metadata.uid)
         # A finalizer keeps the pod, and its Job may be waiting for a terminal phase.
         if pod.metadata.finalizers and pod.status.phase not in TERMINAL_PHASES:
             lifecycle = self._lifecycles.get(pod.metadata.uid) or self._new_lifecycle(pod)

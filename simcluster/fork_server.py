@@ -1,11 +1,12 @@
 """The fork server: starts one cluster, waits until it is idle, and forks it for each connection.
 
 The first line on a connection gives the client its cluster's address and keys. After that, each call and each response
-is one line of JSON. The cluster exits when the connection closes, so it never outlives its test.
+is one line of JSON with the call's number. The cluster exits when the connection closes, so it never outlives its test.
+
+A snapshot is a fork of such a cluster, which stops running and becomes a fork server itself.
 """
 
 import asyncio
-import ctypes
 import importlib
 import json
 import logging
@@ -15,9 +16,10 @@ import signal
 import socket
 import sys
 import traceback
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 from apimachinery import features, schema
 from apimachinery.errors import StatusError
@@ -25,6 +27,8 @@ from apimachinery.schema import definitions
 from apimachinery.schema.nodes import ObjectNode
 from component_base import logs
 from component_base.lazy_httpx import httpx
+from component_base.portability import exit_with_parent
+from component_base.tasks import spawn
 from kubeclient.objects import InvalidRequestError
 from kubeclient.rest import RestClient
 from simcluster.bootstrap_cache import BootstrapCache
@@ -49,6 +53,9 @@ class TemplateCluster:
         self.plane = ControlPlane(directory, self.clock, cache)
         self.log = RecentLog()
         self.control_api: ControlApi
+        self._serving: asyncio.Task[None]
+        #: For each pending `snapshot` call, the future that gets the snapshot's address.
+        self._snapshot_requests: list[asyncio.Future[str]] = []
 
     def start(self) -> None:
         """Starts the cluster and leaves the process without threads, ready to fork. Exits if stdin closes meanwhile."""
@@ -63,25 +70,23 @@ class TemplateCluster:
         await self.plane.start()
         client = self.plane.client("system:simcluster")
         fake_nodes = await start_fake_nodes(self.loop, client, self.clock, 1, self.plane.directory)
-        self.control_api = ControlApi(
-            client, self.clock, fake_nodes, self.plane.fault_injector, self.log, self.plane.directory
-        )
+        self.control_api = ControlApi(client, self.clock, fake_nodes, self.plane, self.log)
         await self.control_api.refresh_discovery()
         await self.loop.wait_until_idle()
 
-    def serve(self, listener: socket.socket) -> None:
-        """Forks a cluster for each connection. Returns when stdin closes, that is when the parent process exits."""
+    def serve(self, listener: socket.socket, *owners: socket.socket) -> None:
+        """Forks a cluster for each connection. Returns when one of `owners` closes, or stdin with the test run."""
         freeze_gc()
         is_first = True
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps exited forks
         while True:
-            ready, _, _ = select.select([listener, sys.stdin], [], [])
-            if sys.stdin in ready:
+            ready, _, _ = select.select([listener, sys.stdin, *owners], [], [])
+            if ready != [listener]:
                 return
             connection, _ = listener.accept()
             if os.fork() == 0:
                 listener.close()
-                self._run_fork(connection)
+                _run_and_exit(partial(self._run_fork, connection))
             connection.close()
             if is_first:
                 # Does work for which the first cluster need not wait, so that later clusters find it done.
@@ -93,20 +98,51 @@ class TemplateCluster:
                 is_first = False
 
     def _run_fork(self, connection: socket.socket) -> None:
-        """Runs one fork until its connection ends. Never returns."""
-        status = 1
-        try:
-            ctypes.CDLL(None).prctl(1, signal.SIGTERM)  # PR_SET_PDEATHSIG
-            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-            self.loop.after_fork()
-            self.loop.run_until_complete(self._serve_connection(connection))
-            status = 0
-        except ConnectionError:
-            pass  # the test exited before the response
-        except BaseException:  # noqa: BLE001 - the test shows it; the log would end with this process
-            traceback.print_exc()
-        finally:
-            os._exit(status)  # a normal exit would remove files of the original process
+        """Runs one cluster until its connection ends."""
+        exit_with_parent()
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+        # A snapshot may have reconnected to a webhook or an aggregated API, and copies must not share that.
+        self.loop.after_fork(disconnect=True, keep=connection)
+        self._serving = self.loop.create_task(self._serve_connection(connection))
+        self._serving.add_done_callback(self._stop_loop)
+        while not self._serving.done():
+            self.loop.run_forever()
+            while self._snapshot_requests and not self._serving.done():
+                self._snapshot_requests.pop().set_result(self._fork_snapshot())
+        self._serving.result()
+
+    def _stop_loop(self, _: object) -> None:
+        self.loop.stop()
+
+    async def _snapshot(self, timeout: float) -> str:
+        """Takes a snapshot once the cluster is idle, and returns the address of its fork server."""
+        await self.control_api.wait_until_idle(timeout)
+        address = self.loop.create_future()
+        self._snapshot_requests.append(address)
+        self.loop.stop()  # a running loop cannot be forked
+        return await address
+
+    def _fork_snapshot(self) -> str:
+        address = self.plane.directory.with_name(os.urandom(4).hex())
+        with socket.socket(socket.AF_UNIX) as listener:
+            listener.bind(str(address))
+            listener.listen(64)
+            self.loop.before_fork()
+            if os.fork() == 0:
+                _run_and_exit(partial(self._serve_snapshot, listener))
+            self.loop.resume()
+        return str(address)
+
+    def _serve_snapshot(self, listener: socket.socket) -> None:
+        """Disconnects from the original's clients, then forks copies for as long as the first connection is open."""
+        self._serving.remove_done_callback(self._stop_loop)
+        self._serving.cancel()
+        self._snapshot_requests.clear()
+        self.loop.after_fork(disconnect=True, keep=listener)
+        self.loop.run_until_complete(self.control_api.reset_clients())
+        self.loop.before_fork()
+        if select.select([listener, sys.stdin], [], [])[0] == [listener]:
+            self.serve(listener, listener.accept()[0])
 
     async def _serve_connection(self, connection: socket.socket) -> None:
         port = await self.plane.listen()
@@ -116,9 +152,36 @@ class TemplateCluster:
             for name in ("ca.crt", "admin.crt", "admin.key", "server.crt", "server.key")
         }
         writer.write(_line({"server": f"https://{ADDRESS}:{port}", "version": features.version(), **files}))
-        while request := await reader.readline():
-            name, arguments = json.loads(request)
-            writer.write(_line(await _call_result(getattr(self.control_api, name)(**arguments))))
+
+        async def respond(number: int, name: str, arguments: dict[str, Any]) -> None:
+            try:
+                method = self._snapshot if name == "snapshot" else getattr(self.control_api, name)
+                writer.write(_line([number, await _call_result(method(**arguments))]))
+            except Exception as error:  # noqa: BLE001 - a bug: it is raised below, and the test shows it
+                reader.set_exception(error)
+
+        calls: set[asyncio.Task[None]] = set()
+        try:
+            while request := await reader.readline():
+                calls = {call for call in calls if not call.done()}
+                calls.add(spawn(respond(*json.loads(request)), "control API call"))
+        finally:
+            for call in calls:
+                call.cancel()
+
+
+def _run_and_exit(work: Callable[[], None]) -> NoReturn:
+    """Runs the work of a forked process."""
+    status = 1
+    try:
+        work()
+        status = 0
+    except ConnectionError:
+        pass  # the test exited before the response
+    except BaseException:  # noqa: BLE001 - the test shows it; the log would end with this process
+        traceback.print_exc()
+    finally:
+        os._exit(status)  # a normal exit would remove files of the original process
 
 
 async def start_fake_nodes(
@@ -129,16 +192,13 @@ async def start_fake_nodes(
     await fake_nodes.start()
     await fake_nodes.add([f"node-{number}" for number in range(1, count + 1)], {}, {})
     ports = PodPorts(fake_nodes, clock)
-    serving: list[asyncio.Task[int]] = []
 
-    async def kubelet_port(host: str, port: int) -> int:
-        if not serving:
-            from simcluster import kubelet_api  # few tests need it
+    async def start_kubelet_api() -> int:
+        from simcluster import kubelet_api  # few tests need it
 
-            serving.append(asyncio.ensure_future(kubelet_api.FakeKubeletApi(fake_nodes, ports, clock).start(directory)))
-        return await asyncio.shield(serving[0])
+        return await kubelet_api.FakeKubeletApi(fake_nodes, ports, clock).start(directory)
 
-    loop.redirect(NODE_NETWORK.removesuffix("0.0"), kubelet_port)
+    loop.redirect(NODE_NETWORK.removesuffix("0.0"), lambda host, port: loop.loopback_port("kubelet", start_kubelet_api))
     loop.redirect(POD_NETWORK.removesuffix("0.0"), ports.port_for_ip)
     return fake_nodes
 

@@ -23,6 +23,8 @@ from simcluster.own_process import own_process_only
 from simcluster.pod_ports import ADDRESS, PodPorts
 
 COMMAND_NOT_FOUND = 127
+#: How often `kubectl logs -f` looks for new output of a local container, in seconds.
+FOLLOW_INTERVAL = 0.1
 
 
 class FakeKubeletApi:
@@ -48,7 +50,7 @@ class FakeKubeletApi:
         try:
             match scope["path"].split("/")[1:]:
                 case ["containerLogs", namespace, name, container]:
-                    await self._send_log(self._find(namespace, name, container), query, send)
+                    await self._send_log(self._find(namespace, name, container), container, query, send)
                 case [("exec" | "attach") as kind, namespace, name, container]:
                     self._find(namespace, name, container)
                     await self._proxy_stream(scope, kind, f"{namespace}/{name}", query)
@@ -64,29 +66,37 @@ class FakeKubeletApi:
         pod = self._fake_nodes.pod(namespace, name)
         if pod is None:
             raise KubeletError(404, f'pod "{name}_{namespace}" does not exist')
-        if pod.status.phase in ("", "Pending"):
+        if pod.status.phase in ("", "Pending") and self._fake_nodes.container_log(pod, container, False) is None:
             raise KubeletError(400, f'container "{container}" in pod "{name}" is waiting to start: ContainerCreating')
         return pod
 
     # Logs
 
-    async def _send_log(self, pod: pod_behavior.Pod, query: Mapping[str, list[str]], send: Any) -> None:
-        if "previous" in query and not self._fake_nodes.has_restarted(pod):
+    async def _send_log(self, pod: pod_behavior.Pod, container: str, query: Mapping[str, list[str]], send: Any) -> None:
+        """Sends a container's log. All lines have the pod's start time."""
+        previous = "previous" in query
+        text = self._fake_nodes.container_log(pod, container, previous)
+        if text is None and previous:
             raise KubeletError(400, f'previous terminated container in pod "{pod.metadata.name}" not found')
-        await send({"type": "http.response.start", "status": 200, "headers": [(b"content-type", b"text/plain")]})
-        await send({"type": "http.response.body", "body": self._log(pod, query), "more_body": True})
-        if "follow" in query:
-            await self._fake_nodes.wait_until_stopped(pod)
-        await send({"type": "http.response.body", "body": b""})
-
-    def _log(self, pod: pod_behavior.Pod, query: Mapping[str, list[str]]) -> bytes:
-        """Returns the pod's configured log. All lines have the pod's start time."""
-        lines = self._fake_nodes.behavior_of(pod).logs.splitlines()
         options = parse_log_options({name: values[0] for name, values in query.items()}, self._clock.now())
-        if options.tail is not None:
-            lines = lines[max(0, len(lines) - options.tail) :]
         line_filter = LineFilter(options)
-        return b"".join(line_filter.convert(f"{pod.status.startTime} stdout F {line}".encode()) for line in lines)
+
+        async def send_lines(lines: list[str]) -> None:
+            body = b"".join(line_filter.convert(f"{pod.status.startTime} stdout F {line}".encode()) for line in lines)
+            await send({"type": "http.response.body", "body": body, "more_body": True})
+
+        await send({"type": "http.response.start", "status": 200, "headers": [(b"content-type", b"text/plain")]})
+        lines = (text or "").splitlines()
+        await send_lines(lines if options.tail is None else lines[max(0, len(lines) - options.tail) :])
+        if "follow" in query and self._fake_nodes.is_running_locally(pod, container) is None:
+            await self._fake_nodes.wait_until_stopped(pod)
+        while "follow" in query and not previous and self._fake_nodes.is_running_locally(pod, container):
+            await asyncio.sleep(FOLLOW_INTERVAL)
+            sent = len(lines)
+            lines = (self._fake_nodes.container_log(pod, container, False) or "").splitlines()
+            if len(lines) > sent:
+                await send_lines(lines[sent:])
+        await send({"type": "http.response.body", "body": b""})
 
     # Commands
 
@@ -122,7 +132,9 @@ class FakeKubeletApi:
         if pod is None:
             return 0
         if channels.stdout is not None:
-            await channels.stdout(self._log(pod, {}))
+            await channels.stdout(
+                (self._fake_nodes.container_log(pod, pod.spec.containers[0].name, False) or "").encode()
+            )
         await first_of(channels.disconnected.wait(), self._fake_nodes.wait_until_stopped(pod))
         return 0
 

@@ -9,11 +9,15 @@ minute is due a minute after the fork, however long the parent process had waite
 """
 
 import asyncio
+import os
 import selectors
 import socket
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any
+
+from component_base.portability import ForkSafeSelector
 
 #: The writer is paused while more than this many bytes are unread.
 HIGH_WATER = 1 << 20
@@ -22,7 +26,7 @@ IDLE_THRESHOLD_SECONDS = 0.02
 Factory = Callable[[], asyncio.BaseProtocol]
 
 
-class _Selector(selectors.DefaultSelector):
+class _Selector(ForkSafeSelector):  # type: ignore[valid-type,misc]
     """Calls `on_idle` when the loop is about to block."""
 
     def __init__(self, on_idle: Callable[[], bool]) -> None:
@@ -49,8 +53,9 @@ class ClusterLoop(asyncio.SelectorEventLoop):
         self._redirects: dict[str, Callable[[str, int], Awaitable[int]]] = {}
         self._frozen_seconds = 0.0
         self._frozen_at: float | None = None
-        self._threads = ThreadPoolExecutor(4)
-        self.set_default_executor(self._threads)
+        #: A fork has no threads, so each executor (None: the default) is replaced by one that `before_fork` ends.
+        self._thread_pools: dict[Any, ThreadPoolExecutor] = {}
+        self._loopback_servers: dict[str, asyncio.Future[int]] = {}
 
     def register_server(self, host: str, factory: Factory) -> None:
         """Registers an in-memory server: protocols from `factory` serve connections to `host`, on any port."""
@@ -62,6 +67,12 @@ class ClusterLoop(asyncio.SelectorEventLoop):
         `find` gets host and port, and returns the port on loopback or raises OSError.
         """
         self._redirects[prefix] = find
+
+    async def loopback_port(self, name: str, start: Callable[[], Awaitable[int]]) -> int:
+        """Returns the port of a server that `start` starts on first use, and again in each fork."""
+        if name not in self._loopback_servers:
+            self._loopback_servers[name] = asyncio.ensure_future(start())
+        return await asyncio.shield(self._loopback_servers[name])
 
     async def create_connection(self, protocol_factory: Any, host: Any = None, port: Any = None, **kwargs: Any) -> Any:
         server_factory = self._memory_servers.get(host)
@@ -104,7 +115,9 @@ class ClusterLoop(asyncio.SelectorEventLoop):
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> Any:  # type: ignore[override]
         self._executor_jobs += 1
-        running = super().run_in_executor(executor, func, *args)
+        if executor not in self._thread_pools:
+            self._thread_pools[executor] = ThreadPoolExecutor(getattr(executor, "_max_workers", 4))
+        running = super().run_in_executor(self._thread_pools[executor], func, *args)
         running.add_done_callback(self._on_executor_done)
         return running
 
@@ -117,23 +130,69 @@ class ClusterLoop(asyncio.SelectorEventLoop):
 
     def before_fork(self) -> None:
         """Prepares the stopped loop for forking: shuts down its threads and freezes its time."""
-        self._threads.shutdown()
+        while self._executor_jobs:  # they may need the loop
+            self.run_until_complete(asyncio.sleep(0.001))
+        while self._thread_pools:
+            self._thread_pools.popitem()[1].shutdown()
         self._frozen_at = super().time()
 
-    def after_fork(self) -> None:
-        """Recreates the selector and thread pool in a forked child. Call it before the loop runs again."""
+    def resume(self) -> None:
+        """Lets the loop's time run again after `before_fork`."""
         assert self._frozen_at is not None, "before_fork() was not called"
         self._frozen_seconds += super().time() - self._frozen_at
         self._frozen_at = None
-        self._threads = ThreadPoolExecutor(4)
-        self.set_default_executor(self._threads)
+
+    def after_fork(self, disconnect: bool = False, keep: socket.socket | None = None) -> None:
+        """Recreates the selector in a forked child. Call it before the loop runs again.
+
+        With `disconnect`, the child gives up all inherited sockets except `keep`, without affecting the parent:
+        connections look closed by their peers, and listeners never accept again.
+        """
+        self.resume()
+        self._loopback_servers.clear()
         inner: Any = self  # asyncio has no public way to change a loop's selector
+        registrations = dict(inner._selector.get_map())
         inner._selector.close()  # closes only this process's reference to the shared epoll instance
         inner._selector = _Selector(self._notify_idle)
         inner._ssock.close()
         inner._csock.close()
+        for descriptor in _disconnect_sockets(keep) if disconnect else ():
+            if key := registrations.get(descriptor):
+                inner._selector.register(key.fileobj, key.events, key.data)
         inner._internal_fds -= 1
         inner._make_self_pipe()
+
+
+def _disconnect_sockets(keep: socket.socket | None) -> list[int]:
+    """Replaces this process's sockets by closed TCP connections. Returns the descriptors that were connected."""
+    connected = []
+    for descriptor, _, peer in open_sockets():
+        if keep is None or descriptor != keep.fileno():
+            with socket.socket() as listener, socket.socket() as replacement:
+                listener.bind(("127.0.0.1", 0))
+                listener.listen(1)
+                replacement.connect(listener.getsockname())
+                replacement.shutdown(socket.SHUT_RDWR)
+                os.dup2(replacement.fileno(), descriptor, inheritable=False)
+            if peer is not None:
+                connected.append(descriptor)
+    return connected
+
+
+def open_sockets() -> list[tuple[int, Any, Any]]:
+    """Returns (descriptor, local address, peer address or None) for each socket of this process."""
+    sockets = []
+    for name in os.listdir("/dev/fd"):
+        with suppress(OSError):  # not a socket
+            borrowed = socket.socket(fileno=int(name))
+            try:
+                peer = None
+                with suppress(OSError):  # not connected
+                    peer = borrowed.getpeername()
+                sockets.append((int(name), borrowed.getsockname(), peer))
+            finally:
+                borrowed.detach()
+    return sockets
 
 
 def cluster_loop() -> ClusterLoop:

@@ -3,14 +3,12 @@
 A client certificate would not do: under envtest, the test chooses the apiserver's flags.
 """
 
-import os
-import socket
-from contextlib import suppress
 from typing import Any
 
 from serving import health
 from serving.http_server import App
 from serving.protocol import mark_authenticated
+from simcluster.memory_transport import open_sockets
 
 
 def own_process_only(app: App) -> App:
@@ -28,12 +26,4 @@ def own_process_only(app: App) -> App:
 
 def _is_own_connection(client: tuple[str, int], server: tuple[str, int]) -> bool:
     """Returns whether the client's end of a TCP connection is a file descriptor of this process."""
-    for name in os.listdir("/dev/fd"):
-        with suppress(OSError):  # not a socket, or not connected
-            borrowed = socket.socket(fileno=int(name))
-            try:
-                if (borrowed.getsockname(), borrowed.getpeername()) == (client, server):
-                    return True
-            finally:
-                borrowed.detach()
-    return False
+    return any((local, peer) == (client, server) for _, local, peer in open_sockets())

@@ -14,7 +14,7 @@ from apimachinery.quantity import ZERO, Quantity
 from apimachinery.selectors import Selector
 from kubeclient.views import Condition, Meta
 
-#: A pod's annotation with one of POD_STATES. Without it, pods of Jobs complete, and all others run.
+#: A pod's annotation with one of POD_STATES. Without it, pods of Jobs and Helm hooks complete, and all others run.
 STATE_ANNOTATION = "testing.skiff.dev/state"
 #: An annotation: how many seconds containers run, by the cluster's clock, before they end.
 EXIT_AFTER = "testing.skiff.dev/exit-after"
@@ -39,12 +39,17 @@ TERMINAL_STATES = ("Completed", "Failed", "Evicted")
 POD_STATES = (*TERMINAL_STATES, "Running", "Pending", "NotReady", "CrashLoopBackOff", "OOMKilled", "ImagePullBackOff")
 #: The PodBehavior fields that affect a pod that is already running.
 LIFECYCLE_FIELDS = frozenset(("state", "exit_after", "ready_after", "exit_code"))
+#: The lifetime of ServiceAccount tokens. They are not rotated, so they must outlast any advance of the clock.
+TOKEN_SECONDS = 100 * 365 * 24 * 3600
 
 
 class Container(msgspec.Struct):
     name: str
     image: str = ""
     restartCount: int = 0
+    restartPolicy: str = ""
+    env: list[dict[str, Any]] = []
+    envFrom: list[dict[str, Any]] = []
 
 
 class Spec(msgspec.Struct):
@@ -52,6 +57,7 @@ class Spec(msgspec.Struct):
     containers: list[Container] = []
     initContainers: list[Container] = []
     restartPolicy: str = "Always"
+    volumes: list[dict[str, Any]] = []
     readinessGates: list[dict[str, str]] = []
     activeDeadlineSeconds: int | None = None
 
@@ -68,6 +74,16 @@ class Pod(msgspec.Struct):
     metadata: Meta
     spec: Spec
     status: Status = msgspec.field(default_factory=Status)
+
+    @property
+    def has_references(self) -> bool:
+        """Whether the pod may need ConfigMaps, Secrets or PVCs, apart from the token volume that every pod gets."""
+        containers = *self.spec.initContainers, *self.spec.containers
+        return (
+            any(not volume["name"].startswith("kube-api-access-") for volume in self.spec.volumes)
+            or any(container.envFrom for container in containers)
+            or any("valueFrom" in variable for container in containers for variable in container.env)
+        )
 
     @property
     def unmet_readiness_gates(self) -> list[str]:
@@ -88,7 +104,7 @@ class PodBehavior:
     #: Seconds from the pod's deletion until it is gone.
     shutdown_delay: float = 0.0
     exit_code: int = 1
-    #: Why the containers cannot start, or are not ready, in the kubelet's words.
+    #: Why the containers are not ready, in the kubelet's words.
     message: str = ""
     logs: str = ""
     #: Command, also as a pattern such as `cat *` -> what it prints, or its exit code.
@@ -126,7 +142,8 @@ def resolve_behavior(
     Annotations override rules, later rules override earlier ones, and rules override `defaults`.
     """
     belongs_to_job = any(owner.kind == "Job" for owner in pod.metadata.ownerReferences)
-    fields: dict[str, Any] = {"state": "Completed" if belongs_to_job else "Running", **(defaults or {})}
+    is_helm_hook = "helm.sh/hook" in pod.metadata.annotations and pod.spec.restartPolicy != "Always"
+    fields: dict[str, Any] = {"state": "Completed" if belongs_to_job or is_helm_hook else "Running", **(defaults or {})}
     for rule in rules:
         if rule.pods.matches(pod.metadata.labels):
             # The first matching pattern wins, so the later rule's patterns come first.

@@ -9,8 +9,7 @@ from kubeclient.plan import min_delay
 from kubelet.backoff import Backoff
 from simcluster.pod_behavior import TERMINAL_STATES, Container, Pod, PodBehavior
 
-#: How long a failed pull shows as ErrImagePull before it shows as ImagePullBackOff, as in the kubelet. After the same
-#: time, a container looks again for settings that are missing.
+#: How long a failed pull shows as ErrImagePull before it shows as ImagePullBackOff, as in the kubelet.
 PULL_STATUS_SECONDS = 3.0
 #: The exit code of a process that was killed, as by the kernel when memory is short.
 KILLED = 137
@@ -48,6 +47,16 @@ class PodLifecycle:
     admitted_at: float = 0.0
     #: Reason and message if the node has ended the pod.
     termination: Obj = field(default_factory=dict)
+    #: Why a volume cannot be mounted, and by container name why its environment cannot be built; see `pod_config.py`.
+    mount_error: str = ""
+    config_errors: dict[str, str] = field(default_factory=dict)
+    #: The (resource, namespace, name) of the objects that the pod needs in order to start.
+    references: set[tuple[str, str, str]] = field(default_factory=set)
+
+    @property
+    def is_initialized(self) -> bool:
+        init_containers = self.pod.spec.initContainers
+        return not any(self.mount_error or container.name in self.config_errors for container in init_containers)
 
     @property
     def is_running(self) -> bool:
@@ -67,10 +76,11 @@ class PodLifecycle:
 
     def _transition(self, behavior: PodBehavior, now: float) -> float | None:
         if self.phase == "Pending" and behavior.state == "Pending":
-            if not behavior.message:
-                return None
-            self.state = {"waiting": {"reason": "CreateContainerConfigError", "message": behavior.message}}
-            return PULL_STATUS_SECONDS
+            return None
+        if self.mount_error and not self.is_running:
+            reason = "PodInitializing" if self.pod.spec.initContainers else "ContainerCreating"
+            self.state = {"waiting": {"reason": reason}}
+            return None
         if self.phase == "Pending" and behavior.state == "ImagePullBackOff":
             image = self.pod.spec.containers[0].image
             failure = f"failed to pull and unpack image {image!r}: not found"
@@ -83,6 +93,10 @@ class PodLifecycle:
             self.state = {"waiting": {"reason": "ImagePullBackOff", "message": message}}
             return self.backoff_until - now
         if not self.is_running:
+            if self.config_errors:
+                message = next(iter(self.config_errors.values()))
+                self.state = {"waiting": {"reason": "CreateContainerConfigError", "message": message}}
+                return None
             if now < self.backoff_until:
                 return self.backoff_until - now
             if "terminated" in self.state:
@@ -121,6 +135,8 @@ class PodLifecycle:
             cause = self.inferred.get("message", "simulated by the test")
             is_unhealthy = self.is_running and not self.is_ready
             return [("Warning", "Unhealthy", f"Readiness probe failed: {cause}")] if is_unhealthy else []
+        if waiting["reason"] in ("ContainerCreating", "PodInitializing"):
+            return [("Warning", "FailedMount", self.mount_error)] if self.mount_error else []
         if waiting["reason"] == "CrashLoopBackOff":
             details = f"{container.name} in pod {self._full_name}"
             return [("Warning", "BackOff", f"Back-off restarting failed container {details}")]
@@ -174,12 +190,7 @@ class PodLifecycle:
         containers = sorted(self.pod.spec.containers, key=attrgetter("name"))
         patch["containerStatuses"] = [self._container_status(container) for container in containers]
         if self.pod.spec.initContainers:
-            times = {"startedAt": self.start_time, "finishedAt": self.start_time}
-            state = {"terminated": {"exitCode": 0, "reason": "Completed", **times}}
-            done = {"ready": True, "started": False, "restartCount": 0, "state": state, "lastState": {}}
-            patch["initContainerStatuses"] = [
-                self._container_status(container) | done for container in self.pod.spec.initContainers
-            ]
+            patch["initContainerStatuses"] = list(map(self._init_container_status, self.pod.spec.initContainers))
         return patch
 
     def _conditions(self, now: str) -> list[Obj]:
@@ -193,7 +204,7 @@ class PodLifecycle:
         conditions = []
         for kind, is_true, extra in (
             ("PodReadyToStartContainers", self.phase not in TERMINAL_PHASES, {}),
-            ("Initialized", True, {}),
+            ("Initialized", self.is_initialized, {}),
             ("ContainersReady", self.is_ready, cause),
             ("Ready", self.is_ready and not unmet_gates, gated),
         ):
@@ -207,6 +218,14 @@ class PodLifecycle:
             details = {"reason": "TerminationByKubelet", "message": self.termination["message"]}
             conditions.append({"type": "DisruptionTarget", "status": "True", "lastTransitionTime": now, **details})
         return conditions
+
+    def _init_container_status(self, container: Container) -> Obj:
+        if not self.is_initialized:
+            return self._container_status(container)
+        times = {"startedAt": self.start_time, "finishedAt": self.start_time}
+        state = {"terminated": {"exitCode": 0, "reason": "Completed", **times}}
+        done = {"ready": True, "started": False, "restartCount": 0, "state": state, "lastState": {}}
+        return self._container_status(container) | done
 
     def _container_status(self, container: Container) -> Obj:
         return {

@@ -2,11 +2,13 @@
 
 import errno
 import os
+from functools import partial
 
 from component_base.clock import Clock
 from serving.http_server import HttpServer, simple_app
 from simcluster import pod_behavior
 from simcluster.fake_nodes import FakeNodes
+from simcluster.memory_transport import cluster_loop
 from simcluster.own_process import own_process_only
 
 ADDRESS = "127.0.0.1"
@@ -18,8 +20,6 @@ class PodPorts:
     def __init__(self, fake_nodes: FakeNodes, clock: Clock) -> None:
         self._fake_nodes = fake_nodes
         self._clock = clock
-        #: Static HTTP servers, by response body.
-        self._pages: dict[str, HttpServer] = {}
 
     async def port_for_ip(self, address: str, port: int) -> int:
         """Returns the loopback port that serves a pod IP and port. Raises OSError if nothing listens there."""
@@ -31,10 +31,10 @@ class PodPorts:
             raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
         if not isinstance(backend, str):
             return backend
-        if backend not in self._pages:
-            body = backend.encode()
-            page = simple_app(lambda path, client: (200, body, "text/plain; charset=utf-8"))
-            server = HttpServer(own_process_only(page), ADDRESS, 0, clock=self._clock)
-            await server.start()
-            self._pages.setdefault(backend, server)
-        return self._pages[backend].port
+        return await cluster_loop().loopback_port(f"page {backend}", partial(self._serve_page, backend.encode()))
+
+    async def _serve_page(self, body: bytes) -> int:
+        page = simple_app(lambda path, client: (200, body, "text/plain; charset=utf-8"))
+        server = HttpServer(own_process_only(page), ADDRESS, 0, clock=self._clock)
+        await server.start()
+        return server.port

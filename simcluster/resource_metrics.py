@@ -16,6 +16,7 @@ from kubeclient.rest import RestClient
 from serving.health import HealthApp
 from serving.http_server import HttpsServer
 from simcluster.fake_nodes import FakeNodes
+from simcluster.memory_transport import cluster_loop
 from simcluster.own_process import own_process_only
 from simcluster.pod_ports import ADDRESS
 
@@ -23,6 +24,8 @@ from simcluster.pod_ports import ADDRESS
 WINDOW_SECONDS = 15.0
 REGISTER_SECONDS = 60.0
 SERVICE = "resource-metrics"
+#: The event loop redirects it to a loopback port, which differs in each copy of a snapshot.
+VIRTUAL_ADDRESS = "10.2.0.100"
 _API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 
 
@@ -52,17 +55,22 @@ async def serve(fake_nodes: FakeNodes, client: RestClient, clock: Clock, directo
     `directory` has the server's certificate and key.
     """
     app = HealthApp(api=ResourceMetricsApi(client, partial(simulated_usage, fake_nodes, clock)))
-    server = HttpsServer(
-        own_process_only(app), ADDRESS, 0, directory / "server.crt", directory / "server.key", clock=clock
-    )
-    await server.start()
-    service = {"metadata": {"name": SERVICE}, "spec": {"type": "ExternalName", "externalName": "localhost"}}
+
+    async def start() -> int:
+        files = directory / "server.crt", directory / "server.key"
+        server = HttpsServer(own_process_only(app), ADDRESS, 0, *files, clock=clock)
+        await server.start()
+        return server.port
+
+    loop = cluster_loop()
+    loop.redirect(VIRTUAL_ADDRESS, lambda host, port: loop.loopback_port(SERVICE, start))
+    service = {"metadata": {"name": SERVICE}, "spec": {"type": "ExternalName", "externalName": VIRTUAL_ADDRESS}}
     await client.create("/api/v1/namespaces/kube-system/services", service)
     for version in VERSIONS:
         spec = {
             "group": GROUP,
             "version": version,
-            "service": {"namespace": "kube-system", "name": SERVICE, "port": server.port},
+            "service": {"namespace": "kube-system", "name": SERVICE, "port": 443},
             "insecureSkipTLSVerify": True,
             "groupPriorityMinimum": 100,
             "versionPriority": 100,

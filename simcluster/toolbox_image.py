@@ -1,10 +1,9 @@
 """Infers from a pod's spec how containers of the image `skiff.local/toolbox` behave on a simulated node.
 
-Tutorials can thus show realistic failures without containers: image pull errors, missing configuration, crashes,
+Tutorials can thus show realistic failures without containers: image pull errors, crashes,
 failing probes and OOM kills. The small subset of shell understood here means the same on real nodes.
 """
 
-import base64
 import re
 import shlex
 from collections.abc import Mapping
@@ -13,7 +12,6 @@ from typing import Any
 
 from apimachinery import Obj
 from apimachinery.quantity import Quantity
-from kubeclient.rest import RestClient
 
 REGISTRY = "skiff.local/"
 #: The redirect with which a command writes the served page, and the paths that the server serves.
@@ -24,58 +22,19 @@ REFUSED = "connect: connection refused"
 BehaviorFields = dict[str, Any]
 
 
-class MissingConfigError(Exception):
-    """A ConfigMap, Secret or key that a container needs is missing. The message is the kubelet's."""
+def infer_pod_behavior(pod: Obj, environments: Mapping[str, Mapping[str, str]]) -> BehaviorFields:
+    """Returns a pod's simulated behaviour as fields of `PodBehavior`. Its first failing container determines it.
 
-
-async def fetch_behavior(client: RestClient, path: str) -> BehaviorFields:
-    """Fetches the pod at `path` and returns its simulated behaviour as fields of `PodBehavior`. Raises StatusError."""
-    pod, data = await client.get(path), {}
-    for kind in ("configmap", "secret"):
-        for obj in (await client.get(f"{path.rpartition('/pods/')[0]}/{kind}s")).get("items") or ():
-            data[kind, obj["metadata"]["name"]] = obj.get("data") or {}
-    try:
-        return infer_pod_behavior(pod, data)
-    except MissingConfigError as error:
-        return {"state": "Pending", "message": str(error)}
-    except (ValueError, LookupError):
-        return {}  # unrecognized commands just keep running
-
-
-def infer_pod_behavior(pod: Obj, data: Mapping[tuple[str, str], Mapping[str, str]]) -> BehaviorFields:
-    """Returns a pod's simulated behaviour, which its first failing container determines.
-
-    `data` maps (kind, name) to the data of ConfigMaps and Secrets, as in the API.
+    `environments` has the containers' environment variables by container name.
     """
-
-    def referenced_data(kind: str, reference: Obj) -> dict[str, str]:
-        name = reference.get("name") or reference["secretName"]
-        entries = data.get((kind, name), {} if reference.get("optional") else None)
-        if entries is None:
-            raise MissingConfigError(f'{kind} "{name}" not found')
-        if reference.get("key", "") not in ("", *entries) and not reference.get("optional"):
-            raise MissingConfigError(f"couldn't find key {reference['key']} in {kind} {name}")
-        return {key: base64.b64decode(text).decode() if kind == "secret" else text for key, text in entries.items()}
-
-    def environment(spec: Obj) -> dict[str, str]:
-        variables = {"HOSTNAME": pod["metadata"]["name"]}
-        for source in [*(spec.get("envFrom") or ()), *(spec.get("env") or ())]:
-            if "name" in source:
-                variables[source["name"]] = source.get("value", "")
-            for name, reference in {**source, **(source.get("valueFrom") or {})}.items():
-                if kind := re.fullmatch("(configMap|secret)(Key)?Ref", name):
-                    values = referenced_data(kind[1].lower(), reference)
-                    variables |= {source["name"]: values.get(reference["key"], "")} if kind[2] else values
-        return variables
-
-    for volume in pod["spec"].get("volumes") or ():
-        for kind in volume.keys() & {"configMap", "secret"}:
-            referenced_data(kind.lower(), volume[kind])
     init_containers = pod["spec"].get("initContainers") or []
     result = BehaviorFields(ports={})
     for spec in [*init_containers, *pod["spec"]["containers"]]:
         if spec["image"].removesuffix(":latest") == f"{REGISTRY}toolbox":
-            behavior = infer_container_behavior(spec, environment(spec))
+            try:
+                behavior = infer_container_behavior(spec, environments.get(spec["name"], {}))
+            except (ValueError, LookupError):
+                return {}  # unrecognized commands just keep running
             if spec not in init_containers or behavior.get("exit_code"):
                 result = {**behavior, **result, "ports": {**behavior.get("ports", {}), **result["ports"]}}
         elif spec["image"].startswith(REGISTRY):

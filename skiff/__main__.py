@@ -9,8 +9,13 @@ from typing import Any
 
 import click
 
+from skiff import packages
+from skiff.click_versions import NoArgsIsHelpError
 from skiff.commands.conventions import fail
 from skiff.pipes import wrap_std_streams
+
+# isort: split
+from component_base.portability import IS_LINUX  # a wheel finds it only after `packages`
 
 COMMAND_NAMES = (
     "up", "down", "delete", "dev", "envtest", "upgrade", "install", "uninstall", "status", "doctor", "logs", "backup",
@@ -30,9 +35,11 @@ ALIASES = {"start": "up", "stop": "down"}
 
 class LazyCommandGroup(click.Group):
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return [*COMMAND_NAMES, *ALIASES]
+        return [*COMMAND_NAMES, *ALIASES] if IS_LINUX else ["dev"]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        if not IS_LINUX and cmd_name != "dev":
+            fail(f"`skiff {cmd_name}` needs Linux; `skiff dev`, `skiffctl` and the pytest fixture also run on macOS")
         if original := ALIASES.get(cmd_name):
             alias = copy.copy(self.get_command(ctx, original))
             assert alias is not None
@@ -84,6 +91,8 @@ def _print_version(context: click.Context, _option: click.Parameter, requested: 
 )
 def root() -> None:
     """Run a Kubernetes-compatible cluster on this host."""
+    if click.get_current_context().invoked_subcommand not in ("dev", "envtest"):  # these run users' commands
+        packages.export_to_children()
 
 
 def main() -> None:
@@ -91,7 +100,7 @@ def main() -> None:
     wrap_std_streams(lambda: True)
     try:
         root.main(prog_name="skiff", standalone_mode=False)
-    except click.exceptions.NoArgsIsHelpError as help_request:
+    except NoArgsIsHelpError as help_request:
         click.echo(help_request.message)
     except click.UsageError as error:
         command = error.ctx.command_path if error.ctx else "skiff"

@@ -1,13 +1,22 @@
 """Adds the packages that a wheel bundles inside `skiff` (see `setup.py`) to the import path. A checkout has none.
 
-Importing this module affects this process and its children. `skiff.testing` does not import it, since the user's
-project may have its own `scheduler` or `kinds`.
+Importing this module affects only this process. `skiff.testing` does not import it, since the user's project may have
+its own `scheduler` or `kinds`.
 """
 
 import os
 import sys
 
+if os.name == "nt":  # both commands import this module first
+    sys.exit("skiff needs Linux or macOS; on Windows, use WSL")
+
 DIRECTORY = os.path.join(os.path.dirname(__file__), "_packages")
 if os.path.isdir(DIRECTORY) and DIRECTORY not in sys.path:
     sys.path.insert(0, DIRECTORY)
-    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (DIRECTORY, os.environ.get("PYTHONPATH"))))
+
+
+def export_to_children() -> None:
+    """Adds the packages to PYTHONPATH, for components. Never call it in a process that runs users' commands."""
+    path = os.environ.get("PYTHONPATH", "")
+    if os.path.isdir(DIRECTORY) and DIRECTORY not in path.split(os.pathsep):
+        os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (DIRECTORY, path)))

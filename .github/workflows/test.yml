@@ -15,7 +15,7 @@ jobs:
         include:
           - {suite: check, targets: check check-workflows}
           - {suite: unit, targets: test-unit sim}
-          - {suite: integration, targets: compiled test-integration test-wheel}
+          - {suite: integration, targets: compiled test-integration test-wheel-pinned test-portable}
           - {suite: browser, targets: test-browser}
           - {suite: containers, targets: test-e2e}
     name: ${{ matrix.suite }}
@@ -31,3 +31,21 @@ jobs:
           key: compiled-${{ hashFiles('component_base/**', 'etcd_raft/**', 'skiff_pb/**', 'deploy/setup/compile_modules.py') }}
       - run: sudo bash deploy/setup/system-packages.sh && make setup # pip uses only its own user's cache
       - run: sudo --preserve-env=CI make ${{ matrix.targets }}
+  wheel:
+    runs-on: ubuntu-24.04 # has helm
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - run: make test-wheel
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - run: brew install helm python@3.13
+      - run: |
+          python3.13 -m venv "$RUNNER_TEMP/venv"
+          "$RUNNER_TEMP/venv/bin/pip" install . -r requirements/wheel-test.in
+          cp -R tests/portable deploy/samples/website-operator "$RUNNER_TEMP"
+      - run: cd "$RUNNER_TEMP/portable" && ../venv/bin/python -m pytest
+      - run: cd "$RUNNER_TEMP/website-operator" && ../venv/bin/python -m pytest -n2 && ../venv/bin/python plant_mistakes.py

@@ -64,6 +64,8 @@ class EscalationCheck(Plugin):
     def _confirm_no_escalation(
         self, request: AdmissionRequest, granted: list[AccessRule] | tuple[AccessRule, ...]
     ) -> None:
+        if self._index.on_escalation_check is not None:
+            self._index.on_escalation_check(request.user, request.namespace, granted)
         held, resolution_errors = self._index.rules_for(request.user, request.namespace)
         missing_rules = uncovered_rules(held, granted)
         if not missing_rules:

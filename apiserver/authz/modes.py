@@ -45,6 +45,8 @@ class UnionAuthorizer:
         self.config_reloader: ConfiguredAuthorizers | None = None
         #: Returns why a request is denied before any authorizer is called, or "".
         self.guard: Callable[[Attributes], str] | None = None
+        #: Told whether each request is allowed; test clusters report RBAC usage with it.
+        self.on_decision: Callable[[Attributes, bool], None] | None = None
 
     async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
         if self.guard is not None and (denial := self.guard(attributes)):
@@ -62,11 +64,15 @@ class UnionAuthorizer:
                 failures.append(error.message)
                 continue
             if decision is not AccessDecision.NO_OPINION:
+                if self.on_decision is not None:
+                    self.on_decision(attributes, decision is AccessDecision.ALLOW)
                 return decision, reason
             if reason:
                 reasons.append(reason)
         if failures:
             raise AuthorizerError(aggregate(failures), reason="\n".join(reasons))
+        if self.on_decision is not None:
+            self.on_decision(attributes, False)
         return AccessDecision.NO_OPINION, "\n".join(reasons)
 
     def rules_for(self, user: User, namespace: str) -> Obj:

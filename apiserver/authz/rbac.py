@@ -5,7 +5,7 @@ Bindings are indexed by subject, so that a request only looks at the bindings of
 
 import asyncio
 import logging
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 import orjson
@@ -51,10 +51,16 @@ class RbacIndex:
         self._rules: dict[tuple[str, str], tuple[AccessRule, ...]] = {}
         self._grants: dict[str, dict[SubjectKey, dict[str, Grant]]] = {}
         self.generation = 0
+        #: Told the user, namespace and rules when a user must hold the rules to grant them; for test clusters.
+        self.on_escalation_check: Callable[[User, str, Sequence[AccessRule]], None] | None = None
         for plural in ("roles", "clusterroles"):
             objects.on_change(rbac_resource(plural), self._role_changed)
         for plural in ("rolebindings", "clusterrolebindings"):
             objects.on_change(rbac_resource(plural), self._binding_changed)
+
+    def namespaces(self) -> list[str]:
+        """Returns the namespaces that have bindings, and "" if there are ClusterRoleBindings."""
+        return list(self._grants)
 
     def grants(self, user: User, namespace: str) -> Iterator[Grant]:
         """Yields the bindings that apply to a user in a namespace, ClusterRoleBindings first, as in upstream."""

@@ -36,6 +36,7 @@ from component_base.http2.headers import Headers
 from component_base.http2.pings import Keepalive
 from component_base.http2.stream import Http2Stream
 from component_base.http2.streaming import ReadMessage, iter_responses
+from component_base.portability import keepalive_options
 from component_base.rpc import PLUGIN_MESSAGE_BYTES, ClientTls, Code, RpcError
 from component_base.tasks import spawn
 
@@ -423,12 +424,8 @@ class Http2Channel:
         if self._dead_peer_timeout is not None:
             # The kernel probes a silent host every second, until the dead-peer timeout.
             connection = transport.get_extra_info("socket")
-            connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
-            connection.setsockopt(
-                socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * math.ceil(self._dead_peer_timeout)
-            )
+            for option in keepalive_options(idle=1, interval=1, timeout=math.ceil(self._dead_peer_timeout)):
+                connection.setsockopt(*option)
         return protocol
 
     def _new_protocol(self) -> _ClientConnection:

@@ -1,11 +1,12 @@
 """Serves the API for envtest's `kube-apiserver` stub, and runs the selected controllers."""
 
+import json
 import os
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from apimachinery.errors import tolerate
+from apimachinery.errors import StatusError, tolerate
 from apiserver import options
 from apiserver.authn.options import client_ca_files
 from component_base import logs
@@ -24,12 +25,24 @@ from simcluster.store import STORE, populate
 
 #: Says what runs besides the apiserver: `controllers=none|all|NAME,NAME…,nodes=N`.
 COMPONENTS_VARIABLE = "SKIFF_ENVTEST"
+#: A directory of `skiff envtest -- COMMAND`, with the RBAC objects to create and for the recorded permissions.
+RBAC_VARIABLE = "SKIFF_ENVTEST_RBAC_DIR"
 #: Upstream's envtest runs no controllers, so its users expect their objects to stay unchanged. These two only clean up
 #: after deletions.
 CONTROLLERS = ("namespace-controller", "garbage-collector-controller")
 #: These cached objects depend on flags, or on the presence of nodes.
 _FLAG_DEPENDENT_PREFIXES = tuple(
-    f"/registry/{name}/".encode() for name in ("services", "servicecidrs", "ipaddresses", "storageclasses")
+    f"/registry/{name}".encode()
+    for name in (
+        "services/",
+        "servicecidrs/",
+        "ipaddresses/",
+        "storageclasses/",
+        "ingressclasses/",
+        "namespaces/skiff-",
+        "roles/skiff-",
+        "rolebindings/skiff-",
+    )
 )
 
 
@@ -67,6 +80,8 @@ async def serve(
         populate(machine, bootstrap_cache.with_timestamps(objects, clock.now()))
     has_objects = bool(machine.applied_index)
     app = await plane.start_apiserver(parsed, parsed.port, has_objects)
+    if rbac_directory := os.environ.get(RBAC_VARIABLE):
+        await _set_up_rbac(plane, Path(rbac_directory))
     server = partial(
         HttpsServer, clock=clock, any_certificate=True, max_http2_streams=component_flags.max_http2_streams(values)
     )
@@ -82,6 +97,28 @@ async def serve(
     if nodes:
         await plane.start_scheduler()
         spawn(_simulate_nodes(plane, nodes, pair), "the nodes")
+
+
+async def _set_up_rbac(plane: ControlPlane, directory: Path) -> None:
+    """Applies the objects in `objects.json`, and appends RBAC records to a file at once: tests may be killed."""
+    from kubeclient.objects import InvalidRequestError, ObjectClient
+
+    def append(record: tuple[str, ...]) -> None:
+        with (directory / f"{os.getpid()}.jsonl").open("a") as file:
+            file.write(json.dumps(record) + "\n")
+
+    if plane.rbac_recorder is not None:
+        plane.rbac_recorder.on_record = append
+    client = plane.client("system:simcluster")
+    objects = json.loads((directory / "objects.json").read_text())
+    try:
+        for namespace in {(obj.get("metadata") or {}).get("namespace") or "default" for _, obj in objects}:
+            with tolerate(409):
+                await client.create("/api/v1/namespaces", {"metadata": {"name": namespace}})
+        if objects:
+            await ObjectClient(client, "skiff-envtest").apply(objects, "default")
+    except (StatusError, InvalidRequestError) as error:
+        fail("skiff envtest", f"--rbac: {error}")
 
 
 async def _simulate_nodes(plane: ControlPlane, nodes: int, pair: tuple[Path, Path]) -> None:

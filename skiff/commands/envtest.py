@@ -1,20 +1,24 @@
 """`skiff envtest`: generates the binaries that controller-runtime's envtest starts."""
 
 import hashlib
+import json
 import os
 import shlex
 import shutil
+import subprocess
 import sys
 import tempfile
 from contextlib import closing
 from importlib.metadata import version
 from pathlib import Path
+from typing import IO
 
 import click
 
+from apimachinery import Obj
 from skiff.commands.conventions import fail
 from skiff.commands.version_option import kubernetes_version_option
-from skiff.testing import fork_server
+from skiff.testing import fork_server, rbac
 from skiff.testing.cluster import Cluster, ClusterError
 
 #: envtest runs --help first to detect version-specific flags. None need to be listed.
@@ -24,21 +28,86 @@ SCRIPT_HEADER = """#!/bin/sh
 [ "$1" != --version ] || PYTHONPATH={packages}:{installed} exec {python} -P -S -m {service} --version
 """
 EXEC_LINE = 'exec {python} -I -S {packages}/simcluster/envtest/program.py {installed} "$0" {flags} "$@"'
+RBAC_KINDS = ("ServiceAccount", "Role", "ClusterRole", "RoleBinding", "ClusterRoleBinding")
 NO_KUBECTL = "echo 'kubectl was not found; install it, and run `skiff envtest` again' >&2; exit 127"
 
 
 @click.command(short_help="Set up binaries for controller-runtime's envtest.")
 @kubernetes_version_option
-def envtest(kubernetes_version: str) -> None:
+@click.option(
+    "--rbac",
+    "rbac_paths",
+    multiple=True,
+    type=click.Path(exists=True, path_type=Path),
+    help="File or directory whose roles, bindings and ServiceAccounts each cluster starts with. Needs COMMAND.",
+)
+@click.option(
+    "--rbac-report",
+    type=click.File("w", lazy=False),
+    help="Write the smallest sufficient roles and the unused rules to this file (-: stdout). Needs COMMAND.",
+)
+@click.argument("command", nargs=-1, type=click.UNPROCESSED)
+def envtest(
+    kubernetes_version: str, rbac_paths: tuple[Path, ...], rbac_report: IO[str] | None, command: tuple[str, ...]
+) -> None:
     """Print the path of a directory with etcd, kube-apiserver and kubectl for controller-runtime's envtest.
 
     \b
     export KUBEBUILDER_ASSETS=$(skiff envtest)
     go test ./...
 
+    With COMMAND, run it with KUBEBUILDER_ASSETS set. If it fails, print the RBAC rules that its clients lacked.
+
+    \b
+    skiff envtest --rbac config/rbac --rbac-report - -- go test -count=1 ./...
+
     The namespace controller and the garbage collector run by default. To change that, set
     SKIFF_ENVTEST=controllers=none|all|NAME,…,nodes=N.
     """
+    if not command:
+        if rbac_paths or rbac_report:
+            raise click.UsageError("--rbac and --rbac-report need a command, such as `-- go test ./...`")
+        click.echo(_write_binaries(kubernetes_version))
+        return
+    objects = [obj for path in rbac_paths for obj in _read_rbac_objects(path)]
+    environment = dict(os.environ)
+    environment["KUBEBUILDER_ASSETS"] = str(_write_binaries(kubernetes_version))
+    with tempfile.TemporaryDirectory(prefix="skiff-rbac-") as directory:
+        Path(directory, "objects.json").write_text(json.dumps(objects))
+        try:
+            code = subprocess.call(command, env={**environment, "SKIFF_ENVTEST_RBAC_DIR": directory})
+        except OSError as error:
+            fail(f"{command[0]} cannot be run: {error.strerror}", 127)
+        lines = [line for file in Path(directory).glob("*.jsonl") for line in file.read_text().splitlines()]
+    permissions = {rbac.Permission(*json.loads(line)) for line in lines}
+    if rbac_report:
+        click.echo(rbac.format_report(permissions), file=rbac_report)
+    if code and (denials := rbac.format_denials(permissions)):
+        click.echo(denials, err=True)
+    sys.exit(code if code >= 0 else 128 - code)
+
+
+def _read_rbac_objects(path: Path) -> list[tuple[str, Obj]]:
+    """Returns (location, object) for the RBAC objects in a file or directory, and skips other kinds."""
+    from kubeclient.objects import InvalidRequestError, parse_manifests  # slow to import
+
+    files = [file for file in sorted(path.rglob("*")) if file.suffix in (".yaml", ".yml", ".json")]
+    try:
+        manifests = [
+            item
+            for file in (files if path.is_dir() else [path])
+            for item in parse_manifests(file.read_text(), str(file))
+        ]
+    except (InvalidRequestError, OSError, UnicodeError) as error:
+        fail(f"--rbac: {error}")
+    objects = [(location, obj) for location, obj in manifests if obj.get("kind") in RBAC_KINDS]
+    if not objects:
+        fail(f"--rbac: {path} contains no role, binding or ServiceAccount")
+    return objects
+
+
+def _write_binaries(kubernetes_version: str) -> Path:
+    """Writes the three executables to the cache, and returns their directory."""
     substitutions = {
         "version": version("skiff-cluster"),
         "python": shlex.quote(sys.executable),
@@ -70,4 +139,4 @@ def envtest(kubernetes_version: str) -> None:
             temporary.replace(directory / name)
     except OSError as error:
         fail(f"{directory} cannot be written: {error.strerror}; set XDG_CACHE_HOME to a writable directory")
-    click.echo(directory)
+    return directory

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import click
 
+from skiff.click_versions import NoArgsIsHelpError
 from skiff.ctl.command_line import CommandEntry, CommandGroup
 from skiff.pipes import wrap_std_streams
 
@@ -56,7 +57,7 @@ def run(arguments: list[str]) -> int:
         # With `color`, click removes nothing: `skiff.pipes` shows control characters instead.
         result = root.main(arguments, prog_name="skiffctl", standalone_mode=False, color=True)
         return result if isinstance(result, int) else 0
-    except click.exceptions.NoArgsIsHelpError as help_request:
+    except NoArgsIsHelpError as help_request:
         click.echo(help_request.message)
         return 0
     except (click.Abort, KeyboardInterrupt):

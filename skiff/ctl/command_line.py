@@ -13,6 +13,8 @@ from typing import Any
 
 import click
 
+from skiff.click_versions import has_subcommand
+
 
 @dataclass(frozen=True, slots=True)
 class CommandEntry:
@@ -139,8 +141,8 @@ class CommandGroup(click.Group):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         normalized = normalize_arguments(args, self.params)
         super().parse_args(ctx, normalized.copy())
-        if (
-            self._default_callback and ctx._protected_args
+        if self._default_callback and has_subcommand(
+            ctx
         ):  # in `create --dry-run=client job`, the flag is that of `job`
             ctx.args[:0] = normalized[: -len(ctx.args) - 1]
         return ctx.args
@@ -148,7 +150,7 @@ class CommandGroup(click.Group):
     def invoke(self, ctx: click.Context) -> Any:
         return (
             invoke_with_session(self._default_callback, ctx)
-            if self._default_callback and not ctx._protected_args
+            if self._default_callback and not has_subcommand(ctx)
             else super().invoke(ctx)
         )
 

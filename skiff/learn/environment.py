@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from os import environ, pathsep
 from pathlib import Path
 from typing import Any
@@ -20,6 +21,7 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.objects import InvalidRequestError, ObjectClient
 from skiff.learn.lesson import InvalidLessonError, Lesson
 from skiff.testing.cluster import Cluster, ClusterError, Obj
+from skiff.testing.rbac import Permission
 
 #: Creates the ServiceAccount for third-party lessons, with admin permissions in one namespace.
 UNTRUSTED_LESSON_RBAC = Path(__file__).with_name("stranger.yaml")
@@ -60,6 +62,10 @@ class KubeconfigCluster(Cluster):
             entry["context"] for entry in kubeconfig["contexts"] if entry["name"] == kubeconfig["current-context"]
         )
         return next(matching)
+
+    def permissions(self, status: str = "") -> Sequence[Permission]:
+        """Returns nothing: only test clusters record RBAC usage."""
+        return []
 
     def _call(self, method: str, /, **arguments: Any) -> Any:
         call = getattr(self._objects, method, None)

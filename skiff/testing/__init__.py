@@ -8,10 +8,14 @@
         cluster.advance_clock(hours=24)
 
 The apiserver, its store, the controllers and the scheduler are the real ones and run in a separate process (the package
-`simcluster`); nodes are played. See `docs/testing.md`. This package imports only the standard library and pytest, so it
-cannot conflict with the libraries of the tested code.
+`simcluster`); nodes are simulated. See `docs/testing.md`. This package imports only the standard library and pytest, so
+it cannot conflict with the libraries of the tested code.
 """
 
 from skiff.testing.cluster import Cluster, ClusterError, RecordedRequest
+from skiff.testing.entrypoints import Container
+from skiff.testing.factory import ClusterFactory
+from skiff.testing.rbac import Permission
+from skiff.testing.snapshot import Snapshot
 
-__all__ = ["Cluster", "ClusterError", "RecordedRequest"]
+__all__ = ["Cluster", "ClusterError", "ClusterFactory", "Container", "Permission", "RecordedRequest", "Snapshot"]

@@ -6,39 +6,30 @@ import contextlib
 import functools
 import itertools
 import json
-import os
 import random
 import socket
 import tempfile
-import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from skiff.testing import operators
+from skiff.testing import operators, rbac
+from skiff.testing.control_connection import ClusterError as ClusterError
+from skiff.testing.control_connection import ControlConnection
+from skiff.testing.entrypoints import Entrypoint
 from skiff.testing.fork_server import ForkServer
+from skiff.testing.kubeconfig import write_kubeconfig
+from skiff.testing.local_runtime import LocalRuntime
+from skiff.testing.snapshot import Snapshot, copy_volumes
 
 Obj = dict[str, Any]
 #: Default timeouts of `wait` and `wait_until_idle`, in seconds.
 WAIT_TIMEOUT = 30.0
 IDLE_TIMEOUT = 120.0
-#: `wait` releases the control connection this often, in seconds, so that other threads can use it.
+#: `wait` checks this often, in seconds, whether an operator has failed.
 WAIT_SLICE = 0.5
-
-
-class ClusterError(Exception):
-    """The cluster rejected a request.
-
-    `reason` is the reason of the API's Status, such as "NotFound" or "Invalid", and `code` is the HTTP status. They
-    are "" and 0 if the error did not come from the apiserver.
-    """
-
-    def __init__(self, message: str, reason: str = "", code: int = 0) -> None:
-        super().__init__(message)
-        self.reason = reason
-        self.code = code
 
 
 class RecordedRequest(NamedTuple):
@@ -86,16 +77,20 @@ class Cluster:
         *,
         kubernetes_version: str = "",
         feature_gates: str = "",
+        snapshot: Snapshot | None = None,
     ) -> None:
         """Starts a cluster and returns when it is ready: `with Cluster(kubernetes_version="1.34") as cluster`.
 
         `feature_gates` is like "ImageVolume=true". The kubeconfig is written to `directory`, by default a temporary
         one. The fixture passes a `connection` to its fork server, which has its own version and gates.
-        Raises ValueError for an unsupported version, and ClusterError for an unknown gate.
+        With `snapshot`, the cluster is a copy of it. Raises ValueError for an
+        unsupported version, and ClusterError for an unknown gate.
         """
         with contextlib.ExitStack() as stack:
             directory = directory or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="skiff-cluster-")))
-            if connection is not None:
+            if snapshot is not None:
+                self._attach(stack.enter_context(snapshot._connect()), directory)
+            elif connection is not None:
                 self._attach(connection, directory)
             else:
                 server = stack.enter_context(contextlib.closing(ForkServer("", kubernetes_version, feature_gates)))
@@ -104,6 +99,12 @@ class Cluster:
                 except (ClusterError, OSError) as error:
                     raise ClusterError(f"cannot start the cluster: {server.output() or repr(error)}") from None
             self._owned = stack.pop_all()
+        self._origin = snapshot  # a copy exits with its snapshot's process
+        if snapshot is not None:
+            self.namespace = snapshot._namespace
+            if snapshot._images:
+                copy_volumes(snapshot._volumes, self._local_runtime().volumes)
+                self._register_images(snapshot._images)
 
     def __enter__(self) -> "Cluster":
         return self
@@ -112,17 +113,11 @@ class Cluster:
         self.close()
 
     def _attach(self, connection: socket.socket, directory: Path) -> None:
-        self._stream = connection.makefile("rb")
-        self._connection = connection
-        self._lock = threading.Lock()
-        #: Outstanding responses: a call that is interrupted, as by Ctrl-C or a test's time limit, leaves one.
-        self._unread = 0
+        self._control = ControlConnection(connection)
         self._checks: list[operators.Check] = []
         self._numbers = itertools.count(1)
-        greeting = self._stream.readline()
-        if not greeting:
-            raise ClusterError("the fork server has exited")
-        credentials = json.loads(greeting)
+        self._runtime: LocalRuntime | None = None
+        credentials = self._control.greeting
         #: The URL of the apiserver.
         self.server: str = credentials["server"]
         #: The Kubernetes version whose API is served, such as "1.34".
@@ -131,23 +126,32 @@ class Cluster:
         self.namespace = "default"
         #: The path of a kubeconfig with cluster-admin permissions.
         self.kubeconfig = directory / "kubeconfig"
-        self.kubeconfig.touch(0o600)
-        self.kubeconfig.chmod(0o600)  # it may have existed
-        self.kubeconfig.write_text(_kubeconfig(credentials))
-        #: Certificate and key of a server on 127.0.0.1 or localhost, for webhooks in the test's process.
+        #: A serving certificate and its key for webhooks in the test's process, valid for localhost and any Service.
         self.tls_cert_file = directory / "tls.crt"
         self.tls_key_file = directory / "tls.key"
         self.tls_cert_file.write_text(credentials["server.crt"])
         self.tls_key_file.write_text(credentials["server.key"])
         #: The `caBundle` for the configuration of these webhooks.
         self.ca_bundle = _base64(credentials["ca.crt"])
-        connection.settimeout(None)
+        admin = {
+            "client-certificate-data": _base64(credentials["admin.crt"]),
+            "client-key-data": _base64(credentials["admin.key"]),
+        }
+        write_kubeconfig(self.kubeconfig, self.server, self.ca_bundle, admin, "default")
 
     def close(self) -> None:
         """Shuts down the cluster."""
-        self._stream.close()
-        self._connection.close()
+        self._control.close()
         self._owned.close()
+
+    def snapshot(self, timeout: float = IDLE_TIMEOUT) -> Snapshot:
+        """Waits until the cluster is idle, and returns its state, from which copies start in milliseconds.
+
+        A copy has the objects, nodes, clock, default namespace, pod behaviours, registered images and volume data.
+        Running containers of registered images start again in it. Operators, client connections, recorded requests and
+        injected faults are not copied. This cluster keeps running. `timeout` is that of `wait_until_idle`.
+        """
+        return Snapshot(self._call("snapshot", timeout=timeout), self.namespace, self._runtime)
 
     # Objects
 
@@ -237,7 +241,8 @@ class Cluster:
                     status += "; this call blocked the test's event loop: use await cluster.async_.wait(…)"
                 predicate = getattr(condition, "__name__", "the predicate")
                 expected = condition if isinstance(condition, str) else f"accepted by {predicate}"
-                raise AssertionError(f"{resource} is not {expected} after {timeout:g} s; its status: {status}")
+                message = f"{resource} is not {expected} after {timeout:g} s; its status: {status}"
+                raise AssertionError(f"{message}\n{rbac.format_denials(self.permissions())}".rstrip())
             since = obj["metadata"]["resourceVersion"] if obj else ""
             step = min(remaining, WAIT_SLICE)
             obj = self._call("wait_for_change", reference=resource, namespace=namespace, since=since, timeout=step)
@@ -247,7 +252,8 @@ class Cluster:
         """Waits until controllers, scheduler and nodes have no work due, and no client has sent a request for 0.3 s.
 
         Call it before asserting that something has not happened. After `timeout` seconds, raises a ClusterError that
-        names the busiest clients.
+        names the busiest clients. It also waits for init containers and Job containers of registered images, up to
+        30 s from their start, as does `advance_clock`.
         """
         self._call("wait_until_idle", timeout=timeout)
 
@@ -338,23 +344,84 @@ class Cluster:
         behavior = {name: value for name, value in arguments.items() if value is not None}
         self._call("simulate_pods", selector=selector, behavior=behavior)
 
-    # Operators
+    def register_image(self, image: str, entrypoint: Entrypoint = None) -> None:
+        """Runs a local function or command for each container of an image, in pods that have not started yet.
+
+        `image` matches with or without tag and digest, and may contain `*`. The latest matching registration applies.
+        The output becomes the container's log, and the exit code its exit code; then the restartPolicy applies.
+
+        - A function runs in a thread and gets a `Container`. It exits with the int that it returns or passes to
+          `sys.exit`, with 1 on an exception, and otherwise with 0.
+        - A command, as a string or list, replaces the container's `command` and gets its `args` and environment.
+          Paths of mounted volumes in both are replaced by their local paths under SKIFF_CONTAINER_ROOT.
+        - Without `entrypoint`, the container's own `command` runs in the same way.
+
+        Nothing is isolated: it runs on this machine, as you. Probes and resource limits do not apply.
+        """
+        if not image:
+            raise ValueError('image is empty; use "*" to match every image')
+        self._register_images({image: entrypoint})
+
+    def _register_images(self, images: Mapping[str, Entrypoint]) -> None:
+        runtime = self._local_runtime()
+        runtime.images = {image: entry for image, entry in runtime.images.items() if image not in images} | dict(images)
+        self._call("register_images", patterns=[*runtime.images], address=runtime.address)
+
+    def _local_runtime(self) -> LocalRuntime:
+        if self._runtime is None:
+            self._runtime = LocalRuntime(self.server, self.ca_bundle)
+            self._owned.callback(self._runtime.close)
+        return self._runtime
+
+    # Operators and RBAC
 
     @contextlib.contextmanager
-    def run_operator(self, operator: Any, *args: Any, **kwargs: Any) -> Iterator[None]:
+    def run_operator(self, operator: Any, *args: Any, service_account: str = "", **kwargs: Any) -> Iterator[None]:
         """Runs an operator for the duration of a `with` block.
 
         `operator` is a coroutine function such as `kopf.operator` (run in a thread), a function (run in a forked
-        process) or a command. Functions get `args` and `kwargs`. The operator finds the cluster by KUBECONFIG. If it
-        fails, `wait` and the end of the block raise its error.
+        process) or a command. It gets `args` and `kwargs`, and finds the cluster by KUBECONFIG. If it fails, `wait`
+        and the end of the block raise its error.
+
+        With `service_account`, "NAME" or "NAMESPACE/NAME", the operator has only that ServiceAccount's permissions;
+        otherwise it is a cluster administrator. A coroutine shares KUBECONFIG with the test, so clients that the test
+        creates inside the block need `cluster.kubeconfig` to be administrators. This object's methods always are.
         """
-        environment = {**os.environ, "KUBECONFIG": str(self.kubeconfig)}
-        with operators.running(operator, args, kwargs, environment) as check:
+        kubeconfig = self.service_account_kubeconfig(service_account) if service_account else self.kubeconfig
+        with operators.running(operator, args, kwargs, kubeconfig) as check:
             self._checks.append(check)
             try:
                 yield
             finally:
                 self._checks.remove(check)
+
+    def service_account_kubeconfig(self, service_account: str) -> Path:
+        """Returns the path of a kubeconfig for a ServiceAccount, given as "NAME" or "NAMESPACE/NAME".
+
+        Raises ClusterError with the reason "NotFound" if the ServiceAccount does not exist.
+        """
+        namespace, _, name = service_account.rpartition("/")
+        namespace = namespace or self.namespace
+        user = {"token": self._call("service_account_token", namespace=namespace, name=name)}
+        path = self.kubeconfig.with_name(f"kubeconfig-{next(self._numbers)}")
+        return write_kubeconfig(path, self.server, self.ca_bundle, user, namespace)
+
+    def permissions(self, status: str = "") -> Sequence[rbac.Permission]:
+        """Returns the recorded RBAC usage of all clients except administrators.
+
+        `status` selects "allowed", "denied", "granted" or "used": `assert not cluster.permissions("denied")`.
+        """
+        if status not in ("", "allowed", "denied", "granted", "used"):
+            raise ValueError(f"status: {status!r} is not one of allowed, denied, granted, used")
+        recorded = [rbac.Permission(*fields) for fields in self._call("rbac_records")]
+        return [permission for permission in recorded if status in ("", permission.status)]
+
+    def rbac_report(self) -> str:
+        """Returns YAML with the smallest roles that each client has needed, and its denied and unused rules.
+
+        `pytest --skiff-rbac-report` prints the same for all tests together.
+        """
+        return rbac.format_report(self.permissions())
 
     # Request recording and fault injection
 
@@ -412,22 +479,14 @@ class Cluster:
     # After a failure
 
     def diagnostics(self) -> str:
-        """Returns recent Events and the components' warnings. The plugin adds them to a failed test's report."""
-        return self._call("diagnostics")
+        """Returns missing RBAC rules, failed containers' output, recent Events and the components' warnings.
+
+        The plugin adds this to a failed test's report.
+        """
+        return f"{rbac.format_denials(self.permissions())}\n{self._call('diagnostics')}".lstrip()
 
     def _call(self, method: str, /, **arguments: Any) -> Any:
-        with self._lock:
-            self._connection.sendall(json.dumps([method, arguments]).encode() + b"\n")
-            self._unread += 1
-            while self._unread:
-                line = self._stream.readline()
-                self._unread -= 1
-        if not line:
-            raise ClusterError("the cluster has exited")
-        response = json.loads(line)
-        if "error" in response:
-            raise ClusterError(response["error"], response["reason"], response["code"])
-        return response["result"]
+        return self._control.call(method, arguments)
 
 
 def _read_manifest(manifest: str | Path | Obj) -> list[tuple[str, str | Obj]]:
@@ -458,24 +517,6 @@ def is_met(obj: Obj, name: str, value: str = "true") -> bool:
             is_old = seen is not None and seen < obj["metadata"].get("generation", 0)
             return not is_old and str(condition.get("status", "")).lower() == value.lower()
     return False
-
-
-def _kubeconfig(credentials: Mapping[str, str]) -> str:
-    """As JSON, which every YAML parser reads. Our other packages cannot be imported in other people's tests."""
-    cluster = {"server": credentials["server"], "certificate-authority-data": _base64(credentials["ca.crt"])}
-    user = {
-        "client-certificate-data": _base64(credentials["admin.crt"]),
-        "client-key-data": _base64(credentials["admin.key"]),
-    }
-    config = {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "clusters": [{"name": "test", "cluster": cluster}],
-        "users": [{"name": "admin", "user": user}],
-        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "admin", "namespace": "default"}}],
-        "current-context": "test",
-    }
-    return json.dumps(config, indent=1)
 
 
 def _base64(text: str) -> str:

@@ -4,7 +4,7 @@ The workers of pytest-xdist share one such process: the first that needs a clust
 them have ended.
 """
 
-import fcntl
+import hashlib
 import os
 import shutil
 import socket
@@ -16,12 +16,14 @@ from pathlib import Path
 import skiff
 from skiff.testing.releases import resolve_version
 
-#: The packages of the services: in a wheel they are in a folder of `skiff`, in a checkout beside it.
+#: The packages of the components: inside `skiff` in a wheel, alongside it in a checkout.
 _HERE = Path(skiff.__file__).parent
 PACKAGES = _HERE / "_packages" if (_HERE / "_packages").is_dir() else _HERE.parent
 #: Enough for the first start on a very busy machine; on an idle one it takes about a second.
 START_SECONDS = 180.0
 STOP_SECONDS = 5.0
+#: The path of a unix socket has at most 103 bytes on macOS, and our part of it takes 40.
+MAX_TEMPDIR_BYTES = 63
 
 
 class ForkServer:
@@ -34,6 +36,10 @@ class ForkServer:
 
         `feature_gates` has the syntax of --feature-gates. Raises ValueError for an unsupported version.
         """
+        if not hasattr(os, "fork"):
+            raise OSError("test clusters need Linux or macOS; on Windows, use WSL")
+        import fcntl  # pytest imports this module on Windows, too
+
         self.kubernetes_version = resolve_version(kubernetes_version)
         is_default = self.kubernetes_version == resolve_version("")
         self._emulation = {
@@ -42,16 +48,16 @@ class ForkServer:
         }
         if run:
             run += self._emulation["SKIFF_KUBERNETES_VERSION"]
-            self._folder = Path(tempfile.gettempdir(), f"skiff-testing-{run}")
-            self._folder.mkdir(mode=0o700, exist_ok=True)
+            self._directory = Path(socket_directory(), f"skiff-testing-{hashlib.sha256(run.encode()).hexdigest()[:16]}")
+            self._directory.mkdir(mode=0o700, exist_ok=True)
         else:
-            self._folder = Path(tempfile.mkdtemp(prefix="skiff-testing-"))
+            self._directory = Path(tempfile.mkdtemp(prefix="skiff-testing-", dir=socket_directory()))
         self._is_shared = bool(run)
-        self._address = self._folder / "clusters"
-        self._log = self._folder / "log"
+        self._address = self._directory / "clusters"
+        self._log = self._directory / "log"
         self._process: subprocess.Popen[bytes] | None = None
-        users = self._folder / "users"
-        with (self._folder / "lock").open("w") as lock:
+        users = self._directory / "users"
+        with (self._directory / "lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             if self._address.exists():
                 self._use = os.open(users, os.O_WRONLY | os.O_NONBLOCK)  # an error if the process has ended
@@ -63,7 +69,7 @@ class ForkServer:
             os.close(until)
 
     def _start(self, until: int) -> subprocess.Popen[bytes]:
-        """The process ends when all hosts have closed the other end of `until`."""
+        """The process exits when all instances have closed the other end of `until`."""
         path = os.pathsep.join(filter(None, (str(PACKAGES), os.environ.get("PYTHONPATH"))))
         with socket.socket(socket.AF_UNIX) as listener, self._log.open("wb") as log:
             listener.bind(str(self._address))
@@ -76,7 +82,7 @@ class ForkServer:
                     "-m",
                     "simcluster",
                     str(listener.fileno()),
-                    str(self._folder),
+                    str(self._directory),
                     *installed(),
                 ],
                 stdin=until,
@@ -84,23 +90,20 @@ class ForkServer:
                 stderr=log,
                 pass_fds=[listener.fileno()],
                 env={**os.environ, **self._emulation, "PYTHONPATH": path, "OPENBLAS_NUM_THREADS": "1"},
-                cwd=self._folder,
+                cwd=self._directory,
                 start_new_session=True,  # so that Ctrl-C reaches only the tests
             )
 
     def connect(self) -> socket.socket:
-        """A connection to a new cluster. Its first line arrives when the cluster is ready."""
-        connection = socket.socket(socket.AF_UNIX)
-        connection.settimeout(START_SECONDS)
-        connection.connect(str(self._address))
-        return connection
+        """Returns a connection to a new cluster. Its first line arrives when the cluster is ready."""
+        return connect(str(self._address))
 
     def output(self) -> str:
-        """What the process has printed, which is nothing unless it failed."""
+        """Returns the process's output, which is nothing unless it failed."""
         return self._log.read_text(errors="replace").strip()
 
     def close(self) -> None:
-        """Ends the process, unless other hosts use it."""
+        """Stops the process, unless other instances use it."""
         os.close(self._use)
         if self._is_shared or self._process is None:
             return
@@ -109,7 +112,21 @@ class ForkServer:
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
-        shutil.rmtree(self._folder, ignore_errors=True)  # it is there if the process has failed
+        shutil.rmtree(self._directory, ignore_errors=True)  # it is there if the process has failed
+
+
+def connect(address: str) -> socket.socket:
+    """Connects to the unix socket of a fork server. Raises OSError."""
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(START_SECONDS)
+        connection.connect(address)
+        return connection.dup()
+
+
+def socket_directory() -> str:
+    """Returns the directory for temporary files, or /tmp if its path is too long for unix sockets."""
+    directory = os.path.realpath(tempfile.gettempdir())
+    return directory if len(os.fsencode(directory)) <= MAX_TEMPDIR_BYTES else "/tmp"
 
 
 def installed() -> list[str]:

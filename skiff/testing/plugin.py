@@ -1,106 +1,132 @@
-"""The pytest plugin: the fixture `cluster`, and a report of the cluster when a test fails."""
+"""The pytest plugin: the fixtures `cluster`, `cluster_snapshot` and `cluster_factory`, and the reports.
 
-import sys
+Every project that installs skiff loads it, on any platform. So it starts and writes nothing until a test requests a
+cluster.
+"""
+
+from __future__ import annotations
+
+import os
 from collections.abc import Generator, Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from skiff.testing import versions
-from skiff.testing.cluster import Cluster, ClusterError
-from skiff.testing.fork_server import START_SECONDS, ForkServer
+from skiff.testing import rbac, versions
+from skiff.testing.cluster import Cluster
+from skiff.testing.factory import ClusterFactory
+from skiff.testing.fork_server import ForkServer
 from skiff.testing.releases import resolve_version
+from skiff.testing.snapshot import Snapshot
 from skiff.testing.versions import kubernetes_version as kubernetes_version
 
-_HOST = pytest.StashKey[dict[str, ForkServer]]()
-_CLUSTER = pytest.StashKey[Cluster]()
-#: Where pytest's cache says whether the previous run has used clusters.
-_NEEDED = "skiff/clusters"
-#: Python clients that read KUBECONFIG only once, when they are imported.
-_CLIENTS = ("kubernetes.config.kube_config", "kubernetes_asyncio.config.kube_config")
+_SESSION_PLUGIN = "skiff-session"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     versions.add_options(parser)
+    group = parser.getgroup("skiff")
+    help_text = "show the smallest roles that each ServiceAccount needed, and the granted rules that it never used"
+    group.addoption("--skiff-rbac-report", action="store_true", help=help_text)
+    group.addoption("--skiff-rbac-report-file", metavar="PATH", help="write that report to a YAML file")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    versions.configure(config)
+    config.pluginmanager.register(_Session(config), _SESSION_PLUGIN)
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     versions.parametrize(metafunc)
 
 
-def pytest_configure(config: pytest.Config) -> None:
-    """Starts the first cluster while pytest imports the tests, if the previous run has needed one."""
-    versions.configure(config)
-    only_collects = config.option.collectonly or getattr(config.option, "dist", "no") != "no"  # the latter in xdist
-    cache = getattr(config, "cache", None)
-    if cache is not None and cache.get(_NEEDED, False) and not only_collects:
-        _host(config)
+@pytest.fixture(scope="session")
+def cluster_factory(pytestconfig: pytest.Config, kubernetes_version: str) -> ClusterFactory:
+    """Starts clusters for fixtures of any scope, or several for one test: `with cluster_factory() as cluster`."""
+    session = pytestconfig.pluginmanager.get_plugin(_SESSION_PLUGIN)
+    assert isinstance(session, _Session)
+    permissions = session.permissions if session.reports_rbac else None
+    factory = ClusterFactory(session.fork_server(kubernetes_version), permissions)
+    session.factories.append(factory)
+    return factory
 
 
-def pytest_sessionfinish(session: pytest.Session) -> None:
-    cache = getattr(session.config, "cache", None)
-    if cache is not None and session.testscollected:
-        cache.set(_NEEDED, any(_wants_cluster(item) for item in session.items))
+@pytest.fixture(scope="session")
+def cluster_snapshot() -> Snapshot | None:
+    """The snapshot that the fixture `cluster` copies; None means an empty cluster.
 
-
-def pytest_itemcollected(item: pytest.Item) -> None:
-    """Starts the first cluster while pytest still collects tests."""
-    if _wants_cluster(item) and not item.config.option.collectonly:
-        _host(item.config)
-
-
-def _wants_cluster(item: pytest.Item) -> bool:
-    fixtures = getattr(item, "_fixtureinfo", None)
-    defined = fixtures.name2fixturedefs.get("cluster") if fixtures is not None else None
-    return defined is not None and len(defined) > 0 and defined[-1].func.__module__ == __name__
-
-
-def pytest_unconfigure(config: pytest.Config) -> None:
-    for host in config.stash.get(_HOST, {}).values():
-        host.close()
-
-
-def _host(config: pytest.Config, version: str = "") -> ForkServer:
-    """Returns the fork server of a Kubernetes version, by default of the first selected one."""
-    version = resolve_version(version or next(iter(versions.selected_versions(config)), ""))
-    servers = config.stash.setdefault(_HOST, {})
-    if version not in servers:
-        worker: dict[str, str] = getattr(config, "workerinput", {})  # of pytest-xdist
-        servers[version] = ForkServer(worker.get("testrunuid", ""), version, versions.feature_gates(config))
-    return servers[version]
+    Override it, with any scope, to install CRDs and charts once and return `cluster.snapshot()`.
+    """
+    return None
 
 
 @pytest.fixture
 def cluster(
-    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kubernetes_version: str
+    cluster_factory: ClusterFactory, cluster_snapshot: Snapshot | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Cluster]:
-    """An empty cluster with one node. KUBECONFIG points to it while the test runs."""
-    host = _host(request.config, kubernetes_version)
-    try:
-        made = Cluster(host.connect(), tmp_path)
-    except TimeoutError:
-        pytest.fail(f"no cluster: it is not ready after {START_SECONDS:g} s\n{host.output()}", pytrace=False)
-    except (ClusterError, OSError) as error:
-        pytest.fail(f"no cluster: {str(error) or type(error).__name__}\n{host.output()}", pytrace=False)
-    monkeypatch.setenv("KUBECONFIG", str(made.kubeconfig))
-    for name in _CLIENTS:
-        if name in sys.modules:
-            monkeypatch.setattr(sys.modules[name], "KUBE_CONFIG_DEFAULT_LOCATION", str(made.kubeconfig))
-    if "kr8s._api" in sys.modules:  # Its cache would return clients of earlier clusters.
-        monkeypatch.setattr(sys.modules["kr8s._api"].Api, "_instances", {})
-    request.node.stash[_CLUSTER] = made
-    yield made
-    made.close()
+    """A cluster with one node, or a copy of `cluster_snapshot`. KUBECONFIG points to it while the test runs."""
+    # If the test patches the variable too, monkeypatch must restore the original value, not this cluster's.
+    monkeypatch.setenv("KUBECONFIG", os.environ.get("KUBECONFIG", ""))
+    with cluster_factory(cluster_snapshot, tmp_path) as new_cluster:
+        yield new_cluster
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(
-    item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    report = yield
-    if call.when == "call" and report.failed and (made := item.stash.get(_CLUSTER, None)) is not None:
-        try:
-            report.sections.append(("the cluster", made.diagnostics()))
-        except (ClusterError, OSError):
-            report.sections.append(("the cluster has ended", _host(item.config, made.kubernetes_version).output()))
-    return report
+class _Session:
+    """The state of one test run, and the hooks that use it."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._config = config
+        #: By Kubernetes version.
+        self.servers: dict[str, ForkServer] = {}
+        self.factories: list[ClusterFactory] = []
+        self.permissions: set[rbac.Permission] = set()
+        self._report_file = config.getoption("--skiff-rbac-report-file")
+        self.reports_rbac = bool(self._report_file or config.getoption("--skiff-rbac-report"))
+
+    def fork_server(self, version: str) -> ForkServer:
+        version = resolve_version(version)
+        if version not in self.servers:
+            run = getattr(self._config, "workerinput", {}).get("testrunuid", "")  # of pytest-xdist
+            self.servers[version] = ForkServer(run, version, versions.feature_gates(self._config))
+        return self.servers[version]
+
+    def pytest_itemcollected(self, item: pytest.Item) -> None:
+        """Starts the first cluster while pytest still collects tests, unless the test may be deselected."""
+        option = self._config.option
+        if self.servers or option.collectonly or option.keyword or option.markexpr or not hasattr(os, "fork"):
+            return
+        definitions = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {}).get("cluster_factory")
+        if definitions and definitions[-1].func.__module__ == __name__:
+            self.fork_server(getattr(getattr(item, "callspec", None), "params", {}).get("kubernetes_version", ""))
+
+    @pytest.hookimpl(hookwrapper=True)  # `wrapper` would need pluggy 1.1
+    def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
+        outcome = yield
+        if outcome.excinfo is None and (report := outcome.get_result()).failed:
+            for factory in self.factories:
+                report.sections += [("cluster diagnostics", text) for text in factory.diagnostics()]
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_testnodedown(self, node: Any) -> None:
+        """Collects the permissions that an xdist worker has recorded."""
+        records = getattr(node, "workeroutput", {}).get("skiff_permissions", ())
+        self.permissions.update(rbac.Permission(*record) for record in records)
+
+    @pytest.hookimpl(trylast=True)  # after session-scoped clusters are closed
+    def pytest_sessionfinish(self) -> None:
+        if self.reports_rbac and hasattr(self._config, "workeroutput"):
+            self._config.workeroutput["skiff_permissions"] = [tuple(permission) for permission in self.permissions]
+        elif self._report_file:
+            path = self._config.invocation_params.dir / self._report_file
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(rbac.format_report(self.permissions) + "\n")
+
+    def pytest_terminal_summary(self, terminalreporter: Any) -> None:
+        if self._config.getoption("--skiff-rbac-report"):
+            terminalreporter.section("RBAC report")
+            terminalreporter.write_line(rbac.format_report(self.permissions))
+
+    def pytest_unconfigure(self) -> None:
+        for server in self.servers.values():
+            server.close()

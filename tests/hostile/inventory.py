@@ -91,5 +91,6 @@ UNGUARDED = {
     "skiff/ctl/commands/port_forward.py": (1, "copies bytes to a pod with backpressure; the pod authenticates"),
     "simcluster/envtest/fork_server.py": (1, "a unix socket that checks its peer's user"),
     "simcluster/envtest/process.py": (2, "a unix socket that checks its peer's user"),
-    "simcluster/fork_server.py": (1, "a unix socket in a private directory"),
+    "simcluster/fork_server.py": (2, "unix sockets in a private directory"),
+    "skiff/testing/local_runtime.py": (1, "a unix socket in a private directory"),
 }

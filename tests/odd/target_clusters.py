@@ -115,7 +115,7 @@ class _LoggingHost(fork_server.ForkServer):
         with socket.socket(socket.AF_UNIX) as listener, self._log.open("wb") as log:
             listener.bind(str(self._address))
             listener.listen(64)
-            argv = [sys.executable, "-m", "tests.odd.plane", str(listener.fileno()), str(self._folder)]
+            argv = [sys.executable, "-m", "tests.odd.plane", str(listener.fileno()), str(self._directory)]
             return subprocess.Popen(
                 argv, stdin=until, stdout=log, stderr=log, pass_fds=[listener.fileno()], cwd=Path(__file__).parents[2]
             )
@@ -144,7 +144,7 @@ def played() -> Iterator[Callable[[], Any]]:
                     if not rests[0]:  # the connection still waits for its last answer
                         time.sleep(2)
                         return
-                    cluster._connection.settimeout(REST_SECONDS)
+                    cluster._control.socket.settimeout(REST_SECONDS)
                     try:
                         cluster.advance_clock(seconds=seconds)
                     except TimeoutError:

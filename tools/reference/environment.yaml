@@ -17,6 +17,7 @@ skiffctl:
   XDG_STATE_HOME: Where lesson progress is saved, instead of `~/.local/state`.
 Tests and development:
   SKIFF_ENVTEST: Selects controllers and simulated nodes for [envtest](go-operators.md).
+  SKIFF_CONTAINER_ROOT: Set for the command of a [registered image](testing.md). The directory with its mounted volumes.
   SKIFF_KUBERNETES_VERSION: Internal. Passes `--kubernetes-version` to the process of a test cluster.
   SKIFF_FEATURE_GATES: Internal. Passes the feature gates to the process of a test cluster.
   XDG_CACHE_HOME: Where the fixture and envtest keep their caches, instead of `~/.cache`.
@@ -24,6 +25,7 @@ Tests and development:
   SKIFF_COMPILED: Set to `no` to run Python sources instead of compiled modules, for debuggers and profilers.
   SKIFF_FAILPOINTS: Injects faults in crash tests; see `component_base/failpoints.py`.
 Internal (do not set):
+  SKIFF_ENVTEST_RBAC_DIR: Passes RBAC objects and records between `skiff envtest` and its clusters.
   SKIFF_WORKER: Identifies an apiserver worker process.
   SKIFF_UNIX_LISTENERS: Passes listening sockets to a component.
   SKIFF_AUDIT_LOG_BROKER: Connects the sandboxed apiserver to its audit log.

@@ -6,7 +6,7 @@ FROM ${BASE}
 
 RUN set -e; missing=""; \
     for package in apparmor busybox-static ca-certificates containerd containernetworking-plugins etcd-server haproxy \
-        iproute2 mount nftables procps python3 python3-venv restic runc wireguard-go wireguard-tools zstd; do \
+        iproute2 mount nano nftables openssl procps python3 python3-venv restic runc wireguard-go wireguard-tools zstd; do \
       dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q "ok installed" || missing="$missing $package"; \
     done; \
     if [ -n "$missing" ]; then \
@@ -26,7 +26,8 @@ RUN set -e; cd /tmp/wheels; python3 -m venv /opt/skiff; \
     rm -rf /tmp/wheels
 
 COPY deploy/images/node/start deploy/images/node/skiff /usr/local/bin/
-RUN ln -s skiff /usr/local/bin/skiffctl
+# The lessons use `kubectl`, nano and openssl.
+RUN ln -s skiff /usr/local/bin/skiffctl && ln -s /opt/skiff/bin/skiffctl /usr/local/bin/kubectl
 
 # Where `docker run -p 6443:6443` makes the API reachable; `skiff kubeconfig` and `skiff dashboard` name it.
 ENV SKIFF_SERVER=https://127.0.0.1:6443 KUBECONFIG=/var/lib/skiff/kubeconfig/admin.conf

@@ -23,6 +23,7 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 from uvicorn.server import ServerState
 
 from apiserver.dashboard import app as dashboard
+from component_base.portability import terminal_command
 from component_base.tasks import first_of
 from serving.byte_streams import CHUNK
 from skiff.ctl.commands.learn import Learner, learn_argv
@@ -109,8 +110,7 @@ async def _serve_shell(browser: WebSocket) -> None:
     pty_master, pty_slave = os.openpty()
     path = os.pathsep.join((os.environ["PATH"], str(Path(sys.executable).parent)))
     env = {**os.environ, "PATH": path, "TERM": "xterm-256color"}
-    # Under `nohup`, the shell would ignore SIGHUP and outlive its terminal.
-    command = ("env", "--default-signal=HUP", "setsid", "--ctty", os.environ.get("SHELL", "sh"))
+    command = terminal_command(os.environ.get("SHELL", "sh"))
     shell = await asyncio.create_subprocess_exec(*command, stdin=pty_slave, stdout=pty_slave, stderr=pty_slave, env=env)
     os.close(pty_slave)
 

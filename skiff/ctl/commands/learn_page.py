@@ -28,15 +28,25 @@ _LOOPBACK = re.compile(rb"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
 
 
 @command("page", "")
+@click.option(
+    "--address",
+    type=click.Choice(["127.0.0.1", "0.0.0.0"]),
+    default="127.0.0.1",
+    show_default=True,
+    help="Address to listen on; 0.0.0.0 in a container.",
+)
+@click.option("--port", type=click.IntRange(0, 65535), default=0, help="Port to listen on. Default: a free one.")
 @YES
-async def page_command(session: Session, yes: bool) -> None:
+async def page_command(session: Session, address: str, port: int, yes: bool) -> None:
     """Do the lessons in your browser, with a built-in terminal. Runs until Ctrl-C."""
     from skiff.ctl.commands.learn_app import serve_app  # other commands start without FastAPI
 
     confirm_cluster(session, Learner(session), yes)
     secret = f"/{secrets.token_urlsafe(16)}"
     async with serve_app(session) as socket_path:
-        server = start_stream_server(partial(_route_request, session, secret, socket_path), "127.0.0.1", 0)
+        server = start_stream_server(partial(_route_request, session, secret, socket_path), address, port)
+        if address != "127.0.0.1":
+            click.echo("Warning: this port has no TLS; publish it only on the host's 127.0.0.1.", err=True)
         click.echo("Open this address, and keep it secret: it gives a shell on this machine as your user,")
         click.echo("and your permissions in the cluster. Ctrl-C stops it.\n")
         click.echo(f"  http://127.0.0.1:{server.port}{secret}/ui/#!/learn")

@@ -301,9 +301,11 @@ def test_a_webhook_in_the_tests_process(cluster: Cluster, behind_a_service: bool
     place: Obj = {"url": f"https://localhost:{server.server_port}/"}
     if behind_a_service:
         cluster.simulate_pods("app=hook", ports={443: server.server_port})
+        cluster.namespace = "operators"
+        cluster.create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "operators"}})
         cluster.apply(deployment("hook", 1), service("hook", 443))
         cluster.wait("deployment/hook", "Available")
-        place = {"service": {"namespace": "default", "name": "hook"}}
+        place = {"service": {"namespace": "operators", "name": "hook"}}
     hook = {
         "name": "never.example.org",
         "clientConfig": {**place, "caBundle": cluster.ca_bundle},

@@ -19,6 +19,7 @@ from apimachinery import protobuf
 from component_base.pki import CertificateAuthority, Usage
 from tests.integration.ports import free_port
 from tests.integration.simcluster.go_envtest import Environment, is_healthy
+from tests.integration.simcluster.test_service_accounts import RBAC
 from tests.waiting import eventually
 
 CONFIG_MAPS = "/api/v1/namespaces/{}/configmaps"
@@ -296,3 +297,23 @@ def test_pod_simulation_survives_apiserver_restart(
         assert address != before["podIP"]
     finally:
         environment.stop()
+
+
+def test_rbac_report_of_a_suite(tmp_path: Path) -> None:
+    (tmp_path / "rbac.yaml").write_text(RBAC)
+    (tmp_path / "kustomization.yaml").write_text("resources: [rbac.yaml]")
+    suite = """
+import os, pathlib, sys
+from tests.integration.simcluster.go_envtest import Environment
+environment = Environment(pathlib.Path(os.environ["KUBEBUILDER_ASSETS"]), pathlib.Path(sys.argv[1]))
+environment.start()
+environment.client.headers["Impersonate-User"] = "system:serviceaccount:default:robot"
+for resource in ("pods", "secrets"):
+    environment.client.get(f"/api/v1/namespaces/default/{resource}").raise_for_status()
+"""
+    envtest = [sys.executable, "-m", "skiff", "envtest", f"--rbac={tmp_path}", "--rbac-report=-", "--"]
+    result = subprocess.run([*envtest, sys.executable, "-c", suite, str(tmp_path)], capture_output=True, text=True)
+    assert result.returncode == 1
+    assert 'resources: ["secrets"], verbs: ["list"]' in result.stderr, result.stderr
+    assert 'rules:\n- {apiGroups: [""], resources: ["pods"], verbs: ["list"]}\n#' in result.stdout
+    assert 'resources: ["services"], verbs: ["delete", "list"]' in result.stdout.partition("never used")[2]

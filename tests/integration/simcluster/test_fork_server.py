@@ -25,20 +25,20 @@ def test_no_keys_stay_if_the_process_must_be_killed(tmp_path: Path, monkeypatch:
     monkeypatch.setattr(fork_server, "STOP_SECONDS", 0.1)
     host = fork_server.ForkServer()
     Cluster(host.connect(), tmp_path).close()
-    assert list(tmp_path.glob("skiff-testing-*"))
+    assert host._directory.exists()
     assert host._process is not None
     os.kill(host._process.pid, signal.SIGSTOP)
     host.close()
-    assert not list(tmp_path.glob("skiff-testing-*"))
+    assert not host._directory.exists()
 
 
 def test_hung_startup_does_not_outlive_test(tmp_path: Path) -> None:
     program = """
 import sys, pathlib, simcluster.fork_server
-class Stuck(simcluster.fork_server.Original):
-    async def _make(self):
+class Stuck(simcluster.fork_server.TemplateCluster):
+    async def _start(self):
         await self.loop.create_future()
-Stuck(pathlib.Path(sys.argv[1])).make()
+Stuck(pathlib.Path(sys.argv[1])).start()
 """
     subprocess.run([sys.executable, "-c", program, str(tmp_path)], input=b"", timeout=60, check=True)
 

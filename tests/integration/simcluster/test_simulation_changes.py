@@ -158,7 +158,7 @@ def test_a_node_makes_its_deleted_lease_again(cluster: Cluster) -> None:
 def test_interrupted_call_response_is_discarded(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """After Ctrl-C, or when pytest-timeout has ended a test, its fixtures still clean up and ask for the report."""
     with monkeypatch.context() as interrupted:
-        interrupted.setattr(cluster, "_stream", Mock(readline=Mock(side_effect=KeyboardInterrupt)))
+        interrupted.setattr(cluster._control, "_stream", Mock(readline=Mock(side_effect=KeyboardInterrupt)))
         with pytest.raises(KeyboardInterrupt):
             cluster.get("namespace/default")
     assert (cluster.get("node/node-1") or {})["kind"] == "Node"

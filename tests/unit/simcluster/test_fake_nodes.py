@@ -7,7 +7,7 @@ import pytest
 
 from apimachinery.errors import internal
 from kubeclient.contracts.local_path_volumes import DISCARD, GONE, MAKE, PREFIX, format_created
-from simcluster import toolbox_image
+from simcluster import pod_config
 from simcluster.clock import ClusterClock
 from simcluster.fake_nodes import HEARTBEAT_SECONDS, RETRY_SECONDS, FakeNodes
 from tests.unit.kubelet.fake_api import FakeApi
@@ -16,7 +16,11 @@ from tests.unit.kubelet.turns import settled
 
 async def test_a_pod_starts_though_its_settings_could_not_be_read_at_first(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        toolbox_image, "fetch_behavior", AsyncMock(side_effect=[internal("the store does not answer"), {}])
+        pod_config,
+        "fetch_config",
+        AsyncMock(
+            side_effect=[internal("the store does not answer"), pod_config.PodConfig({"spec": {"containers": []}})]
+        ),
     )
     api, clock = FakeApi(), ClusterClock(asyncio.get_running_loop())
     before = asyncio.all_tasks()

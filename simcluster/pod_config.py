@@ -1,0 +1,138 @@
+"""Resolves a simulated pod's environment and volumes with the kubelet's code, so that it fails as on a real node."""
+
+import base64
+from dataclasses import dataclass, field
+
+import msgspec
+
+from apimachinery import Obj
+from kubeclient.rest import RestClient
+from kubelet.containers import env
+from kubelet.containers.config_inputs import ConfigError, ConfigObjects, NodeProperties, ObjectKey
+from kubelet.pod import Pod, Volume, from_object
+from kubelet.volumes import payload
+from simcluster.pod_behavior import TOKEN_SECONDS
+
+
+@dataclass(slots=True)
+class PodConfig:
+    """The configuration of a pod's containers, or what is missing for it. Errors are the kubelet's messages."""
+
+    manifest: Obj
+    #: The message of the FailedMount Event, or "" if all volumes can be mounted.
+    mount_error: str = ""
+    #: By container name: its environment, or else the message of its CreateContainerConfigError.
+    environments: dict[str, dict[str, str]] = field(default_factory=dict)
+    errors: dict[str, str] = field(default_factory=dict)
+    #: Volume name -> path -> (base64 content, mode), for configMap, secret, downwardAPI and projected volumes.
+    files: dict[str, dict[str, tuple[str, int]]] = field(default_factory=dict)
+    #: Volume name -> name of the PersistentVolume.
+    persistent_volumes: dict[str, str] = field(default_factory=dict)
+
+
+async def fetch_config(
+    client: RestClient, path: str, pod_ip: str, node_ip: str, references: set[ObjectKey]
+) -> PodConfig:
+    """Fetches the pod at `path` and the objects that it refers to. Raises StatusError.
+
+    Adds those objects to `references` before reading them, so that a watcher misses no change.
+    """
+    config = PodConfig(await client.get(path))
+    pod = from_object(config.manifest)
+    namespace = pod.metadata.namespace
+
+    async def find(resource: str, name: str) -> Obj | None:
+        references.add((resource, namespace, name))
+        return await client.find(f"/api/v1/namespaces/{namespace}/{resource}/{name}")
+
+    data: dict[str, dict[str, dict[str, bytes]]] = {"configmaps": {}, "secrets": {}}
+    for resource, _, name in sorted(payload.pod_object_refs(pod)):
+        if (obj := await find(resource, name)) is not None:
+            data[resource][name] = _decode_data(resource, obj)
+    objects = ConfigObjects(data["configmaps"], data["secrets"])
+    node = NodeProperties(pod.spec.nodeName, (node_ip,), cpu_millis=8000, memory_bytes=32 << 30)
+    for volume in pod.used_volumes():
+        try:
+            if claim := volume.persistentVolumeClaim:
+                pvc = await find("persistentvolumeclaims", claim.claimName)
+                config.persistent_volumes[volume.name] = _bound_volume(claim.claimName, pvc)
+            elif payload.is_payload_volume(volume):
+                files = payload.volume_payload(pod, volume, objects=objects, credentials={}, node=node)
+                config.files[volume.name] = {name: (_base64(file.data), file.mode) for name, file in files.items()}
+        except payload.VolumeError as error:
+            config.mount_error = f'MountVolume.SetUp failed for volume "{volume.name}" : {error}'
+            return config
+    listing = await client.get(f"/api/v1/namespaces/{namespace}/services")
+    services = msgspec.convert(listing.get("items") or [], list[env.Service])
+    for container in pod.init_and_app_containers:
+        # An init container would write the file of a fileKeyRef, so such variables stay unset.
+        variables = [item for item in container.env or () if not (item.valueFrom and item.valueFrom.fileKeyRef)]
+        container = msgspec.structs.replace(container, env=variables)
+        try:
+            values = env.make_environment(
+                pod, container, objects=objects, services=services, node=node, pod_ips=(pod_ip,)
+            )
+            config.environments[container.name] = {"HOSTNAME": pod.spec.hostname or pod.metadata.name, **values}
+        except ConfigError as error:
+            config.errors[container.name] = str(error)
+    return config
+
+
+async def container_request(client: RestClient, config: PodConfig, name: str) -> Obj:
+    """Returns what `skiff.testing.local_runtime` needs to run a container. Raises StatusError."""
+    pod = from_object(config.manifest)
+    container = pod.container(name)
+    assert container is not None
+    environment = config.environments[name]
+    volumes = {volume.name: volume for volume in pod.used_volumes()}
+    mounts = [
+        {
+            "mountPath": mount.mountPath,
+            "subPath": mount.subPath or env.expand(mount.subPathExpr, environment),
+            "volume": config.persistent_volumes.get(mount.name) or f"{pod.uid}-{mount.name}",
+            "files": config.files.get(mount.name, {}) | await _tokens(client, pod, volumes[mount.name]),
+        }
+        for mount in container.volumeMounts or ()
+    ]
+    return {
+        "pod": config.manifest,
+        "name": name,
+        "image": container.image,
+        "command": [env.expand(word, environment) for word in container.command or ()],
+        "args": [env.expand(word, environment) for word in container.args or ()],
+        "env": environment,
+        "mounts": mounts,
+    }
+
+
+async def _tokens(client: RestClient, pod: Pod, volume: Volume) -> dict[str, tuple[str, int]]:
+    """Returns the ServiceAccount token files of a projected volume."""
+    path = f"/api/v1/namespaces/{pod.metadata.namespace}/serviceaccounts/{pod.spec.serviceAccountName}/token"
+    reference = {"apiVersion": "v1", "kind": "Pod", "name": pod.metadata.name, "uid": pod.uid}
+    files = {}
+    for source in (volume.projected.sources or ()) if volume.projected else ():
+        if projection := source.serviceAccountToken:
+            audiences = [projection.audience] if projection.audience else []
+            spec = {"audiences": audiences, "expirationSeconds": TOKEN_SECONDS, "boundObjectRef": reference}
+            response = await client.create(path, {"spec": spec})
+            files[projection.path] = _base64(response["status"]["token"].encode()), 0o600
+    return files
+
+
+def _bound_volume(name: str, pvc: Obj | None) -> str:
+    if pvc is None:
+        raise payload.VolumeError(f'persistentvolumeclaims "{name}" not found')
+    if not pvc["spec"].get("volumeName"):
+        raise payload.VolumeError(f'PVC "{name}" is not bound')
+    return str(pvc["spec"]["volumeName"])
+
+
+def _decode_data(resource: str, obj: Obj) -> dict[str, bytes]:
+    text = obj.get("data") if resource == "configmaps" else None
+    binary = obj.get("binaryData" if resource == "configmaps" else "data")
+    decoded = {key: base64.b64decode(value or "") for key, value in (binary or {}).items()}
+    return decoded | {key: value.encode() for key, value in (text or {}).items()}
+
+
+def _base64(content: bytes) -> str:
+    return base64.b64encode(content).decode()

@@ -1,0 +1,51 @@
+"""Writes kubeconfigs, and points this process's Kubernetes clients at one."""
+
+import contextlib
+import json
+import os
+import sys
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+#: Python clients that read KUBECONFIG only once, when they are imported.
+_CLIENTS = ("kubernetes.config.kube_config", "kubernetes_asyncio.config.kube_config")
+
+
+def write_kubeconfig(path: Path, server: str, ca_bundle: str, user: Mapping[str, str], namespace: str) -> Path:
+    """Writes a kubeconfig that only its owner can read, as JSON, and returns `path`. `ca_bundle` is base64."""
+    name = "service-account" if "token" in user else "admin"
+    config = {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "clusters": [{"name": "test", "cluster": {"server": server, "certificate-authority-data": ca_bundle}}],
+        "users": [{"name": name, "user": user}],
+        "contexts": [{"name": "test", "context": {"cluster": "test", "user": name, "namespace": namespace}}],
+        "current-context": "test",
+    }
+    path.touch(0o600)
+    path.chmod(0o600)  # it may have existed
+    path.write_text(json.dumps(config, indent=1))
+    return path
+
+
+@contextlib.contextmanager
+def use_kubeconfig(path: Path) -> Iterator[None]:
+    """Makes `path` the default kubeconfig of new clients and child processes during a `with` block."""
+    previous = os.environ.get("KUBECONFIG")
+    _set_default(str(path))
+    try:
+        yield
+    finally:
+        _set_default(previous)
+
+
+def _set_default(path: str | None) -> None:
+    if path is None:
+        os.environ.pop("KUBECONFIG", None)
+    else:
+        os.environ["KUBECONFIG"] = path
+    for name in _CLIENTS:
+        if name in sys.modules:
+            vars(sys.modules[name])["KUBE_CONFIG_DEFAULT_LOCATION"] = path or "~/.kube/config"
+    if "kr8s._api" in sys.modules:  # its cache would return clients of the previous kubeconfig
+        sys.modules["kr8s._api"].Api._instances = {}

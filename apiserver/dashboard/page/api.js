@@ -57,7 +57,7 @@ export async function send(path, { headers = {}, ...options } = {}) {
 // The API's integers have 64 bits. A Number would round those beyond 53, and the next write would store that.
 const reviveBigInt = (_, value, { source } = {}) => (/^-?\d+$/.test(source) && !Number.isSafeInteger(value) ? BigInt(source) : value);
 const serializeBigInt = (_, value) => (typeof value === "bigint" ? JSON.rawJSON?.(value) ?? Number(value) : value);
-export const parse = (text) => JSON.parse(text, /[:,[]\s*-?\d{16}/.test(text) ? reviveBigInt : undefined); // `exact` is slow
+export const parse = (text) => JSON.parse(text, /[:,[]\s*-?\d{16}/.test(text) ? reviveBigInt : undefined); // `reviveBigInt` is slow
 
 export const get = async (path, options) => parse(await (await send(path, options)).text());
 

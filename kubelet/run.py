@@ -172,15 +172,6 @@ class KubeletService:
             await self._client.set_config(config)
             log.info("the client certificate was renewed")
 
-        async def rotate_serving_certificate() -> None:
-            await self._node_status.has_addresses.wait()
-            await self._certificate.rotate(self._client, rng, lambda: agent.state.ips)
-
-        async def watch_clock_jumps() -> None:
-            while True:
-                await wait_for_clock_jump(clock)
-                agent.pod_workers.wake_all(refresh=True)  # tokens and deadlines expire by the wall clock
-
         tasks: list[Callable[[], Coroutine[Any, Any, None]]] = [
             self._events.run,
             self._node_status.run,
@@ -213,15 +204,24 @@ class KubeletService:
             self._disk_cleaner.run_image_gc,
             self._disk_cleaner.rotate_logs,
             static_pods.run,
-            # The approver compares the requested names with the Node's addresses.
-            rotate_serving_certificate,
-            watch_clock_jumps,
+            self._rotate_serving_certificate,
+            self._watch_clock_jumps,
         ]
         if settings.shutdown_periods:
             tasks.append(ShutdownManager(agent).run)
         if settings.bootstrap_kubeconfig is not None and settings.rotate_certificates:
             tasks.append(lambda: rotate_client_certificate(settings, self._client, clock, rng, on_certificate_renewed))
         return tasks
+
+    async def _rotate_serving_certificate(self) -> None:
+        # The approver compares the requested names with the Node's addresses.
+        await self._node_status.has_addresses.wait()
+        await self._certificate.rotate(self._client, system_rng(), lambda: self._agent.state.ips)
+
+    async def _watch_clock_jumps(self) -> None:
+        while True:
+            await wait_for_clock_jump(self._clock)
+            self._agent.pod_workers.wake_all(refresh=True)  # tokens and deadlines expire by the wall clock
 
     def _static_pods(self) -> StaticPods:
         settings = self._settings

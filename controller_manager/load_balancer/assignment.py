@@ -114,7 +114,7 @@ def assign_node_ips(request: AddressRequest, hosts: Sequence[Host], port_owners:
     port_owners.assigned |= {(address, port): request.key for address in granted for port in request.ports}
     error = "; ".join(truncate_list(list(dict.fromkeys(conflicts))))  # a node may have two addresses
     return AddressAssignment(
-        tuple(sorted(granted)), error=error, waits_for="" if eligible else _waiting_reason(request)
+        tuple(sorted(set(granted))), error=error, waits_for="" if eligible else _waiting_reason(request)
     )
 
 

@@ -46,7 +46,8 @@ def hand_made(net: Topology, pods: dict[str, Pod], kind: str) -> Iterator[None]:
                     sysctl -q net.ipv4.conf.{device}.rp_filter=2
                     ip route add {target} via {host.status().peers[0].tunnel_ips[0]} dev {device} onlink""")
             else:
-                host.sh(f"""ip link add {device} type wireguard || wireguard-go {device}
+                # Like skiff's, it must not share a session with iperf3: the scheduler divides the CPU among sessions.
+                host.sh(f"""ip link add {device} type wireguard || setsid -w wireguard-go {device}
                     wg set {device} private-key {host.directory}.key listen-port 51820
                     wg set {device} peer {keys[other]} endpoint {NODE_IPS[other]}:51820 allowed-ips {target}
                     ip link set {device} up; ip route add {target} dev {device}""")

@@ -1,5 +1,6 @@
 """Ranges, silence, taints, evictions, orphaned pods."""
 
+import json
 from typing import Any
 
 import pytest
@@ -12,10 +13,11 @@ from controller_manager.node.lifecycle import NodeLifecycleController
 from controller_manager.node.object_ttl import TTL_ANNOTATION, ObjectTtlController
 from controller_manager.node.pod_gc import QUARANTINE_SECONDS, UNSCHEDULED_TERMINATING_SECONDS, PodGcController
 from controller_manager.node.taint_eviction import TaintEvictionController
-from controller_manager.views import Taint
+from controller_manager.views import ConfigMap, Taint
 from kinds.podspec.node_matching import Toleration, tolerates
 from kinds.resources import find_kind
 from kubeclient.plan import Event, Plan
+from kubeclient.rest import WatchEvent
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, condition, deletes, events, patches, pod
 from tests.unit.controller_manager.harness import ControllerHarness
 from tests.unit.kubeclient.memory_api import MemoryApi
@@ -35,6 +37,17 @@ def lease(name: str, renewed: str) -> dict[str, Any]:
 
 
 # Ranges
+
+
+def test_subnet_with_tunnel_ips_is_not_assigned() -> None:
+    caches = Caches()
+    controller = NodeIpamController(caches.informers, "10.244.0.0/16", {4: 24})
+    record = '{"address": "192.0.2.1", "tunnelIPs": ["10.244.0.1"]}'
+    settings = {"metadata": {"name": "skiff-settings"}, "data": {"peer.cp": record}}
+    informer = caches.informers.informer_for("/api/v1/namespaces/kube-system/configmaps", ConfigMap, "skiff-settings")
+    informer.apply(WatchEvent("ADDED", json.dumps(settings).encode()))
+    caches.put(NODES, node("a"))
+    assert patches(controller.reconcile("a", NOW))[0].body["spec"]["podCIDR"] == "10.244.1.0/24"
 
 
 def test_node_gets_lowest_free_pod_cidr() -> None:

@@ -1,0 +1,63 @@
+"""Switching the network backend, tunnel IPs of hosts without pods, and NAT detection."""
+
+from pathlib import Path
+from unittest.mock import AsyncMock
+
+import pytest
+
+from kube_proxy.pod_network import wireguard_keys
+from kubeclient.contracts.pod_network import BACKEND_KEY, SETTINGS, PeerRecord
+from kubeclient.kubeconfig import KubeConfig
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.membership import pod_network
+from skiff.cluster.pki import config_maps
+from tests.unit.kubeclient.memory_api import MemoryApi
+
+
+@pytest.fixture(autouse=True)
+def wireguard_is_installed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(wireguard_keys, "is_installed", lambda: True)
+
+
+async def test_backend_changes_only_on_request_and_only_if_all_nodes_can_follow(tmp_path: Path) -> None:
+    client, layout = MemoryApi().client(), Layout.of(tmp_path)
+
+    async def start(backend: str) -> str | None:
+        node = ClusterSettings(node_name="cp", node_ip="192.0.2.1", network_backend=backend)
+        settings.save(layout.settings, node)
+        await pod_network.publish(client, node, layout, lambda _: None)
+        return (await config_maps.read(client, SETTINGS)).get(BACKEND_KEY)
+
+    await client.create("/api/v1/nodes", {"metadata": {"name": "old"}, "spec": {}})
+    assert await start("") is None
+    assert await start("vxlan") == "vxlan"
+    with pytest.raises(SettingsError, match="old cannot use WireGuard"):
+        await start("wireguard")
+    assert await start(settings.require(layout).network_backend) == "vxlan"
+    assert layout.wireguard_key.stat().st_mode & 0o777 == 0o600
+
+
+def test_tunnel_ips_are_unique_stable_and_outside_all_pod_cidrs() -> None:
+    node, allocate = ClusterSettings(node_name="cp"), pod_network.allocate_tunnel_ips
+    assert allocate(node, {"other": PeerRecord("", tunnelIPs=("10.244.255.1",))}, []) == ("10.244.255.2",)
+    assert allocate(node, {"cp": PeerRecord("", tunnelIPs=("10.244.255.7",))}, []) == ("10.244.255.7",)
+    assert allocate(node, {}, [{"spec": {"podCIDRs": ["10.244.255.0/24"]}}]) == ()
+
+
+@pytest.mark.parametrize(
+    ("client_ip", "external_ip", "behind_nat"),
+    [("127.0.0.1", "203.0.113.1", False), ("203.0.113.9", "", True), ("", "203.0.113.1", True), ("", "", None)],
+)
+async def test_nat_detection(
+    monkeypatch: pytest.MonkeyPatch, client_ip: str, external_ip: str, behind_nat: bool | None
+) -> None:
+    record = PeerRecord("192.0.2.1", external_ip, publicKey="A" * 43 + "=")
+    monkeypatch.setattr(config_maps, "read", AsyncMock(return_value={"peer.cp": record.encode()}))
+    monkeypatch.setattr(pod_network, "_client_ip", AsyncMock(return_value=client_ip))
+    join = pod_network.prepare_join(ClusterSettings(node_name="w"), KubeConfig("http://unused"), None, lambda _: None)
+    if behind_nat is None:
+        with pytest.raises(SettingsError, match="--node-external-ip"):
+            await join
+    else:
+        assert (await join).behind_nat == behind_nat

@@ -20,8 +20,9 @@ import yaml
 from cryptography import x509
 
 from component_base.clock import SystemClock
-from component_base.pki import CertificateAuthority, Usage, spki_hash, write_file, write_private
+from component_base.pki import CertificateAuthority, KeyPair, Usage, spki_hash, write_file, write_private
 from kubeclient import certificate_files
+from kubeclient.certificate_request import CertificateSubject
 from kubeclient.contracts.cluster_info import signature
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
@@ -33,6 +34,7 @@ from skiff.cluster.membership import control_plane_join, token_discovery
 from skiff.cluster.membership.token_discovery import JoinTarget
 from skiff.cluster.phases import join
 from skiff.cluster.pki import certificates, config_maps, worker_certificates
+from skiff.cluster.pki.rotation_record import Phase, Rotation
 from skiff.cluster.pki.shared_keys import SharedKeys
 from skiff.cluster.supervisor import launch
 from tests.manual_clock import ManualClock
@@ -325,3 +327,25 @@ async def test_a_worker_does_not_seem_to_join_a_new_cluster_at_the_address_of_it
     published["retiredCAs"] = spki_hash((layout.pki / "ca.crt").read_bytes())  # its own cluster, after a rotation
     await asyncio.to_thread(join.join_node, layout, wish, clock, print)
     requested.assert_awaited_once()
+
+
+async def test_agents_keep_separate_identities_in_a_ca_rotation(
+    tmp_path: Path, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    layout, new_ca, clock = Layout.of(tmp_path), CertificateAuthority.create("new"), SystemClock()
+    worker = msgspec.structs.replace(CLUSTER, role="worker", server=SERVER)
+
+    async def sign(_client: object, _clock: object, subject: CertificateSubject, _timeout: float) -> KeyPair:
+        return new_ca.issue(subject.common_name, (subject.organization,))
+
+    monkeypatch.setattr(worker_certificates, "request_certificate", sign)
+    worker_certificates.write(layout, authority.certificate_pem, authority.certificate_pem, {}, b"")
+    public = dict.fromkeys(("ca.crt", "kubelet-ca.crt"), new_ca.certificate_pem)
+    for phase in (Phase.REISSUE, Phase.RETIRE):
+        rotation = Rotation(id="1", kind="ca", phase=phase, public=public)
+        files = await worker_certificates.rotation_files(client(settings_map()), rotation, worker, layout, clock)
+        for path, content in files.items():
+            write_private(path, content)
+    for planned in certificates.agent_kubeconfigs(worker.node_name):
+        path = layout.kubeconfigs / planned.path
+        assert certificates.is_kubeconfig_up_to_date(path, planned, SERVER, new_ca.certificate_pem, clock)

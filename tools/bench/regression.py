@@ -59,7 +59,7 @@ def compare(
         print(f"{title:52}{old:10.2f}{new:10.2f}{new / old:8.2f}", flush=True)
 
 
-def compare_creates(pythons: Sequence[Path], rounds: int) -> None:
+def compare_creates(pythons: Sequence[Path], rounds: int, names: Sequence[str]) -> None:
     def measure(case: creates.Case, plane: ControlPlane) -> tuple[float, float]:
         return uvloop.run(creates.run_round([plane], case, tuple(plane.processes)))
 
@@ -68,8 +68,9 @@ def compare_creates(pythons: Sequence[Path], rounds: int) -> None:
         for plane in planes:
             plane.start_scheduler()
         time.sleep(5.0)  # components still load modules
-        for name, case in creates.CASES.items():
-            titles = f"{name}, {case[0]} connections: creates/s", "  CPU ms per create"
+        for name in names:
+            case = creates.CASES[name]
+            titles = f"{name}, concurrency {case[0]}: creates/s", "  CPU ms per create"
             compare(titles, planes, partial(measure, case), rounds)
 
 
@@ -126,15 +127,20 @@ def compare_idle(pythons: Sequence[Path], rounds: int) -> None:
 
 
 def main() -> None:
-    parts = {"creates": compare_creates, "fixture": compare_fixture, "idle": compare_idle}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--baseline", type=Path, required=True, metavar="DIRECTORY", help="the other checkout")
-    parser.add_argument("--only", choices=parts)
+    parser.add_argument("--only", choices=("creates", "fixture", "idle"))
+    parser.add_argument("--cases", nargs="+", choices=creates.CASES, default=list(creates.CASES), help="of creates")
     parser.add_argument("--rounds", type=int, default=5, help="of creates; fixture runs 3 times as many, idle a third")
     args = parser.parse_args()
     baseline = args.baseline.resolve() / ".venv/bin/python"
     if not baseline.exists():
         parser.error(f"{baseline} does not exist; run `make setup` in that checkout")
     print(f"{'':52}{'baseline':>10}{'this':>10}{'ratio':>8}", flush=True)
+    parts: dict[str, Callable[[Sequence[Path], int], None]] = {
+        "creates": partial(compare_creates, names=args.cases),
+        "fixture": compare_fixture,
+        "idle": compare_idle,
+    }
     for name in [args.only] if args.only else parts:
         parts[name]([baseline, Path(sys.executable)], args.rounds)

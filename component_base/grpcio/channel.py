@@ -4,6 +4,7 @@ Request streams are not supported: grpcio loses the server's status if it arrive
 """
 
 import asyncio
+import os
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final
@@ -77,6 +78,7 @@ class GrpcioChannel:
     @contextmanager
     def _start_call(self, method: MethodDescriptor, request: Message, timeout: float | None) -> Iterator[Any]:
         """Yields a running call, translates its errors, and cancels it at the end."""
+        set_grpcio_environment()
         import grpc.aio
 
         if self._is_closed:
@@ -106,6 +108,14 @@ class GrpcioChannel:
         finally:
             self._calls.discard(call)
             call.cancel()
+
+
+def set_grpcio_environment() -> None:
+    """Configures grpcio; call it before the import. Commands without gRPC thus leave their environment alone."""
+    # uvloop starts subprocesses with fork(2), for which grpcio would stop and restart its threads. They exec at once.
+    os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+    # Failures reach the caller as status codes. grpcio's informational lines would bypass our log format.
+    os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
 
 
 def target_uri(target: str) -> str:

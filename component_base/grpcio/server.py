@@ -16,7 +16,7 @@ from typing import Any, Final
 from google.protobuf.descriptor import MethodDescriptor
 
 from component_base import rpc
-from component_base.grpcio.channel import target_uri
+from component_base.grpcio.channel import set_grpcio_environment, target_uri
 from component_base.rpc import Code, RpcError, RpcService
 from component_base.tasks import spawn
 
@@ -29,6 +29,7 @@ _MAX_STATUS_BYTES: Final = 2500
 @asynccontextmanager
 async def serve_unix(path: str, services: Sequence[RpcService], grace: float = 0.0) -> AsyncIterator[None]:
     """Serves on a socket with mode 0600, and gives running calls `grace` seconds at the end. Raises OSError."""
+    set_grpcio_environment()
     import grpc.aio
 
     options = [("grpc.max_receive_message_length", rpc.MAX_MESSAGE_BYTES), ("grpc.http2.max_ping_strikes", 0)]

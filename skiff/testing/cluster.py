@@ -68,7 +68,24 @@ class Cluster:
 
     Objects are dicts, addressed as `kind/name` with any kind name that kubectl accepts. All methods raise ClusterError
     if the cluster rejects the request.
+
+    Outside pytest, start one with `with Cluster(kubernetes_version="1.34") as cluster`.
     """
+
+    #: The URL of the apiserver.
+    server: str
+    #: The Kubernetes version whose API is served, such as "1.34".
+    kubernetes_version: str
+    #: The default namespace of all methods; you can assign another.
+    namespace: str
+    #: The path of a kubeconfig with cluster-admin permissions.
+    kubeconfig: Path
+    #: A serving certificate for webhooks in the test's process, accepted for localhost and any Service.
+    tls_cert_file: Path
+    #: The private key of that certificate.
+    tls_key_file: Path
+    #: The `caBundle` for the configuration of these webhooks, in base64.
+    ca_bundle: str
 
     def __init__(
         self,
@@ -83,8 +100,9 @@ class Cluster:
 
         `feature_gates` is like "ImageVolume=true". The kubeconfig is written to `directory`, by default a temporary
         one. The fixture passes a `connection` to its fork server, which has its own version and gates.
-        With `snapshot`, the cluster is a copy of it. Raises ValueError for an
-        unsupported version, and ClusterError for an unknown gate.
+        With `snapshot`, the cluster is a copy of it.
+
+        Raises ValueError for an unsupported version, and ClusterError for an unknown gate.
         """
         with contextlib.ExitStack() as stack:
             directory = directory or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="skiff-cluster-")))
@@ -118,20 +136,14 @@ class Cluster:
         self._numbers = itertools.count(1)
         self._runtime: LocalRuntime | None = None
         credentials = self._control.greeting
-        #: The URL of the apiserver.
-        self.server: str = credentials["server"]
-        #: The Kubernetes version whose API is served, such as "1.34".
-        self.kubernetes_version: str = credentials["version"]
-        #: The default namespace of all methods.
+        self.server = credentials["server"]
+        self.kubernetes_version = credentials["version"]
         self.namespace = "default"
-        #: The path of a kubeconfig with cluster-admin permissions.
         self.kubeconfig = directory / "kubeconfig"
-        #: A serving certificate and its key for webhooks in the test's process, valid for localhost and any Service.
         self.tls_cert_file = directory / "tls.crt"
         self.tls_key_file = directory / "tls.key"
         self.tls_cert_file.write_text(credentials["server.crt"])
         self.tls_key_file.write_text(credentials["server.key"])
-        #: The `caBundle` for the configuration of these webhooks.
         self.ca_bundle = _base64(credentials["ca.crt"])
         admin = {
             "client-certificate-data": _base64(credentials["admin.crt"]),

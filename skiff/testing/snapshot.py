@@ -15,7 +15,8 @@ class Snapshot:
     """The state of a cluster at one moment, as `Cluster.snapshot` returns it.
 
     Return it from a fixture named `cluster_snapshot`, or pass it to `cluster_factory`. It is a paused process, which
-    exits when this object is garbage-collected or the test run ends.
+    exits when this object is garbage-collected or the test run ends. The snapshot of a standalone `Cluster()` also ends
+    with that cluster.
     """
 
     def __init__(self, address: str, namespace: str, runtime: LocalRuntime | None) -> None:

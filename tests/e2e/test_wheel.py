@@ -24,8 +24,17 @@ def far_away() -> Iterator[Cluster]:
     created = Cluster(directory / "s", "skiff-wheel")
     created.make_network()
     flags = (f"--node-ip={NODE_IP}", "--node-name=wheel", "--no-kubeconfig")
+    extra_flags = os.environ.get("SKIFF_E2E_FLAGS", "").split()
     try:
-        created.run(PROGRAMS / "skiff", "up", *flags, f"--state-dir={created.directory}", timeout=240, cwd=directory)
+        created.run(
+            PROGRAMS / "skiff",
+            "up",
+            *flags,
+            *extra_flags,
+            f"--state-dir={created.directory}",
+            timeout=240,
+            cwd=directory,
+        )
         yield created
     finally:
         down = ("down", "--purge", "--yes", "--grace-period=0", f"--state-dir={created.directory}")

@@ -18,6 +18,7 @@ from skiff.__main__ import ALIASES
 from skiff.__main__ import root as skiff_root
 from skiff.cluster.config.settings import IMMUTABLE_FIELDS, ClusterSettings
 from skiff.ctl.__main__ import root as skiffctl_root
+from skiff.testing import plugin
 
 ROOT = Path(__file__).parents[2]
 COMPONENTS = (
@@ -156,6 +157,10 @@ def class_members(exported: type) -> Iterator[str]:
 def testing() -> Iterator[str]:
     yield "# skiff.testing API reference"
     yield "The pytest fixture `cluster` is a `Cluster`. For an introduction, see [Testing with pytest](testing.md)."
+    yield "## Fixtures"
+    for name in ("cluster", "cluster_snapshot", "cluster_factory", "kubernetes_version"):
+        yield f"### {name}"
+        yield from paragraphs(getattr(plugin, name).__doc__)
     for name in skiff.testing.__all__:
         exported = getattr(skiff.testing, name)
         yield f"## {name}"

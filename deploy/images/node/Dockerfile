@@ -27,7 +27,7 @@ RUN set -e; cd /tmp/wheels; python3 -m venv /opt/skiff; \
 
 COPY deploy/images/node/start deploy/images/node/skiff /usr/local/bin/
 # The lessons use `kubectl`, nano and openssl.
-RUN ln -s skiff /usr/local/bin/skiffctl && ln -s /opt/skiff/bin/skiffctl /usr/local/bin/kubectl
+RUN ln -s skiff /usr/local/bin/skiffctl && ln -s /opt/skiff/bin/skiffctl /usr/bin/kubectl
 
 # Where `docker run -p 6443:6443` makes the API reachable; `skiff kubeconfig` and `skiff dashboard` name it.
 ENV SKIFF_SERVER=https://127.0.0.1:6443 KUBECONFIG=/var/lib/skiff/kubeconfig/admin.conf

@@ -8,7 +8,6 @@ import pytest
 
 from controller_manager.gateway.addresses import generated_name
 from kubeclient.contracts.routes import (
-    HTTP_PORT,
     NAMESPACE,
     RouteBackend,
     RouteRule,
@@ -18,7 +17,7 @@ from kubeclient.contracts.routes import (
 )
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster.addons import gateway_api, manifests
+from skiff.cluster.addons import gateway_api
 from skiff.commands.addons import ADDONS
 from skiff.ctl.__main__ import run
 from skiff.testing import Cluster, ClusterError
@@ -64,8 +63,6 @@ async def test_a_route_is_published_for_the_proxies_and_withdrawn(
     monkeypatch.setenv("KUBECONFIG", str(cluster.kubeconfig))
     async with RestClient(KubeConfig.load(cluster.kubeconfig), "test") as client:
         await gateway_api.install(client)
-    for _, body in manifests.load_section("ingress"):
-        cluster.create(body)
     cluster.create(
         {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": {"ports": [{"port": 80}]}}
     )
@@ -80,14 +77,15 @@ async def test_a_route_is_published_for_the_proxies_and_withdrawn(
     cluster.advance_clock(seconds=2)  # statuses come a second after what they tell of
     cluster.wait_until_idle()
     name = f"secret/{generated_name('default/front')}"
+    service = f"service/{generated_name('default/front')}"  # with an address pool, each Gateway has its own
     published = cluster.get(name, NAMESPACE)
     assert published is not None
     (listener,) = unpack(published["data"]).listeners
     rule = RouteRule(shares=(WeightedBackend(RouteBackend("default", "web")),))
-    assert (listener.port, listener.sites) == (HTTP_PORT, (VirtualHost("a.example", (rule,)),))
+    (port,) = (cluster.get(service, NAMESPACE) or {})["spec"]["ports"]
+    assert (listener.port, listener.sites) == (port["targetPort"], (VirtualHost("a.example", (rule,)),))
     route = cluster.get("httproute/web")
     assert route is not None
-    assert cluster.get("service/ingress", NAMESPACE) is not None
     assert {one["status"] for one in route["status"]["parents"][0]["conditions"]} == {"True"}
     cluster.patch("httproute/web", {"spec": {"parentRefs": [{"name": "front", "port": 81}]}})
     cluster.wait_until_idle()
@@ -99,5 +97,5 @@ async def test_a_route_is_published_for_the_proxies_and_withdrawn(
     cluster.wait_until_idle()
     cluster.advance_clock(seconds=2)
     cluster.wait_until_idle()
-    assert (cluster.get(name, NAMESPACE), cluster.get("service/ingress", NAMESPACE)) == (None, None)
+    assert (cluster.get(name, NAMESPACE), cluster.get(service, NAMESPACE)) == (None, None)
     assert (cluster.get("httproute/web") or {})["status"]["parents"] == []

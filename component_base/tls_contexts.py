@@ -14,6 +14,14 @@ def system_context() -> ssl.SSLContext:
     return context
 
 
+def openssl_context(ca_bundle: bytes) -> ssl.SSLContext:
+    """Returns a client context that trusts only a PEM CA bundle. Raises SSLError or ValueError for an invalid one."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.hostname_checks_common_name = False
+    context.load_verify_locations(cadata=ca_bundle.decode("ascii"))
+    return context
+
+
 def insecure_context() -> ssl.SSLContext:
     """Returns a client context that skips certificate verification."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from apimachinery import Obj
-from component_base import server_trust, tls_contexts
+from component_base import tls_contexts
 from component_base.hosts import join_host_port
 from component_base.lazy import lazy_import
 
@@ -69,6 +69,8 @@ class KubeConfig:
     #: Runs the exec credential plugin. Returns fields of this class, valid until `expires` (Unix time).
     login: Callable[[], Mapping[str, Any]] | None = None
     expires: float = -math.inf
+    #: Verify the server with OpenSSL, which loads much faster but rejects some certificates that Go accepts.
+    verify_with_openssl: bool = False
 
     @classmethod
     def load(cls, path: Path | str, context: str | None = None) -> KubeConfig:
@@ -143,7 +145,7 @@ class KubeConfig:
     def ssl_context(self, *protocols: str) -> ssl.SSLContext:
         """A new TLS context, which offers `protocols`. Raises KubeConfigError if certificate and key do not match."""
         try:
-            context = tls_contexts.insecure_context() if self.insecure else server_trust.client_context(self.ca)
+            context = self._verifying_context()
         except ValueError as error:
             raise KubeConfigError(f"the certificate authority of {self.server} is not PEM: {error}") from error
         context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -154,6 +156,16 @@ class KubeConfig:
             except ssl.SSLError as error:
                 raise KubeConfigError(f"the client certificate and its key do not match: {error.reason}") from error
         return context
+
+    def _verifying_context(self) -> ssl.SSLContext:
+        if self.insecure:
+            return tls_contexts.insecure_context()
+        if self.ca and self.verify_with_openssl:
+            with contextlib.suppress(ssl.SSLError, ValueError):
+                return tls_contexts.openssl_context(self.ca)
+        from component_base import server_trust
+
+        return server_trust.client_context(self.ca)
 
 
 def _named_entry(document: Mapping[str, Any], plural: str, singular: str, name: str, path: Path) -> dict[str, Any]:

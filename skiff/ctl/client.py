@@ -1,6 +1,7 @@
 """The REST client of skiffctl: supports impersonation, prints warnings and, with -v6, requests."""
 
 import re
+from dataclasses import replace
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -8,6 +9,8 @@ import click
 
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
+from component_base.lazy_httpx import httpx
+from kubeclient.connection_pool import RoundTripper, StreamedResponse
 from kubeclient.exec_credentials import ExecAuthClient
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestResponse
@@ -19,11 +22,32 @@ LOG_REQUESTS_VERBOSITY = 6
 
 class Client(ExecAuthClient):
     def __init__(self, config: KubeConfig, flags: Flags, clock: Clock) -> None:
+        #: The connections that OpenSSL verified, once the client has switched to Go's rules.
+        self._retired: RoundTripper | None = None
         super().__init__(config, user_agent="skiffctl/0.1", clock=clock)
         self._flags = flags
         self._printed_warnings: set[str] = set()
         if flags.request_timeout and flags.request_timeout != "0":
             self.read_timeout = parse_seconds(flags.request_timeout)
+
+    def _new_round_tripper(self, config: KubeConfig) -> RoundTripper:
+        return super()._new_round_tripper(replace(config, verify_with_openssl=self._retired is None))
+
+    async def _round_trip(self, *request: Any, **options: Any) -> StreamedResponse:
+        """Tries OpenSSL's certificate verification first: importing Go's rules takes a fifth of a command."""
+        if self._retired is None and self.config.ca:
+            try:
+                return await super()._round_trip(*request, **options)
+            except httpx.ConnectError:  # nothing was sent
+                if self._retired is None:
+                    self._retired = self._round_tripper
+                    self._round_tripper = self._new_round_tripper(self.config)
+        return await super()._round_trip(*request, **options)
+
+    async def close(self) -> None:
+        await super().close()
+        if self._retired is not None:
+            await self._retired.close()
 
     def auth_headers(self) -> dict[str, str]:
         """The headers with the user's identity, for connections outside of this client."""

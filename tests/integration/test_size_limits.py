@@ -162,7 +162,7 @@ async def test_documents_of_aggregated_apis() -> None:
     with HttpsServer(lambda request: StubResponse(200, spaces(), {"content-encoding": "gzip"})) as server:
         services: Any = SimpleNamespace(resolve=lambda *service: Address("127.0.0.1", server.port))
         backend: Any = SimpleNamespace(
-            namespace="a", service="a", port=443, server_name="a", authority=b"", verify=False
+            namespace="a", service="a", port=443, server_name="a", ca_bundle=b"", verify=False
         )
         user: Any = SimpleNamespace(name="a", uid="", groups=(), extra={})
         transport = BackendTransport(services, "", "")

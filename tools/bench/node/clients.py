@@ -71,4 +71,6 @@ def measure_commands(kubectl: str, baseline: str | None, rounds: int) -> None:
                 assert output.count(b"pod-") == PRINTED_PODS
             return {"wall": statistics.median(durations), "CPU": (_children_cpu() - cpu_before) / COMMANDS_PER_RUN}
 
+        for program in filter(None, programs.values()):
+            subprocess.run([program, "get", "pods"], env=environment, capture_output=True, check=True)
         compare("get pods", {name: partial(run, program) for name, program in programs.items() if program}, rounds)

@@ -14,6 +14,7 @@ from typing import Any
 import click
 
 from component_base.lazy_httpx import httpx
+from component_base.tls_contexts import system_context
 from skiff.ctl.failures import CommandError, ErrorCollector
 
 _SUFFIXES = (".json", ".yaml", ".yml")
@@ -68,7 +69,7 @@ def _read_sources(name: str, recursive: bool) -> Iterator[tuple[str, str]]:
     if name == "-":
         yield "standard input", sys.stdin.read()
     elif name.startswith(("http://", "https://")):
-        response = httpx.get(name, follow_redirects=True)
+        response = httpx.get(name, follow_redirects=True, verify=system_context())
         if response.status_code != 200:
             raise CommandError(f'unable to read URL "{name}", server reported {response.status_code}')
         yield name, response.text

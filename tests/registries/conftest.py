@@ -66,7 +66,7 @@ async def node(request: pytest.FixtureRequest, registry: Registry) -> AsyncItera
 @pytest_asyncio.fixture(loop_scope="session")
 async def scene(node: Node, registry: Registry, pki: Path) -> AsyncIterator[Scene]:
     with Scene(node, registry, pki) as created:
-        await created.push(new_image())
+        await created.publish(new_image())
         yield created
 
 

@@ -42,7 +42,7 @@ class Scene(ExitStack):
         self.registry = registry
         self.pki = pki
 
-    async def push(self, image: BuiltImage) -> None:
+    async def publish(self, image: BuiltImage) -> None:
         """Makes this image `app:1`."""
         self.image = image
         manifest = json.loads(image.manifest)

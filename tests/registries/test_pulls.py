@@ -115,7 +115,7 @@ async def test_unchanged_image_needs_only_head(scene: Scene) -> None:
     await scene.pull(front.address)
     await scene.pull(front.address, f"@{digest_of(index)}")
     assert [request.method for request in front.requests] == ["HEAD", "HEAD"]
-    await scene.push(new_image())
+    await scene.publish(new_image())
     await scene.pull(front.address)
 
 
@@ -141,7 +141,7 @@ async def test_nested_index(scene: Scene) -> None:
 
 async def test_entry_without_platform_before_the_uname_spelling(scene: Scene) -> None:
     other = scene.image
-    await scene.push(new_image())
+    await scene.publish(new_image())
     spelling = {"amd64": "x86_64", "arm64": "aarch64"}[ARCHITECTURE]
     await scene.tag(index_of(descriptor(other.manifest), descriptor(scene.image.manifest, spelling)))
     await scene.pull(scene.registry.address)
@@ -279,7 +279,7 @@ async def test_layer_with_urls(scene: Scene) -> None:
 async def test_progress_shows_unpacking_during_download(scene: Scene) -> None:
     if scene.node.own_plugin:
         pytest.xfail("CRI has no progress")
-    await scene.push(new_image([[FileEntry("/first", bytes(1_000_000))]]))
+    await scene.publish(new_image([[FileEntry("/first", bytes(1_000_000))]]))
     release = threading.Event()
 
     def handle(request: Request) -> Response:
@@ -300,14 +300,14 @@ async def test_progress_shows_unpacking_during_download(scene: Scene) -> None:
 
 
 async def test_empty_entrypoint(scene: Scene) -> None:
-    await scene.push(new_image([busybox_layer()], {"Entrypoint": [""], "Cmd": ["/bin/busybox", "echo", "started"]}))
+    await scene.publish(new_image([busybox_layer()], {"Entrypoint": [""], "Cmd": ["/bin/busybox", "echo", "started"]}))
     await scene.pull(scene.registry.address)
     assert "started" in await scene.run()
 
 
 @pytest.mark.usefixtures("plugin_may_differ")
 async def test_image_volume_of_70_layers(scene: Scene) -> None:
-    await scene.push(new_image([busybox_layer(), *([FileEntry(f"/f{number}", b"")] for number in range(68))]))
+    await scene.publish(new_image([busybox_layer(), *([FileEntry(f"/f{number}", b"")] for number in range(68))]))
     await scene.pull(scene.registry.address)
     mount = cri.Mount(container_path="/volume", readonly=True, image=cri.ImageSpec(image=scene.image_id))
     await scene.run("/bin/busybox", "ls", "/volume/f0", "/volume/f67", mounts=[mount])
@@ -322,7 +322,7 @@ async def test_zstd_archive_with_an_index_and_an_sbom(scene: Scene, tmp_path: Pa
     top = index_of(descriptor(index) | {"annotations": {"io.containerd.image.name": name}}, descriptor(sbom))
     blobs = (*image.blobs.values(), image.manifest, index, sbom, b"{}")
     tar = layer_tar([FileEntry("index.json", top), *(FileEntry(blob_path(digest_of(blob)), blob) for blob in blobs)])
-    await to_thread(subprocess.run, ["zstd", "-o", tmp_path / "a.tar.zst"], input=tar, check=True)
+    await to_thread(lambda: subprocess.run(["zstd", "-o", f"{tmp_path}/a.tar.zst"], input=tar, check=True))
     async with open_images(f"unix://{scene.node.containerd_socket}") as images:
         assert await images.load(str(tmp_path / "a.tar.zst")) == [name]
         assert any(info.is_loaded_as(parse_reference(name)) for info in await images.all())

@@ -6,10 +6,12 @@ as the target of a redirect, gets at most an anonymous token that was issued for
 
 import asyncio
 import base64
+import io
 import socket
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import aclosing, asynccontextmanager, suppress
+from typing import Any
 
 import httpx
 
@@ -33,6 +35,20 @@ Origin = tuple[str, str, int | None]
 
 def _origin(url: httpx.URL) -> Origin:
     return url.scheme, url.host, url.port
+
+
+class _BatchingSSLObject(ssl.SSLObject):
+    """Decrypts all buffered TLS records in one read. httpx costs far more for each read than 16 KB of decryption."""
+
+    def read(self, len: int = 1024, buffer: Any = None) -> Any:
+        if buffer is not None:
+            return super().read(len, buffer)
+        data = io.BytesIO()
+        data.write(super().read(len))
+        with suppress(ssl.SSLWantReadError, ssl.SSLZeroReturnError):
+            while 0 < data.tell() < len and (record := super().read(len - data.tell())):
+                data.write(record)
+        return data.getvalue()
 
 
 class RegistrySession:
@@ -132,6 +148,7 @@ class RegistrySession:
 
     def _tls_context(self, verify: bool) -> ssl.SSLContext:
         context = system_context() if verify else insecure_context()
+        context.sslobject_class = _BatchingSSLObject
         file = ""
         try:
             for file in self.endpoint.ca_files:

@@ -15,6 +15,9 @@ skiffctl:
   KUBE_EDITOR: The editor for `skiffctl edit`.
   KUBECTL_EXTERNAL_DIFF: The diff tool for `skiffctl diff`.
   XDG_STATE_HOME: Where lesson progress is saved, instead of `~/.local/state`.
+Image pulls:
+  HTTPS_PROXY: With `HTTP_PROXY` and `NO_PROXY`, the [proxy for pulls](registries.md#http-proxy). `skiff up` saves them.
+  DOCKER_CONFIG: A directory whose `config.json` has credentials for `skiff image pull`.
 Tests and development:
   SKIFF_ENVTEST: Selects controllers and simulated nodes for [envtest](go-operators.md).
   SKIFF_CONTAINER_ROOT: Set for the command of a [registered image](testing.md). The directory with its mounted volumes.

@@ -99,6 +99,16 @@ async def create_namespaces(
         raise
 
 
+async def anonymous_netns() -> int:
+    """Creates a network namespace and returns its file descriptor. It disappears when that is closed."""
+
+    def work() -> int:
+        check_call(_libc.unshare(CLONE_NEWNET), "create a network namespace")
+        return os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+
+    return await in_fresh_thread(work)
+
+
 def _bring_loopback_up() -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
         name = b"lo".ljust(16, b"\0")

@@ -78,6 +78,9 @@ class NodeAuthorizer:
                 return not subresource and (
                     verb == "create" or (verb in _SINGLE_OBJECT_VERBS and self._is_related(node, attributes))
                 )
+            case "", "nodes" if attributes.path == f"/api/v1/nodes/{node}/proxy/healthz":
+                # Not in upstream: with this, `skiff join` tests whether the apiserver reaches the kubelet.
+                return verb == "get" and is_own
             case "", "nodes":
                 if subresource:
                     return subresource == "status" and verb in _UPDATE_VERBS

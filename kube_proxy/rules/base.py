@@ -179,8 +179,9 @@ def cluster_ips_check(network: NetworkConfig) -> tuple[str, ...]:
 
 def postrouting_rules(network: NetworkConfig) -> tuple[str, ...]:
     rules = [
-        f"meta mark & {MASQUERADE_MARK} != 0 meta mark set meta mark xor {MASQUERADE_MARK}",
-        f"ct status dnat {network.family} saddr . {network.family} daddr @{HAIRPIN}",
+        # Connections within this host need no masquerading, which fails while it has no global address.
+        f'meta mark & {MASQUERADE_MARK} != 0 meta mark set meta mark xor {MASQUERADE_MARK} oifname != "lo"',
+        f'ct status dnat {network.family} saddr . {network.family} daddr @{HAIRPIN} oifname != "lo"',
     ]
     if network.pod_cidr:
         multicast = "ff00::/8" if network.v6 else "224.0.0.0/4"

@@ -11,12 +11,14 @@ from component_base.clock import SystemClock
 from skiff.cluster import workflow
 from skiff.cluster.config import plan, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.connectivity import checks, diagnosis
 from skiff.cluster.host import preflight
 from skiff.cluster.membership import pod_network
 from skiff.cluster.phases.join import JoinOptions, join_node
 from skiff.cluster.phases.startup import start_node
 from skiff.cluster.pki.shared_keys import check_key
 from skiff.commands.conventions import STATE_DIR, Progress, fail
+from skiff.commands.findings import print_findings
 from skiff.commands.network_options import BEHIND_NAT, NODE_EXTERNAL_IP, POD_MTU
 from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR, check_extra_flags, parse_extra_config
 
@@ -39,7 +41,9 @@ from skiff.commands.up import EXTRA_CONFIG, NODE_IP_HELP, PODS, REGISTRY_MIRROR,
 @PODS
 @REGISTRY_MIRROR
 @EXTRA_CONFIG
-@click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until the node is Ready.")
+@click.option(
+    "--wait/--no-wait", default=True, show_default=True, help="Wait until the node is Ready; test connectivity."
+)
 def join(
     server: str,
     token: str,
@@ -90,9 +94,22 @@ def join(
             node = settings.merge(node, msgspec.structs.replace(node, **overrides), frozenset(overrides))
             pod_network.check_flags(node, overrides)
             start_node(node, layout, progress.report, wait)
+        if wait:
+            _test_connectivity(node, layout, progress)
     except KeyboardInterrupt:
         fail("interrupted; started components keep running: see `skiff status`, or run `skiff down`", 130)
     if node.role == "worker":
         click.echo(f"\nThis host is node {node.node_name} of {node.server}.")
     else:
         click.echo(f"\nThis host is control-plane node {node.node_name}; its apiserver is {node.server}.")
+
+
+def _test_connectivity(node: ClusterSettings, layout: Layout, progress: Progress) -> None:
+    progress.report("testing connectivity")
+    findings = diagnosis.inspect_network(node, layout, SystemClock(), diagnosis.JOIN_SECONDS, progress.report)
+    print_findings(findings)
+    if failed := dict.fromkeys(finding.subject for finding in findings if checks.has_failed(finding)):
+        fail(
+            f"{node.node_name} has joined, but the connectivity test failed ({', '.join(failed)}); "
+            "fix the cause shown above, then run `skiff doctor`"
+        )

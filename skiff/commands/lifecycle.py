@@ -4,6 +4,7 @@ import asyncio
 import os
 import signal
 import subprocess
+from functools import partial
 from pathlib import Path
 
 import click
@@ -14,11 +15,13 @@ from skiff.cluster import health
 from skiff.cluster.backup import schedules
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout
+from skiff.cluster.connectivity import checks, diagnosis
 from skiff.cluster.host import preflight, storage, systemd
 from skiff.cluster.membership import leaders
 from skiff.cluster.pki import certificates
 from skiff.cluster.supervisor import launch, status
 from skiff.commands.conventions import STATE_DIR, fail
+from skiff.commands.findings import print_findings
 from skiff.ctl.printing.columns import print_table
 
 
@@ -27,7 +30,7 @@ from skiff.ctl.printing.columns import print_table
 def show_status(state_dir: Path) -> None:
     """Show this node's components, the current leaders, and the next certificate expiry.
 
-    Exit code 0 when every component is ready.
+    Exit code 0 when every component is ready and, on a worker, the API is reachable.
     """
     layout = Layout.of(state_dir)
     clock = SystemClock()
@@ -77,6 +80,8 @@ def show_status(state_dir: Path) -> None:
         fail("the supervisor is not running, so nothing is restarted; run `skiff up`")
     if any(row[1] != "ready" for row in rows):
         raise SystemExit(1)
+    if node is not None and node.role == "worker" and not (api := asyncio.run(checks.check_api(node, layout))).ok:
+        fail(f"no connection from {api.detail}; {api.hint}")
 
 
 @click.command(short_help="Check this host and its cluster for problems.")
@@ -84,7 +89,7 @@ def show_status(state_dir: Path) -> None:
 def doctor(state_dir: Path) -> None:
     """Check this host and its cluster, and suggest a fix for each problem.
 
-    Exits with code 1 if a required check fails.
+    Includes the firewall and a connectivity test. Exit code 1 if a check fails.
     """
     layout = Layout.of(state_dir)
     try:
@@ -97,11 +102,13 @@ def doctor(state_dir: Path) -> None:
         findings += schedules.inspect(node, layout, SystemClock().now())
     if os.geteuid() == 0:
         findings += health.inspect_node(layout)
-    for finding in findings:
-        mark = "ok  " if finding.ok else ("FAIL" if finding.fatal else "warn")
-        click.echo(f"{mark}  {finding.subject}: {finding.detail}")
-        if not finding.ok:
-            click.echo(f"      {finding.hint}")
+    print_findings(findings)
+    if node is not None and os.geteuid() == 0:
+        network = diagnosis.inspect_network(
+            node, layout, SystemClock(), diagnosis.DOCTOR_SECONDS, partial(click.echo, err=True)
+        )
+        print_findings(network)
+        findings += network
     raise SystemExit(1 if any(result.fatal and not result.ok for result in findings) else 0)
 
 

@@ -23,6 +23,7 @@ from skiff.cluster.backup.journal import check_finished
 from skiff.cluster.config import plan, settings, user_kubeconfig
 from skiff.cluster.config.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
 from skiff.cluster.config.user_kubeconfig import CONTEXT
+from skiff.cluster.connectivity import diagnosis
 from skiff.cluster.host import cidrs, node_ip, preflight
 from skiff.cluster.membership import pod_network
 from skiff.cluster.phases import startup
@@ -221,6 +222,10 @@ def _start(context: startup.StartContext, etcd_certificates: Path | None, foregr
     if foreground:
         workflow.run(startup.PREPARE, context)
         launch.become_supervisor(context.layout, context.clock)
+    if firewall := diagnosis.blocking_firewall(context.node):
+        context.report(
+            f"warning: {firewall} is active and may block pods; `skiff doctor` prints the rules that they need"
+        )
     workflow.run(startup.UP, context)
 
 

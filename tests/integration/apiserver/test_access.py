@@ -159,6 +159,10 @@ def test_nodes_are_restricted_to_own_objects(server: ApiServer, api: httpx.Clien
     with server.http(f"system:node:{name}", NODE_GROUPS) as node:
         assert node.post("/api/v1/nodes", json={"metadata": {"name": name}}).status_code == 201
         assert node.get("/api/v1/nodes").status_code == 403
+        assert "no preferred addresses" in node.get(f"/api/v1/nodes/{name}/proxy/healthz").json()["message"]
+        assert node.post(f"/api/v1/nodes/{name}/proxy/healthz").status_code == 403
+        for path in ("another/proxy/healthz", f"{name}:80/proxy/healthz", f"{name}/proxy/pods"):
+            assert node.get(f"/api/v1/nodes/{path}").status_code == 403
         other = node.post("/api/v1/nodes", json={"metadata": {"name": "another"}})
         assert 'is not allowed to modify node "another"' in other.json()["message"]
         secret = f"/api/v1/namespaces/{namespace}/secrets/s"

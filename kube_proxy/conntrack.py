@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 
 #: A packed IP and a port. An empty IP stands for a NodePort.
 AddressPort = tuple[bytes, int]
-#: Where clients send to, and the endpoints that may keep such flows.
+#: Service addresses, each with the endpoints whose flows are kept.
 Frontends = Mapping[AddressPort, frozenset[AddressPort]]
 
 _GET, _DELETE = 0x101, 0x102  # IPCTNL_MSG_CT_GET, IPCTNL_MSG_CT_DELETE of NFNL_SUBSYS_CTNETLINK
@@ -124,7 +124,7 @@ def _is_stale(flow: Mapping[int, bytes], frontends: Frontends) -> bool:
         return False
     reply = parse_attributes(flow[_REPLY])
     source = _tuple_address(reply[_ADDRESSES], _SOURCES), int.from_bytes(parse_attributes(reply[_PORTS])[_SOURCE_PORT])
-    # For a removed Service, keep the flows that were never DNATed: they do not belong to it.
+    # Without endpoints, keep the flows that were never DNATed: they do not belong to the Service.
     return source not in (allowed or {destination})
 
 

@@ -12,7 +12,7 @@ from component_base.hosts import is_local_ip
 from component_base.pki import LEAF_DAYS
 from skiff.cluster.config.plan import UNPRIVILEGED
 from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import fallback_address, preflight, storage
+from skiff.cluster.host import fallback_address, node_ip, preflight, storage
 from skiff.cluster.host.preflight import Finding
 from skiff.cluster.membership import versions
 from skiff.cluster.pki import certificates, rotation_record, worker_certificates
@@ -106,21 +106,22 @@ def inspect_cluster(node: ClusterSettings, layout: Layout, clock: Clock) -> Iter
 
 def _inspect_addresses(node: ClusterSettings) -> Iterator[Finding]:
     for version, address in zip(node.ip_versions, node.node_ips, strict=False):
-        is_kept = fallback_address.is_fallback(address)
-        is_here = is_local_ip(address)
-        said = address if is_here else f"this host no longer has {address}, which the cluster uses"
-        if is_kept:
-            said = f"no network gives this host {address} any more, so only this host reaches its cluster there"
-        other = preflight.primary_ip(version, preflight.VIRTUAL_INTERFACES)
-        hint = (
-            f"`skiff up` changes it to {other}"
-            if other
-            else f"{preflight.missing_address_message(version)}; give it one"
-        )
-        is_pinned = address in node.explicit_node_ips or bool(node.node_interface)
-        if is_pinned:
+        is_fallback = fallback_address.is_fallback(address)
+        is_local = is_local_ip(address)
+        detail = address if is_local else f"this host no longer has {address}, which the cluster uses"
+        if is_fallback:
+            detail = f"this host no longer has {address}, which the cluster uses, so other hosts cannot reach this node"
+        if address == fallback_address.OFFLINE_IP:
+            detail = f"{address}, a placeholder that other hosts cannot reach"
+        is_explicit = address in node.explicit_node_ips
+        is_pinned = is_explicit or bool(node.node_interface)
+        if not is_explicit and (new_address := node_ip.replacement(node, version)):
+            hint = f"`skiff up` changes it to {new_address}"
+        elif is_pinned:
             hint = "bring its interface up, or change it with `skiff up --node-ip=ADDRESS` or `--node-ip=auto`"
-        yield Finding("address of this node", is_here and not is_kept, said, hint, fatal=is_pinned or not is_here)
+        else:
+            hint = f"{preflight.missing_address_message(version)}; connect it to a network"
+        yield Finding("node IP", is_local and not is_fallback, detail, hint, fatal=is_pinned or not is_local)
 
 
 def _renewal_hint(name: str) -> str:

@@ -8,7 +8,7 @@ import pytest
 
 from tests.e2e.cluster import TIMEOUT, eventually
 from tests.networks.checks import Checks
-from tests.networks.layouts import DUAL_STACK, two_interfaces
+from tests.networks.layouts import DUAL_STACK, one_switch, two_interfaces
 from tests.networks.topology import Host, Topology
 
 pytestmark = pytest.mark.timeout(600 * TIMEOUT)
@@ -27,7 +27,7 @@ def test_node_ips_survive_an_outage_of_the_second_interface(net: Topology) -> No
     for host in net.nodes.values():
         eventually(partial(host.sh, "ip address show lo | grep kept"), "the loss is noticed")
     control_plane.skiff("up", "--no-kubeconfig")
-    assert "FAIL  address of this node" in worker.skiff("doctor", check=False).stdout
+    assert "FAIL  node IP" in worker.skiff("doctor", check=False).stdout
     for name, host in net.nodes.items():
         assert setting(host, "node_ip") == addresses[name]
         host.sh(f"ip address add {addresses[name]}/24 dev lan")
@@ -36,6 +36,16 @@ def test_node_ips_survive_an_outage_of_the_second_interface(net: Topology) -> No
     worker.skiff("join", "--node-ip=192.168.56.12")
     assert setting(worker, "node_ip") == "192.168.56.12"
     Checks(net.kubectl).all()
+
+
+def test_the_control_plane_follows_a_new_dhcp_lease(net: Topology) -> None:
+    one_switch(net)
+    control_plane, worker = net.nodes.values()
+    control_plane.sh("ip address flush dev lan; ip address add 192.168.1.20/24 dev lan")
+    control_plane.sh("ip route add default via 192.168.1.1")
+    worker.sh("ip neighbour flush all")
+    eventually(lambda: setting(control_plane, "node_ip") == "192.168.1.20", "the new node IP")
+    eventually(partial(worker.skiff, "doctor"), "the worker has found the control plane", 90, pause=5)
 
 
 def test_lans_inside_the_default_cidrs(net: Topology) -> None:

@@ -53,7 +53,9 @@ def _inspect_cidrs(node: ClusterSettings) -> Iterator[Finding]:
         for cidr, entry in cidrs.overlaps(getattr(node, field), used)[:1]:
             # A wider route, such as a VPN's, may have no host in that CIDR.
             is_certain = entry.network.prefixlen > cidr.prefixlen
-            yield Finding(flag, False, f"{cidr} overlaps {entry.description}", cidrs.advice(flag), fatal=is_certain)
+            yield Finding(
+                flag, False, f"{cidr} overlaps {entry.description}", cidrs.overlap_hint(flag), fatal=is_certain
+            )
 
 
 def requirements(node: ClusterSettings, backend: str, host_ips: Iterable[str]) -> Requirements:

@@ -75,7 +75,7 @@ def overlaps(cidrs: str, used: Sequence[HostNetwork]) -> list[tuple[Network, Hos
 
 
 def choose(
-    node: ClusterSettings, existing: ClusterSettings | None, given: Collection[str], say: Callable[[str], None]
+    node: ClusterSettings, existing: ClusterSettings | None, given: Collection[str], report: Callable[[str], None]
 ) -> ClusterSettings:
     """Replaces default CIDRs of a new cluster that overlap the host's networks.
 
@@ -95,7 +95,7 @@ def choose(
             if field in given or free is None:
                 example = f", such as {free}" if free and cidr.version == 4 else ""
                 raise SettingsError(f"{FLAGS[field]}: {problem}; pass a CIDR that this host does not use{example}")
-            say(f"using {FLAGS[field]}={free}, because the default {problem}")
+            report(f"using {FLAGS[field]}={free}, because the default {problem}")
             node = replace(node, **{field: free})
             break
     return node
@@ -106,10 +106,10 @@ def check_joinable(node: ClusterSettings) -> None:
     used = host_networks()
     for field, flag in FLAGS.items():
         for cidr, entry in overlaps(getattr(node, field), used):
-            raise SettingsError(f"the cluster's {flag} {cidr} overlaps {entry.description}; {advice(flag)}")
+            raise SettingsError(f"the cluster's {flag} {cidr} overlaps {entry.description}; {overlap_hint(flag)}")
 
 
-def advice(flag: str) -> str:
+def overlap_hint(flag: str) -> str:
     """Returns how to resolve an overlap with a CIDR of an existing cluster."""
     return (
         "if that is left over from another cluster, remove it (`ip link delete NAME` or `ip route delete CIDR`); "

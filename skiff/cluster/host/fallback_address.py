@@ -1,8 +1,8 @@
 """Keeps a lost node IP on the loopback interface, so that a laptop that is offline or on another network can still
 reach its cluster.
 
-`skiff up` moves the cluster to the host's new address. A worker must be reachable, so there the supervisor runs it
-automatically.
+`skiff up` moves the cluster to the host's new address. Where other nodes depend on that, the supervisor runs it
+automatically; see `periodic_tasks.follow_address`.
 
 Linux would reply to ARP requests for a loopback address on all interfaces, although on another network it may belong to
 another host. So the address gets scope `host`, for which `arp_ignore` = 3 suppresses replies (Linux ip-sysctl).

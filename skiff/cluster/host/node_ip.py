@@ -50,10 +50,10 @@ def select(node: ClusterSettings, flag: str = "", server: str = "") -> ClusterSe
         # The host holds a missing IPv4 address on its loopback interface, so that the components can start.
         can_be_held = version == 4 and address in (previous, fallback_address.OFFLINE_IP)
         if not can_be_held and (address != previous or address in explicit) and not is_local_ip(address):
-            raise SettingsError(f"--node-ip: this host has no address {address}; `ip address` shows those that it has")
+            raise SettingsError(f"--node-ip: this host has no address {address}; `ip address` lists its addresses")
         chosen.append(address)
     if unused := [address for address in given if address not in chosen]:
-        raise SettingsError(f"--node-ip: {unused[0]} fits none of the pods' ranges {node.pod_cidr} (--pod-cidr)")
+        raise SettingsError(f"--node-ip: {unused[0]} does not match the IP families of --pod-cidr {node.pod_cidr}")
     return replace(node, node_ip=chosen[0], second_ip="".join(chosen[1:]), explicit_node_ips=tuple(explicit))
 
 
@@ -61,16 +61,21 @@ def _of_version(addresses: Iterable[str], version: int) -> str:
     return next((address for address in addresses if address and (":" in address) == (version == 6)), "")
 
 
+def replacement(node: ClusterSettings, version: int) -> str:
+    """Returns the address that would replace a lost, detected node IP, or ""."""
+    if node.node_interface:
+        return interfaces.address_of(node.node_interface, version)
+    return preflight.primary_ip(version, preflight.VIRTUAL_INTERFACES) or ""
+
+
 def _detect(node: ClusterSettings, previous: str, version: int) -> str:
     if is_local_ip(previous) and not fallback_address.is_fallback(previous):
         return previous
-    if node.node_interface and (address := interfaces.address_of(node.node_interface, version) or previous):
-        return address
-    if address := preflight.primary_ip(version, preflight.VIRTUAL_INTERFACES) or previous:
+    if address := replacement(node, version) or previous or preflight.primary_ip(version, preflight.VIRTUAL_INTERFACES):
         return address
     if version == node.ip_versions[0] == 4:
         return fallback_address.OFFLINE_IP
-    raise SettingsError(f"--node-ip: {preflight.missing_address_message(version)}; give it one or name it here")
+    raise SettingsError(f"--node-ip: {preflight.missing_address_message(version)}; assign one, then try again")
 
 
 def for_restore(node: ClusterSettings, flag: str) -> ClusterSettings:
@@ -91,11 +96,11 @@ def check_reachable_from_pods(flag: str, pods: bool, existing: ClusterSettings |
             )
 
 
-async def wait_for(addresses: Sequence[str], clock: Clock, say: Callable[[str], None]) -> None:
+async def wait_for(addresses: Sequence[str], clock: Clock, report: Callable[[str], None]) -> None:
     """Waits up to `WAIT_SECONDS` until the host has these addresses, since a VPN or second link may come up late."""
     deadline = clock.monotonic() + WAIT_SECONDS
     for address in addresses:
         if not is_local_ip(address) and address != fallback_address.OFFLINE_IP:
-            say(f"waiting up to {WAIT_SECONDS:.0f} s for this host to get the node IP {address}")
+            report(f"waiting up to {WAIT_SECONDS:.0f} s for this host to get the node IP {address}")
             while not is_local_ip(address) and clock.monotonic() < deadline:
                 await clock.sleep(0.5)

@@ -9,13 +9,16 @@ import logging
 import sys
 from collections.abc import Callable, Coroutine
 from functools import partial
+from ipaddress import ip_address
 
 from component_base.clock import Clock
 from component_base.privileges import set_oom_score_adj
 from component_base.tasks import first_of, wait_for_clock_jump
+from kubeclient.contracts import pod_network
+from skiff.cluster import workflow
 from skiff.cluster.config import schedule
 from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.host import fallback_address, service_routes
+from skiff.cluster.host import fallback_address, interfaces, service_routes
 from skiff.cluster.supervisor import credential_watch
 from skiff.cluster.supervisor.control_plane_discovery import ControlPlaneDiscovery
 
@@ -29,8 +32,8 @@ RETRY_SECONDS = 30.0
 
 def create_all(node: ClusterSettings, layout: Layout, clock: Clock, finish: bool) -> list[Coroutine[None, None, None]]:
     """Returns the supervisor's background coroutines. With `finish`, includes the remaining phases of `skiff up`."""
-    may_move = node.role == "worker" and all(":" in address for address in node.explicit_node_ips)
-    move = partial(finish_start, layout, clock) if may_move else None
+    may_move = all(":" in address for address in node.explicit_node_ips)
+    move = partial(follow_address, node, layout, clock) if may_move else None
     tasks = [
         renew_daily(layout, clock),
         credential_watch.run(node, layout, clock),
@@ -57,6 +60,24 @@ async def renew_daily(layout: Layout, clock: Clock) -> None:
         if abs(clock.now() - last_check) >= DAY_SECONDS:
             last_check = clock.now()
             await _run_skiff(layout, "certs", "renew", "--due")
+
+
+async def follow_address(node: ClusterSettings, layout: Layout, clock: Clock) -> None:
+    """Moves a node that has lost its detected IP to the host's new address.
+
+    A worker always moves. A control-plane node's address is in its users' kubeconfigs, so it moves only if workers
+    depend on it alone and the new address is in the same subnet, as after a new DHCP lease.
+    """
+    if node.role != "worker":
+        status = pod_network.read_status(layout.pod_network_status)
+        if node.etcd_on_lan or status is None or not status.peers:
+            return
+        if not any(ip_address(node.node_ip) in address.network for _, address in interfaces.addresses()):
+            return
+    with workflow.try_lock(layout.command_lock) as is_free:
+        if not is_free:  # the owner is already running a command
+            return
+    await finish_start(layout, clock)
 
 
 async def finish_start(layout: Layout, clock: Clock) -> None:

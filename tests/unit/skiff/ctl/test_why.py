@@ -279,3 +279,9 @@ def test_a_missing_volume_explains_why_a_lost_container_does_not_restart() -> No
     event = {"reason": "FailedMount", "message": 'volume "v" : path "/data/v" does not exist', "involvedObject": {}}
     words = min((words for words, _ in causes.pod_problems(restored, [event], 0)), key=causes.rank)
     assert causes.explain(words, {"node": "a"}).startswith("the volume's directory /data/v is missing on node a; ")
+
+
+@pytest.mark.parametrize("error", ["i/o timeout", "connect: no route to host", "connect: connection refused", "odd"])
+def test_only_a_refused_connection_blames_the_target_port(error: str) -> None:
+    explanation = causes.explain(f"dial tcp 10.244.1.2:8080: {error}", {"owner": "service/web"})
+    assert ("targetPort" in explanation) == ("refused" in error) != ("skiff doctor" in explanation)

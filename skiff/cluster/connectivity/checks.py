@@ -138,7 +138,9 @@ class ConnectivityTest:
                 subject, False, "kube-proxy has not reported any", f"{hint}; after an update, run `skiff upgrade`"
             )
             return
-        yield from (Finding(subject, False, error, hint) for error in status.errors)
+        down = [node.name for node in self.targets.nodes.values() if not node.is_ready]
+        for error in status.errors:
+            yield Finding(subject, False, error, hint, fatal=not any(f"node {name}:" in error for name in down))
         yield from (
             Finding(subject, False, warning, "see docs/networking.md", fatal=False) for warning in status.warnings
         )
@@ -148,7 +150,7 @@ class ConnectivityTest:
             for node in self.targets.nodes.values()
             if node.is_ready and node.record and node.name not in routed
         ]
-        if missing and not status.errors:
+        if missing:
             yield Finding(subject, False, f"none from {self._node.node_name} to {', '.join(missing)}", hint)
 
     def _kubelets(self) -> list[NodeInfo]:

@@ -16,8 +16,9 @@ from skiff.cluster.host.preflight import Finding
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.supervisor import launch
 
-#: How long failed checks are repeated. After a join, tunnels and endpoints take a while to appear.
-JOIN_SECONDS, DOCTOR_SECONDS = 40.0, 6.0
+#: How long failed checks are repeated. After a join, tunnels and endpoints take a while to appear, and another
+#: node that has just gone down stays Ready for 50 s.
+JOIN_SECONDS, DOCTOR_SECONDS = 60.0, 6.0
 
 
 def inspect_network(

@@ -8,6 +8,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from apimachinery import Obj
+from apimachinery.errors import tolerate
 from apimachinery.selectable import CLIENT_IP, NO_HEARTBEATS, PEER_ANNOTATION
 from component_base.hosts import is_local_ip, join_host_port
 from kube_proxy.pod_network import wireguard_keys
@@ -23,10 +24,10 @@ from kubeclient.contracts.pod_network import (
 )
 from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig
-from kubeclient.rest import RestClient
+from kubeclient.rest import MERGE_PATCH, RestClient
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.pki import config_maps
+from skiff.cluster.pki import config_maps, revocation
 from skiff.cluster.workflow import Reporter
 
 PROBE_SECONDS = 5.0
@@ -58,6 +59,7 @@ async def publish(client: RestClient, node: ClusterSettings, layout: Layout, rep
 
     Raises SettingsError, StatusError or a transport error.
     """
+    await _withdraw_removed_nodes(client, layout, report)
     key = await asyncio.to_thread(wireguard_keys.public_key, layout.wireguard_key)
     needs_nodes = node.network_backend or not node.pods
     nodes = (await client.get("/api/v1/nodes", NO_HEARTBEATS))["items"] if needs_nodes else []
@@ -83,6 +85,19 @@ async def publish(client: RestClient, node: ClusterSettings, layout: Layout, rep
             f"--network-backend: not changed, since {', '.join(sorted(unprepared))} cannot use WireGuard; "
             f"{INSTALL_WIREGUARD} and `skiff upgrade` there"
         )
+
+
+async def _withdraw_removed_nodes(client: RestClient, layout: Layout, report: Reporter) -> None:
+    """Deletes the records of removed Nodes that a restore has brought back, since tunnels need no certificate."""
+    removed = {entry.subject for entry in revocation.read_local(layout).entries if entry.kind == "node-uid"}
+    for node in (await client.get("/api/v1/nodes"))["items"] if removed else ():
+        name, annotations = node["metadata"]["name"], node["metadata"].get("annotations") or {}
+        if node["metadata"]["uid"] in removed and PEER_ANNOTATION in annotations:
+            # Through the status: admission webhooks for `nodes` may not run yet.
+            patch = {"metadata": {"annotations": {PEER_ANNOTATION: None}}}
+            with tolerate(404):
+                await client.patch(f"/api/v1/nodes/{name}/status", patch, MERGE_PATCH)
+            report(f"warning: node {name} was removed, but its Node exists; run `skiff node remove {name}` again")
 
 
 def _without_wireguard(data: dict[str, str], nodes: Sequence[Obj]) -> set[str]:

@@ -5,13 +5,15 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from apimachinery.selectable import PEER_ANNOTATION
 from kube_proxy.pod_network import wireguard_keys
 from kubeclient.contracts.pod_network import BACKEND_KEY, SETTINGS, PeerRecord
+from kubeclient.contracts.revocations import Revocation
 from kubeclient.kubeconfig import KubeConfig
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import pod_network
-from skiff.cluster.pki import config_maps
+from skiff.cluster.pki import config_maps, revocation
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 
@@ -61,3 +63,16 @@ async def test_nat_detection(
             await join
     else:
         assert (await join).behind_nat == behind_nat
+
+
+async def test_a_restored_node_object_does_not_readmit_a_removed_node(tmp_path: Path) -> None:
+    client, layout, messages = MemoryApi().client(), Layout.of(tmp_path), list[str]()
+    for name in ("kept", "stolen"):
+        metadata = {"name": name, "uid": f"{name}-uid", "annotations": {PEER_ANNOTATION: "{}"}}
+        await client.create("/api/v1/nodes", {"metadata": metadata})
+    layout.pki.mkdir(parents=True)
+    await revocation.synchronize(client, layout, [Revocation("node-uid", "stolen-uid")])
+    await pod_network.publish(client, ClusterSettings(node_name="cp", node_ip="192.0.2.1"), layout, messages.append)
+    nodes = [node["metadata"] for node in (await client.get("/api/v1/nodes"))["items"]]
+    assert [node["name"] for node in nodes if node["annotations"].get(PEER_ANNOTATION)] == ["kept"]
+    assert "skiff node remove stolen" in messages[0]

@@ -132,10 +132,13 @@ class PodNetworkController:
         """Plans, applies and reports once. `connected` are the public keys with a working tunnel."""
         data = self._data or {}
         backend = data.get(BACKEND_KEY, HOST_GW)
+        errors = set[str]()
         if backend not in pod_network.BACKENDS:
-            error = f"{BACKEND_KEY} {backend!r} in ConfigMap kube-system/{SETTINGS} is unknown; nothing is changed"
-            await self._report(replace(self._status, errors=(error,)))
-            return
+            errors.add(f"{BACKEND_KEY} {backend!r} in ConfigMap kube-system/{SETTINGS} is unknown, and is ignored")
+            if self._plan is None:
+                await self._report(replace(self._status, errors=tuple(errors)))
+                return
+            backend = self._plan.backend  # removed nodes must still lose access, and a flushed filter must return
         control_plane = pod_network.control_plane_records(data)
         external_ips = self._external_ips(control_plane)
         for callback in self.on_external_ips:
@@ -143,6 +146,7 @@ class PodNetworkController:
         self._plan = plan = await asyncio.to_thread(
             self._make_plan, backend, self._nodes.values(), control_plane, connected, bool(external_ips)
         )
+        plan.errors |= errors
         is_filtered = await self._apply_filter(plan)
         self._status = await asyncio.to_thread(self._dataplane.apply, plan, is_filtered)
         self._record = replace(plan.record, podMTU=self._status.mtu)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from kube_proxy.pod_network.plan import NetworkPlan
+from kube_proxy.pod_network.plan import NetworkPlan, is_relayable
 from kube_proxy.pod_network.wireguard import PROBE_PORT
 from kubeclient.contracts.pod_network import HOST_GW, NFT_TABLE, VXLAN, VXLAN_DEVICE, VXLAN_ID, VXLAN_PORT, WIREGUARD
 
@@ -16,6 +16,9 @@ def table_script(plan: NetworkPlan, cluster_cidrs: Sequence[str], bridge: str, w
     if not (plan.backend == WIREGUARD or plan.hops_by(VXLAN) or plan.hops_by(WIREGUARD)):
         return DELETE_TABLE_SCRIPT
     ip = _family(plan.record.address)
+    endpoints = {hop.endpoint for hop in plan.hops.values() if hop.peer.record and not hop.crosses_nat}
+    nodes = sorted(address for address in endpoints if _family(address) == ip)
+    untunneled = [cidr for path in plan.paths if path.hop.transport == HOST_GW for cidr in path.peer.cidrs]
     tunnels = _names((VXLAN_DEVICE, wireguard_device))
     inside = _names((VXLAN_DEVICE, wireguard_device, bridge, "lo"))
     prerouting, postrouting, masquerade = list[str](), list[str](), list[str]()
@@ -30,21 +33,23 @@ def table_script(plan: NetworkPlan, cluster_cidrs: Sequence[str], bridge: str, w
         f"{OUR_VXLAN} drop",
         *(f"{side} {tunnels} tcp flags syn tcp option maxseg size set rt mtu" for side in ("iifname", "oifname")),
     ]
-    if plan.is_relay:
-        to_node = f'iifname "{wireguard_device}" {ip} daddr @nodes'
+    if plan.is_relay and (relayed := ", ".join(filter(is_relayable, nodes))):
+        to_node = f'iifname "{wireguard_device}" {ip} daddr {{ {relayed} }}'
         forward.append(f"{to_node} accept")
         masquerade.append(f"{to_node} masquerade fully-random")
+    if plan.is_relay:
         postrouting += [f"oifname {tunnels} {kind} drop" for kind in ("icmp type redirect", "icmpv6 type nd-redirect")]
     for cidr in cluster_cidrs:
         family = _family(cidr)
         # A tunnel leads to pods, not into this host's LAN.
         forward.append(f"iifname {tunnels} {family} daddr != {cidr} ct state new ct status & dnat != dnat drop")
-        if not plan.hops_by(HOST_GW):  # NetworkPolicies and firewalls trust these source addresses
+        if plan.backend != HOST_GW or not untunneled:  # NetworkPolicies and firewalls trust these source addresses
+            if exempt := ", ".join(other for other in untunneled if _family(other) == family):
+                prerouting.append(f"{family} saddr {{ {exempt} }} accept")
             prerouting.append(f"{family} saddr {cidr} iifname != {inside} drop")
         if plan.backend == WIREGUARD or plan.record.behindNAT:
             # Never in clear text, not even by the default route while a tunnel is missing.
             postrouting.append(f"{family} daddr {cidr} oifname != {inside} drop")
-    nodes = sorted({hop.endpoint for hop in plan.hops.values() if not hop.crosses_nat and _family(hop.endpoint) == ip})
     lines = [f"add table {NFT_TABLE}", f"add set {NFT_TABLE} nodes {{ typeof {ip} saddr ; }}"]
     if nodes:
         lines.append(f"add element {NFT_TABLE} nodes {{ {', '.join(nodes)} }}")

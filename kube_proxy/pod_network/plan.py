@@ -13,6 +13,8 @@ from kubeclient.contracts.pod_network import HOST_GW, INSTALL_WIREGUARD, VXLAN, 
 
 #: RFC 1918, carrier-grade NAT (which Tailscale uses), link-local and unique local addresses.
 PRIVATE = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "169.254.0.0/16", "fc00::/7", "fe80::/10")
+#: Link-local addresses, and the clouds' other metadata services, which give a host's credentials to its address.
+NEVER_RELAYED = ("169.254.0.0/16", "fe80::/10", "100.100.100.200/32", "fd00:ec2::/32", "fd20:ce::254/128")
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +71,11 @@ class NetworkPlan:
         )
 
 
+def is_relayable(address: str) -> bool:
+    """Returns whether a relay forwards to this node IP, which a worker may have made up."""
+    return is_within(address, PRIVATE) and not is_within(address, NEVER_RELAYED)
+
+
 def overhead(transport: str, endpoint: str) -> int:
     """Returns the bytes that a transport adds to each packet."""
     if transport == VXLAN:
@@ -102,7 +109,7 @@ def plan_network(
         if hop.transport == HOST_GW and not peer.node_ips:
             continue  # without a tunnel, a host without pods uses its node IP
         plan.paths.append(PeerPath(peer, hop))
-        if is_outside and relays and theirs and not theirs.behindNAT and is_within(theirs.address, PRIVATE):
+        if is_outside and relays and theirs and not theirs.behindNAT and is_relayable(theirs.address):
             # A worker may claim any address, so the relay's own routing table decides where it is.
             cidr = f"{theirs.address}/{128 if ':' in theirs.address else 32}"
             plan.private_ips[cidr] = hop if peer.is_control_plane else plan.private_ips.get(cidr, relays[0])

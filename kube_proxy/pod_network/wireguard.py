@@ -34,6 +34,8 @@ class PeerConfig:
     endpoints: list[str] = field(default_factory=list)
     allowed_ips: set[str] = field(default_factory=set)
     keepalive: str = "off"
+    #: How many nodes publish this key.
+    claims: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +57,7 @@ def peer_configs(plan: NetworkPlan) -> dict[str, PeerConfig]:
     configs = defaultdict[str, PeerConfig](PeerConfig)
     for hop in plan.hops_by(WIREGUARD):
         config = configs[hop.public_key]
+        config.claims += 1
         if hop.endpoint:
             config.endpoints.append(join_host_port(hop.endpoint, WIREGUARD_PORT))
             if hop.crosses_nat:
@@ -129,7 +132,8 @@ class WireGuardDevice:
             arguments += ["peer", key, "remove"]
         for key, config in desired.items():
             state, changes = present.get(key, PeerState()), list[str]()
-            has_moved = self._endpoints.get(key, config.endpoints) != config.endpoints
+            # A node that has copied the key must not redirect its owner's working tunnel.
+            has_moved = config.claims == 1 and self._endpoints.get(key, config.endpoints) != config.endpoints
             if config.endpoints and (has_moved or key not in self._connected):
                 position = config.endpoints.index(state.endpoint) + 1 if state.endpoint in config.endpoints else 0
                 if (endpoint := config.endpoints[position % len(config.endpoints)]) != state.endpoint:

@@ -12,7 +12,7 @@ import pytest
 from apimachinery import Obj
 from apimachinery.selectable import PEER_ANNOTATION
 from component_base.tasks import spawn
-from kube_proxy.pod_network import dataplane
+from kube_proxy.pod_network import dataplane, packet_filter, wireguard
 from kube_proxy.pod_network.controller import RESYNC_SECONDS, ConfigMap, HostConfig, PodNetworkController
 from kube_proxy.pod_network.peers import find_peers
 from kube_proxy.pod_network.plan import NetworkPlan, plan_network
@@ -165,4 +165,30 @@ async def test_the_controller_waits_for_settings_resyncs_and_reports_lasting_err
     await resync()
     assert kernel.apply.call_args.args[0].backend == WIREGUARD
     assert caplog.messages == ["no route"]
+    world.put("/api/v1/configmaps", {**config_map, "data": {"networkBackend": "typo"}})
+    world.put(NODES, node(1))
+    await resync()
+    latest = kernel.apply.call_args.args[0]
+    assert latest.backend == WIREGUARD
+    assert all(word in str(latest.errors) for word in ("typo", "n1"))
     task.cancel()
+
+
+@pytest.mark.parametrize("address", ["169.254.7.7", "203.0.113.5"])
+def test_a_relay_forwards_only_to_private_node_ips(address: str) -> None:
+    relay, outside, others = node(0), node(1, **NAT), (node(2, address=address), node(3))
+    script = packet_filter.table_script(plan(relay, outside, *others), CIDRS, "cbr0", "wg")
+    assert script.count('iifname "wg" ip daddr') == script.count('iifname "wg" ip daddr { 172.31.0.13 }') == 2
+    assert set(plan(outside, relay, *others, is_outside=True).private_ips) == {"172.31.0.10/32", "172.31.0.13/32"}
+
+
+def test_copying_a_public_key_does_not_redirect_a_working_tunnel(monkeypatch: pytest.MonkeyPatch) -> None:
+    run = Mock(return_value=f"-\t{key(0)}\t51871\n{key(2)}\t-\t172.31.0.12:51871\t10.244.2.0/24\t5\t9\t9\toff")
+    monkeypatch.setattr(wireguard, "_run", run)
+    device = WireGuardDevice("lo", Path())
+    assert device.connected(0) == {key(2)}
+    device.reconcile_peers(plan(node(0), node(2), backend=WIREGUARD))
+    device.reconcile_peers(plan(node(0), node(1, publicKey=key(2)), node(2), backend=WIREGUARD))
+    assert "endpoint" not in run.call_args.args
+    device.reconcile_peers(plan(node(0), node(2, address="172.31.0.99"), backend=WIREGUARD))
+    assert "172.31.0.99:51871" in run.call_args.args

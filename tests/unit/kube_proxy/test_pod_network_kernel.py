@@ -149,3 +149,19 @@ def test_a_rejected_route_is_reported_and_retried(hosts: list[Host]) -> None:
     first.sh("ip address add 192.168.2.1/24 dev eth0")
     assert not first.apply(HOST_GW, second).errors
     assert "via 192.168.2.2" in first.sh("ip route show 10.244.2.0/24")
+
+
+def test_a_node_without_a_record_exempts_only_its_own_pods_from_the_source_check(hosts: list[Host]) -> None:
+    first, second = hosts
+    first.peer = replace(first.peer, is_control_plane=True)
+    old = Peer("old", ("10.244.3.0/24", "fd00:244:0:3::/64"), ("192.168.1.3",), None)
+    remote = Peer("nat", ("10.244.4.0/24",), (), PeerRecord("10.0.0.4", behindNAT=True, publicKey="B" * 42 + "A="))
+    assert not first.apply(VXLAN, second, replace(second, peer=old), replace(second, peer=remote)).errors
+    assert "192.168.1.3" not in first.sh("nft list set inet pod-network nodes")
+    with first.netns.open() as receiver:
+        for source in ("10.244.2.5", "10.244.3.5"):
+            second.sh(f"ip address add {source}/32 dev eth0")
+            with second.netns.do(lambda: socket.socket(type=socket.SOCK_DGRAM)) as sender:
+                sender.bind((source, 0))
+                sender.sendto(b"", ("192.168.1.1", 7000))
+        assert receiver.recvfrom(1)[1][0] == "10.244.3.5"

@@ -32,6 +32,8 @@ def read(config: Obj, spec: Obj) -> tuple[ProfileConfigs, tuple[float, float], S
             raise ValueError(f"{field_path}.schedulerName: Required value")
         args = {}
         for plugin, schema in spec["arguments"].items():  # upstream ignores args of unknown plugins
+            if plugin_args.get(plugin, {}).get("kind", f"{plugin}Args") != f"{plugin}Args":
+                raise ValueError(f"{field_path}.pluginConfig: {plugin}: kind: must be {plugin}Args")
             args[plugin] = validate_config(
                 plugin_args.get(plugin, {}), schema, f"{field_path}.pluginConfig: {plugin}: "
             )

@@ -99,6 +99,22 @@ def test_binaries_print_upstream_style_versions(programs: Path) -> None:
         assert subprocess.check_output([programs / name, "--version"], text=True).startswith(beginning)
 
 
+def test_an_older_release_serves_its_beta_apis(tmp_path: Path) -> None:
+    command = [sys.executable, "-m", "skiff", "envtest", "--kubernetes-version=1.34"]
+    assets = Path(subprocess.check_output(command, text=True).strip())
+    assert subprocess.check_output([assets / "kube-apiserver", "--version"], text=True).startswith("Kubernetes v1.34.")
+    environment = Environment(assets, tmp_path)
+    environment.start_etcd()
+    environment.start_apiserver("--runtime-config=admissionregistration.k8s.io/v1beta1=true")
+    try:
+        bindings = "/apis/admissionregistration.k8s.io/{}/mutatingadmissionpolicybindings"
+        create(environment.client, bindings.format("v1beta1"), "b", {"policyName": "p"})
+        assert len(environment.client.get(bindings.format("v1beta1")).json()["items"]) == 1
+        assert environment.client.get(bindings.format("v1")).status_code == 404
+    finally:
+        environment.stop()
+
+
 def test_invalid_flag_is_reported_by_its_binary(started: Environment) -> None:
     started.client.close()
     started.apiserver.stop()

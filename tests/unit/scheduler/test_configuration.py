@@ -270,6 +270,7 @@ def test_the_node_with_the_fewest_wanted_pods_scores_0(file: Path) -> None:
             r"enabled\[0\].weight: Invalid",
         ),
         ("profiles: [{plugins: {bind: {disabled: [{name: '*'}]}}}]", "plugins.bind: DefaultBinder must be enabled"),
+        ("profiles: [{pluginConfig: [{name: NodeAffinity, args: {kind: Foo}}]}]", "kind: must be NodeAffinityArgs"),
         (
             "profiles: [{pluginConfig: [{name: NodeResourcesFit, args: {foo: 1}}]}]",
             'NodeResourcesFit: unknown field "foo"',

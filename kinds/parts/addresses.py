@@ -2,7 +2,7 @@
 
 import ipaddress
 
-from apimachinery import Obj, names
+from apimachinery import Obj, features, names
 from apimachinery.fields import STATUS, Errors, Path, forbidden, invalid, not_supported, quote, required
 from component_base.string_cache import cached_if_short
 
@@ -14,11 +14,15 @@ def ip_warnings(text: str, path: Path) -> list[str]:
         return []
     mapped = isinstance(parsed, ipaddress.IPv6Address) and parsed.ipv4_mapped
     if mapped or (parsed.version == 4 and str(parsed) != text):
-        return [f"{path}: non-standard IP address {quote(text)} is invalid: use {quote(str(mapped or parsed))}"]
+        return [f"{path}: non-standard IP address {quote(text)} {_verdict()}: use {quote(str(mapped or parsed))}"]
     if str(parsed) != text:
         canonical = quote(str(parsed))
         return [f"{path}: IPv6 address {quote(text)} should be in RFC 5952 canonical format ({canonical})"]
     return []
+
+
+def _verdict() -> str:
+    return "will be considered invalid in a future Kubernetes release" if features.is_before("1.36") else "is invalid"
 
 
 def _parse_ip_leniently(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
@@ -48,7 +52,7 @@ def cidr_warnings(text: str, path: Path) -> list[str]:
         detail = f"is ambiguous in this context (should be {quote(str(subnet))} or {host_cidr}?)"
         warnings.append(f"{path}: CIDR value {quote(text)} {detail}")
     if mapped is not None or (start.version == 4 and f"{start}/{int(length)}" != text):
-        warnings.append(f"{path}: non-standard CIDR value {quote(text)} is invalid: use {quote(str(subnet))}")
+        warnings.append(f"{path}: non-standard CIDR value {quote(text)} {_verdict()}: use {quote(str(subnet))}")
     if not warnings and str(subnet) != text:
         detail = f"should be in RFC 5952 canonical format ({quote(str(subnet))})"
         warnings.append(f"{path}: IPv6 CIDR value {quote(text)} {detail}")

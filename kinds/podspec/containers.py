@@ -79,7 +79,7 @@ def validate_init_containers(
                 if container.get(field) is not None:
                     yield forbidden(field_path.child(field), SIDECAR_ONLY_MESSAGE)
             for item_path, policy in field_path.each(container, "resizePolicy"):
-                if policy.get("restartPolicy") == "RestartContainer":
+                if policy.get("restartPolicy") == "RestartContainer" and not features.is_before("1.36"):
                     child_path = item_path.child("restartPolicy")
                     detail = "must not be set to 'RestartContainer' for non-sidecar initContainers"
                     yield invalid(child_path, "RestartContainer", detail)

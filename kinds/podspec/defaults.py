@@ -3,7 +3,7 @@
 import re
 from typing import Any
 
-from apimachinery import Obj
+from apimachinery import Obj, features
 from kinds.parts.fields import sync_singular_and_plural
 from kinds.parts.quantities import canonical_quantity, round_resource_lists
 from kinds.podspec import resources as pod_resources
@@ -122,7 +122,7 @@ def set_volume_defaults(obj: Obj) -> None:
         elif kind == "ephemeral":
             if source.get("volumeClaimTemplate"):
                 set_pvc_spec_defaults(source["volumeClaimTemplate"].setdefault("spec", {}))
-        elif kind == "image":
+        elif kind == "image" and not features.is_disabled("ImageVolume"):
             _set_if_empty(source, pullPolicy=default_pull_policy(source.get("reference", "")))
         elif kind == "emptyDir" and source.get("sizeLimit") is not None:
             source["sizeLimit"] = canonical_quantity(str(source["sizeLimit"]))

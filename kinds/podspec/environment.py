@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Mapping, Sequence
 
-from apimachinery import Obj, names
+from apimachinery import Obj, features, names
 from apimachinery.fields import Errors, Path, forbidden, invalid, not_found, not_supported, required, validate_one_of
 from kinds.parts.formats import Rule, validate_relative_path
 
@@ -65,7 +65,8 @@ def _validate_env_var(variable: Obj, path: Path) -> Errors:
     kinds = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
     count = sum(source.get(kind) is not None for kind in kinds)
     if not count:
-        return [invalid(field_path, "", f"must specify one of: `{'`, `'.join(kinds[:-1])}` or `{kinds[-1]}`")]
+        *others, last = kinds[:-1] if features.is_disabled("EnvFiles") else kinds
+        return [invalid(field_path, "", f"must specify one of: `{'`, `'.join(others)}` or `{last}`")]
     if variable.get("value"):
         return [invalid(field_path, "", "may not be specified when `value` is not empty")]
     return [invalid(field_path, "", "may not have more than one field specified at a time")] if count > 1 else []

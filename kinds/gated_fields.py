@@ -29,7 +29,7 @@ def disabled_fields(gvk: GroupVersionKind) -> FieldTree:
 @cache
 def pod_specs(gvk: GroupVersionKind) -> FieldTree:
     """Returns the fields of a built-in kind that hold a PodSpec."""
-    return _select(type_of(*gvk), lambda owner, name: name == "spec" and owner.go_name in ("Pod", "PodTemplateSpec"))
+    return _select(type_of(*gvk), lambda owner, name: owner.fields[name].node.go_type == "v1.PodSpec")
 
 
 def _select(

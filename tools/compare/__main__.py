@@ -1,8 +1,8 @@
 """`python -m tools.compare DIR`: sends the same requests to upstream's apiserver and to ours, then the same workloads
 to the controllers of both, and prints the differences. `--only scenarios` runs randomly generated scenarios.
 
-DIR holds upstream's kube-apiserver, kube-controller-manager and etcd. The exit status is 1 if there is a difference
-that `accepted.yaml` does not list.
+DIR holds upstream's kube-apiserver and etcd, and for scenarios kube-controller-manager and kube-scheduler.
+The exit status is 1 if there is a difference that `accepted.yaml` does not list.
 """
 
 import argparse
@@ -26,7 +26,7 @@ from tools.compare.comparison import Comparison
 from tools.compare.differences import Difference
 from tools.compare.report import Report
 from tools.compare.scenarios import generate, run
-from tools.compare.servers import BINARIES, start_both, stop_all
+from tools.compare.servers import BINARIES, SCENARIO_BINARIES, start_both, stop_all
 
 #: The modules in `cases/`, each with the number of cases it makes in one round; a round makes some 200 requests.
 SUBJECTS = {"objects": 2, "patches": 3, "reading": 1, "definitions": 1, "access": 1, "verbs": 4, "documents": 2}
@@ -146,18 +146,19 @@ def main() -> int:
         parser.error(f"--only: unknown subject {arguments.only}")
     if arguments.emulate and selected in (CONTROLLERS, SCENARIOS):
         parser.error("--emulate: only the apiserver emulates older releases, so only requests can be compared")
-    if arguments.upstream:
-        arguments.upstream = arguments.upstream.resolve()
-        missing = [name for name in BINARIES if not (arguments.upstream / name).is_file()]
-        if missing:
-            parser.error(f"{arguments.upstream} lacks {' and '.join(missing)}")
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, _stop)
     parts = (
         [compare_scenarios if selected in (CONTROLLERS, SCENARIOS) else compare_requests]
         if selected or arguments.emulate
         else [compare_requests, compare_scenarios]
     )
+    if arguments.upstream:
+        arguments.upstream = arguments.upstream.resolve()
+        needed = SCENARIO_BINARIES if compare_scenarios in parts else BINARIES
+        missing = [name for name in needed if not (arguments.upstream / name).is_file()]
+        if missing:
+            parser.error(f"{arguments.upstream} lacks {' and '.join(missing)}")
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, _stop)
     report = Report(arguments.emulate)
     done = []
     try:

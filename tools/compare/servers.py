@@ -14,7 +14,8 @@ from tools.compare.exchange import Peer
 NAMESPACE = "compare"
 #: On in 1.37 and here, but not by default in 1.36.
 GATES = "--feature-gates=MaxUnavailableStatefulSet=true,ClusterTrustBundle=true,ClusterTrustBundleProjection=true"
-BINARIES = ("kube-apiserver", "kube-controller-manager", "etcd")
+BINARIES = ("kube-apiserver", "etcd")
+SCENARIO_BINARIES = (*BINARIES, "kube-controller-manager", "kube-scheduler")
 
 
 def apiserver_flags(upstream: Path | None, emulated_version: str) -> tuple[str, ...]:
